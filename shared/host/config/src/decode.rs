@@ -33,12 +33,14 @@ fn decode_with(value: &Value, strictness: Strictness) -> Result<Partial, Definit
     let mut file = Stanzas::new(Fields::of(value, strictness)?);
     let mut partial = Partial::default();
     keys::refuse(file.top(), &mut partial)?;
+
     // Setting this key has always enabled ACLs.
     let enables_acl = file.top().has("acldatacenter");
     let policy_ttl = acl::policy_ttl(&mut file)?;
     partial.read_file(&mut file)?;
     partial.acl_datacenter = enables_acl.then_some(true);
     partial.acl_policy_ttl = policy_ttl.or(partial.acl_policy_ttl);
+
     partial.tag_addresses();
     partial.recursors.extend(partial.recursor.take());
     if file.get("discovery_protection")?.is_some() {
@@ -46,6 +48,7 @@ fn decode_with(value: &Value, strictness: Strictness) -> Result<Partial, Definit
     }
     let unknown = partial.ui_dashboards.keys().filter(|name| *name != "service");
     partial.ignored.extend(unknown.map(|name| format!("ui_config.dashboard_url_templates.{name}")));
+
     let fields = file.top();
     tls::decode(fields, &mut partial)?;
     audit::decode(fields, &mut partial)?;

@@ -16,7 +16,6 @@ pub enum ConfigError {
     /// A file's content is invalid.
     #[error("{}: {problem}", path.display())]
     File {
-        /// The file.
         path: PathBuf,
         /// The location in the file and the problem.
         problem: String,
@@ -24,7 +23,6 @@ pub enum ConfigError {
     /// A file has a syntax error.
     #[error("{}:{error}", path.display())]
     Syntax {
-        /// The file.
         path: PathBuf,
         /// The location in the file and the problem.
         error: lictor_base::hcl::SyntaxError,

@@ -68,17 +68,18 @@ pub fn unread(path: &Path, format: Option<Format>) -> Option<String> {
 pub fn list(path: &Path, format: Option<Format>) -> Result<Vec<(PathBuf, Format)>, ConfigError> {
     let unreadable = |reason| ConfigError::Unreadable { path: path.into(), reason };
     // Files with other extensions belong to other programs.
-    let ours = |file: PathBuf| format.or(Format::of_file(&file)).map(|format| (file, format));
+    let with_format = |file: PathBuf| format.or(Format::of_file(&file)).map(|format| (file, format));
     if !fs::metadata(path).map_err(unreadable)?.is_dir() {
-        return Ok(ours(path.into()).into_iter().collect());
+        return Ok(with_format(path.into()).into_iter().collect());
     }
+
     let entries = fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(unreadable)?;
     // Keep entries whose type cannot be determined, so that reading
     // them fails: their settings must not be ignored silently.
     let may_be_file = |path: &PathBuf| fs::metadata(path).map_or(true, |metadata| metadata.is_file());
     let mut files: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(may_be_file).collect();
     files.sort();
-    Ok(files.into_iter().filter_map(ours).collect())
+    Ok(files.into_iter().filter_map(with_format).collect())
 }
 
 /// Decodes the settings that the servers have issued to this node.
@@ -97,10 +98,12 @@ fn read_file(path: &Path, format: Format) -> Result<Partial, ConfigError> {
         let problem = format!("larger than {} MiB", FILE_BYTES_MAX >> 20);
         return Err(ConfigError::File { path: path.into(), problem });
     }
+
     let bytes = fs::read(path).map_err(unreadable)?;
     let text = String::from_utf8_lossy(&bytes);
     let mut partial = settings(path, format, &text)?;
     partial.file = Some(path.into());
+
     for value in partial.tls.values_mut() {
         if let Some((name, directory)) = value.strip_prefix(OWN_DIRECTORY).zip(path.parent()) {
             *value = directory.join(name).to_string_lossy().into();
@@ -114,19 +117,21 @@ fn read_file(path: &Path, format: Format) -> Result<Partial, ConfigError> {
 }
 
 fn settings(path: &Path, format: Format, text: &str) -> Result<Partial, ConfigError> {
-    let wrong = |problem| ConfigError::File { path: path.into(), problem };
+    let invalid = |problem| ConfigError::File { path: path.into(), problem };
     if text.trim().is_empty() {
         return Ok(Partial::default());
     }
+
     let value = match format {
         Format::Hcl => hcl::parse(text).map(Value::Object),
         Format::Json => hcl::parse_commented_json(text),
     };
     let value = value.map_err(|error| ConfigError::Syntax { path: path.into(), error })?;
     if !value.is_object() {
-        return Err(wrong("expected an object of settings, such as {\"node_name\": \"n1\"}".into()));
+        return Err(invalid("expected an object of settings, such as {\"node_name\": \"n1\"}".into()));
     }
-    let mut partial = decode(&value).map_err(|error| wrong(error.explain()))?;
+
+    let mut partial = decode(&value).map_err(|error| invalid(error.explain()))?;
     let name: SmolStr = path.to_string_lossy().into();
     partial.warnings.iter_mut().for_each(|warning| *warning = format!("{name}: {warning}"));
     let nested = partial.services.iter_mut().flat_map(|definition| &mut definition.checks);

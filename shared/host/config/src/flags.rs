@@ -249,7 +249,7 @@ impl AgentFlags {
         self.config_file.iter().map(PathBuf::as_path)
     }
 
-    /// The files that would be read now. One that cannot be examined stands for itself.
+    /// The files that would be read now. A path that cannot be listed is returned unchanged.
     pub fn present_files(&self) -> Vec<PathBuf> {
         let listed = |path| match file::list(path, self.format()) {
             Ok(files) => files.into_iter().map(|(file, _)| file).collect(),

@@ -22,15 +22,10 @@ pub struct Interface {
 pub struct Flags(u32);
 
 impl Flags {
-    /// The interface is up.
     pub const UP: Self = Self(0x1);
-    /// The link supports broadcast.
     pub const BROADCAST: Self = Self(0x2);
-    /// A loopback interface.
     pub const LOOPBACK: Self = Self(0x8);
-    /// A point-to-point link.
     pub const POINT_TO_POINT: Self = Self(0x10);
-    /// The link supports multicast.
     pub const MULTICAST: Self = Self(0x1000);
 
     /// Returns whether all flags of `others` are set.
@@ -68,7 +63,8 @@ impl Host {
         if !text.contains("{{") {
             return Ok(text.into());
         }
-        address::expand(text, &self.interfaces(setting)?).map_err(|problem| ConfigError::setting(setting, problem))
+        address::expand(text, &self.interfaces(setting)?)
+            .map_err(|error| ConfigError::setting(setting, error.to_string()))
     }
 
     /// Settings from environment variables: the interfaces whose addresses become the

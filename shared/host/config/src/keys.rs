@@ -131,6 +131,7 @@ pub const IGNORED_WITHIN: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// The reason for rejecting the settings and flags with allowed CIDRs.
 pub const ALLOWED_NETWORKS: &str = "restricting members by network is not available in this version";
 
 /// Settings that request a protection Lictor does not provide. The agent refuses to start with them. If the setting is
@@ -146,14 +147,14 @@ pub const REMEDY: &str = "remove it, or do not use this version";
 
 /// Removes ignored top-level keys and records those that are set.
 pub fn ignore(fields: &mut Fields<'_>, partial: &mut Partial) {
-    partial.ignored.extend(dropped(fields, IGNORED).into_iter().map(String::from));
+    partial.ignored.extend(take_keys(fields, IGNORED).into_iter().map(String::from));
 }
 
 /// Removes ignored keys of a stanza and records those that are set.
 pub fn ignore_within(stanza: &str, fields: &mut Fields<'_>, partial: &mut Partial) {
     let place = if stanza.starts_with("tls.") { "tls.*" } else { stanza };
     let keys = IGNORED_WITHIN.iter().find(|(other, _)| *other == place).map_or(&[][..], |(_, keys)| keys);
-    let mut ignored = dropped(fields, keys);
+    let mut ignored = take_keys(fields, keys);
     if stanza == "telemetry" {
         // A wrong key costs some metrics. That is no reason not to start.
         ignored.extend(fields.take_unknown());
@@ -161,7 +162,7 @@ pub fn ignore_within(stanza: &str, fields: &mut Fields<'_>, partial: &mut Partia
     partial.ignored.extend(ignored.into_iter().map(|key| format!("{stanza}.{key}")));
 }
 
-fn dropped<'a>(fields: &mut Fields<'a>, keys: &[&str]) -> Vec<&'a str> {
+fn take_keys<'a>(fields: &mut Fields<'a>, keys: &[&str]) -> Vec<&'a str> {
     let folded: Vec<String> = keys.iter().map(|key| fold(key)).collect();
     fields.ignore(&folded.iter().map(String::as_str).collect::<Vec<_>>())
 }
@@ -172,12 +173,12 @@ fn dropped<'a>(fields: &mut Fields<'a>, keys: &[&str]) -> Vec<&'a str> {
 /// Names the first refused setting.
 pub fn refuse(fields: &mut Fields<'_>, partial: &mut Partial) -> Result<(), DefinitionError> {
     for (setting, reason) in REFUSED {
-        let (key, asking) = setting.split_once('.').unwrap_or((setting, ""));
+        let (key, subkey) = setting.split_once('.').unwrap_or((setting, ""));
         let Some((written, value)) = fields.take(&fold(key)) else { continue };
-        if !asks(value, "") {
+        if !is_enabled(value, "") {
             continue;
         }
-        if asks(value, asking) {
+        if is_enabled(value, subkey) {
             return Err(DefinitionError::invalid(format!("{written}: {reason} ({REMEDY})")));
         }
         partial.ignored.push(written.into());
@@ -185,17 +186,17 @@ pub fn refuse(fields: &mut Fields<'_>, partial: &mut Partial) -> Result<(), Defi
     Ok(())
 }
 
-/// Returns whether a setting, or its key `asking` if that is not empty, has a value other than `false`, `0`, `""` or
+/// Returns whether a setting, or its key `subkey` if that is not empty, has a value other than `false`, `0`, `""` or
 /// `{}`.
-fn asks(value: &Value, asking: &str) -> bool {
+fn is_enabled(value: &Value, subkey: &str) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(on) => *on,
         Value::Number(number) => number.as_f64() != Some(0.0),
         Value::String(text) => !text.is_empty(),
-        Value::Array(list) => list.iter().any(|value| asks(value, asking)),
+        Value::Array(list) => list.iter().any(|value| is_enabled(value, subkey)),
         Value::Object(map) => {
-            map.iter().any(|(key, value)| (asking.is_empty() || fold(key) == asking) && asks(value, ""))
+            map.iter().any(|(key, value)| (subkey.is_empty() || fold(key) == subkey) && is_enabled(value, ""))
         }
     }
 }

@@ -88,7 +88,7 @@ macro_rules! settings {
         $(section $section:ident { $(
             $(#[doc = $meaning:literal])+
             $name:ident: $type:ty $(= $default:expr)?, $keys:literal $($flag:literal)?, $kind:expr,
-            $reload:ident $(, $shown:expr)?;
+            $reload:ident $(, $documented:expr)?;
         )* })*
         others { $($other:ident: $other_type:ty,)* }
     ) => {
@@ -109,10 +109,10 @@ macro_rules! settings {
             }
 
             /// The settings of the table that this layer has.
-            pub fn given(&self) -> Vec<Given> {
+            pub fn given(&self) -> Vec<SettingInfo> {
                 let mut given = Vec::new();
                 $($(if self.$name.is_set() {
-                    given.push(Given { keys: $keys, flag: concat!($($flag)?), extends: <$type>::EXTENDS });
+                    given.push(SettingInfo { keys: $keys, flag: concat!($($flag)?), extends: <$type>::EXTENDS });
                 })*)*
                 given
             }
@@ -158,8 +158,12 @@ macro_rules! settings {
             pub const $section: &[Row] = &[$(Row {
                 keys: $keys,
                 flag: concat!($($flag)?),
-                kind: Kind::<$type>::into_format($kind),
-                otherwise: [$($shown,)? $(of(|_| <<$type as Field>::Value as Shown>::shown(&$default)),)? NOTHING][0],
+                kind: ValueKind::<$type>::into_format($kind),
+                documented_default: [
+                    $($documented,)?
+                    $(of(|_| <<$type as Field>::Value as ToMarkdown>::to_markdown(&$default)),)?
+                    NOTHING
+                ][0],
                 reload: $reload,
                 meaning: concat!($($meaning),+),
             }),*];

@@ -91,7 +91,6 @@ pub struct Config {
     pub consul_version: ConsulVersion,
     /// A server does not start after a longer absence; `None`: no limit.
     pub rejoin_age_max: Option<Duration>,
-    /// This node's datacenter.
     pub datacenter: String,
     /// The directory for persistent data; `None`: nothing is stored.
     pub data_dir: Option<PathBuf>,
@@ -107,9 +106,7 @@ pub struct Config {
     pub join: Join,
     /// The servers to join in other datacenters; empty on a sidecar.
     pub join_wan: Join,
-    /// The settings of the gossip pools.
     pub gossip: Gossip,
-    /// The ACL settings.
     pub acl: Acl,
     /// The audit log; `None`: disabled.
     pub audit: Option<LogFile>,
@@ -123,7 +120,6 @@ pub struct Config {
     pub tls: lictor_net::tls::Settings,
     /// Certificates and settings that the servers issue to sidecars.
     pub enrollment: Enrollment,
-    /// The settings of the DNS interface.
     pub dns: dns::Settings,
     /// What to do with registrations at this agent while the servers cannot be reached.
     pub without_servers: OfflineRegistrations,
@@ -164,7 +160,6 @@ pub struct Config {
     pub watches: Vec<lictor_watch::Definition>,
     /// The registration of containers.
     pub docker: Docker,
-    /// The log settings.
     pub log: Log,
     /// The file for the process ID.
     pub pid_file: Option<PathBuf>,
@@ -322,6 +317,7 @@ impl Config {
         for fragment in flags.fragments() {
             merged = origins.merge(merged, file::read_text("-hcl", fragment)?);
         }
+
         sections::definitions::remove_repeated_ids(&mut merged);
         merged = origins.merge(merged, host.partial()?.then(flags.partial()?));
         resolve::resolve(merged, host).map_err(|error| origins.locate(error))
@@ -335,6 +331,7 @@ impl Config {
         for reason in &self.warnings {
             tracing::warn!(%reason, "configuration warning");
         }
+
         let denies_by_default = self.acl.settings.enabled && !self.acl.settings.allows_by_default;
         if self.script_checks == ScriptChecks::Everywhere && !denies_by_default {
             tracing::warn!(

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, path::PathBuf};
 use crate::{error::ConfigError, layer::Partial};
 
 /// A setting that a layer has.
-pub struct Given {
+pub struct SettingInfo {
     /// Its key, followed by older names.
     pub keys: &'static str,
-    /// Empty if it has none.
+    /// Empty for a setting without a flag.
     pub flag: &'static str,
     /// Whether it adds to the value of earlier layers.
     pub extends: bool,
@@ -21,7 +21,7 @@ pub struct Origins(BTreeMap<&'static str, Option<(PathBuf, &'static str)>>);
 impl Origins {
     /// Merges a later layer into `merged`.
     pub fn merge(&mut self, merged: Partial, later: Partial) -> Partial {
-        for Given { keys, flag, extends } in later.given() {
+        for SettingInfo { keys, flag, extends } in later.given() {
             let key = keys.split(' ').next().unwrap_or(keys);
             let is_mixed = extends && self.0.contains_key(key);
             let origin = later.file.clone().filter(|_| !is_mixed).map(|file| (file, key));

@@ -65,13 +65,14 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
     } but { level });
     // Certificates and the requirements for them are reloaded, but TLS cannot be enabled or disabled.
     let tls = old.tls.needs_restart(&new.tls).then_some("tls (on or off between nodes)");
+
     let mut keys = old.values.needs_restart(&new.values);
     keys.extend(node.chain(listen(old, new)).chain(dns(old, new)).chain(log).chain(acl(old, new)).chain(tls));
     keys.dedup();
     keys
 }
 
-/// The same for addresses and ports.
+/// The changed addresses and ports.
 fn listen(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
     differing!(&old.listen, &new.listen, Listen {
         bind: "bind_addr",
@@ -93,14 +94,14 @@ fn listen(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
     } but { grpc_is_wanted, grpc_tls_is_wanted })
 }
 
-/// The same for DNS. The recursors and `dns_config` are reloaded.
+/// The changed DNS settings that need a restart. The recursors and `dns_config` are reloaded.
 fn dns(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
     let compared =
         [("domain", old.dns.domain != new.dns.domain), ("alt_domain", old.dns.alt_domain != new.dns.alt_domain)];
     compared.into_iter().filter(|(_, differs)| *differs).map(|(key, _)| key)
 }
 
-/// The same for access control. The node's own tokens are reloaded.
+/// The changed ACL settings that need a restart. The node's own tokens are reloaded.
 fn acl(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
     differing!(&old.acl, &new.acl, Acl {
         settings: "acl or primary_datacenter",

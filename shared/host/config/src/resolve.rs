@@ -37,21 +37,20 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
     let dev = given.dev.unwrap_or(false);
     let role = role(&given, dev)?;
     let is_server = role != RoleConfig::Sidecar;
+
     let bind = bind_address(&given, dev, host)?;
     let node_name = node_name(&given)?;
     let datacenter = datacenter(&given)?;
     let listen = listen(&given, bind, is_server, host)?;
     let dns = dns_settings(&given, &datacenter, &node_name, &listen, host)?;
+
     let in_wan_pool = is_server && listen.serf_wan > 0;
     let ignored = warnings::ignored(&given, in_wan_pool);
     let warnings = warnings::warnings(&given, &listen, &node_name, host);
-    let rpc_timeouts = limits::rpc_timeouts(&given);
     let request_limits = limits::requests(&given)?;
     let http_limits = limits::http(&given)?;
-    let rpc_limits = limits::rpc(&given);
     let rpc_rate = limits::rpc_rate(&given)?;
-    let grpc_limits = limits::grpc(&given);
-    let grpc_streams_per_client = limits::grpc_streams(&given);
+
     Ok(Config {
         values: given.values(),
         node_id: node_id(&given)?,
@@ -83,6 +82,10 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         log: log(&given)?,
         join: join_lan(&given, host)?,
         join_wan: join_wan(&given, in_wan_pool, host)?,
+        rpc_timeouts: limits::rpc_timeouts(&given),
+        rpc_limits: limits::rpc(&given),
+        grpc_limits: limits::grpc(&given),
+        grpc_streams_per_client: limits::grpc_streams(&given),
         pid_file: given.pid_file,
         enable_debug: given.enable_debug.unwrap_or(dev),
         node_name,
@@ -90,12 +93,8 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         datacenter,
         data_dir: if dev { None } else { given.data_dir },
         http_limits,
-        rpc_limits,
         rpc_rate,
-        rpc_timeouts,
         request_limits,
-        grpc_limits,
-        grpc_streams_per_client,
         services: given.services,
         checks: given.checks,
         watches: given.watches,
@@ -118,18 +117,18 @@ fn rejoin_age_max(given: &Partial, version: ConsulVersion) -> Option<Duration> {
 
 /// The services in `cache.remote`, each written as `DATACENTER:SERVICE`.
 fn remote_copies(given: &Partial, own: &str) -> Resolved<Vec<RemoteService>> {
-    let wrong = |problem: String| ConfigError::setting("cache.remote", problem);
+    let invalid = |problem: String| ConfigError::setting("cache.remote", problem);
     if given.cache_remote.len() > MAX_CACHED_SERVICES {
-        return Err(wrong(format!("{} services, more than {MAX_CACHED_SERVICES}", given.cache_remote.len())));
+        return Err(invalid(format!("{} services, more than {MAX_CACHED_SERVICES}", given.cache_remote.len())));
     }
     let service = |text: &String| match text.split_once(':') {
         Some((datacenter, service)) if !datacenter.is_empty() && !service.is_empty() && !service.contains(':') => {
             if datacenter.eq_ignore_ascii_case(own) {
-                return Err(wrong(format!("{text:?} is in this datacenter, which is always copied (remove it)")));
+                return Err(invalid(format!("{text:?} is in this datacenter, which is always copied (remove it)")));
             }
             Ok(RemoteService { datacenter: datacenter.into(), service: service.into() })
         }
-        _ => Err(wrong(format!("invalid value {text:?} (write DATACENTER:SERVICE, such as \"dc2:payments\")"))),
+        _ => Err(invalid(format!("invalid value {text:?} (write DATACENTER:SERVICE, such as \"dc2:payments\")"))),
     };
     given.cache_remote.iter().map(service).collect()
 }
@@ -174,6 +173,7 @@ fn role(given: &Partial, dev: bool) -> Resolved<RoleConfig> {
             _ => Ok(RoleConfig::Sidecar),
         };
     }
+
     if bootstrap && expect > 1 {
         return Err(ConfigError::setting(
             "-bootstrap",
@@ -188,6 +188,7 @@ fn role(given: &Partial, dev: bool) -> Resolved<RoleConfig> {
     if !dev && given.data_dir.is_none() {
         return Err(ConfigError::setting("-data-dir", "a server needs a data directory (or -dev to store nothing)"));
     }
+
     let expect = if bootstrap || (dev && expect == 0) { 1 } else { expect };
     // Zero selects the default, as in Consul.
     let snapshot_entries = given.raft_snapshot_threshold.filter(|entries| *entries > 0);
@@ -236,8 +237,13 @@ fn node_id(given: &Partial) -> Resolved<Option<Uuid>> {
 }
 
 fn join_lan(given: &Partial, host: Host) -> Resolved<Join> {
-    let targets = [&given.start_join, &given.retry_join];
-    join(["-join", "-retry-join"], targets, given.retry_interval, given.retry_max, host)
+    Ok(Join {
+        start: join_targets("-join", &given.start_join, host)?,
+        retry: join_targets("-retry-join", &given.retry_join, host)?,
+        providers: providers::sources(&given.retry_join, host),
+        interval: retry_interval(given.retry_interval),
+        max: given.retry_max.unwrap_or(0),
+    })
 }
 
 /// Only servers are in the WAN pool. On other nodes `start_join_wan` is an error, as in Consul, and `retry_join_wan` is
@@ -250,31 +256,27 @@ fn join_wan(given: &Partial, in_pool: bool, host: Host) -> Resolved<Join> {
     if !in_pool {
         return Ok(Join::default());
     }
-    let targets = [&given.start_join_wan, &given.retry_join_wan];
-    join(["-join-wan", "-retry-join-wan"], targets, given.retry_interval_wan, given.retry_max_wan, host)
+
+    Ok(Join {
+        start: join_targets("-join-wan", &given.start_join_wan, host)?,
+        retry: join_targets("-retry-join-wan", &given.retry_join_wan, host)?,
+        providers: providers::sources(&given.retry_join_wan, host),
+        interval: retry_interval(given.retry_interval_wan),
+        max: given.retry_max_wan.unwrap_or(0),
+    })
 }
 
-fn join(
-    settings: [&'static str; 2],
-    [start, retry]: [&Vec<String>; 2],
-    interval: Option<Duration>,
-    max: Option<u32>,
-    host: Host,
-) -> Resolved<Join> {
-    let targets = |setting: &'static str, given: &[String]| {
-        let mut targets = Vec::new();
-        for text in given.iter().filter(|text| !Source::is_source(text)) {
-            targets.extend(host.expand(setting, text)?.split_whitespace().map(String::from));
-        }
-        Ok(targets)
-    };
-    Ok(Join {
-        start: targets(settings[0], start)?,
-        retry: targets(settings[1], retry)?,
-        providers: providers::sources(retry, host),
-        interval: interval.unwrap_or(RETRY_INTERVAL).max(Duration::from_secs(1)),
-        max: max.unwrap_or(0),
-    })
+/// The entries without a cloud provider, with their templates expanded.
+fn join_targets(setting: &'static str, entries: &[String], host: Host) -> Resolved<Vec<String>> {
+    let mut targets = Vec::new();
+    for entry in entries.iter().filter(|entry| !Source::is_source(entry)) {
+        targets.extend(host.expand(setting, entry)?.split_whitespace().map(String::from));
+    }
+    Ok(targets)
+}
+
+fn retry_interval(given: Option<Duration>) -> Duration {
+    given.unwrap_or(RETRY_INTERVAL).max(Duration::from_secs(1))
 }
 
 fn log(given: &Partial) -> Resolved<Log> {
@@ -296,6 +298,7 @@ fn log_file(given: &Partial) -> Resolved<Option<LogFile>> {
     } else if path.extension().is_none() {
         path.set_extension("log");
     }
+
     let rotate_bytes = given.log_rotate_bytes.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
     let keep = match given.log_rotate_max_files.unwrap_or(0) {
         0 => None,

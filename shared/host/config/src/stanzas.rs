@@ -5,7 +5,7 @@ use lictor_registry::fields::{DefinitionError, Fields, fold};
 use super::{
     keys,
     layer::{Field, Partial},
-    settings::kinds::Kind,
+    settings::kinds::ValueKind,
 };
 
 /// The settings of a file that have not been read yet.
@@ -30,7 +30,7 @@ impl<'a> Stanzas<'a> {
     ///
     /// # Errors
     /// The value has another type.
-    pub fn read<T: Field>(&mut self, keys: &'static str, kind: &Kind<T>) -> Result<T, DefinitionError> {
+    pub fn read<T: Field>(&mut self, keys: &'static str, kind: &ValueKind<T>) -> Result<T, DefinitionError> {
         let mut value = T::default();
         for path in keys.split_whitespace().rev() {
             let (stanza, key) = path.rsplit_once('.').unwrap_or(("", path));

@@ -17,8 +17,9 @@ pub fn warnings(given: &Partial, listen: &Listen, node_name: &str, host: Host) -
     let mut warnings = given.warnings.clone();
     warnings.extend(providers::warnings(given, host));
     warnings.extend(sockets(given));
-    let is_deaf = listen.http.is_empty() && listen.http_paths.is_empty() && given.http_port.is_none_or(|port| port > 0);
-    if is_deaf {
+    let lacks_http_address =
+        listen.http.is_empty() && listen.http_paths.is_empty() && given.http_port.is_none_or(|port| port > 0);
+    if lacks_http_address {
         warnings.push("client_addr: this host has no such address, so HTTP is disabled (set another address)".into());
     }
     let is_known_to_dns = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);

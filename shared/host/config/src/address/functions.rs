@@ -4,23 +4,21 @@ use std::cmp::Ordering;
 
 use regex::Regex;
 
-use super::{Value, in_network, is_forwardable, is_reserved, networks, values};
+use super::{TemplateError, Value, in_network, is_forwardable, is_reserved, networks, values};
 use crate::host::{Flags, Interface};
 
 /// Calls a function. The result of the previous call in the pipeline is the last argument.
-///
-/// # Errors
-/// The function is unknown or does not accept these arguments.
-pub fn call(function: &str, mut arguments: Vec<Value>, host: &[Interface]) -> Result<Value, String> {
+pub fn call(function: &str, mut arguments: Vec<Value>, host: &[Interface]) -> Result<Value, TemplateError> {
     let input = match arguments.pop_if(|last| matches!(last, Value::Interfaces(_))) {
         Some(Value::Interfaces(found)) => Some(found),
         _ => None,
     };
     let texts: Vec<&str> = arguments.iter().filter_map(Value::as_text).collect();
-    let unknown = || Err(unknown(function, &texts));
+    let unknown = || Err(TemplateError::InvalidCall([&[function], &texts[..]].concat().join(" ")));
     if texts.len() != arguments.len() {
         return unknown();
     }
+
     let found = match (function, &texts[..], input) {
         ("GetAllInterfaces", [], None) => host.to_vec(),
         ("GetDefaultInterfaces", [], None) => select_interfaces(host, |interface| interface.is_default),
@@ -49,7 +47,7 @@ pub fn call(function: &str, mut arguments: Vec<Value>, host: &[Interface]) -> Re
         ("sort", [keys], Some(found)) => sorted(found, keys)?,
         ("unique", [attribute], Some(found)) => unique(found, attribute)?,
         ("limit", [count], Some(mut found)) => {
-            found.truncate(count.parse().map_err(|_| format!("limit: invalid number {count:?}"))?);
+            found.truncate(count.parse().map_err(|_| TemplateError::InvalidLimit(count.to_string()))?);
             found
         }
         ("offset", [count], Some(found)) => offset(found, count)?,
@@ -78,15 +76,6 @@ impl From<String> for Value {
     }
 }
 
-fn unknown(function: &str, texts: &[&str]) -> String {
-    let call = [&[function], texts].concat().join(" ");
-    format!(
-        "unknown function or invalid arguments: {call:?} (functions include GetPrivateIP, GetInterfaceIP \"eth0\", \
-         GetPrivateInterfaces, GetDefaultInterfaces and GetAllInterfaces; for interfaces: include, exclude, sort, \
-         unique, limit, offset, math, attr and join)"
-    )
-}
-
 fn select_interfaces(interfaces: &[Interface], keep: impl Fn(&Interface) -> bool) -> Vec<Interface> {
     interfaces.iter().filter(|interface| keep(interface)).cloned().collect()
 }
@@ -110,7 +99,7 @@ fn by_size(mut found: Vec<Interface>) -> Vec<Interface> {
 
 /// Addresses of the interface with exactly that name or, if there is no such interface, of those whose names match the
 /// pattern. Consul always matches the pattern, so `eth0` also selects `veth0`.
-fn named(host: &[Interface], name: &str) -> Result<Vec<Interface>, String> {
+fn named(host: &[Interface], name: &str) -> Result<Vec<Interface>, TemplateError> {
     let exact = select_interfaces(host, |interface| interface.name == name);
     if !exact.is_empty() {
         return Ok(exact);
@@ -119,20 +108,25 @@ fn named(host: &[Interface], name: &str) -> Result<Vec<Interface>, String> {
     Ok(select_interfaces(host, |interface| pattern.is_match(&interface.name)))
 }
 
-fn pattern(text: &str) -> Result<Regex, String> {
-    Regex::new(text).map_err(|_| format!("invalid regular expression {text:?}"))
+fn pattern(text: &str) -> Result<Regex, TemplateError> {
+    Regex::new(text).map_err(|_| TemplateError::InvalidRegex(text.into()))
 }
 
 type Matcher = Box<dyn Fn(&Interface) -> bool>;
 
-fn selected(mut found: Vec<Interface>, selector: &str, wanted: &str, include: bool) -> Result<Vec<Interface>, String> {
+fn selected(
+    mut found: Vec<Interface>,
+    selector: &str,
+    wanted: &str,
+    include: bool,
+) -> Result<Vec<Interface>, TemplateError> {
     let matches = matcher(&selector.to_lowercase(), wanted)?;
     found.retain(|interface| matches(interface) == include);
     Ok(found)
 }
 
-fn matcher(selector: &str, wanted: &str) -> Result<Matcher, String> {
-    let unknown = |word: &str| format!("include and exclude {selector:?}: unknown value {word:?}");
+fn matcher(selector: &str, wanted: &str) -> Result<Matcher, TemplateError> {
+    let unknown = |word: &str| TemplateError::UnknownValue { selector: selector.into(), value: word.into() };
     Ok(match selector {
         "name" => {
             let pattern = pattern(wanted)?;
@@ -174,11 +168,7 @@ fn matcher(selector: &str, wanted: &str) -> Result<Matcher, String> {
             })
         }
         "flag" | "flags" => flags(&wanted.to_lowercase()).map_err(unknown)?,
-        _ => {
-            return Err(format!(
-                "unknown selector {selector:?} (there are name, address, network, type, rfc, size, port and flags)"
-            ));
-        }
+        _ => return Err(TemplateError::UnknownSelector(selector.into())),
     })
 }
 
@@ -205,18 +195,19 @@ fn flags(wanted: &str) -> Result<Matcher, &str> {
             _ => return Err(word),
         }
     }
-    let asks_interface = needed != Flags::default() || is_down;
+
+    let has_interface_flags = needed != Flags::default() || is_down;
     Ok(Box::new(move |interface| {
-        let has_them = interface.flags.has(needed) && !(is_down && interface.flags.has(Flags::UP));
-        (asks_interface && has_them) || of_address.iter().any(|matches| matches(interface))
+        let has_needed = interface.flags.has(needed) && !(is_down && interface.flags.has(Flags::UP));
+        (has_interface_flags && has_needed) || of_address.iter().any(|matches| matches(interface))
     }))
 }
 
 /// A sort key: whether the order is reversed (`-` prefix), and the comparison.
 type Comparison = (bool, fn(&Interface, &Interface) -> Ordering);
 
-fn sorted(mut found: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, String> {
-    let comparison = |key: &str| -> Result<Comparison, String> {
+fn sorted(mut found: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, TemplateError> {
+    let comparison = |key: &str| -> Result<Comparison, TemplateError> {
         let key = key.trim().to_lowercase();
         let (backwards, name) = match key.strip_prefix('-') {
             Some(name) => (true, name),
@@ -230,14 +221,11 @@ fn sorted(mut found: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, Strin
             "private" => |a, b| is_reserved(b.address).cmp(&is_reserved(a.address)),
             "size" => |a, b| a.prefix.cmp(&b.prefix),
             "type" => |a, b| a.address.is_ipv6().cmp(&b.address.is_ipv6()),
-            other => {
-                return Err(format!(
-                    "sort: unknown key {other:?} (there are address, default, name, private, size and type)"
-                ));
-            }
+            other => return Err(TemplateError::UnknownSortKey(other.into())),
         };
         Ok((backwards, compare))
     };
+
     let comparisons = keys.split(',').map(comparison).collect::<Result<Vec<_>, _>>()?;
     found.sort_by(|a, b| {
         let by_key = |(backwards, compare): &Comparison| if *backwards { compare(b, a) } else { compare(a, b) };
@@ -247,21 +235,21 @@ fn sorted(mut found: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, Strin
 }
 
 /// Removes consecutive duplicates.
-fn unique(mut found: Vec<Interface>, attribute: &str) -> Result<Vec<Interface>, String> {
+fn unique(mut found: Vec<Interface>, attribute: &str) -> Result<Vec<Interface>, TemplateError> {
     match attribute.to_lowercase().as_str() {
         "address" => found.dedup_by(|a, b| (a.address, a.prefix) == (b.address, b.prefix)),
         "name" => found.dedup_by(|a, b| a.name == b.name),
-        other => return Err(format!("unique: unknown attribute {other:?} (there are address and name)")),
+        other => return Err(TemplateError::UnknownUniqueAttribute(other.into())),
     }
     Ok(found)
 }
 
 /// Skips the first `count` items. A negative number keeps that many items from the end.
-fn offset(mut found: Vec<Interface>, count: &str) -> Result<Vec<Interface>, String> {
-    let number: i32 = count.parse().map_err(|_| format!("offset: invalid number {count:?}"))?;
+fn offset(mut found: Vec<Interface>, count: &str) -> Result<Vec<Interface>, TemplateError> {
+    let number: i32 = count.parse().map_err(|_| TemplateError::InvalidOffset(count.into()))?;
     let size = usize::try_from(number.unsigned_abs()).unwrap_or(usize::MAX);
     if size > found.len() {
-        return Err(format!("offset: {count} exceeds the number of interfaces, {}", found.len()));
+        return Err(TemplateError::OffsetTooLarge { offset: count.into(), interfaces: found.len() });
     }
     let start = if number < 0 { found.len() - size } else { size };
     Ok(found.split_off(start))

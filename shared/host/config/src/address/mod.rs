@@ -12,6 +12,7 @@
 //! arithmetic, [`networks`] the networks that RFCs reserve. A pipeline without a result expands to an empty string,
 //! which each setting handles. Variables, conditions and loops are not supported.
 
+mod error;
 mod functions;
 mod networks;
 #[cfg(test)]
@@ -20,6 +21,7 @@ mod values;
 
 use std::{iter::Peekable, vec::IntoIter};
 
+use self::error::{ExpandError, TemplateError};
 pub use self::networks::{in_network, is_forwardable, is_reserved};
 use super::host::Interface;
 
@@ -27,17 +29,16 @@ use super::host::Interface;
 const DEPTH_MAX: usize = 16;
 
 /// Expands the templates in `text`.
-///
-/// # Errors
-/// A template is not valid.
-pub fn expand(text: &str, interfaces: &[Interface]) -> Result<String, String> {
+pub fn expand(text: &str, interfaces: &[Interface]) -> Result<String, ExpandError> {
     let mut expanded = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("{{") {
         expanded += before;
-        let (tokens, length) = tokens(after).map_err(|problem| format!("{text:?}: {problem}"))?;
+        let (tokens, length) = tokens(after).map_err(|cause| ExpandError::Syntax { text: text.into(), cause })?;
         let (template, behind) = after.split_at(length);
-        let value = evaluate(tokens, interfaces).map_err(|problem| format!("{{{{{template}}}}}: {problem}"))?;
+        let value = evaluate(tokens, interfaces)
+            .map_err(|cause| ExpandError::Evaluation { template: template.into(), cause })?;
+
         if template.starts_with("- ") {
             expanded.truncate(expanded.trim_end().len());
         }
@@ -57,11 +58,11 @@ enum Token {
     /// The name of a function, a number, or a dot.
     Word(String),
     /// `|`, `(` or `)`.
-    Sign(char),
+    Punctuation(char),
 }
 
 /// Reads tokens up to `}}`. Returns them with the length of the text before it.
-fn tokens(template: &str) -> Result<(Vec<Token>, usize), String> {
+fn tokens(template: &str) -> Result<(Vec<Token>, usize), TemplateError> {
     let mut tokens = Vec::new();
     let mut at = if template.starts_with("- ") { 2 } else { 0 };
     loop {
@@ -73,11 +74,12 @@ fn tokens(template: &str) -> Result<(Vec<Token>, usize), String> {
         if rest.starts_with("-}}") {
             return Ok((tokens, at + 1));
         }
-        let Some(first) = rest.chars().next() else { return Err("\"{{\" without \"}}\"".into()) };
+
+        let Some(first) = rest.chars().next() else { return Err(TemplateError::UnclosedTemplate) };
         let (token, length) = match first {
-            '|' | '(' | ')' => (Token::Sign(first), 1),
+            '|' | '(' | ')' => (Token::Punctuation(first), 1),
             '`' => {
-                let length = rest[1..].find('`').ok_or("unterminated quote")?;
+                let length = rest[1..].find('`').ok_or(TemplateError::UnterminatedQuote)?;
                 (Token::Text(rest[1..=length].into()), length + 2)
             }
             '"' => quoted(rest)?,
@@ -85,7 +87,7 @@ fn tokens(template: &str) -> Result<(Vec<Token>, usize), String> {
                 let is_end = |c: char| c.is_whitespace() || "|()\"`}".contains(c);
                 let length = rest.find(is_end).unwrap_or(rest.len());
                 if length == 0 {
-                    return Err(format!("unexpected {first:?}"));
+                    return Err(TemplateError::UnexpectedCharacter(first));
                 }
                 (Token::Word(rest[..length].into()), length)
             }
@@ -96,17 +98,16 @@ fn tokens(template: &str) -> Result<(Vec<Token>, usize), String> {
 }
 
 /// Reads a double-quoted string at the beginning of `rest`. Returns it with its length. The escapes are those of JSON.
-fn quoted(rest: &str) -> Result<(Token, usize), String> {
+fn quoted(rest: &str) -> Result<(Token, usize), TemplateError> {
     let mut escaped = false;
     let end = rest[1..].find(|c: char| {
         let ends = c == '"' && !escaped;
         escaped = c == '\\' && !escaped;
         ends
     });
-    let length = end.ok_or("unterminated quote")? + 2;
+    let length = end.ok_or(TemplateError::UnterminatedQuote)? + 2;
     let written = &rest[..length];
-    let text =
-        serde_json::from_str(written).map_err(|_| format!("{written}: unknown escape (write \\\\ for a backslash)"))?;
+    let text = serde_json::from_str(written).map_err(|_| TemplateError::UnknownEscape(written.into()))?;
     Ok((Token::Text(text), length))
 }
 
@@ -117,13 +118,13 @@ enum Value {
     Text(String),
 }
 
-fn evaluate(tokens: Vec<Token>, interfaces: &[Interface]) -> Result<String, String> {
+fn evaluate(tokens: Vec<Token>, interfaces: &[Interface]) -> Result<String, TemplateError> {
     let mut evaluation = Evaluation { tokens: tokens.into_iter().peekable(), interfaces };
     let value = evaluation.pipeline(0)?;
     match (value, evaluation.tokens.next()) {
         (Value::Text(text), None) => Ok(text),
-        (Value::Interfaces(_), None) => Err("the result is a list of interfaces (add | attr \"address\")".into()),
-        (_, Some(_)) => Err("unexpected \")\"".into()),
+        (Value::Interfaces(_), None) => Err(TemplateError::ResultIsList),
+        (_, Some(_)) => Err(TemplateError::UnexpectedParenthesis),
     }
 }
 
@@ -134,40 +135,41 @@ struct Evaluation<'a> {
 
 impl Evaluation<'_> {
     /// Evaluates calls up to the end or a closing parenthesis, which is not consumed.
-    fn pipeline(&mut self, depth: usize) -> Result<Value, String> {
+    fn pipeline(&mut self, depth: usize) -> Result<Value, TemplateError> {
         let mut value = self.call(None, depth)?;
-        while self.tokens.next_if(|token| matches!(token, Token::Sign('|'))).is_some() {
+        while self.tokens.next_if(|token| matches!(token, Token::Punctuation('|'))).is_some() {
             value = self.call(Some(value), depth)?;
         }
         Ok(value)
     }
 
-    fn call(&mut self, before: Option<Value>, depth: usize) -> Result<Value, String> {
+    fn call(&mut self, before: Option<Value>, depth: usize) -> Result<Value, TemplateError> {
         let is_name = |token: &Token| matches!(token, Token::Word(word) if word.starts_with(char::is_alphabetic));
         let function = self.tokens.next_if(is_name);
         let mut arguments = Vec::new();
-        while let Some(token) = self.tokens.next_if(|token| !matches!(token, Token::Sign('|' | ')'))) {
+        while let Some(token) = self.tokens.next_if(|token| !matches!(token, Token::Punctuation('|' | ')'))) {
             arguments.push(match token {
                 Token::Word(word) if word == "." => Value::Interfaces(self.interfaces.to_vec()),
                 Token::Word(text) | Token::Text(text) => Value::Text(text),
-                Token::Sign(_) => self.parenthesised(depth + 1)?,
+                Token::Punctuation(_) => self.parenthesised(depth + 1)?,
             });
         }
         arguments.extend(before);
+
         match (function, arguments.len()) {
             (Some(Token::Word(function)), _) => functions::call(&function, arguments, self.interfaces),
             (_, 1) => Ok(arguments.remove(0)),
-            (_, 0) => Err("empty template (example: {{ GetPrivateIP }})".into()),
-            _ => Err("expected the name of a function (such as GetPrivateIP)".into()),
+            (_, 0) => Err(TemplateError::Empty),
+            _ => Err(TemplateError::MissingFunction),
         }
     }
 
     /// Evaluates a pipeline in parentheses. The opening one is already consumed.
-    fn parenthesised(&mut self, depth: usize) -> Result<Value, String> {
+    fn parenthesised(&mut self, depth: usize) -> Result<Value, TemplateError> {
         if depth > DEPTH_MAX {
-            return Err(format!("more than {DEPTH_MAX} nested parentheses"));
+            return Err(TemplateError::TooDeep);
         }
         let value = self.pipeline(depth)?;
-        self.tokens.next().map(|_| value).ok_or_else(|| "a \"(\" without \")\"".into())
+        self.tokens.next().map(|_| value).ok_or(TemplateError::UnclosedParenthesis)
     }
 }

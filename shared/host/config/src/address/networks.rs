@@ -115,8 +115,8 @@ pub fn is_reserved(address: IpAddr) -> bool {
 
 /// Returns whether the address is a unicast address with more than link-local scope. Includes private addresses.
 pub fn is_global_unicast(address: IpAddr) -> bool {
-    let is_nobodys = address.is_unspecified() || address == IpAddr::from([255, 255, 255, 255]);
-    !(is_nobodys || address.is_loopback() || address.is_multicast() || is_link_local(address))
+    let names_no_host = address.is_unspecified() || address == IpAddr::from([255, 255, 255, 255]);
+    !(names_no_host || address.is_loopback() || address.is_multicast() || is_link_local(address))
 }
 
 /// Returns whether the address is a link-local unicast address.

@@ -19,7 +19,7 @@ fn interfaces() -> Vec<Interface> {
 }
 
 /// Evaluates a pipeline in a template.
-fn evaluated(pipeline: &str) -> Result<String, String> {
+fn evaluated(pipeline: &str) -> Result<String, ExpandError> {
     expand(&format!("{{{{ {pipeline} }}}}"), &interfaces())
 }
 
@@ -155,7 +155,7 @@ fn invalid_template_is_an_error() {
         ("{{ GetAllInterfaces | math \"mask\" \"33\" | attr \"address\" }}", "invalid operand \"33\""),
         (&format!("{deep} }}}}"), "nested parentheses"),
     ] {
-        let error = expand(text, &interfaces()).expect_err(text);
+        let error = expand(text, &interfaces()).expect_err(text).to_string();
         assert!(error.contains(expected), "{}: {error}", text.get(..80).unwrap_or(text));
     }
 }

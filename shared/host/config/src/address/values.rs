@@ -2,16 +2,18 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 
+use super::TemplateError;
 use crate::host::{Flags, Interface};
 
 /// The attribute of the first address, or an empty string without addresses.
-pub fn first(attribute: &str, found: &[Interface]) -> Result<String, String> {
+pub fn first(attribute: &str, found: &[Interface]) -> Result<String, TemplateError> {
     found.first().map_or(Ok(String::new()), |interface| value(interface, attribute))
 }
 
 /// The attribute of all addresses, separated by `between`.
-pub fn joined(attribute: &str, between: &str, found: &[Interface]) -> Result<String, String> {
-    let values: Result<Vec<String>, String> = found.iter().map(|interface| value(interface, attribute)).collect();
+pub fn joined(attribute: &str, between: &str, found: &[Interface]) -> Result<String, TemplateError> {
+    let values: Result<Vec<String>, TemplateError> =
+        found.iter().map(|interface| value(interface, attribute)).collect();
     Ok(values?.join(between))
 }
 
@@ -23,7 +25,7 @@ pub fn with_prefix(interface: &Interface) -> String {
     format!("{}/{}", interface.address, interface.prefix)
 }
 
-fn value(interface: &Interface, attribute: &str) -> Result<String, String> {
+fn value(interface: &Interface, attribute: &str) -> Result<String, TemplateError> {
     let address = interface.address;
     let width = bits(interface.address);
     let number = number(address);
@@ -33,6 +35,7 @@ fn value(interface: &Interface, attribute: &str) -> Result<String, String> {
     let is_v4 = address.is_ipv4();
     // The first and last address of an IPv4 network are not usable, except in networks of one or two addresses.
     let reserved = u128::from(is_v4 && hosts > 1);
+
     Ok(match attribute.to_lowercase().as_str() {
         "address" | "host" => address.to_string(),
         "name" => interface.name.clone(),
@@ -41,7 +44,7 @@ fn value(interface: &Interface, attribute: &str) -> Result<String, String> {
         "type" => if is_v4 { "IPv4" } else { "IPv6" }.into(),
         "port" => "0".into(),
         "mask_bits" => interface.prefix.to_string(),
-        "netmask" => with_number(address, whole(width) & !hosts).to_string(),
+        "netmask" => with_number(address, full_mask(width) & !hosts).to_string(),
         "network" => with_number(address, network).to_string(),
         "broadcast" if is_v4 => with_number(address, last).to_string(),
         "first_usable" => with_number(address, network + reserved).to_string(),
@@ -62,12 +65,7 @@ fn value(interface: &Interface, attribute: &str) -> Result<String, String> {
             };
             octets.iter().map(u8::to_string).collect::<Vec<_>>().join(" ")
         }
-        other => {
-            return Err(format!(
-                "unknown attribute {other:?} of {address} (there are address, name, network, netmask, mask_bits, size, \
-                 first_usable, last_usable and more)"
-            ));
-        }
+        other => return Err(TemplateError::UnknownAttribute { name: other.into(), address }),
     })
 }
 
@@ -85,31 +83,37 @@ fn flags(flags: Flags) -> String {
 
 /// Computes a new address. `address` adds the operand to the address. `network` adds it to the start of the network or,
 /// if negative, to its end, and wraps within the network. `mask` keeps that many leading bits.
-pub fn math(interface: Interface, operation: &str, operand: &str) -> Result<Interface, String> {
+pub fn math(interface: Interface, operation: &str, operand: &str) -> Result<Interface, TemplateError> {
     let width = bits(interface.address);
-    let wrong = || {
+    let invalid = || {
         let example = if operation == "mask" { "24" } else { "+1 or -1" };
-        Err(format!("math {operation:?}: invalid operand {operand:?} for {} (example: {example})", interface.address))
+        Err(TemplateError::InvalidOperand {
+            operation: operation.into(),
+            operand: operand.into(),
+            address: interface.address,
+            example,
+        })
     };
     let number = number(interface.address);
     let hosts = host_mask(interface.prefix, width);
     let signed = || operand.trim_start().starts_with(['+', '-']).then(|| operand.trim().parse::<i64>().ok()).flatten();
+
     let (result, prefix) = match operation.to_lowercase().as_str() {
         "address" => {
-            let Some(step) = signed() else { return wrong() };
-            (number.wrapping_add_signed(step.into()) & whole(width), interface.prefix)
+            let Some(step) = signed() else { return invalid() };
+            (number.wrapping_add_signed(step.into()) & full_mask(width), interface.prefix)
         }
         "network" => {
-            let Some(step) = signed() else { return wrong() };
+            let Some(step) = signed() else { return invalid() };
             let place = 0_u128.wrapping_add_signed(step.into()) & hosts;
             ((number & !hosts) | place, interface.prefix)
         }
         "mask" => {
             let prefix = operand.parse::<u8>().ok().filter(|prefix| u32::from(*prefix) <= width);
-            let Some(prefix) = prefix else { return wrong() };
+            let Some(prefix) = prefix else { return invalid() };
             (number & !host_mask(prefix, width), prefix.min(interface.prefix))
         }
-        _ => return Err(format!("math: unknown operation {operation:?} (there are address, network and mask)")),
+        _ => return Err(TemplateError::UnknownOperation(operation.into())),
     };
     Ok(Interface { address: with_number(interface.address, result), prefix, ..interface })
 }
@@ -133,11 +137,11 @@ fn with_number(address: IpAddr, number: u128) -> IpAddr {
     }
 }
 
-fn whole(width: u32) -> u128 {
+fn full_mask(width: u32) -> u128 {
     u128::MAX >> (128 - width)
 }
 
 /// The mask of the host part of an address.
 fn host_mask(prefix: u8, width: u32) -> u128 {
-    whole(width).checked_shr(u32::from(prefix)).unwrap_or(0)
+    full_mask(width).checked_shr(u32::from(prefix)).unwrap_or(0)
 }

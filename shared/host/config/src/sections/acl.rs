@@ -9,7 +9,7 @@ use smol_str::SmolStr;
 use crate::{error::ConfigError, layer::Partial, stanzas::Stanzas};
 
 /// Default of `policy_ttl`: how old a sidecar's copy of tokens and policies may be before `down_policy` applies.
-const STALENESS: Duration = Duration::from_secs(30);
+const POLICY_TTL: Duration = Duration::from_secs(30);
 
 /// The ACL settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub struct Acl {
     pub tokens: OwnTokens,
     /// The secret of a token with all permissions, which the first leader creates; none: no such token.
     pub initial_management: Credential,
-    /// The same for a token that answers DNS.
+    /// The secret of a token for DNS, which the first leader creates; none: no such token.
     pub initial_dns: Credential,
     /// Whether tokens that are set while the agent runs are stored in the data directory.
     pub keeps_tokens: bool,
@@ -28,7 +28,7 @@ pub struct Acl {
     pub replicates_tokens: bool,
 }
 
-/// Reads the keys of `acl_policy_ttl` in the stanza. The lowest value applies, not the one of the first key.
+/// Reads the keys of `acl_policy_ttl` in the stanza. The lowest value applies, not the first key's.
 pub(crate) fn policy_ttl(file: &mut Stanzas<'_>) -> Result<Option<Duration>, DefinitionError> {
     let Some(acl) = file.get("acl")? else { return Ok(None) };
     let ttl =
@@ -58,6 +58,7 @@ pub(crate) fn acl(given: &Partial, datacenter: &str, node_name: &str, is_server:
             return Err(ConfigError::setting("acl.down_policy", problem));
         }
     };
+
     let primary = given.primary_datacenter.clone().unwrap_or_default().to_lowercase();
     let is_secondary = !primary.is_empty() && !primary.eq_ignore_ascii_case(datacenter);
     let replicates_tokens = given.acl_token_replication.unwrap_or(false);
@@ -67,7 +68,7 @@ pub(crate) fn acl(given: &Partial, datacenter: &str, node_name: &str, is_server:
             enabled,
             allows_by_default,
             down_policy,
-            policy_ttl: given.acl_policy_ttl.unwrap_or(STALENESS),
+            policy_ttl: given.acl_policy_ttl.unwrap_or(POLICY_TTL),
             is_sidecar: !is_server,
             lacks_global_tokens: is_server && is_secondary && !replicates_tokens,
             key_list_policy: given.acl_key_list_policy.unwrap_or(false),

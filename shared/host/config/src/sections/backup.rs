@@ -41,24 +41,25 @@ pub(crate) fn backup(given: &Partial, dev: bool, host: Host) -> Resolved<Option<
         let problem = format!("{} is too short (give at least \"1s\", or \"0s\" for no backups)", show(interval));
         return Err(ConfigError::setting("backup.interval", problem));
     }
+
     let retain = NonZeroUsize::new(given.backup_retain.unwrap_or(RETAIN));
     let data_dir = given.data_dir.as_ref();
-    let wrong = |problem: String| ConfigError::setting("backup.path", problem);
+    let invalid = |problem: String| ConfigError::setting("backup.path", problem);
     let path = bucket.url.as_str();
     let place = if path.starts_with("s3://") {
         BucketAccess::open(&bucket, &host.variable).map_err(|problem| ConfigError::setting("backup", problem))?;
         BackupPlace::Bucket(bucket)
     } else if path.contains("://") {
         let path = lictor_net::outbound::without_passwords(path);
-        return Err(wrong(format!("{path:?} is not supported (give a directory, or s3://BUCKET/FOLDER)")));
+        return Err(invalid(format!("{path:?} is not supported (give a directory, or s3://BUCKET/FOLDER)")));
     } else if bucket.endpoint.is_some() {
-        return Err(wrong(format!("{path:?} is not at the endpoint of backup.s3 (write s3://BUCKET/FOLDER)")));
+        return Err(invalid(format!("{path:?} is not at the endpoint of backup.s3 (write s3://BUCKET/FOLDER)")));
     } else if bucket.encryption.is_some() {
-        return Err(wrong(format!(
+        return Err(invalid(format!(
             "{path:?} is no bucket, so it has no server-side encryption (write s3://BUCKET/FOLDER)"
         )));
     } else if path.is_empty() {
-        let missing = || wrong("is missing, and this server has no data directory (give a directory)".into());
+        let missing = || invalid("is missing, and this server has no data directory (give a directory)".into());
         BackupPlace::Directory(data_dir.filter(|_| !dev).ok_or_else(missing)?.join(DIRECTORY))
     } else {
         BackupPlace::Directory(path.into())

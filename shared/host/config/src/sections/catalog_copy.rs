@@ -10,7 +10,6 @@ const MAX_PREFETCHED: usize = 1024;
 /// How much of the catalog a sidecar copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CatalogCopy {
-    /// What it copies.
     pub mode: CopyMode,
     /// Services that it copies whether they are used or not. A name that ends in `*` matches by prefix.
     pub prefetch: Vec<SmolStr>,
@@ -37,10 +36,11 @@ pub(crate) fn catalog_copy(given: &Partial) -> Result<CatalogCopy, ConfigError> 
             return Err(ConfigError::setting("catalog_copy.mode", problem));
         }
     };
-    let wrong = |problem: String| Err(ConfigError::setting("catalog_copy.prefetch", problem));
+
+    let invalid = |problem: String| Err(ConfigError::setting("catalog_copy.prefetch", problem));
     let prefetch = given.catalog_copy_prefetch.clone();
     if prefetch.len() > MAX_PREFETCHED {
-        return wrong(format!(
+        return invalid(format!(
             "{} services, more than {MAX_PREFETCHED} (use prefixes, such as \"db-*\")",
             prefetch.len()
         ));
@@ -49,7 +49,7 @@ pub(crate) fn catalog_copy(given: &Partial) -> Result<CatalogCopy, ConfigError> 
         !name.trim_end_matches('*').is_empty() && name.find('*').is_none_or(|at| at + 1 == name.len())
     };
     if let Some(name) = prefetch.iter().find(|name| !is_valid(name)) {
-        return wrong(format!("invalid value {name:?} (give a service's name or a prefix, such as \"db-*\")"));
+        return invalid(format!("invalid value {name:?} (give a service's name or a prefix, such as \"db-*\")"));
     }
     Ok(CatalogCopy { mode, prefetch })
 }

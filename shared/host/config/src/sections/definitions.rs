@@ -27,6 +27,7 @@ pub fn review(what: &str, written: &Value, partial: &mut Partial) {
         "" => text(&["id", "checkid"]),
         name => name,
     };
+
     for (key, value) in fields {
         match (fold(key).as_str(), value) {
             (folded, _) if IGNORED_KEYS.contains(&folded) => {
@@ -55,33 +56,30 @@ pub fn review(what: &str, written: &Value, partial: &mut Partial) {
 
 /// Keeps the last service and the last check of each ID. Top-level checks come after the checks of services.
 pub fn remove_repeated_ids(given: &mut Partial) {
-    let services = given.services.iter().map(|definition| {
-        let id = &definition.service.id;
-        (id.key(), id.as_str(), &definition.file)
-    });
-    let mut stays = last_ones("service", services, &mut given.warnings).into_iter();
+    let services = given.services.iter().map(|definition| (definition.service.id.as_str(), &definition.file));
+    let mut stays = mark_last_definitions("service", services, &mut given.warnings).into_iter();
     given.services.retain(|_| stays.next() == Some(true));
 
     let nested = given.services.iter().flat_map(|definition| &definition.checks);
-    let checks = nested.chain(&given.checks).map(|check| (check.id.key(), check.id.as_str(), &check.file));
-    let mut stays = last_ones("check", checks, &mut given.warnings).into_iter();
+    let checks = nested.chain(&given.checks).map(|check| (check.id.as_str(), &check.file));
+    let mut stays = mark_last_definitions("check", checks, &mut given.warnings).into_iter();
     for definition in &mut given.services {
         definition.checks.retain(|_| stays.next() == Some(true));
     }
     given.checks.retain(|_| stays.next() == Some(true));
 }
 
-/// Returns for each definition whether it is the last one with its ID, and warns about the others.
-fn last_ones<'a>(
+/// Returns for each definition (its ID and file) whether it is the last with that ID, and warns about the others.
+fn mark_last_definitions<'a>(
     what: &str,
-    definitions: impl Iterator<Item = (Key, &'a str, &'a SmolStr)>,
+    definitions: impl Iterator<Item = (&'a str, &'a SmolStr)>,
     warnings: &mut Vec<String>,
 ) -> Vec<bool> {
     let mut last: BTreeMap<Key, (usize, &SmolStr)> = BTreeMap::new();
     let mut stays = Vec::new();
-    for (number, (key, id, file)) in definitions.enumerate() {
+    for (number, (id, file)) in definitions.enumerate() {
         stays.push(true);
-        let Some((earlier, first)) = last.insert(key, (number, file)) else { continue };
+        let Some((earlier, first)) = last.insert(Key::new(id), (number, file)) else { continue };
         stays[earlier] = false;
         let place = if first == file { String::new() } else { format!(", not the one in {first}") };
         warnings.push(format!(

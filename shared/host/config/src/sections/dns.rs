@@ -197,9 +197,9 @@ pub(crate) fn dns_settings(
     };
     let alt_domain = domain("-alt-domain", &given.alt_domain)?;
     let domain = domain("-domain", &given.domain)?.unwrap_or(default.domain);
-    let ours = Vec::from_iter(alt_domain.iter().chain([&domain]));
-    let recursors = recursors::recursors(given, &ours, listen, host)?;
-    let zone_files = zone_files(given, &ours)?;
+    let own_domains = Vec::from_iter(alt_domain.iter().chain([&domain]));
+    let recursors = recursors::recursors(given, &own_domains, listen, host)?;
+    let zone_files = zone_files(given, &own_domains)?;
     Ok(Settings {
         domain,
         alt_domain,
@@ -234,12 +234,12 @@ pub(crate) fn dns_settings(
     })
 }
 
-fn zone_files(given: &Partial, ours: &[&Name]) -> Resolved<BTreeMap<Name, PathBuf>> {
+fn zone_files(given: &Partial, own_domains: &[&Name]) -> Resolved<BTreeMap<Name, PathBuf>> {
     let mut files = BTreeMap::new();
     for (text, path) in &given.zone_files {
         let problem = |why: &str| ConfigError::setting("dns_config.zone_files", format!("{text:?} {why}"));
         let origin = recursors::host_name(text).ok_or_else(|| problem("is not a domain (such as corp.example)"))?;
-        if let Some(own) = ours.iter().find(|own| own.zone_of(&origin)) {
+        if let Some(own) = own_domains.iter().find(|own| own.zone_of(&origin)) {
             return Err(problem(&format!("is in {own}, which the catalog answers (choose another domain)")));
         }
         if files.insert(origin, path.as_str().into()).is_some() {

@@ -81,16 +81,17 @@ fn invitation(given: &Partial) -> Result<Option<Invitation>, ConfigError> {
 /// Adds the settings that an invitation determines.
 pub(crate) fn with_invitation(mut given: Partial) -> Result<Partial, ConfigError> {
     let Some(invitation) = invitation(&given)? else { return Ok(given) };
-    let wrong = |problem: String| Err(ConfigError::setting("-invitation", problem));
+    let invalid = |problem: String| Err(ConfigError::setting("-invitation", problem));
     if given.server.or(given.dev) == Some(true) {
-        return wrong("only sidecars join with an invitation (remove it, or -server and -dev)".into());
+        return invalid("only sidecars join with an invitation (remove it, or -server and -dev)".into());
     }
     if given.requests_settings == Some(true) {
-        return wrong("cannot be combined with auto_config.enabled (remove one of them)".into());
+        return invalid("cannot be combined with auto_config.enabled (remove one of them)".into());
     }
     if given.data_dir.is_none() {
-        return wrong("the agent must store what it receives (add -data-dir)".into());
+        return invalid("the agent must store what it receives (add -data-dir)".into());
     }
+
     for (key, own, invited) in [
         ("datacenter", &mut given.datacenter, Some(invitation.datacenter)),
         ("domain", &mut given.domain, Some(invitation.domain)),
@@ -99,7 +100,7 @@ pub(crate) fn with_invitation(mut given: Partial) -> Result<Partial, ConfigError
         let Some(invited) = invited else { continue };
         let own = own.get_or_insert_with(|| invited.as_str().into());
         if !own.trim_end_matches('.').eq_ignore_ascii_case(invited.trim_end_matches('.')) {
-            return wrong(format!("it is for {key} = {invited:?}, not {own:?} (remove that setting)"));
+            return invalid(format!("it is for {key} = {invited:?}, not {own:?} (remove that setting)"));
         }
     }
     given.tls.insert("tls.internal_rpc.verify_server_hostname".into(), "true".into());
@@ -118,6 +119,7 @@ pub(crate) fn enrollment(given: &Partial, is_server: bool, host: Host) -> Result
         let problem = "cannot be combined with auto_config.enabled, which includes it (remove one of them)";
         return Err(ConfigError::setting("auto_encrypt.tls", problem));
     }
+
     let introductions = given.introductions.clone().filter(|_| given.accepts_introductions == Some(true));
     let request = || {
         let introduction = settings.then(|| introduction(given, host)).transpose()?;
@@ -145,6 +147,7 @@ fn introduction(given: &Partial, host: Host) -> Result<Introduction, ConfigError
         ConfigError::setting("auto_config.enabled", problem)
     };
     let token = token.ok_or_else(missing)?;
+
     if given.enrollment_servers.is_empty() {
         return Err(ConfigError::setting(
             "auto_config.enabled",

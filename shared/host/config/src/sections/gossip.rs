@@ -50,6 +50,7 @@ pub(crate) fn gossip(given: &Partial) -> Result<Gossip, ConfigError> {
         let problem = format!("{share} is out of range (give 0 to 1; 1: no limit)");
         return Err(ConfigError::setting("failing_nodes_share", problem));
     }
+
     Ok(Gossip {
         failing_nodes_share: share,
         key: key.map_err(|error| ConfigError::setting("encrypt", error.to_string()))?,

@@ -9,7 +9,7 @@ use crate::{error::ConfigError, layer::Partial};
 
 /// A response header for clients: the addresses of nodes in
 /// other datacenters are WAN addresses (`translate_wan_addrs`).
-const TRANSLATES: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
+const TRANSLATE_ADDRESSES: HeaderName = HeaderName::from_static("x-consul-translate-addresses");
 /// Default limit on the total size of a request's headers, in bytes.
 const HEADERS_BYTES: usize = 32 * 1024;
 /// Default limit on the value of a key and on the body of a transaction, in bytes.
@@ -81,7 +81,6 @@ pub struct Access {
 /// The settings of the page (`ui_config`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// Whether the page is enabled.
     pub is_on: bool,
     /// Its path, which starts and ends with a slash.
     pub path: String,
@@ -120,6 +119,7 @@ pub(crate) fn access(given: &Partial) -> Result<Access, ConfigError> {
         text.parse()
             .map_err(|error: NoNetwork| ConfigError::setting("http_config.allow_write_http_from", error.to_string()))
     };
+
     if let Some(path) = given.http_block_endpoints.iter().find(|path| !path.starts_with('/')) {
         let problem = format!("invalid path {path:?} (start it with a slash: /v1/agent)");
         return Err(ConfigError::setting("http_config.block_endpoints", problem));
@@ -127,7 +127,7 @@ pub(crate) fn access(given: &Partial) -> Result<Access, ConfigError> {
     let mut response_headers =
         given.http_response_headers.iter().map(header).collect::<Result<Vec<_>, ConfigError>>()?;
     if given.translate_wan_addrs == Some(true) {
-        response_headers.push((TRANSLATES, HeaderValue::from_static("true")));
+        response_headers.push((TRANSLATE_ADDRESSES, HeaderValue::from_static("true")));
     }
     Ok(Access {
         blocked: given.http_block_endpoints.clone(),
@@ -146,6 +146,7 @@ pub(crate) fn page(given: &Partial, dev: bool) -> Result<Page, ConfigError> {
         let problem = format!("invalid path {path:?} for the page (letters, digits, dashes; not /v1: try /ui/)");
         return Err(ConfigError::setting("ui_config.content_path", problem));
     }
+
     let dashboard = given.ui_dashboards.get("service").map_or("", SmolStr::as_str);
     if !dashboard.is_empty() && !dashboard.starts_with("http://") && !dashboard.starts_with("https://") {
         let problem = format!("invalid URL {dashboard:?} (start it with http:// or https://)");
@@ -160,6 +161,7 @@ pub(crate) fn unix_sockets(given: &Partial, are_used: bool) -> Result<Ownership,
     if !are_used {
         return Ok(Ownership::default());
     }
+
     let mode = given.unix_mode.as_deref().map(|text| {
         let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o777);
         mode.ok_or_else(|| {

@@ -22,7 +22,7 @@ const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
 /// The burst of requests to the servers if their rate is limited, as in Consul.
 const RPC_BURST: u32 = 1000;
 /// How long a gRPC client may take until its first message.
-const APPLICATION_FIRST_WORDS: Duration = Duration::from_secs(10);
+const GRPC_HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// Connections per address to the gRPC interface: a quarter of all, because nearly all clients are on the host itself.
 const GRPC_CONNECTIONS_PER_CLIENT: usize = 256;
 /// Watch streams per address: half of all, for the same reason.
@@ -47,13 +47,13 @@ const RECURSION_NETWORKS: [&str; 9] = [
 ];
 
 pub(crate) fn http(given: &Partial) -> Resolved<Limits> {
-    let usual = Limits::default();
-    let kv_value_bytes = given.kv_max_value_size.unwrap_or(usual.kv_value_bytes);
+    let default = Limits::default();
+    let kv_value_bytes = given.kv_max_value_size.unwrap_or(default.kv_value_bytes);
     // As in Consul, a transaction may be as large as a value.
-    let transaction_bytes = given.txn_max_req_len.unwrap_or(usual.transaction_bytes).max(kv_value_bytes);
+    let transaction_bytes = given.txn_max_req_len.unwrap_or(default.transaction_bytes).max(kv_value_bytes);
     // Zero selects the default, as in Consul.
-    let headers_bytes = given.http_max_header_bytes.filter(|bytes| *bytes > 0).unwrap_or(usual.headers_bytes);
-    let memory_per_client = of_client(given.request_memory_per_client, usual.memory_per_client);
+    let headers_bytes = given.http_max_header_bytes.filter(|bytes| *bytes > 0).unwrap_or(default.headers_bytes);
+    let memory_per_client = per_client_limit(given.request_memory_per_client, default.memory_per_client);
     if memory_per_client < LEAST_MEMORY_BYTES {
         let problem = format!("{memory_per_client} bytes are too few (give {LEAST_MEMORY_BYTES} or more)");
         return Err(ConfigError::setting("limits.request_memory_per_client", problem));
@@ -61,10 +61,10 @@ pub(crate) fn http(given: &Partial) -> Resolved<Limits> {
 
     Ok(Limits {
         memory_per_client,
-        connections_per_client: of_client(given.http_max_conns_per_client, usual.connections_per_client),
+        connections_per_client: per_client_limit(given.http_max_conns_per_client, default.connections_per_client),
         kv_value_bytes: kv_value_bytes.min(LARGEST_REQUEST_BYTES),
         transaction_bytes: transaction_bytes.min(LARGEST_REQUEST_BYTES),
-        transaction_operations: given.txn_max_ops.unwrap_or(usual.transaction_operations),
+        transaction_operations: given.txn_max_ops.unwrap_or(default.transaction_operations),
         headers_bytes: headers_bytes.min(LARGEST_HEADERS_BYTES),
         watches_per_client: given.http_max_watches_per_client.filter(|count| *count > 0),
         rate_per_client: rate(
@@ -77,7 +77,7 @@ pub(crate) fn http(given: &Partial) -> Resolved<Limits> {
             given.http_rate_per_token,
             given.http_burst_per_token,
         )?,
-        ..usual
+        ..default
     })
 }
 
@@ -88,15 +88,15 @@ pub(crate) fn warnings(given: &Partial) -> impl Iterator<Item = String> {
         ("limits.txn_max_req_len", given.txn_max_req_len, LARGEST_REQUEST_BYTES),
         ("http_config.max_header_bytes", given.http_max_header_bytes, LARGEST_HEADERS_BYTES),
     ];
-    bounded.into_iter().filter_map(|(setting, given, most)| {
-        let bytes = given.filter(|bytes| *bytes > most && *bytes != usize::MAX)?;
-        Some(format!("{setting}: {bytes} bytes exceed the maximum; using {most}"))
+    bounded.into_iter().filter_map(|(setting, given, maximum)| {
+        let bytes = given.filter(|bytes| *bytes > maximum && *bytes != usize::MAX)?;
+        Some(format!("{setting}: {bytes} bytes exceed the maximum; using {maximum}"))
     })
 }
 
 /// A limit per client. 0 means no limit, as in Consul.
-fn of_client(given: Option<usize>, usual: usize) -> usize {
-    if given == Some(0) { usize::MAX } else { given.unwrap_or(usual) }
+fn per_client_limit(given: Option<usize>, default: usize) -> usize {
+    if given == Some(0) { usize::MAX } else { given.unwrap_or(default) }
 }
 
 /// A rate and its burst. The default burst is the number of requests in two seconds.
@@ -119,7 +119,7 @@ fn rate(
 
 pub(crate) fn rpc(given: &Partial) -> Connections {
     Connections {
-        per_client: of_client(given.rpc_max_conns_per_client, RPC_CONNECTIONS_PER_CLIENT),
+        per_client: per_client_limit(given.rpc_max_conns_per_client, RPC_CONNECTIONS_PER_CLIENT),
         first_data_timeout: given.rpc_handshake_timeout.filter(|limit| !limit.is_zero()).unwrap_or(HANDSHAKE_LIMIT),
     }
 }
@@ -130,12 +130,12 @@ pub(crate) fn rpc_rate(given: &Partial) -> Resolved<Option<Rate>> {
 }
 
 pub(crate) fn rpc_timeouts(given: &Partial) -> Timeouts {
+    let default = Timeouts::default();
     // A longer time would overflow a deadline.
-    let usual = Timeouts::default();
     let longest = Duration::from_secs(365 * 24 * 3600);
     Timeouts {
-        hold: given.rpc_hold_timeout.unwrap_or(usual.hold).min(longest),
-        response: given.rpc_client_timeout.filter(|limit| !limit.is_zero()).unwrap_or(usual.response).min(longest),
+        hold: given.rpc_hold_timeout.unwrap_or(default.hold).min(longest),
+        response: given.rpc_client_timeout.filter(|limit| !limit.is_zero()).unwrap_or(default.response).min(longest),
     }
 }
 
@@ -167,13 +167,13 @@ pub(crate) fn requests(given: &Partial) -> Resolved<RequestLimits> {
 
 pub(crate) fn grpc(given: &Partial) -> Connections {
     Connections {
-        per_client: of_client(given.grpc_max_conns_per_client, GRPC_CONNECTIONS_PER_CLIENT),
-        first_data_timeout: APPLICATION_FIRST_WORDS,
+        per_client: per_client_limit(given.grpc_max_conns_per_client, GRPC_CONNECTIONS_PER_CLIENT),
+        first_data_timeout: GRPC_HANDSHAKE_LIMIT,
     }
 }
 
 pub(crate) fn grpc_streams(given: &Partial) -> usize {
-    of_client(given.grpc_max_streams_per_client, GRPC_STREAMS_PER_CLIENT)
+    per_client_limit(given.grpc_max_streams_per_client, GRPC_STREAMS_PER_CLIENT)
 }
 
 /// The limit on UDP responses to one network outside this host; `None`: no limit.
@@ -189,11 +189,11 @@ pub(crate) fn recursion_networks(given: &Partial) -> Resolved<Vec<Network>> {
         // This host may always use recursion.
         given => RECURSION_NETWORKS[..2].iter().copied().chain(given.iter().map(|text| text.as_str())).collect(),
     };
-    let read = |text: &str| text.parse().map_err(|error| wrong(&error));
+    let read = |text: &str| text.parse().map_err(|error| invalid(&error));
     networks.into_iter().map(read).collect()
 }
 
-fn wrong(error: &lictor_base::network::NoNetwork) -> ConfigError {
+fn invalid(error: &lictor_base::network::NoNetwork) -> ConfigError {
     ConfigError::setting("dns_config.recursion_networks", error.to_string())
 }
 
@@ -203,8 +203,8 @@ mod tests {
 
     #[test]
     fn rates_are_off_unless_they_are_asked_for() {
-        let usual = http(&Partial::default()).unwrap();
-        assert_eq!((usual.rate_per_client, usual.rate_per_token, usual.watches_per_client), (None, None, None));
+        let default = http(&Partial::default()).unwrap();
+        assert_eq!((default.rate_per_client, default.rate_per_token, default.watches_per_client), (None, None, None));
         assert_eq!(rpc_rate(&Partial::default()).unwrap(), None);
         let given = Partial { http_rate_per_client: Some(100.0), rpc_rate: Some(-1.0), ..Partial::default() };
         assert_eq!(http(&given).unwrap().rate_per_client, Rate::per_second(100.0, 200));
@@ -235,7 +235,7 @@ mod tests {
     fn recursion_by_client_network() {
         let may =
             |networks: &[Network], text: &str| networks.iter().any(|network| network.contains(text.parse().unwrap()));
-        let usual = recursion_networks(&Partial::default()).unwrap();
+        let default = recursion_networks(&Partial::default()).unwrap();
         for (address, allowed) in [
             ("127.0.0.1", true),
             ("172.17.0.2", true),
@@ -244,7 +244,7 @@ mod tests {
             ("8.8.8.8", false),
             ("2001:db8::1", false),
         ] {
-            assert_eq!(may(&usual, address), allowed, "{address}");
+            assert_eq!(may(&default, address), allowed, "{address}");
         }
         let given = Partial { recursion_networks: vec!["10.1.0.0/16".into()], ..Partial::default() };
         let given = recursion_networks(&given).unwrap();

@@ -34,8 +34,8 @@ pub(crate) const UNIX: &str = "unix://";
 pub(crate) fn bind_address(given: &Partial, dev: bool, host: Host) -> Resolved<IpAddr> {
     match &given.bind_addr {
         Some(text) => {
-            let nowhere = || ConfigError::setting("-bind", format!("{text}: this host has no such address"));
-            ip("-bind", text, host)?.ok_or_else(nowhere)
+            let not_found = || ConfigError::setting("-bind", format!("{text}: this host has no such address"));
+            ip("-bind", text, host)?.ok_or_else(not_found)
         }
         None if dev => Ok(Ipv4Addr::LOCALHOST.into()),
         None => Ok(Ipv4Addr::UNSPECIFIED.into()),
@@ -67,6 +67,7 @@ pub(crate) fn advertise(given: &Partial, bind: IpAddr, host: Host) -> Resolved<I
     if !bind.is_unspecified() {
         return Ok(bind);
     }
+
     let interfaces = host.interfaces("-bind")?;
     match reachable(&interfaces, bind)[..] {
         [one] => Ok(one),
@@ -86,13 +87,13 @@ pub(crate) fn advertise(given: &Partial, bind: IpAddr, host: Host) -> Resolved<I
 fn reachable(interfaces: &[Interface], bind: IpAddr) -> Vec<IpAddr> {
     let up = interfaces.iter().filter(|interface| interface.flags.has(Flags::UP)).map(|interface| interface.address);
     let up: Vec<IpAddr> = up.collect();
-    let is_alone = up.iter().all(IpAddr::is_loopback);
+    let has_no_network = up.iter().all(IpAddr::is_loopback);
     let kinds: [&dyn Fn(&IpAddr) -> bool; 4] = [
         &|address| matches!(address, IpAddr::V4(v4) if v4.is_private()),
         // Shared (RFC 6598) and link-local addresses.
         &|address| address.is_ipv4() && is_reserved(*address) && !address.is_loopback(),
         &|address| bind.is_ipv6() && address.is_ipv6() && is_forwardable(*address) && !is_reserved(*address),
-        &|address| is_alone && address.is_ipv4(),
+        &|address| has_no_network && address.is_ipv4(),
     ];
     let of_kind = |kind: &dyn Fn(&IpAddr) -> bool| up.iter().copied().filter(kind).collect::<Vec<_>>();
     kinds.into_iter().map(of_kind).find(|found| !found.is_empty()).unwrap_or_default()
@@ -100,65 +101,69 @@ fn reachable(interfaces: &[Interface], bind: IpAddr) -> Vec<IpAddr> {
 
 /// All addresses and ports.
 pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host) -> Resolved<Listen> {
-    let client = given.client_addr.as_deref().unwrap_or("127.0.0.1");
-    let needed = |setting, given: Option<i32>, default| {
+    let required_port = |setting, given: Option<i32>, default| {
         let port = port(setting, given, default)?;
         port.ok_or_else(|| ConfigError::setting(setting, "this port cannot be disabled (give 1 to 65535)"))
     };
-    let client = host.expand("-client", client)?;
-    let client = client.as_str();
-    let of = |setting, given: &Option<SmolStr>| {
-        let text = given.as_deref().map(|text| host.expand(setting, text)).transpose()?;
-        Ok::<_, ConfigError>(text.filter(|text| !text.trim().is_empty()))
-    };
-    let http = of("addresses.http", &given.http_addr)?;
-    let dns = of("addresses.dns", &given.dns_addr)?;
-    let grpc = of("addresses.grpc", &given.grpc_addr)?;
-    let grpc_port = port("-grpc-port", given.grpc_port, GRPC_PORT)?;
-    let bound = |setting, given: &Option<SmolStr>| {
+    let gossip_address = |setting, given: &Option<SmolStr>| {
         let address = given.as_deref().map(|text| ip(setting, text, host)).transpose()?;
         Ok::<_, ConfigError>(address.flatten().unwrap_or(bind))
     };
+
+    // An interface without addresses of its own listens on the client addresses.
+    let client = host.expand("-client", given.client_addr.as_deref().unwrap_or("127.0.0.1"))?;
+    let addresses = |setting, given: &Option<SmolStr>| {
+        let text = given.as_deref().map(|text| host.expand(setting, text)).transpose()?;
+        Ok::<_, ConfigError>(text.filter(|text| !text.trim().is_empty()).unwrap_or_else(|| client.clone()))
+    };
+    let http = addresses("addresses.http", &given.http_addr)?;
+    let dns = addresses("addresses.dns", &given.dns_addr)?;
+    let grpc = addresses("addresses.grpc", &given.grpc_addr)?;
+    let grpc_port = port("-grpc-port", given.grpc_port, GRPC_PORT)?;
+
     let http_port = port("-http-port", given.http_port, HTTP_PORT)?;
-    let http = http.as_deref().unwrap_or(client).split_whitespace();
+    let http = http.split_whitespace();
     let (http_paths, http): (Vec<_>, Vec<_>) = http.partition(|text| text.starts_with(UNIX));
     let http_paths: Vec<PathBuf> = match http_port {
         Some(_) => http_paths.into_iter().map(|text| text.trim_start_matches(UNIX).into()).collect(),
         None => Vec::new(),
     };
-    let https = of("addresses.https", &given.https_addr)?;
+
+    // Ports with TLS stay closed without a certificate.
+    let https = addresses("addresses.https", &given.https_addr)?;
     let https_port = given.https_port.map_or(Ok(None), |given| port("-https-port", Some(given), 0))?;
     let https_port = https_port.filter(|_| tls::has_certificate(given, "https"));
-    let grpc_tls = of("addresses.grpc_tls", &given.grpc_tls_addr)?;
+    let grpc_tls = addresses("addresses.grpc_tls", &given.grpc_tls_addr)?;
     let grpc_tls_is_wanted = given.grpc_tls_port.is_some() || given.grpc_tls_addr.is_some();
     let grpc_tls_port = match (grpc_tls_is_wanted || is_server) && tls::has_certificate(given, "grpc") {
         true => port("-grpc-tls-port", given.grpc_tls_port, GRPC_TLS_PORT)?,
         false => None,
     };
-    let encrypted_dns = of("addresses.dns_encrypted", &given.dns_encrypted_addr)?;
-    let encrypted_dns = |setting, said_port: Option<i32>| {
-        let port = said_port.map_or(Ok(None), |number| port(setting, Some(number), 0))?;
+    let encrypted_dns = addresses("addresses.dns_encrypted", &given.dns_encrypted_addr)?;
+    let encrypted_dns = |setting, given_port: Option<i32>| {
+        let port = given_port.map_or(Ok(None), |number| port(setting, Some(number), 0))?;
         let port = port.filter(|_| tls::has_certificate(given, "dns"));
-        sockets("addresses.dns_encrypted", encrypted_dns.as_deref().unwrap_or(client), port)
+        sockets("addresses.dns_encrypted", &encrypted_dns, port)
     };
+
     Ok(Listen {
         bind,
-        serf_lan_bind: bound("-serf-lan-bind", &given.serf_lan_addr)?,
-        serf_wan_bind: bound("-serf-wan-bind", &given.serf_wan_addr)?,
-        serf_lan: needed("-serf-lan-port", given.serf_lan_port, SERF_LAN_PORT)?,
+        serf_lan_bind: gossip_address("-serf-lan-bind", &given.serf_lan_addr)?,
+        serf_wan_bind: gossip_address("-serf-wan-bind", &given.serf_wan_addr)?,
+        serf_lan: required_port("-serf-lan-port", given.serf_lan_port, SERF_LAN_PORT)?,
         serf_wan: port("-serf-wan-port", given.serf_wan_port, SERF_WAN_PORT)?.unwrap_or(0),
-        server: needed("-server-port", given.server_port, SERVER_PORT)?,
+        server: required_port("-server-port", given.server_port, SERVER_PORT)?,
         http: sockets("addresses.http", &http.join(" "), http_port)?,
         unix_sockets: http::unix_sockets(given, !http_paths.is_empty())?,
         http_paths,
-        dns: dns_sockets(dns.as_deref().unwrap_or(client), port("-dns-port", given.dns_port, DNS_PORT)?)?,
+        dns: dns_sockets(&dns, port("-dns-port", given.dns_port, DNS_PORT)?)?,
         dns_tls: encrypted_dns("ports.dns_tls", given.dns_tls_port)?,
         dns_https: encrypted_dns("ports.dns_https", given.dns_https_port)?,
         dns_quic: encrypted_dns("ports.dns_quic", given.dns_quic_port)?,
-        grpc: sockets("addresses.grpc", grpc.as_deref().unwrap_or(client), grpc_port)?,
+        grpc: sockets("addresses.grpc", &grpc, grpc_port)?,
         grpc_is_wanted: given.grpc_port.is_some() || given.grpc_addr.is_some(),
-        https: sockets("addresses.https", https.as_deref().unwrap_or(client), https_port)?,
-        grpc_tls: sockets("addresses.grpc_tls", grpc_tls.as_deref().unwrap_or(client), grpc_tls_port)?,
+        https: sockets("addresses.https", &https, https_port)?,
+        grpc_tls: sockets("addresses.grpc_tls", &grpc_tls, grpc_tls_port)?,
         grpc_tls_is_wanted,
     })
 }
@@ -205,9 +210,9 @@ fn dns_sockets(addresses: &str, port: Option<u16>) -> Resolved<Vec<SocketAddr>> 
 
 /// The addresses for specific networks, which may be templates.
 pub(crate) fn tagged_addresses(given: &Partial, host: Host) -> Resolved<Meta> {
-    let of = |(network, address): (&SmolStr, &SmolStr)| {
+    let resolve = |(network, address): (&SmolStr, &SmolStr)| {
         let setting = if network == "wan" { "-advertise-wan" } else { "tagged_addresses" };
         Ok(ip(setting, address, host)?.map(|address| (network.clone(), address.to_string().into())))
     };
-    given.tagged_addresses.iter().filter_map(|tagged| of(tagged).transpose()).collect()
+    given.tagged_addresses.iter().filter_map(|tagged| resolve(tagged).transpose()).collect()
 }

@@ -110,14 +110,19 @@ pub enum RecursorStrategy {
 }
 
 /// The recursors, without duplicates. The agent's own DNS addresses are ignored, since queries would loop.
-pub(super) fn recursors(given: &Partial, ours: &[&Name], listen: &Listen, host: Host) -> Resolved<Vec<Recursor>> {
+pub(super) fn recursors(
+    given: &Partial,
+    own_domains: &[&Name],
+    listen: &Listen,
+    host: Host,
+) -> Resolved<Vec<Recursor>> {
     let mut recursors = Vec::new();
     let expanded = |text: &SmolStr| host.expand("recursors", text);
     let written = given.recursors.iter().map(expanded).collect::<Resolved<Vec<String>>>()?;
     for text in written.iter().flat_map(|text| text.split_whitespace()) {
         let problem = |why: String| ConfigError::setting("recursors", format!("{text:?} {why}"));
         let recursor = text.parse::<Recursor>().map_err(|error| problem(error.to_string()))?;
-        if let Some(own) = ours.iter().find(|own| own.zone_of(&recursor.domain)) {
+        if let Some(own) = own_domains.iter().find(|own| own.zone_of(&recursor.domain)) {
             return Err(problem(format!("would never be asked, because this agent answers for {own} (remove it)")));
         }
         let is_own =

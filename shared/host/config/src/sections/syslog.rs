@@ -4,7 +4,7 @@ use crate::{Syslog, error::ConfigError, layer::Partial};
 
 const FACILITY: &str = "LOCAL0";
 const SOCKET: &str = "/dev/log";
-/// The facilities by number (RFC 3164, section 4.1.1), with the names that Consul accepts. 12 to 15 have none.
+/// The facilities by number (RFC 3164, section 4.1.1), with the names that Consul accepts. 12 to 15 are unnamed.
 const FACILITIES: [&str; 24] = [
     "KERN", "USER", "MAIL", "DAEMON", "AUTH", "SYSLOG", "LPR", "NEWS", "UUCP", "CRON", "AUTHPRIV", "FTP", "", "", "",
     "", "LOCAL0", "LOCAL1", "LOCAL2", "LOCAL3", "LOCAL4", "LOCAL5", "LOCAL6", "LOCAL7",

@@ -16,10 +16,17 @@ const UNIX: &str = "unix://";
 /// The metrics with Consul's names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Telemetry {
-    /// The names.
     pub naming: Naming,
     /// The servers that receive them.
     pub sinks: Vec<Sink>,
+}
+
+/// An invalid address of a sink.
+#[derive(Debug, thiserror::Error)]
+#[error("telemetry.{key}: {address:?} has no port, so no metrics are sent (give HOST:PORT, such as 127.0.0.1:8125)")]
+struct MissingPort {
+    key: &'static str,
+    address: String,
 }
 
 /// Resolves the settings.
@@ -35,6 +42,7 @@ pub(crate) fn telemetry(given: &Partial) -> Telemetry {
     ];
     let sinks =
         sinks.into_iter().filter_map(|(name, address, dialect)| Some(Sink { name, address: address?, dialect }));
+
     let shows_host = !given.disable_hostname.unwrap_or(false);
     let naming = Naming {
         host: shows_host.then(host::name).filter(|name| !name.is_empty()),
@@ -53,18 +61,18 @@ pub(crate) fn warnings(given: &Partial) -> impl Iterator<Item = String> {
     let rules = rules.map(|text| {
         format!("telemetry.prefix_filter: {text:?} has no effect (begin it with + or -, such as \"-consul.http\")")
     });
-    addresses.into_iter().flatten().chain(rules)
+    addresses.into_iter().flatten().map(|error| error.to_string()).chain(rules)
 }
 
-fn statsd(given: &Partial) -> Result<Option<String>, String> {
+fn statsd(given: &Partial) -> Result<Option<String>, MissingPort> {
     given.statsd_address.as_deref().map(|text| host_and_port("statsd_address", text)).transpose()
 }
 
-fn statsite(given: &Partial) -> Result<Option<String>, String> {
+fn statsite(given: &Partial) -> Result<Option<String>, MissingPort> {
     given.statsite_address.as_deref().map(|text| host_and_port("statsite_address", text)).transpose()
 }
 
-fn dogstatsd(given: &Partial) -> Result<Option<Address>, String> {
+fn dogstatsd(given: &Partial) -> Result<Option<Address>, MissingPort> {
     let address = |text: &str| match text.strip_prefix(UNIX) {
         Some(path) => Ok(Address::Unix(path.into())),
         None => host_and_port("dogstatsd_addr", text).map(Address::Udp),
@@ -72,15 +80,13 @@ fn dogstatsd(given: &Partial) -> Result<Option<Address>, String> {
     given.dogstatsd_addr.as_deref().map(address).transpose()
 }
 
-fn host_and_port(key: &str, text: &str) -> Result<String, String> {
+fn host_and_port(key: &'static str, text: &str) -> Result<String, MissingPort> {
     let parts = text.rsplit_once(':').filter(|(host, _)| !host.contains(':') || host.ends_with(']'));
     if parts.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0)) {
         // As in Go, an address without a host is this host's.
         return Ok(if text.starts_with(':') { format!("localhost{text}") } else { text.into() });
     }
-    Err(format!(
-        "telemetry.{key}: {text:?} has no port, so no metrics are sent (give HOST:PORT, such as 127.0.0.1:8125)"
-    ))
+    Err(MissingPort { key, address: text.into() })
 }
 
 /// A rule of the filter: a prefix, and whether the metrics are reported.

@@ -81,7 +81,7 @@ impl InterfaceSettings<'_> {
     }
 
     /// The key that enables a flag, or `None` if the flag is off.
-    fn on(&self, key: &str) -> Option<String> {
+    fn enabling_key(&self, key: &str) -> Option<String> {
         self.get(key).filter(|(_, value)| value == "true").map(|(key, _)| key)
     }
 
@@ -102,8 +102,8 @@ impl InterfaceSettings<'_> {
     fn interface(&self) -> Result<Interface, ConfigError> {
         let pair = self.file("cert_file").zip(self.file("key_file"));
         let pair = pair.map(|(certificate, key)| Pair { certificate, key });
-        let incoming = self.on("verify_incoming");
-        let outgoing = self.on("verify_outgoing");
+        let incoming = self.enabling_key("verify_incoming");
+        let outgoing = self.enabling_key("verify_outgoing");
         let interface = Interface {
             ca_file: self.file("ca_file"),
             ca_path: self.file("ca_path"),
@@ -112,6 +112,7 @@ impl InterfaceSettings<'_> {
             verify_outgoing: outgoing.is_some(),
             min_version: self.min_version()?,
         };
+
         // The servers also issue the certificates of the CAs.
         let is_issued = requests_certificate(self.partial);
         let verifying = incoming.clone().or(outgoing);
@@ -151,6 +152,7 @@ pub fn warnings(given: &Partial) -> Vec<String> {
             ));
         }
     }
+
     for interface in ["internal_rpc", "https", "grpc", "dns"] {
         let given = InterfaceSettings { partial: given, interface };
         for (file, other) in [("cert_file", "key_file"), ("key_file", "cert_file")] {
@@ -170,13 +172,14 @@ pub fn settings(given: &Partial, datacenter: &str, domain: &str, listen: &Listen
     let open = |interface, is_open: bool| is_open.then(|| of(interface).interface()).transpose();
     let rpc = of("internal_rpc");
     let internal_rpc = rpc.interface()?;
-    let verify_server_hostname = rpc.on("verify_server_hostname");
+    let verify_server_hostname = rpc.enabling_key("verify_server_hostname");
     if let Some(key) =
         verify_server_hostname.as_ref().filter(|_| !internal_rpc.has_ca() && !requests_certificate(given))
     {
         let problem = "verifying servers requires a CA (set ca_file or ca_path)";
         return Err(ConfigError::setting(key.clone(), problem));
     }
+
     Ok(Settings {
         datacenter: datacenter.to_lowercase(),
         domain: domain.trim_end_matches('.').to_lowercase(),

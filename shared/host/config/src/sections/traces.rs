@@ -41,11 +41,13 @@ pub(crate) fn traces(given: &Partial) -> Result<Option<Traces>, ConfigError> {
     if !(0.0..=1.0).contains(&ratio) {
         return Err(ConfigError::setting("traces.sample_ratio", format!("{ratio} is out of range (0 to 1)")));
     }
+
     let Some(endpoint) = &given.otlp_endpoint else { return Ok(None) };
-    let (host, port, secured) = parse(endpoint).ok_or_else(|| {
+    let Collector { host, port, secured } = parse(endpoint).ok_or_else(|| {
         let problem = format!("invalid collector address {endpoint:?} (try http://127.0.0.1:{PORT})");
         ConfigError::setting("traces.otlp_endpoint", problem)
     })?;
+
     let header = |(name, value): (&smol_str::SmolStr, &smol_str::SmolStr)| {
         let problem = || {
             // The value may be a secret.
@@ -60,14 +62,22 @@ pub(crate) fn traces(given: &Partial) -> Result<Option<Traces>, ConfigError> {
     Ok(Some(Traces { host, port, secured, ratio, headers }))
 }
 
-/// Parses an endpoint into host, port, and whether to use TLS.
-fn parse(endpoint: &str) -> Option<(String, u16, bool)> {
+/// The parts of `traces.otlp_endpoint`.
+#[derive(Debug, PartialEq)]
+struct Collector {
+    host: String,
+    port: u16,
+    secured: bool,
+}
+
+fn parse(endpoint: &str) -> Option<Collector> {
     let uri: Uri = endpoint.parse().ok()?;
     let secured = match uri.scheme_str()? {
         "http" => false,
         "https" => true,
         _ => return None,
     };
+
     let authority = uri.authority()?;
     let host = uri.host()?;
     let is_plain =
@@ -77,7 +87,7 @@ fn parse(endpoint: &str) -> Option<(String, u16, bool)> {
         "" => PORT,
         _ => authority.port_u16().filter(|port| *port > 0)?,
     };
-    (is_plain && !host.is_empty()).then(|| (host.to_owned(), port, secured))
+    (is_plain && !host.is_empty()).then(|| Collector { host: host.to_owned(), port, secured })
 }
 
 #[cfg(test)]
@@ -100,7 +110,7 @@ mod tests {
             ("http://127.0.0.1:4318/v1/traces", None),
             ("", None),
         ] {
-            let expected = expected.map(|(host, port, secured)| (host.to_owned(), port, secured));
+            let expected = expected.map(|(host, port, secured)| Collector { host: host.to_owned(), port, secured });
             assert_eq!(parse(endpoint), expected, "{endpoint}");
         }
     }

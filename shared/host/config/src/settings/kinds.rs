@@ -18,7 +18,7 @@ pub const RELOAD: bool = true;
 pub const RESTART: bool = false;
 
 /// A kind of value, with the type of its field in a layer.
-pub struct Kind<T> {
+pub struct ValueKind<T> {
     /// Reads the value of a key from the fields of its stanza.
     pub read: fn(&mut Fields<'_>, &str) -> Result<T, DefinitionError>,
     #[cfg_attr(not(test), allow(dead_code, reason = "only tests generate the documentation"))]
@@ -39,9 +39,9 @@ pub const fn format(label: &'static str, sample: &'static str) -> Format {
     Format { label, sample }
 }
 
-impl<T> Kind<T> {
-    /// The same kind with a more specific format.
-    pub const fn shown(self, label: &'static str, sample: &'static str) -> Self {
+impl<T> ValueKind<T> {
+    /// Sets a more specific format for the documentation.
+    pub const fn format_as(self, label: &'static str, sample: &'static str) -> Self {
         Self { read: self.read, format: format(label, sample) }
     }
 
@@ -52,51 +52,51 @@ impl<T> Kind<T> {
     }
 }
 
-pub const TEXT: Kind<Option<SmolStr>> = Kind { read: some_text, format: format("text", "\"x\"") };
-pub const IP: Kind<Option<SmolStr>> = TEXT.shown("address", "\"127.0.0.3\"");
-pub const IPS: Kind<Option<SmolStr>> = TEXT.shown("addresses", "\"127.0.0.3 127.0.0.4\"");
+pub const TEXT: ValueKind<Option<SmolStr>> = ValueKind { read: some_text, format: format("text", "\"x\"") };
+pub const IP: ValueKind<Option<SmolStr>> = TEXT.format_as("address", "\"127.0.0.3\"");
+pub const IPS: ValueKind<Option<SmolStr>> = TEXT.format_as("addresses", "\"127.0.0.3 127.0.0.4\"");
 /// The address of a server for metrics.
-pub const METRIC_SINK: Kind<Option<SmolStr>> = TEXT.shown("`HOST:PORT`", "\"127.0.0.1:8125\"");
+pub const METRIC_SINK: ValueKind<Option<SmolStr>> = TEXT.format_as("`HOST:PORT`", "\"127.0.0.1:8125\"");
 /// A path that is more than the name of a file: a directory or a URL's path.
-pub const PATH_TEXT: Kind<Option<SmolStr>> = TEXT.shown("path", "\"/x\"");
-pub const UUID: Kind<Option<SmolStr>> = TEXT.shown("UUID", "\"5ca1ab1e-0000-4000-8000-000000000001\"");
+pub const PATH_TEXT: ValueKind<Option<SmolStr>> = TEXT.format_as("path", "\"/x\"");
+pub const UUID: ValueKind<Option<SmolStr>> = TEXT.format_as("UUID", "\"5ca1ab1e-0000-4000-8000-000000000001\"");
 /// A user or a group.
-pub const ID: Kind<Option<SmolStr>> = TEXT.shown("name or number", "\"7\"");
-pub const PATH: Kind<Option<PathBuf>> = Kind {
+pub const ID: ValueKind<Option<SmolStr>> = TEXT.format_as("name or number", "\"7\"");
+pub const PATH: ValueKind<Option<PathBuf>> = ValueKind {
     read: |fields, key| Ok(some_text(fields, key)?.map(|path| path.as_str().into())),
     format: format("path", "\"/x\""),
 };
-pub const SWITCH: Kind<Option<bool>> =
-    Kind { read: |fields, key| fields.optional_flag(key), format: format("true or false", "true") };
+pub const SWITCH: ValueKind<Option<bool>> =
+    ValueKind { read: |fields, key| fields.optional_flag(key), format: format("true or false", "true") };
 /// A duration with a unit.
-pub const TIME: Kind<Option<Duration>> =
-    Kind { read: |fields, key| fields.optional_duration(key), format: format("time", "\"36h\"") };
-pub const PORT: Kind<Option<i32>> = number().shown("port", "1234");
-pub const SECONDS: Kind<Option<u32>> = number().shown("seconds", "7");
+pub const TIME: ValueKind<Option<Duration>> =
+    ValueKind { read: |fields, key| fields.optional_duration(key), format: format("time", "\"36h\"") };
+pub const PORT: ValueKind<Option<i32>> = number().format_as("port", "1234");
+pub const SECONDS: ValueKind<Option<u32>> = number().format_as("seconds", "7");
 /// A rate per second. A negative number means no limit, as in Consul.
-pub const RATE: Kind<Option<f64>> = Kind { read: rate, format: format("number a second", "7.5") };
-pub const DNS_RATE: Kind<Option<f64>> =
-    Kind { read: |fields, key| rate(fields, key).map_err(|error| error.within("dns_config")), ..RATE };
-pub const SHARE: Kind<Option<f64>> = RATE.shown("share, 0 to 1", "0.3");
-pub const TRACE_RATIO: Kind<Option<f64>> =
-    Kind { read: |fields, key| rate(fields, key).map_err(|error| error.within("traces")), ..SHARE };
-pub const THRESHOLD: Kind<Option<f64>> = Kind {
+pub const RATE: ValueKind<Option<f64>> = ValueKind { read: rate, format: format("number a second", "7.5") };
+pub const DNS_RATE: ValueKind<Option<f64>> =
+    ValueKind { read: |fields, key| rate(fields, key).map_err(|error| error.within("dns_config")), ..RATE };
+pub const SHARE: ValueKind<Option<f64>> = RATE.format_as("share, 0 to 1", "0.3");
+pub const TRACE_RATIO: ValueKind<Option<f64>> =
+    ValueKind { read: |fields, key| rate(fields, key).map_err(|error| error.within("traces")), ..SHARE };
+pub const THRESHOLD: ValueKind<Option<f64>> = ValueKind {
     read: |fields, key| rate(fields, key).map_err(|error| error.within("discovery_protection")),
     format: format("share, 0 to less than 1", "0.3"),
 };
-pub const TEXTS: Kind<Vec<SmolStr>> =
-    Kind { read: |fields, key| fields.texts(key), format: format("list of texts", "[\"x\"]") };
-pub const NETWORKS: Kind<Vec<SmolStr>> = TEXTS.shown("list of networks", "[\"10.9.0.0/16\"]");
-pub const STRINGS: Kind<Vec<String>> = Kind {
+pub const TEXTS: ValueKind<Vec<SmolStr>> =
+    ValueKind { read: |fields, key| fields.texts(key), format: format("list of texts", "[\"x\"]") };
+pub const NETWORKS: ValueKind<Vec<SmolStr>> = TEXTS.format_as("list of networks", "[\"10.9.0.0/16\"]");
+pub const STRINGS: ValueKind<Vec<String>> = ValueKind {
     read: |fields, key| Ok(fields.texts(key)?.into_iter().map(String::from).collect()),
     format: format("list of texts", "[\"x\"]"),
 };
-pub const HOSTS: Kind<Vec<String>> = STRINGS.shown("list of hosts", "[\"127.0.0.3\"]");
-pub const PAIRS: Kind<Meta> =
-    Kind { read: |fields, key| fields.map(key), format: format("map of texts", "{\"a\": \"x\"}") };
+pub const HOSTS: ValueKind<Vec<String>> = STRINGS.format_as("list of hosts", "[\"127.0.0.3\"]");
+pub const PAIRS: ValueKind<Meta> =
+    ValueKind { read: |fields, key| fields.map(key), format: format("map of texts", "{\"a\": \"x\"}") };
 
 /// A list of key prefixes that replaces the default, also if it is empty.
-pub const PREFIXES: Kind<Option<Vec<SmolStr>>> = Kind {
+pub const PREFIXES: ValueKind<Option<Vec<SmolStr>>> = ValueKind {
     read: |fields, key| {
         let is_set = fields.has(key);
         let prefixes = fields.texts(key)?;
@@ -108,14 +108,14 @@ pub const PREFIXES: Kind<Option<Vec<SmolStr>>> = Kind {
     },
     format: format("list of key prefixes", "[\"vault/\", \"secrets/\"]"),
 };
-pub const HISTORY_AGE: Kind<Option<Duration>> = Kind {
+pub const HISTORY_AGE: ValueKind<Option<Duration>> = ValueKind {
     read: |fields, key| match fields.optional_duration(key)? {
         Some(age) if age < Duration::from_secs(1) => Err(too_little_history("max_age", &duration::show(age), "1s")),
         age => Ok(age),
     },
     ..TIME
 };
-pub const HISTORY_SIZE: Kind<Option<usize>> = Kind {
+pub const HISTORY_SIZE: ValueKind<Option<usize>> = ValueKind {
     read: |fields, key| match (SIZE.read)(fields, key)? {
         Some(bytes) if bytes < 1 << 16 => Err(too_little_history("max_bytes", &bytes, "65536")),
         bytes => Ok(bytes),
@@ -128,7 +128,7 @@ fn too_little_history(key: &str, value: &dyn std::fmt::Display, least: &str) -> 
 }
 
 /// Which introductions servers accept.
-pub const INTRODUCTIONS: Kind<Option<Introductions>> = Kind {
+pub const INTRODUCTIONS: ValueKind<Option<Introductions>> = ValueKind {
     read: |fields, key| {
         let Some((written, value)) = fields.take_one(key) else { return Ok(None) };
         let invalid = |error| DefinitionError::invalid(format!("auto_config: authorization: {written}: {error}"));
@@ -146,21 +146,21 @@ pub const fn hours(count: u64) -> Duration {
 }
 
 /// An integer.
-pub const fn number<T: TryFrom<i64>>() -> Kind<Option<T>> {
-    Kind { read: |fields, key| fields.number(key), format: format("number", "7") }
+pub const fn number<T: TryFrom<i64>>() -> ValueKind<Option<T>> {
+    ValueKind { read: |fields, key| fields.number(key), format: format("number", "7") }
 }
 
 /// An integer of which negative values mean 0, as in Consul. For most settings, 0 means no limit or the default.
-pub const fn limit<T: TryFrom<i64> + Default + Copy>() -> Kind<Option<T>> {
-    Kind { read: |fields, key| signed(fields, key, T::default()), format: format("number", "7") }
+pub const fn limit<T: TryFrom<i64> + Default + Copy>() -> ValueKind<Option<T>> {
+    ValueKind { read: |fields, key| signed(fields, key, T::default()), format: format("number", "7") }
 }
 
 /// A size in bytes. A negative number means no limit, as in Consul.
-pub const SIZE: Kind<Option<usize>> =
-    Kind { read: |fields, key| signed(fields, key, usize::MAX), format: format("number of bytes", "4096") };
+pub const SIZE: ValueKind<Option<usize>> =
+    ValueKind { read: |fields, key| signed(fields, key, usize::MAX), format: format("number of bytes", "4096") };
 
 /// Durations by name. Names are not case-sensitive.
-pub const SERVICE_TTL: Kind<BTreeMap<SmolStr, Duration>> = Kind {
+pub const SERVICE_TTL: ValueKind<BTreeMap<SmolStr, Duration>> = ValueKind {
     read: |fields, key| {
         let ttl = |(service, ttl): (SmolStr, SmolStr)| match duration::parse(&ttl) {
             Ok(ttl) => Ok((service.to_lowercase().into(), ttl)),

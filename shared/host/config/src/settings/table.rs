@@ -32,7 +32,7 @@ use crate::{
     error::ConfigError,
     flags::AgentFlags,
     layer::{Field, if_default, settings},
-    origins::Given,
+    origins::SettingInfo,
     stanzas::Stanzas,
 };
 
@@ -52,7 +52,8 @@ settings! {
         datacenter: Option<SmolStr>, "datacenter" "-datacenter", TEXT, RESTART, of(|config| code(&config.datacenter));
         /// The version of Consul that the agent reports, and follows where [the two
         /// contradict each other](differences.md#two-versions). Set `"1.21"` on all agents of a new cluster.
-        consul_version: Option<SmolStr>, "consul_version", TEXT.shown("`\"1.10\"` or `\"1.21\"`", "\"1.21\""), RESTART,
+        consul_version: Option<SmolStr>, "consul_version",
+            TEXT.format_as("`\"1.10\"` or `\"1.21\"`", "\"1.21\""), RESTART,
             words("`\"1.10\"`");
         /// The region of the node, and in xDS and `lictor.v1` that of its services that have none.
         region: Option<SmolStr>, "locality.region", TEXT, RESTART;
@@ -123,7 +124,7 @@ settings! {
         advertise_addr_wan_ipv6: Option<SmolStr>, "advertise_addr_wan_ipv6", IP, RESTART;
         /// Addresses of the node by network. The five keys above take precedence over the same names here.
         tagged_addresses: Meta, "tagged_addresses",
-            PAIRS.shown("map of addresses", "{\"wan\": \"127.0.0.3\"}"), RESTART;
+            PAIRS.format_as("map of addresses", "{\"wan\": \"127.0.0.3\"}"), RESTART;
         /// In responses about other datacenters, replace the addresses of nodes and services with their `wan`
         /// addresses.
         translate_wan_addrs: Option<bool>, "translate_wan_addrs", SWITCH, RESTART, OFF;
@@ -151,7 +152,7 @@ settings! {
         /// The group of the Unix sockets.
         unix_group: Option<SmolStr>, "unix_sockets.group", ID, RESTART;
         /// The permissions of the Unix sockets, such as `"0660"`.
-        unix_mode: Option<SmolStr>, "unix_sockets.mode", TEXT.shown("octal digits", "\"0660\""), RESTART;
+        unix_mode: Option<SmolStr>, "unix_sockets.mode", TEXT.format_as("octal digits", "\"0660\""), RESTART;
     }
 
     section PORTS {
@@ -224,7 +225,7 @@ settings! {
     section GOSSIP {
         /// The key for gossip encryption: 16 or 32 bytes in base64, created with `lictor keygen`. It applies until
         /// `data_dir` contains a keyring; after that, keys are changed with `lictor keyring`.
-        encrypt: Option<SmolStr>, "encrypt" "-encrypt", TEXT.shown("key", "\"MDEyMzQ1Njc4OWFiY2RlZg==\""), RESTART;
+        encrypt: Option<SmolStr>, "encrypt" "-encrypt", TEXT.format_as("key", "\"MDEyMzQ1Njc4OWFiY2RlZg==\""), RESTART;
         /// Refuse unencrypted messages if there is a key. Disable this only while a key is being rolled out.
         encrypt_verify_incoming: Option<bool>, "encrypt_verify_incoming", SWITCH, RESTART,
             of(|config| code(config.gossip.verify_incoming));
@@ -257,7 +258,8 @@ settings! {
         alt_domain: Option<SmolStr>, "alt_domain" "-alt-domain", TEXT, RESTART;
         /// DNS servers that resolve all other names, each as `ADDRESS` or `ADDRESS:PORT`. `tls://`, `https://` and `DOMAIN=` may precede
         /// it ([Recursors](resolver.md#recursors)). Without recursors, queries for other names are refused.
-        recursors: Vec<SmolStr>, "recursors" "-recursor", TEXTS.shown("list of addresses", "[\"127.0.0.3\"]"), RELOAD;
+        recursors: Vec<SmolStr>, "recursors" "-recursor",
+            TEXTS.format_as("list of addresses", "[\"127.0.0.3\"]"), RELOAD;
         /// An additional recursor.
         recursor: Option<SmolStr>, "recursor", IP, RELOAD;
         /// A file in the format of `resolv.conf`, whose name servers are further recursors. The agent follows its changes.
@@ -271,12 +273,13 @@ settings! {
         /// The order in which recursors are tried: as configured, random for each query, or by their recent response
         /// times. Recursors that failed recently are tried last.
         recursor_strategy: Option<SmolStr>, "dns_config.recursor_strategy",
-            TEXT.shown("`sequential`, `random` or `fastest`", "\"random\""), RELOAD, words("`sequential`");
+            TEXT.format_as("`sequential`, `random` or `fastest`", "\"random\""), RELOAD, words("`sequential`");
         /// Networks whose clients may use the recursors and the local names. This host always may.
         recursion_networks: Vec<SmolStr>, "dns_config.recursion_networks", NETWORKS, RELOAD,
             words("loopback, private and link-local networks");
         /// [Local zones](resolver.md#local-names): the zone file for each domain.
-        zone_files: Meta, "dns_config.zone_files", PAIRS.shown("map of paths", "{\"corp.example\": \"/x\"}"), RELOAD;
+        zone_files: Meta, "dns_config.zone_files",
+            PAIRS.format_as("map of paths", "{\"corp.example\": \"/x\"}"), RELOAD;
         /// A hosts file to serve, such as `/etc/hosts`. The agent follows its changes.
         hosts_file: Option<PathBuf>, "dns_config.hosts_file", PATH, RELOAD;
         /// The TTL of answers about nodes.
@@ -324,12 +327,12 @@ settings! {
             words("all networks");
         /// Requests are refused with status 403 if their path begins with one of these.
         http_block_endpoints: Vec<String>, "http_config.block_endpoints",
-            STRINGS.shown("list of paths", "[\"/v1/x\"]"), RESTART;
+            STRINGS.format_as("list of paths", "[\"/v1/x\"]"), RESTART;
         /// Headers to add to every response. `Access-Control-Allow-Origin` also lets web pages of that origin write.
         http_response_headers: Meta, "http_config.response_headers http_api_response_headers", PAIRS, RESTART;
         /// The maximum total size of a request's headers, up to 61440. 0 or less: the default.
         http_max_header_bytes: Option<usize>, "http_config.max_header_bytes",
-            limit().shown("number of bytes", "4096"), RESTART, of(|config| code(config.http_limits.headers_bytes));
+            limit().format_as("number of bytes", "4096"), RESTART, of(|config| code(config.http_limits.headers_bytes));
     }
 
     section PAGE {
@@ -341,7 +344,7 @@ settings! {
         /// `service` is the URL of a service's dashboard in another program; `{{Service.Name}}` and `{{Datacenter}}`
         /// are replaced. Other keys have no effect.
         ui_dashboards: Meta, "ui_config.dashboard_url_templates",
-            PAIRS.shown("map of texts", "{\"service\": \"https://x/\"}"), RESTART;
+            PAIRS.format_as("map of texts", "{\"service\": \"https://x/\"}"), RESTART;
     }
 
     section ENROLLMENT {
@@ -364,14 +367,17 @@ settings! {
         /// Additional DNS names in the requested certificate. Names of nodes and services in the cluster's domain are
         /// refused.
         certificate_names: Vec<SmolStr>, "auto_encrypt.dns_san auto_config.dns_sans",
-            TEXTS.shown("list of names", "[\"host-a.example\"]"), RESTART;
+            TEXTS.format_as("list of names", "[\"host-a.example\"]"), RESTART;
         /// Additional IP addresses in the requested certificate.
         certificate_addresses: Vec<SmolStr>, "auto_encrypt.ip_san auto_config.ip_sans",
-            TEXTS.shown("list of addresses", "[\"127.0.0.7\"]"), RESTART;
+            TEXTS.format_as("list of addresses", "[\"127.0.0.7\"]"), RESTART;
         /// On a sidecar: what `lictor invite` has printed. The agent [joins with it](operations/certificates.md#invitations), and
         /// needs it only at its first start.
         invitation: Option<SmolStr>, "auto_config.invitation" "-invitation",
-            TEXT.shown("text", "\"lictor1.WyJ4IixudWxsLCJkYzEiLCJjb25zdWwiLFsiMTI3LjAuMC43OjgzMDAiXV0.Y2E.ijnq2xbV\""), RESTART;
+            TEXT.format_as(
+                "text",
+                "\"lictor1.WyJ4IixudWxsLCJkYzEiLCJjb25zdWwiLFsiMTI3LjAuMC43OjgzMDAiXV0.Y2E.ijnq2xbV\"",
+            ), RESTART;
         /// On a server: create invitations and admit hosts with them. Requires access control and TLS.
         accepts_invitations: Option<bool>, "auto_config.allow_invitations", SWITCH, RESTART, OFF;
         /// On a server: delete the issued tokens of a host that has not been in the catalog for this long. 0: never.
@@ -390,13 +396,13 @@ settings! {
         acl_enabled: Option<bool>, "acl.enabled", SWITCH, RESTART, of(|config| code(config.acl.settings.enabled));
         /// Whether requests that no rule covers are allowed.
         acl_default_policy: Option<SmolStr>, "acl.default_policy acl_default_policy",
-            TEXT.shown("`allow` or `deny`", "\"deny\""), RESTART,
+            TEXT.format_as("`allow` or `deny`", "\"deny\""), RESTART,
             of(|config| code(if config.acl.settings.allows_by_default { "allow" } else { "deny" }));
         /// The rules of a sidecar that has had no contact with a leader for `policy_ttl`. `extend-cache`: use the last
         /// known tokens and policies. `allow`: allow everything except access control operations. `deny`: deny
         /// everything. `async-cache` means `extend-cache`.
         acl_down_policy: Option<SmolStr>, "acl.down_policy acl_down_policy",
-            TEXT.shown("`extend-cache`, `allow` or `deny`", "\"deny\""), RESTART,
+            TEXT.format_as("`extend-cache`, `allow` or `deny`", "\"deny\""), RESTART,
             of(|config| code(config.acl.settings.down_policy.as_str()));
         /// The time without contact to a leader after which `down_policy` applies on a sidecar. The lowest value of the
         /// first three keys takes precedence over `acl_ttl`.
@@ -448,7 +454,7 @@ settings! {
         /// The [memory for the open requests](operations/capacity.md) of one address, at each of HTTP, gRPC and a server's port. All
         /// addresses together get four times as much. At least 33554432. 0: no limit.
         request_memory_per_client: Option<usize>, "limits.request_memory_per_client",
-            SIZE.shown("number of bytes", "335544320"), RESTART,
+            SIZE.format_as("number of bytes", "335544320"), RESTART,
             of(|config| code(config.http_limits.memory_per_client));
         /// Requests from one address. Further ones get status 429. All programs on a host share its address. 0 or less:
         /// no limit.
@@ -464,7 +470,7 @@ settings! {
             of(|config| code(config.http_limits.kv_value_bytes));
         /// The maximum size of a transaction's body, up to 4194304. -1: the highest possible value. Values below
         /// `kv_max_value_size` are raised to it.
-        txn_max_req_len: Option<usize>, "limits.txn_max_req_len", SIZE.shown("number of bytes", "1048576"), RESTART,
+        txn_max_req_len: Option<usize>, "limits.txn_max_req_len", SIZE.format_as("number of bytes", "1048576"), RESTART,
             of(|config| code(config.http_limits.transaction_bytes));
         /// The maximum number of operations in a transaction.
         txn_max_ops: Option<usize>, "limits.txn_max_ops", number(), RESTART,
@@ -498,7 +504,7 @@ settings! {
         /// What a server does with requests beyond the next two rates. `enforcing`: it refuses them with 429.
         /// `permissive`: it only counts them in `lictor_refused_total`.
         request_limits_mode: Option<SmolStr>, "limits.request_limits.mode",
-            TEXT.shown("`disabled`, `permissive` or `enforcing`", "\"enforcing\""), RELOAD, words("`disabled`");
+            TEXT.format_as("`disabled`, `permissive` or `enforcing`", "\"enforcing\""), RELOAD, words("`disabled`");
         /// The reads that other nodes send to this server, with a burst of two seconds: of keys, and the lookups that a
         /// sidecar cannot answer from its copy. Blocking queries and transactions do not count. 0 or less: no limit.
         request_limits_read_rate: Option<f64>, "limits.request_limits.read_rate", RATE, RELOAD, words("no limit");
@@ -514,7 +520,7 @@ settings! {
         /// What happens to a service that is registered at this agent while no server answers. `queue`: the agent
         /// serves it immediately and registers it with the servers later. `refuse`: the registration fails.
         local_registrations: Option<SmolStr>, "local_registrations_without_servers",
-            TEXT.shown("`queue` or `refuse`", "\"refuse\""), RESTART, words("`queue`");
+            TEXT.format_as("`queue` or `refuse`", "\"refuse\""), RESTART, words("`queue`");
         /// If more than this share of a service's instances disappear together with their nodes within the window, they
         /// are still returned. Instances whose own checks fail are not.
         protection_threshold: Option<f64>, "discovery_protection.threshold", THRESHOLD, RESTART, of(|config| {
@@ -529,22 +535,24 @@ settings! {
         });
         /// Services of other datacenters, each as `DATACENTER:SERVICE`. The agent keeps a copy of them for the time
         /// when the other datacenter is unreachable.
-        cache_remote: Vec<String>, "cache.remote", STRINGS.shown("list of texts", "[\"dc2:web\"]"), RESTART,
+        cache_remote: Vec<String>, "cache.remote", STRINGS.format_as("list of texts", "[\"dc2:web\"]"), RESTART,
             of(|_| format!("none; at most {}", lictor_reads::MAX_CACHED_SERVICES));
         /// What a sidecar copies of the catalog: `all` of it, only the services and nodes that are `used` on its host, or
         /// `auto`: all of it up to 20,000 instances, the used ones above. See [Large
         /// registries](concepts.md#large-registries).
-        catalog_copy_mode: Option<SmolStr>, "catalog_copy.mode", TEXT.shown("`auto`, `all` or `used`", "\"used\""), RESTART,
+        catalog_copy_mode: Option<SmolStr>, "catalog_copy.mode",
+            TEXT.format_as("`auto`, `all` or `used`", "\"used\""), RESTART,
             words("`auto`");
         /// Services that a sidecar copies even if nobody uses them. A name that ends in `*` matches all services that
         /// begin with it.
-        catalog_copy_prefetch: Vec<SmolStr>, "catalog_copy.prefetch", TEXTS.shown("list of names", "[\"payments\", \"db-*\"]"),
+        catalog_copy_prefetch: Vec<SmolStr>, "catalog_copy.prefetch",
+            TEXTS.format_as("list of names", "[\"payments\", \"db-*\"]"),
             RESTART;
     }
 
     section HISTORY {
         /// Whether the servers keep former values of keys and a timeline of events. `false` also removes what they have kept.
-        history_enabled: Option<bool> = true, "history.enabled", SWITCH.shown("true or false", "false"), RESTART;
+        history_enabled: Option<bool> = true, "history.enabled", SWITCH.format_as("true or false", "false"), RESTART;
         /// How long entries are kept. At least one second.
         history_max_age: Option<Duration> = hours(7 * 24), "history.max_age", HISTORY_AGE, RESTART;
         /// The size of all entries on a server's disk, beyond which the oldest expire. At least 65536. A negative number: no
@@ -553,7 +561,8 @@ settings! {
         /// Keys with these prefixes have no history. A list replaces the default. Adding a prefix removes its history.
         history_exclude_prefixes: Option<Vec<SmolStr>> = vec!["vault/".into()], "history.exclude_prefixes", PREFIXES, RESTART;
         /// Whether the values that a key has while a session holds it are left out.
-        history_exclude_locked: Option<bool> = true, "history.exclude_locked", SWITCH.shown("true or false", "false"), RESTART;
+        history_exclude_locked: Option<bool> = true, "history.exclude_locked",
+            SWITCH.format_as("true or false", "false"), RESTART;
     }
 
     section UPGRADE {
@@ -570,16 +579,17 @@ settings! {
         /// A directory, or `s3://BUCKET/FOLDER`.
         backup_path: Option<SmolStr>, "backup.path", PATH_TEXT, RESTART, words("`backups` in `data_dir`");
         /// The URL of a service that is compatible with S3.
-        backup_endpoint: Option<SmolStr>, "backup.s3.endpoint", TEXT.shown("URL", "\"http://127.0.0.7\""), RESTART, words("AWS");
+        backup_endpoint: Option<SmolStr>, "backup.s3.endpoint",
+            TEXT.format_as("URL", "\"http://127.0.0.7\""), RESTART, words("AWS");
         /// The bucket's region. If the service names another one, that is used.
         backup_region: Option<SmolStr>, "backup.s3.region", TEXT, RESTART,
             words("`AWS_REGION`, `AWS_DEFAULT_REGION` or the profile's; else `us-east-1` with an `endpoint`, and the instance's region without");
         /// Where requests name the bucket: `HOST/BUCKET`, or with `virtual`, `BUCKET.HOST`.
         backup_addressing_style: Option<SmolStr>, "backup.s3.addressing_style",
-            TEXT.shown("`path` or `virtual`", "\"virtual\""), RESTART, words("`path`");
+            TEXT.format_as("`path` or `virtual`", "\"virtual\""), RESTART, words("`path`");
         /// How the service encrypts the backups.
         backup_encryption: Option<SmolStr>, "backup.s3.server_side_encryption",
-            TEXT.shown("`AES256`, `aws:kms` or `aws:kms:dsse`", "\"AES256\""), RESTART,
+            TEXT.format_as("`AES256`, `aws:kms` or `aws:kms:dsse`", "\"AES256\""), RESTART,
             words("`aws:kms` with a `kms_key_id`; otherwise the bucket's default");
         /// The ID, ARN or alias of the KMS key for that.
         backup_kms_key_id: Option<SmolStr>, "backup.s3.kms_key_id", TEXT, RESTART, words("the service's own key");
@@ -592,7 +602,7 @@ settings! {
 
     section USAGE {
         /// Whether this agent counts lookups and requests, and reports them to the leader. A server without it takes no reports.
-        usage_enabled: Option<bool> = true, "usage.enabled", SWITCH.shown("true or false", "false"), RESTART;
+        usage_enabled: Option<bool> = true, "usage.enabled", SWITCH.format_as("true or false", "false"), RESTART;
     }
 
     section DOCKER {
@@ -609,7 +619,7 @@ settings! {
         /// Register only containers that have all of these labels, each as `KEY` or `KEY=VALUE`.
         docker_required_labels: Vec<SmolStr>, "docker.required_labels", TEXTS, RELOAD;
         /// Also register containers by registrator's `SERVICE_*` variables and labels.
-        docker_registrator: Option<bool>, "docker.registrator", SWITCH.shown("true or false", "false"), RELOAD,
+        docker_registrator: Option<bool>, "docker.registrator", SWITCH.format_as("true or false", "false"), RELOAD,
             words("`true`");
     }
 
@@ -628,7 +638,7 @@ settings! {
     section LOG {
         /// The minimum level of the messages to log.
         log_level: Option<SmolStr>, "log_level" "-log-level",
-            TEXT.shown("`trace`, `debug`, `info`, `warn` or `err`", "\"debug\""), RELOAD,
+            TEXT.format_as("`trace`, `debug`, `info`, `warn` or `err`", "\"debug\""), RELOAD,
             of(|config| code(&config.log.level));
         /// Write each line as a JSON object.
         log_json: Option<bool>, "log_json" "-log-json", SWITCH, RESTART, of(|config| code(config.log.json));
@@ -637,7 +647,7 @@ settings! {
         log_file: Option<SmolStr>, "log_file" "-log-file", PATH_TEXT, RESTART;
         /// The log is rotated before the file exceeds this size. 0 or less: no limit.
         log_rotate_bytes: Option<i64>, "log_rotate_bytes" "-log-rotate-bytes",
-            number().shown("number of bytes", "4096"), RESTART, words("`0`");
+            number().format_as("number of bytes", "4096"), RESTART, words("`0`");
         /// The log is rotated after this time.
         log_rotate_duration: Option<Duration>, "log_rotate_duration" "-log-rotate-duration", TIME, RESTART,
             of(|_| time(crate::resolve::LOG_ROTATE_AFTER));
@@ -647,7 +657,7 @@ settings! {
         /// Also send the log to the local syslog.
         enable_syslog: Option<bool>, "enable_syslog" "-syslog", SWITCH, RESTART, OFF;
         /// The facility of the messages for syslog, such as `DAEMON` or `LOCAL7`.
-        syslog_facility: Option<SmolStr>, "syslog_facility", TEXT.shown("facility", "\"DAEMON\""), RESTART,
+        syslog_facility: Option<SmolStr>, "syslog_facility", TEXT.format_as("facility", "\"DAEMON\""), RESTART,
             words("`LOCAL0`");
         /// The datagram socket of syslog.
         syslog_socket: Option<PathBuf>, "syslog_socket", PATH, RESTART, words("`/dev/log`");
@@ -663,7 +673,7 @@ settings! {
         dogstatsd_addr: Option<SmolStr>, "telemetry.dogstatsd_addr dogstatsd_addr", METRIC_SINK, RESTART;
         /// Tags that all metrics for DogStatsD have, each as `NAME:VALUE`.
         dogstatsd_tags: Vec<SmolStr>, "telemetry.dogstatsd_tags dogstatsd_tags",
-            TEXTS.shown("list of texts", "[\"env:prod\"]"), RESTART;
+            TEXTS.format_as("list of texts", "[\"env:prod\"]"), RESTART;
         /// If this is not `0s`, the metrics for Prometheus include those with Consul's names. They do not expire.
         prometheus_retention_time: Option<Duration> = Duration::ZERO, "telemetry.prometheus_retention_time", TIME,
             RESTART;
@@ -675,7 +685,7 @@ settings! {
         /// Which of Consul's names to report: `+PREFIX` includes the names with this prefix, `-PREFIX` excludes them.
         /// The longest matching prefix applies.
         prefix_filter: Vec<SmolStr>, "telemetry.prefix_filter",
-            TEXTS.shown("list of rules", "[\"-consul.http\", \"+consul.http.GET\"]"), RESTART;
+            TEXTS.format_as("list of rules", "[\"-consul.http\", \"+consul.http.GET\"]"), RESTART;
         /// Whether names are reported that no rule in `prefix_filter` matches.
         filter_default: Option<bool>, "telemetry.filter_default", SWITCH, RESTART, words("`true`");
     }
@@ -684,7 +694,7 @@ settings! {
         /// The collector that receives traces by gRPC: `http://HOST:PORT`, or `https` if the system trusts its
         /// certificate. Without a collector, the agent records no traces.
         otlp_endpoint: Option<SmolStr>, "traces.otlp_endpoint",
-            TEXT.shown("address", "\"http://127.0.0.1:4317\""), RESTART;
+            TEXT.format_as("address", "\"http://127.0.0.1:4317\""), RESTART;
         /// The share of requests to trace, of those that arrive without a trace context. If the client sends one
         /// (`traceparent`), the client's decision applies.
         trace_ratio: Option<f64>, "traces.sample_ratio", TRACE_RATIO, RESTART, words("`1`");

@@ -147,13 +147,13 @@ fn page() -> String {
     page + "\n"
 }
 
-fn table(page: &mut String, section: &Section, tells_reload: bool) {
+fn table(page: &mut String, section: &Section, marks_reload: bool) {
     let _ = write!(page, "## {}\n\n", section.title);
     if !section.intro.is_empty() {
         paragraph(page, "", section.intro);
     }
     *page += "| setting | type, default | description |\n|---|---|---|\n";
-    section.rows.iter().for_each(|row| *page += &row.line(tells_reload));
+    section.rows.iter().for_each(|row| *page += &row.line(marks_reload));
     page.push('\n');
 }
 

@@ -16,29 +16,29 @@ pub struct Row {
     /// The flag; empty: none.
     pub flag: &'static str,
     pub kind: Format,
-    pub otherwise: Otherwise,
+    pub documented_default: DocumentedDefault,
     pub reload: bool,
     pub meaning: &'static str,
 }
 
 /// The default value.
 #[derive(Clone, Copy)]
-pub enum Otherwise {
+pub enum DocumentedDefault {
     /// In Markdown; empty: no default.
     Words(&'static str),
     /// Read from a configuration without any settings.
     Of(fn(&Config) -> String),
 }
 
-pub const NOTHING: Otherwise = words("");
-pub const OFF: Otherwise = words("`false`");
+pub const NOTHING: DocumentedDefault = words("");
+pub const OFF: DocumentedDefault = words("`false`");
 
-pub const fn words(text: &'static str) -> Otherwise {
-    Otherwise::Words(text)
+pub const fn words(text: &'static str) -> DocumentedDefault {
+    DocumentedDefault::Words(text)
 }
 
-pub const fn of(read: fn(&Config) -> String) -> Otherwise {
-    Otherwise::Of(read)
+pub const fn of(read: fn(&Config) -> String) -> DocumentedDefault {
+    DocumentedDefault::Of(read)
 }
 
 /// Text as code in Markdown; empty if there is no text.
@@ -59,39 +59,39 @@ pub fn time(span: Duration) -> String {
 }
 
 /// The value of a setting that is used as written.
-pub trait Shown {
+pub trait ToMarkdown {
     /// The value in Markdown; empty: none.
-    fn shown(&self) -> String;
+    fn to_markdown(&self) -> String;
 }
 
-impl Shown for Duration {
-    fn shown(&self) -> String {
+impl ToMarkdown for Duration {
+    fn to_markdown(&self) -> String {
         time(*self)
     }
 }
 
-impl Shown for PathBuf {
-    fn shown(&self) -> String {
+impl ToMarkdown for PathBuf {
+    fn to_markdown(&self) -> String {
         code(self.display())
     }
 }
 
-impl<T: Shown> Shown for Vec<T> {
-    fn shown(&self) -> String {
-        self.iter().map(Shown::shown).collect::<Vec<_>>().join(", ")
+impl<T: ToMarkdown> ToMarkdown for Vec<T> {
+    fn to_markdown(&self) -> String {
+        self.iter().map(ToMarkdown::to_markdown).collect::<Vec<_>>().join(", ")
     }
 }
 
-macro_rules! shown {
+macro_rules! to_markdown {
     ($($type:ty)*) => {
-        $(impl Shown for $type {
-            fn shown(&self) -> String {
+        $(impl ToMarkdown for $type {
+            fn to_markdown(&self) -> String {
                 code(self)
             }
         })*
     };
 }
-shown!(bool f64 i32 i64 u32 u64 usize String SmolStr);
+to_markdown!(bool f64 i32 i64 u32 u64 usize String SmolStr);
 
 /// The default of a setting that only servers have.
 pub fn at_servers(config: &Config, read: fn(usize, u32) -> String) -> String {
@@ -118,10 +118,10 @@ impl Row {
     }
 
     /// The default in Markdown; empty: no default.
-    pub fn otherwise(&self) -> String {
-        let read = match self.otherwise {
-            Otherwise::Words(text) => return text.into(),
-            Otherwise::Of(read) => read,
+    pub fn documented_default(&self) -> String {
+        let read = match self.documented_default {
+            DocumentedDefault::Words(text) => return text.into(),
+            DocumentedDefault::Of(read) => read,
         };
         match (read(&with("")), read(&with("server = true data_dir = \"/x\""))) {
             (both, at_server) if both == at_server => both,
@@ -132,13 +132,13 @@ impl Row {
     }
 
     /// The setting's row in a table of the page.
-    pub fn line(&self, tells_reload: bool) -> String {
+    pub fn line(&self, marks_reload: bool) -> String {
         let mut keys = self.keys().map(|key| format!("`{key}`"));
         let first = keys.next().unwrap();
         let flag = (!self.flag.is_empty()).then(|| format!("`{}`", self.flag));
         let names: Vec<_> = [first].into_iter().chain(flag).chain(keys.map(|key| format!("or {key}"))).collect();
-        let reload = if tells_reload && self.reload { "*reload*" } else { "" };
-        let kind = [self.kind.label, &self.otherwise(), reload];
+        let reload = if marks_reload && self.reload { "*reload*" } else { "" };
+        let kind = [self.kind.label, &self.documented_default(), reload];
         let kind: Vec<&str> = kind.into_iter().filter(|text| !text.is_empty()).collect();
         format!("| {} | {} | {} |\n", names.join("<br>"), kind.join("<br>"), self.meaning.trim_start())
     }

@@ -24,9 +24,9 @@ const PAIRS: Format = format("map of texts", "{\"a\": \"x\"}");
 const HEADERS: Format = format("map of lists", "{\"x-a\": [\"x\"]}");
 
 macro_rules! rows {
-    ($($key:literal $flag:literal, $kind:expr, $otherwise:expr, $reload:expr; $meaning:literal)*) => {
+    ($($key:literal $flag:literal, $kind:expr, $default:expr, $reload:expr; $meaning:literal)*) => {
         &[$(Row {
-            keys: $key, flag: $flag, kind: $kind, otherwise: $otherwise, reload: $reload, meaning: $meaning
+            keys: $key, flag: $flag, kind: $kind, documented_default: $default, reload: $reload, meaning: $meaning
         }),*]
     };
 }

@@ -234,7 +234,7 @@ fn every_flag_is_named_and_its_default_is_that_of_its_row() {
         let default = help.split_once("[default: ").and_then(|(_, rest)| rest.strip_suffix(']'));
         let Some(row) = rows().find(|row| row.flag == format!("-{name}")) else { continue };
         if let Some(default) = default.filter(|default| !default.contains(' ') && !default.starts_with("-a")) {
-            assert_eq!(row.otherwise().trim_matches('`'), default, "{name}");
+            assert_eq!(row.documented_default().trim_matches('`'), default, "{name}");
         }
     }
     let alone = FLAGS.iter().map(|(flag, _)| *flag);
