@@ -27,7 +27,7 @@ mod dropped_rows;
 mod enrollment;
 mod identity;
 mod last_good;
-mod patience;
+mod adaptive_limits;
 mod refusal;
 mod role;
 mod state_saver;

@@ -40,7 +40,7 @@ use crate::{
     contact::ServerContact,
     copy_policy::CopyPolicy,
     dropped_rows::DroppedRows,
-    patience::Patience,
+    adaptive_limits::Patience,
     refusal::follow_settings,
     state_saver::ServerIds,
     stream_decoder::{AbsorbError, AppliedMessage, Replacement, StreamDecoder},
