@@ -9,10 +9,9 @@ use async_trait::async_trait;
 use futures_util::stream::{BoxStream, StreamExt};
 use lictor_acl::Credential;
 use lictor_backend::{
-    Request, Response,
+    PoolSize, Request, Response,
     forward::{AskError, Servers},
 };
-use lictor_gossip::Pool;
 use lictor_proto::client::Client;
 use lictor_registry::{level::Feature, view::Contact};
 use tokio::sync::watch;
@@ -24,7 +23,7 @@ use crate::{Connect, contact::ServerContact};
 pub struct KnownServers {
     alive: watch::Receiver<Vec<SocketAddr>>,
     contact: Arc<ServerContact>,
-    pool: Option<Pool>,
+    pool_size: PoolSize,
     client: Client,
     /// Uses separate connections, so that long requests do not use up the streams for writes.
     long_requests: Client,
@@ -35,10 +34,10 @@ impl KnownServers {
     pub fn new(
         alive: watch::Receiver<Vec<SocketAddr>>,
         contact: Arc<ServerContact>,
-        pool: Option<Pool>,
+        pool_size: PoolSize,
         connect: &Connect,
     ) -> Self {
-        Self { alive, contact, pool, client: connect().relayed(), long_requests: connect().relayed() }
+        Self { alive, contact, pool_size, client: connect().relayed(), long_requests: connect().relayed() }
     }
 }
 
@@ -76,7 +75,7 @@ impl Servers for KnownServers {
     }
 
     fn pool_size(&self) -> usize {
-        self.pool.as_ref().map_or(1, Pool::alive_count)
+        self.pool_size.get()
     }
 
     fn close_all_except(&self, target: &str) {
@@ -89,8 +88,8 @@ impl Servers for KnownServers {
     }
 
     fn peers(&self) -> Vec<String> {
-        let heard = self.contact.peers();
-        if heard.is_empty() { self.to_ask() } else { heard }
+        let voters = self.contact.peers();
+        if voters.is_empty() { self.to_ask() } else { voters }
     }
 
     fn contact(&self) -> Contact {

@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::Instant};
 /// The state according to the last heartbeat. It is kept when all servers are lost, and ages.
 #[derive(Debug)]
 pub struct ServerContact {
-    heard: Mutex<HeartbeatState>,
+    state: Mutex<HeartbeatState>,
     silence_limit: Duration,
     /// The leader's RPC address from the last heartbeat.
     leader: watch::Sender<Option<String>>,
@@ -18,12 +18,12 @@ pub struct ServerContact {
 
 #[derive(Debug)]
 struct HeartbeatState {
-    /// The time of the last contact with a leader, not counting `earlier`.
+    /// The time of the last contact with a leader, not counting `initial_age`.
     leader_at: Instant,
     /// How long before the start of this process that contact was.
-    earlier: Duration,
+    initial_age: Duration,
     /// The time of the last heartbeat, while a stream is open.
-    at: Option<Instant>,
+    heartbeat_at: Option<Instant>,
     /// The server of the current stream, once it has everything that the view has.
     server: Option<SocketAddr>,
     known_leader: bool,
@@ -37,72 +37,71 @@ const MAX_PEERS: usize = 64;
 impl ServerContact {
     /// Creates an empty contact. After `silence_limit` without a heartbeat, no leader is known.
     pub fn new(silence_limit: Duration) -> Self {
-        let leader_at = Instant::now();
-        let at = None;
-        let earlier = Duration::ZERO;
-        let peers = Vec::new();
-        let heard = HeartbeatState {
-            leader_at,
-            earlier,
-            at,
+        let state = HeartbeatState {
+            leader_at: Instant::now(),
+            initial_age: Duration::ZERO,
+            heartbeat_at: None,
             server: None,
             known_leader: false,
             level: ClusterLevel::V1,
-            peers,
+            peers: Vec::new(),
         };
-        Self { heard: Mutex::new(heard), silence_limit, leader: watch::Sender::default() }
+        Self { state: Mutex::new(state), silence_limit, leader: watch::Sender::default() }
     }
 
     /// Sets the age of a view loaded from disk: the time since the last contact with a leader.
     #[must_use]
-    pub fn of_earlier_life(self, age: Duration) -> Self {
-        self.heard().earlier = age;
+    pub fn with_initial_age(self, age: Duration) -> Self {
+        self.state().initial_age = age;
         self
     }
 
     /// Records that the server of the current stream has everything that the view has.
     pub fn follow(&self, server: SocketAddr) {
-        self.heard().server = Some(server);
+        self.state().server = Some(server);
     }
 
-    /// That server, if it knows a leader. Otherwise it may be cut off from the others.
+    /// The server of the current stream, if it has reached the view and knows a leader. Otherwise it may be cut off
+    /// from the others.
     pub fn followed(&self) -> Option<SocketAddr> {
-        let heard = self.heard();
-        heard.server.filter(|_| heard.known_leader)
+        let state = self.state();
+        state.server.filter(|_| state.known_leader)
     }
 
     /// Stores a heartbeat.
     pub fn record(&self, heartbeat: Heartbeat) {
         let now = Instant::now();
-        let mut heard = self.heard();
-        heard.at = Some(now);
-        heard.known_leader = heartbeat.known_leader;
-        heard.level = heartbeat.cluster_level();
+        let mut state = self.state();
+        state.heartbeat_at = Some(now);
+        state.known_leader = heartbeat.known_leader;
+        state.level = heartbeat.cluster_level();
+
         let leader = Some(heartbeat.leader).filter(|leader| !leader.is_empty());
         self.leader.send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
-        heard.peers = heartbeat.servers;
-        heard.peers.truncate(MAX_PEERS);
+        state.peers = heartbeat.servers;
+        state.peers.truncate(MAX_PEERS);
+
         if heartbeat.known_leader {
-            let spoken = now.checked_sub(Duration::from_millis(heartbeat.leader_contact_ms)).unwrap_or(now);
-            heard.leader_at = heard.leader_at.max(spoken);
-            heard.earlier = Duration::ZERO;
+            let leader_at = now.checked_sub(Duration::from_millis(heartbeat.leader_contact_ms)).unwrap_or(now);
+            state.leader_at = state.leader_at.max(leader_at);
+            state.initial_age = Duration::ZERO;
         }
     }
 
     /// Records the end of the stream. No leader is known until another one is open.
-    pub fn lose(&self) {
-        let mut heard = self.heard();
-        heard.at = None;
-        heard.server = None;
+    pub fn record_stream_end(&self) {
+        let mut state = self.state();
+        state.heartbeat_at = None;
+        state.server = None;
     }
 
     /// Whether a leader is known, and the age of the view.
     pub fn contact(&self) -> Contact {
-        let heard = self.heard();
-        let lively = heard.at.is_some_and(|at| at.elapsed() < self.silence_limit);
+        let state = self.state();
+        let is_recent = state.heartbeat_at.is_some_and(|heartbeat_at| heartbeat_at.elapsed() < self.silence_limit);
         Contact {
-            known_leader: lively && heard.known_leader,
-            last: heard.leader_at.elapsed().saturating_add(heard.earlier),
+            known_leader: is_recent && state.known_leader,
+            last: state.leader_at.elapsed().saturating_add(state.initial_age),
         }
     }
 
@@ -111,23 +110,23 @@ impl ServerContact {
         self.leader.borrow().clone()
     }
 
-    /// Watches that address.
+    /// Watches the leader's address.
     pub fn leader_changes(&self) -> watch::Receiver<Option<String>> {
         self.leader.subscribe()
     }
 
     /// The cluster's level at the last heartbeat.
     pub fn level(&self) -> ClusterLevel {
-        self.heard().level
+        self.state().level
     }
 
     /// The RPC addresses of the voters from the last heartbeat.
     pub fn peers(&self) -> Vec<String> {
-        self.heard().peers.clone()
+        self.state().peers.clone()
     }
 
-    fn heard(&self) -> MutexGuard<'_, HeartbeatState> {
-        self.heard.lock()
+    fn state(&self) -> MutexGuard<'_, HeartbeatState> {
+        self.state.lock()
     }
 }
 
@@ -163,7 +162,7 @@ mod tests {
         assert_eq!((contact.leader(), contact.contact().known_leader), (None, false));
         contact.record(heartbeat("b", u64::MAX));
         assert!(contact.contact().known_leader);
-        contact.lose();
+        contact.record_stream_end();
         assert!(!contact.contact().known_leader);
         assert_eq!(contact.leader(), Some("b".into()), "whom to try first is remembered");
     }
@@ -171,7 +170,7 @@ mod tests {
     #[test]
     fn stored_age_counts_until_the_first_leader_contact() {
         let hour = Duration::from_secs(3600);
-        let contact = ServerContact::new(Duration::from_secs(60)).of_earlier_life(hour);
+        let contact = ServerContact::new(Duration::from_secs(60)).with_initial_age(hour);
         assert!(contact.contact().last >= hour);
         contact.record(heartbeat("", 0));
         assert!(contact.contact().last >= hour);
@@ -189,7 +188,7 @@ mod tests {
             contact.record(heartbeat(leader, 0));
             assert_eq!(contact.followed(), followed);
         }
-        contact.lose();
+        contact.record_stream_end();
         assert_eq!(contact.followed(), None);
     }
 

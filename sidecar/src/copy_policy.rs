@@ -1,7 +1,7 @@
 //! Decides what a sidecar copies of the catalog: everything, or the services and nodes that its host uses.
 //!
-//! A service or a node is copied when a client asks for it. The copy is dropped when nobody has asked for 72 hours. If the
-//! copies become too large, those that were not used for the longest time are dropped first. Nothing is dropped without a
+//! A service or a node is copied when a client asks for it. The copy is dropped after 72 hours without use. If the
+//! copies become too large, the least recently used are dropped first. Nothing is dropped without a
 //! server, because the copy could not be replaced. A copy that a client watches is never dropped.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -117,7 +117,7 @@ impl CopyPolicy {
         }
     }
 
-    /// Whether the sidecar may have to copy only what is used, now or later.
+    /// Whether uses must be recorded, because the view is partial or may become so.
     pub fn needs_uses(&self) -> bool {
         self.mode != CopyMode::All
     }
@@ -201,6 +201,7 @@ struct Candidate {
 fn select_evictions(mut candidates: Vec<Candidate>, limits: CopyLimits, now: Time) -> Vec<Topic> {
     candidates.sort_unstable_by(|a, b| b.cmp(a));
     let max_topics = if candidates.len() < limits.topics { limits.topics } else { limits.topics * 3 / 4 };
+
     let mut topics = 0;
     let mut instances = 0;
     let mut evicted = Vec::new();

@@ -20,7 +20,7 @@ use lictor_node::node_id::{self, NodeIdError};
 use uuid::Uuid;
 
 /// The UUID namespace of Lictor's node IDs.
-const SPACE: Uuid = Uuid::from_u128(0x6c69_6374_6f72_4e0d_8e1d_5d1c_3c6a_91b2);
+const NAMESPACE: Uuid = Uuid::from_u128(0x6c69_6374_6f72_4e0d_8e1d_5d1c_3c6a_91b2);
 /// The host's ID, created when the system was installed (machine-id(5)).
 const MACHINE_ID: &str = "/etc/machine-id";
 /// The file in the data directory with the ID of the cluster.
@@ -94,7 +94,7 @@ pub fn store_cluster(directory: PathBuf, cluster: OwnCluster, tasks: &Tasks) {
 }
 
 fn derive(machine: &str, node_name: &str, datacenter: &str) -> Uuid {
-    Uuid::new_v5(&SPACE, format!("{machine}\n{}\n{datacenter}", node_name.to_lowercase()).as_bytes())
+    Uuid::new_v5(&NAMESPACE, format!("{machine}\n{}\n{datacenter}", node_name.to_lowercase()).as_bytes())
 }
 
 #[cfg(test)]

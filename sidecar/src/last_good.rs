@@ -110,16 +110,22 @@ impl From<FrameError> for LoadError {
 /// If the file cannot be written. An earlier file is then unchanged.
 pub fn save(directory: &Path, header: &Header, state: &State) -> io::Result<()> {
     durable_files::create_directory(directory)?;
+    if state.is_partial() { save_parts(directory, header, state) } else { save_records(directory, header, state) }
+}
+
+fn save_records(directory: &Path, header: &Header, state: &State) -> io::Result<()> {
     let node = Key::new(&header.node);
-    if !state.is_partial() {
-        let header = serde_json::to_vec(header)?;
-        durable_files::replace_with(&directory.join(FILE_NAME), |file| {
-            let mut output = BufWriter::new(file);
-            frames::write(&mut output, FORMAT, &header, state.records_for(&node))?;
-            output.flush()
-        })?;
-        return durable_files::remove(&directory.join(USED_FILE_NAME));
-    }
+    let header = serde_json::to_vec(header)?;
+    durable_files::replace_with(&directory.join(FILE_NAME), |file| {
+        let mut output = BufWriter::new(file);
+        frames::write(&mut output, FORMAT, &header, state.records_for(&node))?;
+        output.flush()
+    })?;
+    durable_files::remove(&directory.join(USED_FILE_NAME))
+}
+
+fn save_parts(directory: &Path, header: &Header, state: &State) -> io::Result<()> {
+    let node = Key::new(&header.node);
     let header = serde_json::to_vec(&Header { indexes: Some(state.indexes()), ..header.clone() })?;
     durable_files::replace_with(&directory.join(USED_FILE_NAME), |file| {
         let mut frames = FrameWriter::begin(BufWriter::new(file), USED_FORMAT, &header)?;

@@ -1,13 +1,14 @@
 //! The sidecar: keeps a live copy of the catalog over one watch stream, and forwards requests to the leader.
 //!
 //! [`Sidecar::start`] returns the node's [`Backend`] and keeps its view up to date. `stream` follows
-//! one server at a time and switches to another when it falls silent, with growing `patience`. `stream_decoder` applies the messages
-//! to the view, `contact` stores the heartbeats, and `backend` sends requests to the leader.
+//! one server at a time and switches to the next of a `round` when it is silent beyond the `adaptive_limits`.
+//! `stream_decoder` applies the messages to the view, `contact` stores the heartbeats, and `backend` sends requests to
+//! the leader.
 //!
 //! In a large registry, the view has only the services and nodes that this host uses: `copy_policy` selects them, and
 //! `subscriptions` follows their changes, with a `subscription_state` for each stream. `dropped_rows` returns the memory of the rest.
 //!
-//! `refusal` keeps a sidecar useful whose token the servers do not accept.
+//! `refusal` keeps a sidecar useful if the servers do not accept its token.
 //!
 //! `enrollment` requests the node's certificate and settings if the servers issue them.
 //!
@@ -20,6 +21,7 @@
 //! servers were rebuilt or have lost the end of their log, their whole state replaces the view, whatever its index, but
 //! only if no other server continues it. The index that readers see continues to increase (`lictor_registry::view`).
 
+mod adaptive_limits;
 mod backend;
 mod contact;
 mod copy_policy;
@@ -27,9 +29,9 @@ mod dropped_rows;
 mod enrollment;
 mod identity;
 mod last_good;
-mod adaptive_limits;
 mod refusal;
 mod role;
+mod round;
 mod state_saver;
 mod stream;
 pub mod stream_decoder;
@@ -42,12 +44,11 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::{
-    Backend,
+    Backend, PoolSize,
     forward::{Forward, Timeouts},
 };
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::CatalogCopy;
-use lictor_gossip::Pool;
 use lictor_proto::client::Client;
 use lictor_registry::{model::NodeName, view::Writer};
 use tokio::sync::watch;
@@ -57,8 +58,8 @@ use self::{
     backend::KnownServers,
     contact::ServerContact,
     copy_policy::{CopyPolicy, LastUses},
-    state_saver::{ServerIds, StateSaver},
-    stream::Follow,
+    state_saver::{ServerIds, StateSaver, StateSources},
+    stream::{StreamParts, StreamTask},
     stream_decoder::StreamDecoder,
 };
 pub use self::{copy_policy::CopyLimits, enrollment::Announcement, role::SidecarRole, state_saver::LastKnown};
@@ -70,10 +71,10 @@ pub struct SidecarSettings {
     pub node_id: Option<Uuid>,
     /// The node's datacenter. Servers of another one reject the stream.
     pub datacenter: String,
-    /// The node's cluster. If it has none, it takes that of the server that it follows.
+    /// The node's cluster. If unset, it becomes the cluster of the followed server.
     pub cluster: OwnCluster,
-    /// The LAN pool. Its size decides how much the node slows down for slow servers.
-    pub pool: Option<Pool>,
+    /// The size of the LAN pool. It decides how much the node slows down for slow servers.
+    pub pool_size: PoolSize,
     /// Receives what the followed server says about its CAs.
     pub announcement: watch::Sender<Option<Announcement>>,
     /// How long requests to the servers wait.
@@ -105,7 +106,7 @@ impl SidecarSettings {
             node_id: None,
             datacenter: datacenter.to_owned(),
             cluster: OwnCluster::default(),
-            pool: None,
+            pool_size: PoolSize::default(),
             announcement: watch::Sender::default(),
             timeouts: Timeouts::default(),
             open_limit: Duration::from_secs(3),
@@ -145,32 +146,45 @@ impl Sidecar {
         if policy.needs_uses() {
             decoder.writer.record_uses();
         }
+
         if let Some(last_known) = settings.last_known.take() {
-            contact = contact.of_earlier_life(last_known.age);
+            contact = contact.with_initial_age(last_known.age);
             server_ids.set(last_known.server_ids);
             last_uses.load(last_known.last_uses);
             last_known.access.into_iter().for_each(|access| refusal::follow_settings(&authority, access));
             decoder.writer.replace(last_known.state);
             decoder.may_lack_fields = last_known.is_of_other_release;
         }
+
         let contact = Arc::new(contact);
-        let known = KnownServers::new(servers.clone(), contact.clone(), settings.pool.clone(), connect);
+        let known = KnownServers::new(servers.clone(), contact.clone(), settings.pool_size.clone(), connect);
         let reader = decoder.writer.reader();
         if let Some(directory) = settings.data_dir.clone() {
-            let sources = (contact.clone(), server_ids.clone(), last_uses);
-            let saver = StateSaver::new(directory, &settings, reader.clone(), authority.clone(), sources);
+            let sources = StateSources {
+                reader: reader.clone(),
+                authority: authority.clone(),
+                contact: contact.clone(),
+                server_ids: server_ids.clone(),
+                last_uses,
+            };
+            let saver = StateSaver::new(directory, &settings, sources);
             tasks.spawn("last good state", saver.run(tasks.stopping()));
         }
+
         let backend = Forward::new(known, settings.timeouts, reader, tasks);
-        let follow = Follow::new(
+        decoder.dropped_rows.start(tasks);
+        let stream = StreamTask::new(StreamParts {
             settings,
             servers,
             decoder,
-            (contact, server_ids, authority, backend.router()),
-            connect().without_position(),
+            contact,
+            server_ids,
+            authority,
+            router: backend.router(),
+            client: connect().without_position(),
             policy,
-        );
-        tasks.spawn_loop("watch stream", follow.run());
+        });
+        tasks.spawn_loop("watch stream", stream.run());
         Arc::new(backend)
     }
 }

@@ -1,4 +1,4 @@
-//! Access control at the stream: the settings that come with it, and a sidecar to which the servers refuse it.
+//! Applies the servers' settings of access control, and keeps a sidecar useful if they refuse its stream.
 //!
 //! Only a token that can write the node gets the stream. Without one, the view is *withheld*: the sidecar keeps nothing, and
 //! passes every question to the servers with the caller's token. A host whose token was deleted is excluded instead. It keeps
@@ -12,10 +12,10 @@ use lictor_registry::model::Index;
 use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
 
-use crate::stream::Follow;
+use crate::stream::StreamTask;
 
 /// The time between two requests for the stream. The servers' answers replace its heartbeats.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Applies the servers' settings, and warns if this node's own differ.
 pub(crate) fn follow_settings(authority: &Authority, servers: ServerSettings) {
@@ -25,24 +25,30 @@ pub(crate) fn follow_settings(authority: &Authority, servers: ServerSettings) {
     }
 }
 
-impl Follow {
+impl StreamTask {
     /// Handles the refusal of the stream for lack of a permission. Returns whether to ask the same server again.
     pub(super) async fn wait_after_refusal(&mut self, server: SocketAddr, cause: DenialCause, reason: &str) -> bool {
         if self.last_refusal.replace(reason.to_owned()).is_none_or(|last| last != reason) {
             error!(%server, reason, "server rejects this node");
         }
+
+        // This request needs no permission, and returns the leader and the servers' settings.
         let address = server.to_string();
         let Ok(Ok(mut heartbeat)) = timeout(self.settings.open_limit, self.client.describe(&address)).await else {
             return false;
         };
-        heartbeat.access.take().into_iter().for_each(|access| follow_settings(&self.authority, access.into()));
+        if let Some(access) = heartbeat.access.take() {
+            follow_settings(&self.authority, access.into());
+        }
+
         let is_excluded = cause == DenialCause::UnknownToken && self.decoder.index() > Index(0);
         if is_excluded && !self.decoder.writer.reader().is_withheld() {
             return false;
         }
+
         self.decoder.writer.set_withheld(true);
         self.contact.record(heartbeat);
-        sleep(PAUSE).await;
+        sleep(RETRY_PAUSE).await;
         true
     }
 }

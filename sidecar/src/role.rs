@@ -3,10 +3,10 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use lictor_backend::{Backend, handshake_backoff::HandshakeBackoff};
+use lictor_backend::{Backend, PoolSize, handshake_backoff::HandshakeBackoff};
 use lictor_base::{backoff::slowdown, cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
-use lictor_gossip::{MemberStatus, Pool, tags};
+use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError};
 use lictor_proto::{client::Client, origin::Origin};
 use rand::seq::IteratorRandom;
@@ -17,14 +17,14 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    Sidecar, SidecarSettings,
+    Connect, Sidecar, SidecarSettings,
     enrollment::{Enrollment, Renewals, RunningNode},
     identity, state_saver,
 };
 
 /// The average time between attempts to rejoin a failed server. One server at a time, because
 /// many nodes look for the same ones. It is longer in a large pool, where one success is enough for all.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
+const REJOIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The role of a stateless node.
 #[derive(Default)]
@@ -54,34 +54,26 @@ impl Role for SidecarRole {
 
     async fn start(&mut self, context: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
         let node_id = tags::id(&context.pool.own());
-        let servers = follow_servers(context.pool.clone(), context.config.datacenter.clone(), &context.tasks);
+        let servers = watch_servers(context.pool.clone(), context.config.datacenter.clone(), &context.tasks);
         let config = &context.config;
         if let Some(directory) = config.data_dir.clone() {
             identity::store_cluster(directory, context.cluster.clone(), &context.tasks);
         }
+
         // If stale answers are disabled, there is no use for a stored state.
         let max_age = config.values.discovery_max_stale;
-        let data_dir = config.data_dir.clone().filter(|_| !max_age.is_zero());
-        let usual = SidecarSettings::new(&config.node_name, &config.datacenter);
-        let mut settings =
-            SidecarSettings { data_dir, copy: config.catalog_copy.clone(), cluster: context.cluster.clone(), ..usual };
-        settings.node_id = node_id;
-        settings.timeouts = config.rpc_timeouts;
-        settings.pool = Some(context.pool.clone());
-        settings.last_known = state_saver::last_known(&settings, max_age).await;
-        let node = settings.node.clone();
-        let datacenter = settings.datacenter.clone();
-        let tls = context.tls.clone();
-        let authority = context.authority.clone();
-        let origin = Origin { cluster: context.cluster.clone(), view: Some(context.reader.clone()) };
-        let pool = context.pool.clone();
-        let backoff = Arc::new(HandshakeBackoff::new(move || pool.alive_count()));
-        let connect = move || {
-            let authority = authority.clone();
-            let client =
-                Client::secured(tls.clone(), &datacenter).with_origin(origin.clone()).with_backoff(backoff.clone());
-            client.of_node(node.clone(), move || authority.own_credential())
+        let mut settings = SidecarSettings {
+            node_id,
+            cluster: context.cluster.clone(),
+            pool_size: PoolSize::Live(context.pool.clone()),
+            timeouts: config.rpc_timeouts,
+            data_dir: config.data_dir.clone().filter(|_| !max_age.is_zero()),
+            copy: config.catalog_copy.clone(),
+            ..SidecarSettings::new(&config.node_name, &config.datacenter)
         };
+        settings.last_known = state_saver::last_known(&settings, max_age).await;
+
+        let connect = client_factory(&context, &settings);
         let announcement = settings.announcement.subscribe();
         let backend = Sidecar::start(
             settings,
@@ -91,6 +83,7 @@ impl Role for SidecarRole {
             context.authority.clone(),
             &context.tasks,
         );
+
         if let Some(enrollment) = self.enrollment.take() {
             let node = RunningNode {
                 config: context.config.clone(),
@@ -117,47 +110,81 @@ impl Role for SidecarRole {
     async fn stop(&mut self) {}
 }
 
+/// The clients share their backoff for handshakes, but no connections.
+fn client_factory(context: &NodeContext, settings: &SidecarSettings) -> Box<Connect> {
+    let node = settings.node.clone();
+    let datacenter = settings.datacenter.clone();
+    let tls = context.tls.clone();
+    let authority = context.authority.clone();
+    let origin = Origin { cluster: context.cluster.clone(), view: Some(context.reader.clone()) };
+    let backoff = Arc::new(HandshakeBackoff::new(settings.pool_size.clone()));
+
+    Box::new(move || {
+        let authority = authority.clone();
+        Client::secured(tls.clone(), &datacenter)
+            .with_origin(origin.clone())
+            .with_backoff(backoff.clone())
+            .of_node(node.clone(), move || authority.own_credential())
+    })
+}
+
 /// Watches the RPC addresses of the live servers in the pool. If all servers have failed, it
 /// regularly tries to rejoin one, which the pool itself rarely does.
-fn follow_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Receiver<Vec<SocketAddr>> {
+fn watch_servers(pool: Pool, datacenter: String, tasks: &Tasks) -> watch::Receiver<Vec<SocketAddr>> {
     let (sender, receiver) = watch::channel(Vec::new());
     let stopping = tasks.stopping();
     tasks.spawn("the list of servers", async move {
         let mut changes = pool.changes();
-        let mut ask_at = None;
+        let mut rejoin_at = None;
         loop {
             changes.borrow_and_update();
             let members = pool.servers();
-            let servers = members.iter().filter_map(|m| Some((m, tags::server_address(m, &datacenter)?)));
-            let (alive, others): (Vec<_>, Vec<_>) = servers.partition(|(m, _)| m.status == MemberStatus::Alive);
-            let failed = others.into_iter().filter(|(m, _)| m.status == MemberStatus::Failed);
-            let failed = failed.map(|(m, _)| m.address).choose(&mut rand::rng());
-            // A server of 0.1.0 cannot refuse this node, and may belong to another cluster.
-            let has_ids = alive.iter().any(|(member, _)| tags::cluster(member).is_some());
-            let alive = alive.into_iter().filter(|(member, _)| !has_ids || member.tags.contains_key(tags::CLUSTER));
-            let alive: Vec<SocketAddr> = alive.map(|(_, address)| address).collect();
-            let all_failed = failed.filter(|_| alive.is_empty());
-            ask_at = ask_at.filter(|_| all_failed.is_some());
+            let alive = alive_servers(&members, &datacenter);
+            let to_rejoin = random_failed_server(&members, &datacenter).filter(|_| alive.is_empty());
+            rejoin_at = rejoin_at.filter(|_| to_rejoin.is_some());
             sender.send_if_modified(|known| {
                 let new = *known != alive;
                 *known = alive;
                 new
             });
+
             tokio::select! {
                 () = stopping.cancelled() => return Ok(()),
                 changed = changes.changed() => if changed.is_err() { return Err("the LAN pool has stopped") },
-                () = ask_again(&pool, all_failed, &mut ask_at), if all_failed.is_some() => {}
+                () = rejoin_later(&pool, to_rejoin, &mut rejoin_at), if to_rejoin.is_some() => {}
             }
         }
     });
     receiver
 }
 
-/// `ask_at` keeps the end of the wait, so that other changes of the pool do not postpone it.
-async fn ask_again(pool: &Pool, failed: Option<SocketAddr>, ask_at: &mut Option<Instant>) {
-    let pause = (ASK_AGAIN * slowdown(pool.alive_count())).mul_f64(rand::random_range(0.5..1.5));
-    sleep_until(*ask_at.get_or_insert(Instant::now() + pause)).await;
-    *ask_at = None;
+/// The RPC addresses of the servers that may be followed.
+fn alive_servers(members: &[Member], datacenter: &str) -> Vec<SocketAddr> {
+    let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
+    let mut alive: Vec<_> =
+        alive.filter_map(|member| Some((member, tags::server_address(member, datacenter)?))).collect();
+
+    // A server of 0.1.0 cannot refuse this node, and may belong to another cluster.
+    if alive.iter().any(|(member, _)| tags::cluster(member).is_some()) {
+        alive.retain(|(member, _)| member.tags.contains_key(tags::CLUSTER));
+    }
+    alive.into_iter().map(|(_, address)| address).collect()
+}
+
+/// Returns its gossip address.
+fn random_failed_server(members: &[Member], datacenter: &str) -> Option<SocketAddr> {
+    members
+        .iter()
+        .filter(|member| member.status == MemberStatus::Failed && tags::server_address(member, datacenter).is_some())
+        .map(|member| member.address)
+        .choose(&mut rand::rng())
+}
+
+/// `rejoin_at` keeps the end of the wait, so that other changes of the pool do not postpone it.
+async fn rejoin_later(pool: &Pool, failed: Option<SocketAddr>, rejoin_at: &mut Option<Instant>) {
+    let pause = (REJOIN_INTERVAL * slowdown(pool.alive_count())).mul_f64(rand::random_range(0.5..1.5));
+    sleep_until(*rejoin_at.get_or_insert(Instant::now() + pause)).await;
+    *rejoin_at = None;
 
     if let Some(failed) = failed
         && let Err(error) = pool.reconnect(failed).await

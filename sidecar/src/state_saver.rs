@@ -27,10 +27,10 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 const SPACING: Duration = Duration::from_secs(30);
 /// The longest time without a write while a leader is known.
 const REFRESH: Duration = Duration::from_secs(300);
-/// After a write, the next one for an invalid file waits this many times as long as that write took.
-const INVALIDATION_SHARE: u32 = 20;
+/// After a write, the next one for an invalid file waits for this multiple of its duration.
+const INVALIDATION_PAUSE_FACTOR: u32 = 20;
 /// The delay before the first check, and after a check that wrote nothing.
-const FIRST_LOOK: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The Raft IDs of the cluster that the view came from, as reported by the stream. They stand for its
 /// lineage if the view or the server has no epochs.
@@ -40,7 +40,7 @@ pub struct ServerIds(Mutex<KnownIds>);
 #[derive(Debug, Default)]
 struct KnownIds {
     present: Vec<u64>,
-    /// The latest ones that were among `present`, newest first. They are not stored.
+    /// The IDs removed from `present`, newest first. They are not stored.
     former: Vec<u64>,
 }
 
@@ -48,19 +48,17 @@ impl ServerIds {
     /// The most former servers that are remembered.
     const MAX_FORMER: usize = 64;
 
-    /// The Raft IDs.
     pub fn ids(&self) -> Vec<u64> {
         self.0.lock().present.clone()
     }
 
-    /// Replaces the Raft IDs.
     pub fn set(&self, ids: Vec<u64>) {
         let mut known = self.0.lock();
         let former = known.present.iter().chain(&known.former).filter(|id| !ids.contains(id));
         *known = KnownIds { former: former.take(Self::MAX_FORMER).copied().collect(), present: ids };
     }
 
-    /// Whether one of these servers has left the cluster, or was excluded from it, since this process has started.
+    /// Whether any of these servers has left the cluster, or was excluded from it, since this process has started.
     pub fn has_former(&self, ids: &[u64]) -> bool {
         self.0.lock().former.iter().any(|id| ids.contains(id))
     }
@@ -115,22 +113,28 @@ pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option
     }
 }
 
+/// The parts of a sidecar that provide the content of the file.
+pub struct StateSources {
+    pub reader: Reader,
+    pub authority: Arc<Authority>,
+    pub contact: Arc<ServerContact>,
+    pub server_ids: Arc<ServerIds>,
+    pub last_uses: LastUses,
+}
+
 /// The task that writes the file.
 pub struct StateSaver {
     directory: PathBuf,
+    /// Has the fields that never change.
     header: Header,
-    reader: Reader,
-    contact: Arc<ServerContact>,
-    server_ids: Arc<ServerIds>,
-    last_uses: LastUses,
-    authority: Arc<Authority>,
-    written: Option<Written>,
-    failing: bool,
+    sources: StateSources,
+    written: Option<FileSummary>,
+    is_failing: bool,
 }
 
-/// What the file has.
-struct Written {
-    marks: Vec<Index>,
+/// The properties of a state that decide whether the file is outdated.
+struct FileSummary {
+    indexes: Vec<Index>,
     /// Another lineage may have the same indexes.
     replacements: u64,
     /// Its tokens, policies and roles.
@@ -139,10 +143,10 @@ struct Written {
     at: Instant,
 }
 
-impl Written {
+impl FileSummary {
     fn new(state: &State, authority: &Authority) -> Self {
         Self {
-            marks: state.significant_indexes().collect(),
+            indexes: state.significant_indexes().collect(),
             replacements: state.replacements(),
             access: state.only_access(),
             settings: authority.server_settings(),
@@ -152,61 +156,54 @@ impl Written {
 }
 
 impl StateSaver {
-    /// Creates the task for the state of `reader`.
-    pub fn new(
-        directory: PathBuf,
-        settings: &SidecarSettings,
-        reader: Reader,
-        authority: Arc<Authority>,
-        (contact, server_ids, last_uses): (Arc<ServerContact>, Arc<ServerIds>, LastUses),
-    ) -> Self {
+    pub fn new(directory: PathBuf, settings: &SidecarSettings, sources: StateSources) -> Self {
         let node = settings.node.to_string();
         let datacenter = settings.datacenter.clone();
         let header = Header { node, datacenter, release: RELEASE.into(), ..Header::default() };
+
         // A state loaded at startup is already on disk.
-        let state = reader.base();
-        let written = (state.index() > Index(0)).then(|| Written::new(&state, &authority));
-        Self { directory, header, reader, contact, server_ids, last_uses, authority, written, failing: false }
+        let state = sources.reader.base();
+        let written = (state.index() > Index(0)).then(|| FileSummary::new(&state, &sources.authority));
+        Self { directory, header, sources, written, is_failing: false }
     }
 
-    /// Runs until `stopping`, then writes a last time.
-    ///
-    /// # Errors
-    /// None: errors are logged and the write is retried.
+    /// Runs until `stopping`, then writes a last time. Errors are logged and the write is retried.
     pub async fn run(mut self, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
-        let mut look_at = Instant::now() + FIRST_LOOK;
-        let mut rest_until = Instant::now();
+        let mut check_at = Instant::now() + CHECK_INTERVAL;
+        let mut not_before = Instant::now();
         loop {
             let invalid = async {
-                sleep_until(rest_until).await;
+                sleep_until(not_before).await;
                 self.invalidation().await;
             };
             tokio::select! {
                 () = stopping.cancelled() => break,
-                () = sleep_until(look_at) => {}
+                () = sleep_until(check_at) => {}
                 () = invalid => {}
             }
+
             let began = Instant::now();
-            let pause = if self.keep(REFRESH).await { SPACING } else { FIRST_LOOK };
-            look_at = Instant::now() + pause;
-            rest_until = Instant::now() + began.elapsed() * INVALIDATION_SHARE;
+            let pause = if self.save_if_due(REFRESH).await { SPACING } else { CHECK_INTERVAL };
+            check_at = Instant::now() + pause;
+            not_before = Instant::now() + began.elapsed() * INVALIDATION_PAUSE_FACTOR;
         }
-        self.keep(SPACING).await;
+
+        self.save_if_due(SPACING).await;
         Ok(())
     }
 
     /// Returns when the file may allow something that the servers do not, or is of a former lineage. A restarted agent would
     /// take that for a sign that the servers have lost its registrations, and overwrite them with those in the file.
     async fn invalidation(&self) {
-        let changes = self.authority.changes();
+        let changes = self.sources.authority.changes();
         loop {
             let next = changes.next();
-            let is_invalid = |written: &Written| {
-                written.settings != self.authority.server_settings()
-                    || written.replacements != self.reader.base().replacements()
-                    || self.reader.base().revokes_access_since(&written.access)
+            let is_invalid = |written: &FileSummary| {
+                written.settings != self.sources.authority.server_settings()
+                    || written.replacements != self.sources.reader.base().replacements()
+                    || self.sources.reader.base().revokes_access_since(&written.access)
             };
-            if !self.reader.is_withheld() && self.written.as_ref().is_some_and(is_invalid) {
+            if !self.sources.reader.is_withheld() && self.written.as_ref().is_some_and(is_invalid) {
                 return;
             }
             next.await;
@@ -214,44 +211,46 @@ impl StateSaver {
     }
 
     /// Writes the state if it has changed or was last written `refresh` ago. Returns whether it was due.
-    async fn keep(&mut self, refresh: Duration) -> bool {
-        let state = self.reader.base();
-        let contact = self.contact.contact();
-        let now = Written::new(&state, &self.authority);
+    async fn save_if_due(&mut self, refresh: Duration) -> bool {
+        let state = self.sources.reader.base();
+        let contact = self.sources.contact.contact();
+        let current = FileSummary::new(&state, &self.sources.authority);
         let due = self.written.as_ref().is_none_or(|written| {
-            (&written.marks, written.replacements, &written.settings) != (&now.marks, now.replacements, &now.settings)
+            written.indexes != current.indexes
+                || written.replacements != current.replacements
+                || written.settings != current.settings
                 || state.revokes_access_since(&written.access)
                 || (contact.known_leader && written.at.elapsed() >= refresh)
         });
-        if !due || state.index() == Index(0) || self.reader.is_withheld() {
+        if !due || state.index() == Index(0) || self.sources.reader.is_withheld() {
             return false;
         }
+
         let led_at = Time(Time::now().0.saturating_sub(u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX)));
-        let server_ids = self.server_ids.ids();
-        let last_uses = self.last_uses.to_stored();
         let Position { epoch, index } = state.position();
         let header = Header {
-            server_ids,
+            server_ids: self.sources.server_ids.ids(),
             index,
             epoch,
             led_at,
-            last_uses,
-            access: now.settings.as_deref().cloned(),
+            last_uses: self.sources.last_uses.to_stored(),
+            access: current.settings.as_deref().cloned(),
             ..self.header.clone()
         };
+
         let directory = self.directory.clone();
         let saved = tokio::task::spawn_blocking(move || last_good::save(&directory, &header, &state)).await;
         match saved.map_err(std::io::Error::other).flatten() {
-            Ok(()) => self.failing = false,
+            Ok(()) => self.is_failing = false,
             Err(error) => {
-                if !self.failing {
+                if !self.is_failing {
                     let directory = self.directory.display();
                     warn!(%directory, %error, "cannot store the state; a restart without servers would have no data");
                 }
-                self.failing = true;
+                self.is_failing = true;
             }
         }
-        self.written = Some(now);
+        self.written = Some(current);
         true
     }
 }

@@ -1,21 +1,25 @@
-//! Follows one server at a time while the process runs.
+//! Keeps the view up to date by following one server at a time, while the process runs.
 //!
-//! All servers are equivalent, so they are tried in random order; the one that failed last comes last. After
-//! a stream that worked, the next server is tried immediately, unless `patience` advises a pause. When no server can be followed, the delays
-//! grow, with jitter; a change to the list of servers ends a delay early. A stream resumes from the view's
-//! position. The whole state is requested only after a gap or for an empty view. The sidecar leaves a server that stays
-//! behind its view, or that is silent or knows no leader while another one does. A server with another lineage is followed only after
-//! all others have been tried again. If a recovery has excluded it, they must also have been away for five minutes.
+//! All servers are equivalent, so `round` offers them in random order. A stream resumes from the view's position. The
+//! whole state is requested only after a gap, or for a view that is empty, partial or stored by another release.
 //!
-//! `copy_policy` decides whether the sidecar follows everything, as here, or only some services and nodes
-//! (`subscriptions`). Each heartbeat contains the size of the registry, on which that may depend.
+//! The next step depends on why a stream has ended ([`StreamEnd`]):
+//!
+//! - **The stream had worked.** A new round begins, in which its server comes last. There is no pause, unless
+//!   `adaptive_limits` asks for one. The sidecar also leaves a server that is silent or knows no leader while others
+//!   do.
+//! - **It failed early, or the server stayed behind the view.** The round continues. After a whole round of failures,
+//!   the pauses grow, with jitter.
+//! - **The server has another lineage.** It is followed only after all others have been tried again. If a recovery has
+//!   excluded it, they must also have been away for five minutes.
+//! - **The copy mode has changed.** The same server gets the other kind of stream: one for everything, as here, or one
+//!   for some services and nodes (`subscriptions`). `copy_policy` decides by the registry's size in each heartbeat.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
-use lictor_backend::forward::{AskError, Router, SPARE_CONNECTIONS};
+use lictor_backend::forward::{AskError, Router, SpareConnections};
 use lictor_base::{backoff::Backoff, cluster::ClusterId};
-use lictor_gossip::Pool;
 use lictor_proto::{
     DecodeError,
     client::{Client, PROTOCOL_VERSION},
@@ -27,30 +31,29 @@ use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
 };
-use rand::seq::SliceRandom;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 use tonic::{Status, Streaming};
 use tracing::{debug, error, info, warn};
 
 use crate::{
     Announcement, SidecarSettings,
+    adaptive_limits::AdaptiveLimits,
     contact::ServerContact,
     copy_policy::CopyPolicy,
-    dropped_rows::DroppedRows,
-    adaptive_limits::Patience,
     refusal::follow_settings,
+    round::Round,
     state_saver::ServerIds,
     stream_decoder::{AbsorbError, AppliedMessage, Replacement, StreamDecoder},
-    subscriptions::SWEEP_INTERVAL,
+    subscriptions::{SWEEP_INTERVAL, Unsupported},
 };
 
 /// The first delay when no server can be followed. It doubles with each round.
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// A stream that lasted this long has worked: when it ends, the next server is tried without delay.
-const LIVED: Duration = Duration::from_secs(1);
+const MIN_WORKING_STREAM: Duration = Duration::from_secs(1);
 /// A server without a leader for this long is not in an election. Its sidecars may follow another lineage's leader.
 const LOST_QUORUM: Duration = Duration::from_secs(10);
 /// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
@@ -61,11 +64,11 @@ const BEHIND_STREAMS: u32 = 8;
 
 /// Why the sidecar stopped following a server.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ended {
+pub(super) enum StreamEnd {
     #[error("connection failed: {0}")]
-    Refused(#[from] AskError),
+    NotOpened(#[from] AskError),
     #[error("no response in time")]
-    NoAnswer,
+    OpenTimedOut,
     #[error("no message for too long")]
     Silent,
     #[error("the server closed the stream")]
@@ -77,18 +80,26 @@ pub(super) enum Ended {
     #[error("the server's state, with index {0}, stayed older than this node's")]
     Behind(Index),
     #[error("the registry's size has changed what this node copies")]
-    Switched,
+    CopyModeChanged,
     #[error("the server has another lineage, and other servers have not been tried yet")]
     OtherLineage,
     #[error("the server belongs to another cluster")]
     OtherCluster,
+    /// Contains the servers that know a leader.
     #[error("the server is silent or knows no leader, but others do")]
     Leaderless(Vec<SocketAddr>),
 }
 
-impl Ended {
-    pub(super) fn undecodable(error: DecodeError) -> Self {
+impl From<DecodeError> for StreamEnd {
+    fn from(error: DecodeError) -> Self {
         Self::Absorb(error.into())
+    }
+}
+
+impl StreamEnd {
+    /// Whether a stream that ends this way after `duration` had worked.
+    fn had_worked(&self, duration: Duration) -> bool {
+        (duration >= MIN_WORKING_STREAM && !self.is_behind()) || matches!(self, Self::Leaderless(_))
     }
 
     fn is_behind(&self) -> bool {
@@ -111,26 +122,38 @@ impl FollowedServer {
     }
 }
 
+/// The parameters of [`StreamTask::new`].
+pub struct StreamParts {
+    pub settings: SidecarSettings,
+    /// The RPC addresses of the servers that are alive.
+    pub servers: watch::Receiver<Vec<SocketAddr>>,
+    pub decoder: StreamDecoder,
+    pub contact: Arc<ServerContact>,
+    pub server_ids: Arc<ServerIds>,
+    pub authority: Arc<Authority>,
+    pub router: Arc<Router>,
+    /// Must send no position, so that servers with another lineage answer, too.
+    pub client: Client,
+    pub policy: CopyPolicy,
+}
+
 /// The task that keeps the view up to date.
-pub struct Follow {
+pub struct StreamTask {
     pub(super) settings: SidecarSettings,
-    servers: watch::Receiver<Vec<SocketAddr>>,
+    round: Round,
     pub(super) decoder: StreamDecoder,
     pub(super) contact: Arc<ServerContact>,
     pub(super) authority: Arc<Authority>,
-    /// Why the servers have refused the stream, if they have since the last one.
+    /// The last logged reason for a refusal of the stream. A heartbeat on a stream clears it.
     pub(super) last_refusal: Option<String>,
     pub(super) client: Arc<Client>,
+    spare_connections: SpareConnections,
+    /// Its probes show whether other servers are better than the followed one.
     router: Arc<Router>,
     pub(super) policy: CopyPolicy,
-    pub(super) patience: Patience,
-    pub(super) dropped_rows: DroppedRows,
+    limits: AdaptiveLimits,
     /// Whether to request the whole state instead of resuming.
-    anew: bool,
-    /// The servers that are still to be tried in this round.
-    round: Vec<SocketAddr>,
-    /// Whether this round has begun because of a server with another lineage, which waits at its end.
-    has_deferred: bool,
+    needs_whole_state: bool,
     /// When a server with the view's lineage was last heard, or else when this task has started.
     own_lineage_heard: Instant,
     /// The Raft IDs of the cluster that the view came from.
@@ -139,34 +162,29 @@ pub struct Follow {
     streams_behind: u32,
 }
 
-impl Follow {
-    /// Creates the task for the servers in `servers` and the view of `decoder`.
-    pub fn new(
-        settings: SidecarSettings,
-        servers: watch::Receiver<Vec<SocketAddr>>,
-        decoder: StreamDecoder,
-        (contact, server_ids, authority, router): (Arc<ServerContact>, Arc<ServerIds>, Arc<Authority>, Arc<Router>),
-        client: Client,
-        mut policy: CopyPolicy,
-    ) -> Self {
+impl StreamTask {
+    pub fn new(parts: StreamParts) -> Self {
+        let StreamParts { settings, servers, decoder, contact, server_ids, authority, router, client, mut policy } =
+            parts;
+
         let state = decoder.writer.state();
-        // An empty view does not show how large the registry is. The first heartbeat does.
-        policy.copies_everything |= state.index() > Index(0) && !state.is_partial() && policy.wants_everything(0);
+        // A whole stored view stays whole, if the mode allows that, until a heartbeat reports the registry's size.
+        let is_whole = state.index() > Index(0) && !state.is_partial();
+        policy.copies_everything |= is_whole && policy.wants_everything(0);
+
         Self {
             settings,
-            servers,
+            round: Round::new(servers),
             decoder,
             contact,
             authority,
             last_refusal: None,
             client: Arc::new(client),
+            spare_connections: SpareConnections::default(),
             router,
             policy,
-            patience: Patience::default(),
-            dropped_rows: DroppedRows::default(),
-            anew: false,
-            round: Vec::new(),
-            has_deferred: false,
+            limits: AdaptiveLimits::default(),
+            needs_whole_state: false,
             own_lineage_heard: Instant::now(),
             server_ids,
             streams_behind: 0,
@@ -175,124 +193,143 @@ impl Follow {
 
     /// Never returns: every failure is retried.
     pub async fn run(mut self) {
+        let spare_connections = self.spare_connections.clone();
+        let client = self.client.clone();
+        tokio::join!(self.follow_servers(), spare_connections.run(|server| client.close_all_except(server)));
+    }
+
+    async fn follow_servers(&mut self) {
         let mut backoff = Backoff::new(MIN_BACKOFF, self.settings.max_backoff);
         loop {
-            let Some(server) = self.next_server() else {
-                self.stand_alone();
-                self.pause(self.settings.max_backoff).await;
+            let Some(server) = self.round.next_server() else {
+                self.wait_without_server().await;
                 continue;
             };
+
             let opened = Instant::now();
             let ended = self.follow(server).await;
-            if matches!(ended, Ended::Switched) {
-                self.switch_mode();
-                self.round.push(server);
+            if matches!(ended, StreamEnd::CopyModeChanged) {
+                self.switch_copy_mode();
+                self.round.try_next(server);
                 continue;
             }
-            self.contact.lose();
+
+            self.contact.record_stream_end();
             self.settings.announcement.send_replace(None);
-            if matches!(ended, Ended::OtherLineage) {
-                if !self.has_deferred {
-                    self.begin_round(Some(server));
-                    self.has_deferred = true;
-                } else if self.round.is_empty() {
-                    self.stand_alone();
-                    self.pause(self.settings.max_backoff).await;
-                }
+            if matches!(ended, StreamEnd::OtherLineage) {
+                self.defer_other_lineage(server).await;
                 continue;
             }
-            // A stream from a server that lags has not worked, so the next server of the round is tried.
-            let worked = (opened.elapsed() >= LIVED && !ended.is_behind()) || matches!(ended, Ended::Leaderless(_));
-            self.log_end(server, &ended, worked);
-            self.anew |= matches!(ended, Ended::Absorb(AbsorbError::Hole { .. }));
-            if worked && !matches!(ended, Ended::Closed) {
-                self.patience.record_change(self.settings.pool.as_ref().map_or(1, Pool::alive_count));
-            }
-            if worked {
+
+            let had_worked = ended.had_worked(opened.elapsed());
+            self.log_end(server, &ended, had_worked);
+            self.needs_whole_state |= matches!(ended, StreamEnd::Absorb(AbsorbError::Gap { .. }));
+
+            if had_worked {
                 backoff.reset();
-                self.begin_round(Some(server));
-                if let Ended::Leaderless(with_leader) = ended {
-                    self.round.retain(|server| with_leader.contains(server));
-                    // They may have been recovered without this server, which would continue the view forever.
-                    self.has_deferred = self.contact.contact().last >= LOST_QUORUM;
-                }
-                sleep(self.patience.delay(MIN_BACKOFF)).await;
-            } else if self.round.is_empty() {
+                self.begin_failover(server, &ended).await;
+            } else if self.round.is_exhausted() {
                 if backoff.is_first() {
                     warn!(%server, %ended, "no server available; lookups use the last known state");
                     self.stand_alone();
                 }
-                self.pause(backoff.pause().mul_f64(rand::random_range(0.5..1.0))).await;
+                self.round.pause(backoff.pause().mul_f64(rand::random_range(0.5..1.0))).await;
             }
         }
     }
 
-    fn switch_mode(&mut self) {
+    async fn wait_without_server(&mut self) {
+        self.stand_alone();
+        self.round.pause(self.settings.max_backoff).await;
+    }
+
+    /// Lets all other servers try to continue the view before `server` may replace it.
+    async fn defer_other_lineage(&mut self, server: SocketAddr) {
+        if !self.round.may_end_in_other_lineage {
+            self.round.restart(Some(server));
+            self.round.may_end_in_other_lineage = true;
+        } else if self.round.is_exhausted() {
+            // A recovery has excluded the server, and `EXCLUSION` has not passed yet.
+            self.wait_without_server().await;
+        }
+    }
+
+    /// Prepares the round after a stream from `server` that had worked.
+    async fn begin_failover(&mut self, server: SocketAddr, ended: &StreamEnd) {
+        // An orderly close is no sign of overload.
+        if !matches!(ended, StreamEnd::Closed) {
+            self.limits.record_change(self.settings.pool_size.get());
+        }
+
+        self.round.restart(Some(server));
+        if let StreamEnd::Leaderless(with_leader) = ended {
+            self.round.restrict_to(with_leader);
+            // They may have been recovered without this server, which would continue the view forever.
+            self.round.may_end_in_other_lineage = self.contact.contact().last >= LOST_QUORUM;
+        }
+        sleep(self.limits.delay(MIN_BACKOFF)).await;
+    }
+
+    fn switch_copy_mode(&mut self) {
         self.policy.copies_everything = !self.policy.copies_everything;
-        let is_first = self.decoder.index() == Index(0);
+        let is_view_empty = self.decoder.index() == Index(0);
         match self.policy.copies_everything {
-            true if is_first => {}
+            true if is_view_empty => {}
             true => info!("copying the whole catalog"),
             false => info!("registry is large: copying only what this host uses"),
         }
     }
 
-    /// Follows one server until its stream ends.
-    async fn follow(&mut self, server: SocketAddr) -> Ended {
+    /// Follows one server until its stream ends, or a probe finds better servers.
+    async fn follow(&mut self, server: SocketAddr) -> StreamEnd {
+        let address = server.to_string();
+        self.spare_connections.set_in_use(address.clone());
+
         let router = self.router.clone();
         let contact = self.contact.clone();
-        let address = server.to_string();
         let silence = self.settings.behind_limit / 2;
-        let shortest_stay = self.patience.delay(silence);
+        let shortest_stay = self.limits.delay(silence);
         let better_servers = async {
             sleep(shortest_stay).await;
             router.better_than(&address).await
-        };
-        let client = self.client.clone();
-        let close_spares = async {
-            sleep(SPARE_CONNECTIONS).await;
-            client.close_all_except(&address);
-            std::future::pending().await
         };
 
         tokio::select! {
             ended = self.follow_when_admitted(server) => ended,
             others = better_servers => {
-                Ended::Leaderless(others.iter().filter_map(|other| other.parse().ok()).collect())
+                StreamEnd::Leaderless(others.iter().filter_map(|other| other.parse().ok()).collect())
             }
-            never = close_spares => never,
             never = recheck_when_silent(&router, &contact, silence) => match never {},
         }
     }
 
-    async fn follow_when_admitted(&mut self, server: SocketAddr) -> Ended {
+    /// Asks for the stream again while the server refuses it for lack of a permission (`refusal`).
+    async fn follow_when_admitted(&mut self, server: SocketAddr) -> StreamEnd {
         loop {
-            match self.follow_stream(server).await {
-                Ended::Refused(AskError::Denied(cause, reason))
-                    if self.wait_after_refusal(server, cause, &reason).await => {}
-                ended => return ended,
+            let Err(ended) = self.follow_stream(server).await;
+            let StreamEnd::NotOpened(AskError::Denied(cause, reason)) = &ended else { return ended };
+            let should_retry = self.wait_after_refusal(server, *cause, reason).await;
+            if !should_retry {
+                return ended;
             }
         }
     }
 
-    async fn follow_stream(&mut self, server: SocketAddr) -> Ended {
+    async fn follow_stream(&mut self, server: SocketAddr) -> Result<Infallible, StreamEnd> {
         self.decoder.begin();
-        if !self.policy.copies_everything
-            && let Some(ended) = self.follow_subscriptions(server).await
-        {
-            return ended;
+        if !self.policy.copies_everything {
+            let Unsupported = self.follow_subscriptions(server).await?;
         }
         self.follow_everything(server).await
     }
 
-    async fn follow_everything(&mut self, server: SocketAddr) -> Ended {
-        let is_resumable = !self.anew && !self.decoder.may_lack_fields && !self.decoder.writer.state().is_partial();
+    async fn follow_everything(&mut self, server: SocketAddr) -> Result<Infallible, StreamEnd> {
+        let is_resumable =
+            !self.needs_whole_state && !self.decoder.may_lack_fields && !self.decoder.writer.state().is_partial();
         let resume = if is_resumable { self.decoder.index() } else { Index(0) };
-        let mut stream = match self.open(server, resume).await {
-            Ok(stream) => stream,
-            Err(ended) => return ended,
-        };
+        let mut stream = self.open_in_time(self.client.watch(&server.to_string(), self.watch_request(resume))).await?;
         info!(%server, resume = resume.0, "following server");
+
         let mut followed = FollowedServer::new(server);
         let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
         loop {
@@ -300,26 +337,23 @@ impl Follow {
                 sweep_at = Instant::now() + SWEEP_INTERVAL;
                 self.record_uses();
             }
-            let event = match timeout(self.patience.limit(self.settings.silence_limit), stream.message()).await {
-                Err(_) => return Ended::Silent,
-                Ok(Err(status)) => return status.into(),
-                Ok(Ok(None)) => return Ended::Closed,
-                Ok(Ok(Some(event))) => event,
-            };
-            if let Err(ended) = self.take(event, &mut followed) {
-                return ended;
-            }
+
+            let event = next_message(&mut stream, self.silence_deadline()).await?;
+            self.handle_watch_event(event, &mut followed)?;
         }
     }
 
-    async fn open(&self, server: SocketAddr, resume: Index) -> Result<Streaming<WatchEvent>, Ended> {
-        let server = server.to_string();
-        let opened = timeout(
-            self.patience.limit(self.settings.open_limit),
-            self.client.watch(&server, self.watch_request(resume)),
-        )
-        .await;
-        Ok(opened.map_err(|_| Ended::NoAnswer)??)
+    pub(super) async fn open_in_time<T>(
+        &self,
+        opening: impl Future<Output = Result<T, AskError>>,
+    ) -> Result<T, StreamEnd> {
+        let opened = timeout(self.limits.limit(self.settings.open_limit), opening).await;
+        Ok(opened.map_err(|_| StreamEnd::OpenTimedOut)??)
+    }
+
+    /// The time by which the next message must arrive.
+    pub(super) fn silence_deadline(&self) -> Instant {
+        Instant::now() + self.limits.limit(self.settings.silence_limit)
     }
 
     /// Identifies this node and the state from which it resumes.
@@ -335,17 +369,15 @@ impl Follow {
         }
     }
 
-    /// Handles one message.
-    fn take(&mut self, event: WatchEvent, server: &mut FollowedServer) -> Result<(), Ended> {
+    fn handle_watch_event(&mut self, event: WatchEvent, server: &mut FollowedServer) -> Result<(), StreamEnd> {
         match self.decoder.take(event)? {
             AppliedMessage::Part => Ok(()),
             AppliedMessage::State => {
-                self.anew = false;
-                self.dropped_rows.record_replacement();
+                self.needs_whole_state = false;
                 self.remember_servers(server);
                 Ok(())
             }
-            AppliedMessage::Heartbeat(heartbeat) => self.take_heartbeat(*heartbeat, server),
+            AppliedMessage::Heartbeat(heartbeat) => self.handle_heartbeat(*heartbeat, server),
         }
     }
 
@@ -357,7 +389,7 @@ impl Follow {
     }
 
     /// Puts the cluster's ID and level into the view, and wakes the agent: the servers may now store more fields of its registrations.
-    fn show_cluster(&mut self, cluster: Option<ClusterId>, level: ClusterLevel) {
+    fn publish_cluster_level(&mut self, cluster: Option<ClusterId>, level: ClusterLevel) {
         let base = self.decoder.writer.state();
         if cluster.is_some() && base.level() != level && base.index() > Index(0) && self.decoder.replacement.is_none() {
             let mut state = State::clone(&base);
@@ -367,62 +399,103 @@ impl Follow {
         }
     }
 
-    /// Handles a heartbeat.
-    pub(super) fn take_heartbeat(
+    /// Checks that the server may be followed, applies its heartbeat, and checks that the stream is still useful.
+    pub(super) fn handle_heartbeat(
         &mut self,
         mut heartbeat: Heartbeat,
         server: &mut FollowedServer,
-    ) -> Result<(), Ended> {
-        if !heartbeat.server_ids.is_empty() && server.server_ids.replace(heartbeat.server_ids.clone()).is_none() {
-            let reload = self.decoder.may_lack_fields.then_some(Replacement::Unverified);
-            self.decoder.replacement = self.replacement(&heartbeat).or(reload);
+    ) -> Result<(), StreamEnd> {
+        self.identify_server(&heartbeat, server);
+        let own_cluster = self.settings.cluster.get();
+        let cluster = self.check_cluster(&heartbeat, own_cluster)?;
+        self.check_lineage(&heartbeat)?;
+
+        if let Some(access) = heartbeat.access.take() {
+            follow_settings(&self.authority, access.into());
         }
-        let has_diverged = matches!(self.decoder.replacement, Some(Replacement::Diverged | Replacement::NewCluster));
-        let own = self.settings.cluster.get();
-        let cluster = decode_cluster(&heartbeat.cluster).map_err(Ended::undecodable)?;
-        // A new cluster has its ID a moment after its leader. Until then its servers refuse nobody.
-        let may_be_ours = cluster.is_none() && !(has_diverged && heartbeat.resumption() != Resumption::Unspecified);
-        if own.is_some() && own != cluster && !may_be_ours {
-            return Err(Ended::OtherCluster);
-        }
-        if !has_diverged {
-            self.has_deferred = false;
-            self.own_lineage_heard = Instant::now();
-        } else if !self.may_change_lineage(&heartbeat) {
-            return Err(Ended::OtherLineage);
-        }
-        heartbeat.access.take().into_iter().for_each(|access| follow_settings(&self.authority, access.into()));
         self.decoder.writer.set_withheld(false);
         self.last_refusal = None;
+
         self.remember_servers(server);
-        cluster.into_iter().filter(|_| own.is_none()).for_each(|cluster| self.settings.cluster.set(cluster));
-        self.show_cluster(cluster, heartbeat.cluster_level());
-        let theirs = Index(heartbeat.index);
-        let ours = self.decoder.index();
-        // Servers that do not say how many there are only send everything.
-        let wants_everything = self.decoder.writer.is_whole_required()
-            || heartbeat.instances.is_none_or(|instances| self.policy.wants_everything(instances));
+        if own_cluster.is_none()
+            && let Some(cluster) = cluster
+        {
+            self.settings.cluster.set(cluster);
+        }
+        self.publish_cluster_level(cluster, heartbeat.cluster_level());
+
+        let server_index = Index(heartbeat.index);
+        let wants_everything = self.wants_everything(&heartbeat);
         self.settings.announcement.send_replace(Some(Announcement::of(server.address, &heartbeat)));
         self.contact.record(heartbeat);
-        self.dropped_rows.record_size(self.decoder.writer.state().instance_count());
-        if wants_everything != self.policy.copies_everything && theirs > Index(0) {
-            return Err(Ended::Switched);
+        self.decoder.dropped_rows.record_size(self.decoder.writer.state().instance_count());
+
+        if wants_everything != self.policy.copies_everything && server_index > Index(0) {
+            return Err(StreamEnd::CopyModeChanged);
         }
+        self.check_lag(server, server_index)
+    }
+
+    /// Records the Raft IDs in a heartbeat. The first heartbeat with IDs decides whether the view must be replaced.
+    fn identify_server(&mut self, heartbeat: &Heartbeat, server: &mut FollowedServer) {
+        if heartbeat.server_ids.is_empty() {
+            return;
+        }
+        let is_first = server.server_ids.replace(heartbeat.server_ids.clone()).is_none();
+        if is_first {
+            let reload = self.decoder.may_lack_fields.then_some(Replacement::Unverified);
+            self.decoder.replacement = self.replacement(heartbeat).or(reload);
+        }
+    }
+
+    /// Returns the ID of the server's cluster, if known. Fails if this node belongs to another cluster.
+    fn check_cluster(&self, heartbeat: &Heartbeat, own: Option<ClusterId>) -> Result<Option<ClusterId>, StreamEnd> {
+        let cluster = decode_cluster(&heartbeat.cluster)?;
+        // A new cluster has its ID a moment after its leader. Until then its servers accept every node.
+        let reports_other_lineage =
+            self.decoder.expects_other_lineage() && heartbeat.resumption() != Resumption::Unspecified;
+        let may_be_ours = cluster.is_none() && !reports_other_lineage;
+        if own.is_some() && own != cluster && !may_be_ours {
+            return Err(StreamEnd::OtherCluster);
+        }
+        Ok(cluster)
+    }
+
+    fn check_lineage(&mut self, heartbeat: &Heartbeat) -> Result<(), StreamEnd> {
+        if !self.decoder.expects_other_lineage() {
+            self.round.may_end_in_other_lineage = false;
+            self.own_lineage_heard = Instant::now();
+        } else if !self.may_change_lineage(heartbeat) {
+            return Err(StreamEnd::OtherLineage);
+        }
+        Ok(())
+    }
+
+    /// Records whether the server has reached the view's index. Fails if it has been behind for too long.
+    fn check_lag(&mut self, server: &mut FollowedServer, server_index: Index) -> Result<(), StreamEnd> {
         // The index of another lineage is not comparable, and its state may take long to arrive.
-        if theirs >= ours || (has_diverged && theirs > Index(0)) {
+        if server_index >= self.decoder.index() || (self.decoder.expects_other_lineage() && server_index > Index(0)) {
             self.contact.follow(server.address);
             server.behind_since = None;
             self.streams_behind = 0;
             return Ok(());
         }
+
         let since = *server.behind_since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= self.settings.behind_limit { Err(Ended::Behind(theirs)) } else { Ok(()) }
+        if since.elapsed() >= self.settings.behind_limit { Err(StreamEnd::Behind(server_index)) } else { Ok(()) }
+    }
+
+    fn wants_everything(&mut self, heartbeat: &Heartbeat) -> bool {
+        // A server that does not report the number of instances can only send everything.
+        self.decoder.writer.is_whole_required()
+            || heartbeat.instances.is_none_or(|instances| self.policy.wants_everything(instances))
     }
 
     /// Whether to follow the sender of this heartbeat, which has another lineage.
     fn may_change_lineage(&self, heartbeat: &Heartbeat) -> bool {
-        let is_excluded = self.server_ids.has_former(&heartbeat.server_ids);
-        self.has_deferred && self.round.is_empty() && !(is_excluded && self.own_lineage_heard.elapsed() < EXCLUSION)
+        let is_excluded =
+            self.server_ids.has_former(&heartbeat.server_ids) && self.own_lineage_heard.elapsed() < EXCLUSION;
+        self.round.may_end_in_other_lineage && self.round.is_exhausted() && !is_excluded
     }
 
     /// How the state that follows the first heartbeat of a stream relates to the view.
@@ -437,47 +510,18 @@ impl Follow {
         }
     }
 
-    fn next_server(&mut self) -> Option<SocketAddr> {
-        if self.round.is_empty() {
-            self.begin_round(None);
-        }
-        self.round.pop()
-    }
-
-    /// Starts a round with all servers in random order. `last` is tried last.
-    fn begin_round(&mut self, last: Option<SocketAddr>) {
-        self.round = self.servers.borrow_and_update().clone();
-        self.has_deferred = false;
-        self.round.shuffle(&mut rand::rng());
-        if let Some(position) = self.round.iter().position(|server| Some(*server) == last) {
-            self.round.swap(0, position);
-        }
-    }
-
-    /// Waits for `limit` or until the list of servers changes.
-    async fn pause(&mut self, limit: Duration) {
-        let changed = async {
-            if self.servers.changed().await.is_err() {
-                // The sender is gone, so the list will not change any more.
-                std::future::pending::<()>().await;
-            }
-        };
-        if timeout(limit, changed).await.is_ok() {
-            self.round.clear();
-        }
-    }
-
-    fn log_end(&mut self, server: SocketAddr, ended: &Ended, worked: bool) {
+    fn log_end(&mut self, server: SocketAddr, ended: &StreamEnd, had_worked: bool) {
         match ended {
-            Ended::Refused(AskError::Rejected(reason)) => {
+            StreamEnd::NotOpened(AskError::Rejected(reason)) => {
                 error!(%server, reason, "server rejects this node")
             }
-            Ended::Absorb(AbsorbError::Decode(_) | AbsorbError::OutOfPlace(_) | AbsorbError::TooLarge) => {
+            StreamEnd::Absorb(AbsorbError::Decode(_) | AbsorbError::OutOfPlace(_) | AbsorbError::TooLarge) => {
                 error!(%server, %ended, "cannot follow server");
             }
-            _ if worked => warn!(%server, %ended, "server stream ended; switching to another server"),
+            _ if had_worked => warn!(%server, %ended, "server stream ended; switching to another server"),
             _ => debug!(%server, %ended, "cannot follow server"),
         }
+
         if !ended.is_behind() {
             return;
         }
@@ -493,9 +537,14 @@ impl Follow {
     }
 }
 
-/// Raises a doubt whenever no leader has been heard for `silence`: the followed server may have failed, or be cut off from the
-/// majority, or the cluster may have been recovered without it.
-async fn recheck_when_silent(router: &Router, contact: &ServerContact, silence: Duration) -> std::convert::Infallible {
+pub(super) async fn next_message<T>(stream: &mut Streaming<T>, deadline: Instant) -> Result<T, StreamEnd> {
+    let message = timeout_at(deadline, stream.message()).await.map_err(|_| StreamEnd::Silent)??;
+    message.ok_or(StreamEnd::Closed)
+}
+
+/// Makes the router probe the servers whenever no leader has been heard for `silence`: the followed server may have
+/// failed, or be cut off from the majority, or the cluster may have been recovered without it.
+async fn recheck_when_silent(router: &Router, contact: &ServerContact, silence: Duration) -> Infallible {
     sleep(silence / 4).await;
     loop {
         let remaining = silence.saturating_sub(contact.contact().last);

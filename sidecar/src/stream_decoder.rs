@@ -16,6 +16,8 @@ use lictor_registry::{
 };
 use tracing::warn;
 
+use crate::dropped_rows::DroppedRows;
+
 /// The most records accepted in one whole state. Far above the size of a real registry.
 const MAX_RECORDS: usize = 20_000_000;
 
@@ -27,7 +29,7 @@ pub enum AbsorbError {
     Decode(#[from] DecodeError),
     /// Changes are missing, so the whole state is needed.
     #[error("the server sent index {found} after {had}: changes are missing")]
-    Hole {
+    Gap {
         /// The index of the view.
         had: Index,
         /// The index of the received change.
@@ -49,7 +51,7 @@ pub enum AbsorbError {
     TooLarge,
 }
 
-/// The kind of message.
+/// The result of [`StreamDecoder::take`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum AppliedMessage {
     Heartbeat(Box<Heartbeat>),
@@ -72,7 +74,6 @@ pub enum Replacement {
 
 /// Applies the messages of successive streams.
 pub struct StreamDecoder {
-    /// The writer of the view.
     pub writer: Writer,
     /// The whole state that is being received, and its number of records.
     loading: Option<(Loader, usize)>,
@@ -80,17 +81,22 @@ pub struct StreamDecoder {
     pub replacement: Option<Replacement>,
     /// Whether the view is from the file of another release, so that no stream may continue it.
     pub may_lack_fields: bool,
+    pub(crate) dropped_rows: DroppedRows,
 }
 
 impl StreamDecoder {
-    /// Creates an absorber that updates the view of `writer`.
     pub fn new(writer: Writer) -> Self {
-        Self { writer, loading: None, replacement: None, may_lack_fields: false }
+        Self { writer, loading: None, replacement: None, may_lack_fields: false, dropped_rows: DroppedRows::default() }
     }
 
     /// The index of the view.
     pub fn index(&self) -> Index {
         self.writer.state().index()
+    }
+
+    /// Whether the server has another lineage, whose state has not arrived yet.
+    pub(crate) fn expects_other_lineage(&self) -> bool {
+        matches!(self.replacement, Some(Replacement::Diverged | Replacement::NewCluster))
     }
 
     /// Prepares for a new stream. Drops an incomplete state from the previous one.
@@ -107,33 +113,34 @@ impl StreamDecoder {
         match event.event {
             Some(Event::Heartbeat(heartbeat)) => return Ok(AppliedMessage::Heartbeat(Box::new(heartbeat))),
             Some(Event::InitBegin(_)) => self.loading = Some((Loader::default(), 0)),
-            Some(Event::Records(records)) => self.load(&records)?,
+            Some(Event::Records(records)) => self.load_records(&records)?,
             Some(Event::InitDone(done)) => {
-                self.finish(Index(done.index))?;
+                self.finish_state(Index(done.index))?;
                 return Ok(AppliedMessage::State);
             }
-            Some(Event::Changes(changes)) => self.absorb(&changes)?,
+            Some(Event::Changes(changes)) => self.apply_changes(&changes)?,
             None => return Err(DecodeError::Missing { field: "WatchEvent.event" }.into()),
         }
         Ok(AppliedMessage::Part)
     }
 
-    fn load(&mut self, records: &Records) -> Result<(), AbsorbError> {
+    fn load_records(&mut self, records: &Records) -> Result<(), AbsorbError> {
         let (loader, count) = self.loading.as_mut().ok_or(AbsorbError::OutOfPlace("records"))?;
         *count += records.records.len();
         if *count > MAX_RECORDS {
             return Err(AbsorbError::TooLarge);
         }
+
         for record in &records.records {
             decode_known_record(record)?.into_iter().for_each(|record| loader.push(record));
         }
         Ok(())
     }
 
-    fn finish(&mut self, index: Index) -> Result<(), AbsorbError> {
+    fn finish_state(&mut self, index: Index) -> Result<(), AbsorbError> {
         let (loader, _) = self.loading.take().ok_or(AbsorbError::OutOfPlace("the end of a state"))?;
         let had = self.index();
-        if index < had && self.replacement.is_none_or(|replacement| replacement == Replacement::Unverified) {
+        if index < had && !self.expects_other_lineage() {
             return Err(AbsorbError::Older { had, found: index });
         }
         self.replace(loader.finish(index).without_keys());
@@ -145,6 +152,8 @@ impl StreamDecoder {
         let former = self.writer.state().position();
         let new = state.position();
         self.may_lack_fields = false;
+        self.dropped_rows.record_replacement();
+
         match self.replacement.take() {
             None => return self.writer.replace(state),
             Some(Replacement::Unverified) => return self.writer.reload(state),
@@ -156,7 +165,7 @@ impl StreamDecoder {
         self.writer.replace_lineage(state);
     }
 
-    fn absorb(&mut self, changes: &Changes) -> Result<(), AbsorbError> {
+    fn apply_changes(&mut self, changes: &Changes) -> Result<(), AbsorbError> {
         if self.loading.is_some() {
             return Err(AbsorbError::OutOfPlace("changes"));
         }
@@ -170,10 +179,11 @@ impl StreamDecoder {
                 continue;
             }
             if index.0 != state.index().0 + 1 {
-                return Err(AbsorbError::Hole { had: state.index(), found: index });
+                return Err(AbsorbError::Gap { had: state.index(), found: index });
             }
             touched.extend(state.absorb(&change));
         }
+
         if state.index() > had {
             self.writer.publish(state, &touched);
         }

@@ -110,16 +110,16 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-fn open(server: &mut Server, absorber: &mut StreamDecoder, told_again: u64) {
-    absorber.begin();
-    server.open(absorber.index(), told_again);
+fn open(server: &mut Server, decoder: &mut StreamDecoder, told_again: u64) {
+    decoder.begin();
+    server.open(decoder.index(), told_again);
 }
 
-fn deliver(server: &mut Server, absorber: &mut StreamDecoder, count: usize) {
+fn deliver(server: &mut Server, decoder: &mut StreamDecoder, count: usize) {
     for event in server.stream.iter_mut().flat_map(|stream| stream.drain(..count.min(stream.len()))) {
-        let before = absorber.index();
-        absorber.take(WatchEvent { event: Some(event) }).unwrap();
-        assert!(absorber.index() >= before, "the index went back from {before}");
+        let before = decoder.index();
+        decoder.take(WatchEvent { event: Some(event) }).unwrap();
+        assert!(decoder.index() >= before, "the index went back from {before}");
     }
 }
 
@@ -128,20 +128,20 @@ proptest! {
     fn a_sidecar_that_has_caught_up_has_the_servers_state(steps in prop::collection::vec(step(), 0..60)) {
         let (writer, reader) = view::new();
         let mut server = Server::default();
-        let mut absorber = StreamDecoder::new(writer);
+        let mut decoder = StreamDecoder::new(writer);
         for step in steps {
             match step {
                 Step::Write(command) => server.write(&command),
                 Step::ForgetChanges(count) => server.forget_changes(count),
-                Step::Open { told_again } => open(&mut server, &mut absorber, told_again),
+                Step::Open { told_again } => open(&mut server, &mut decoder, told_again),
                 Step::Break => server.stream = None,
-                Step::Deliver(count) => deliver(&mut server, &mut absorber, count),
+                Step::Deliver(count) => deliver(&mut server, &mut decoder, count),
             }
         }
         if server.stream.is_none() {
-            open(&mut server, &mut absorber, 0);
+            open(&mut server, &mut decoder, 0);
         }
-        deliver(&mut server, &mut absorber, usize::MAX);
+        deliver(&mut server, &mut decoder, usize::MAX);
         let view = reader.load_full();
         prop_assert_eq!(view.index(), server.state.index());
         let had: Vec<Record> = StateWithKeys::from((*view).clone()).records().collect();

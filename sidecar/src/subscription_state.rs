@@ -28,7 +28,7 @@ pub(super) struct SubscriptionState {
     parts: Vec<Part>,
 }
 
-/// What has accumulated since the last request. The server unsubscribes first.
+/// The changes since the last request. The server unsubscribes first.
 #[derive(Debug, Default, PartialEq)]
 struct NextRequest {
     unsubscribe: BTreeSet<Topic>,
@@ -52,7 +52,7 @@ impl SubscriptionState {
         }
     }
 
-    /// Ends subscriptions, and discards what has arrived for them.
+    /// Ends subscriptions, and discards their received parts.
     pub fn unsubscribe(&mut self, topics: &[Topic]) {
         for topic in topics {
             self.subscribed.remove(topic);

@@ -18,66 +18,66 @@ use lictor_registry::{
 };
 use tokio::{
     sync::mpsc,
-    time::{Instant, sleep_until, timeout, timeout_at},
+    time::{Instant, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::info;
 
 use crate::{
-    stream::{Ended, Follow, FollowedServer},
+    stream::{FollowedServer, StreamEnd, StreamTask, next_message},
     subscription_state::SubscriptionState,
 };
 
 /// The time between two searches for unused copies.
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
-/// The same while the copies may have too many instances.
+/// The time between two searches while the copies may have too many instances.
 const CROWDED_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The length of the queue for requests. The next request contains everything that has accumulated.
 const QUEUED_REQUESTS: usize = 2;
 
-impl Follow {
-    /// Follows one server until its stream ends. Returns `None` if the server does not support such streams.
-    pub(super) async fn follow_subscriptions(&mut self, server: SocketAddr) -> Option<Ended> {
+/// The server's release has no subscription streams.
+pub(super) struct Unsupported;
+
+impl StreamTask {
+    /// Follows one server until its stream ends.
+    pub(super) async fn follow_subscriptions(&mut self, server: SocketAddr) -> Result<Unsupported, StreamEnd> {
         let (requests, outgoing) = mpsc::channel(QUEUED_REQUESTS);
         let mut subscriptions = SubscriptionState::new(self.first_topics());
-        // The queue is empty.
+        // Cannot fail: the queue is empty.
         let _ = requests.try_send(self.first_request(subscriptions.subscribed()));
+
         let address = server.to_string();
         let opening = self.client.subscribe(&address, ReceiverStream::new(outgoing));
-        let mut stream = match timeout(self.patience.limit(self.settings.open_limit), opening).await {
-            Err(_) => return Some(Ended::NoAnswer),
-            Ok(Err(error)) => return Some(error.into()),
-            Ok(Ok(stream)) => stream?,
-        };
+        let Some(mut stream) = self.open_in_time(opening).await? else { return Ok(Unsupported) };
         info!(%server, "following server, with copies of used services only");
-        let mut silent_at = Instant::now() + self.patience.limit(self.settings.silence_limit);
+
+        let mut silent_at = self.silence_deadline();
         let mut swept_at = Instant::now();
         let mut followed = FollowedServer::new(server);
         loop {
             tokio::select! {
-                event = timeout_at(silent_at, stream.message()) => {
-                    let event = match event {
-                        Err(_) => return Some(Ended::Silent),
-                        Ok(Err(status)) => return Some(status.into()),
-                        Ok(Ok(None)) => return Some(Ended::Closed),
-                        Ok(Ok(Some(event))) => event,
-                    };
-                    silent_at = Instant::now() + self.patience.limit(self.settings.silence_limit);
-                    if let Err(ended) = self.take_parts(event, &mut subscriptions, &mut followed) {
-                        return Some(ended);
-                    }
+                event = next_message(&mut stream, silent_at) => {
+                    silent_at = self.silence_deadline();
+                    self.handle_subscribe_event(event?, &mut subscriptions, &mut followed)?;
                 }
                 demand = self.decoder.writer.demand() => self.add_demand(&demand, &mut subscriptions),
-                Ok(place) = requests.reserve(), if subscriptions.has_request() => place.send(subscriptions.take_request()),
+                Ok(permit) = requests.reserve(), if subscriptions.has_request() => {
+                    permit.send(subscriptions.take_request());
+                }
                 () = sleep_until(swept_at + self.sweep_interval()) => {
                     swept_at = Instant::now();
-                    self.forget_unused(&mut subscriptions);
-                    // Readers may still wait for copies for which there was no room.
-                    let topics = self.decoder.writer.reader().copies_waited_for().into_iter().collect();
-                    self.add_demand(&Demand { topics, index: Index(0) }, &mut subscriptions);
+                    self.sweep(&mut subscriptions);
                 }
             }
         }
+    }
+
+    fn sweep(&mut self, subscriptions: &mut SubscriptionState) {
+        self.forget_unused(subscriptions);
+
+        // Readers may still wait for copies for which there was no room.
+        let topics = self.decoder.writer.reader().copies_waited_for().into_iter().collect();
+        self.add_demand(&Demand { topics, index: Index(0) }, subscriptions);
     }
 
     fn sweep_interval(&self) -> Duration {
@@ -101,12 +101,13 @@ impl Follow {
         let state = self.decoder.writer.state();
         let copied: BTreeSet<&Topic> = state.copied_topics().collect();
         let has_copy = |topic| if state.is_partial() { copied.contains(topic) } else { state.index() > Index(0) };
-        let is_current = !self.decoder.may_lack_fields;
-        let index_of = |topic| if is_current && has_copy(topic) { state.index_of(topic) } else { Index(0) };
+        let has_all_fields = !self.decoder.may_lack_fields;
+        let index_of = |topic| if has_all_fields && has_copy(topic) { state.index_of(topic) } else { Index(0) };
         let subscriptions = topics.iter().filter_map(|topic| Subscription::new(topic, index_of(topic)));
+
         SubscribeRequest {
             begin: Some(self.watch_request(state.index())),
-            common_index: if is_current { state.common_index().0 } else { 0 },
+            common_index: if has_all_fields { state.common_index().0 } else { 0 },
             service_prefixes: self.policy.prefixes().map(ToString::to_string).collect(),
             subscribe: subscriptions.collect(),
             incremental_nodes: true,
@@ -138,6 +139,7 @@ impl Follow {
                 subscriptions.subscribe(topic);
             }
         }
+
         if demand.index > self.decoder.index() {
             subscriptions.reach(demand.index);
         }
@@ -152,12 +154,13 @@ impl Follow {
         }
     }
 
-    /// Drops the copies that nobody uses.
+    /// Drops unused copies from the view, and ends their subscriptions.
     fn forget_unused(&mut self, subscriptions: &mut SubscriptionState) {
         let base = self.decoder.writer.state();
         let reader = self.decoder.writer.reader();
         let forgotten = self.policy.forget_unused(&base, Time::now(), |topic| reader.is_waited_for(topic));
         subscriptions.unsubscribe(&forgotten);
+
         // A view that is not partial yet keeps everything until the first parts arrive.
         if base.is_partial() && !forgotten.is_empty() {
             let mut state = State::clone(&base);
@@ -167,21 +170,22 @@ impl Follow {
         }
     }
 
-    /// Handles one message.
-    fn take_parts(
+    fn handle_subscribe_event(
         &mut self,
         event: SubscribeEvent,
         subscriptions: &mut SubscriptionState,
         server: &mut FollowedServer,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), StreamEnd> {
         if let Some(heartbeat) = event.heartbeat {
-            self.take_heartbeat(heartbeat, server)?;
+            self.handle_heartbeat(heartbeat, server)?;
         }
+
         subscriptions.acknowledge(event.executed_requests);
         for part in &event.parts {
-            subscriptions
-                .receive(decode_part(part).map_err(Ended::undecodable)?, |topic| self.policy.has_prefix(topic));
+            subscriptions.receive(decode_part(part)?, |topic| self.policy.has_prefix(topic));
         }
+
+        // An index marks the collected parts as complete.
         if event.index > 0 {
             let position = Position { epoch: decode_epoch(event.epoch), index: Index(event.index) };
             self.apply_parts(subscriptions, position, event.indexes.unwrap_or_default());
@@ -195,9 +199,9 @@ impl Follow {
         if self.decoder.replacement.is_some() {
             let mut state = State::default().restricted_to([]);
             state.absorb_parts(parts, position, indexes.into());
-            self.dropped_rows.record_replacement();
             return self.decoder.replace(state);
         }
+
         let writer = &mut self.decoder.writer;
         let base = writer.state();
         if base.is_partial() {
@@ -206,7 +210,7 @@ impl Follow {
             touched.extend(state.absorb_parts(parts, position, indexes.into()));
             writer.publish(state, &touched);
         } else {
-            // Until now, the view had everything, or nothing. An empty one says nothing about the requested topics.
+            // Until now, the view had everything, or nothing. An empty view is no copy of the requested topics.
             let known = subscriptions.subscribed().iter().filter(|_| base.index() > Index(0)).cloned();
             let mut state = base.restricted_to(known);
             state.absorb_parts(parts, position, indexes.into());

@@ -47,7 +47,7 @@ pub(super) fn record_key(enrolled: &mut Enrolled, pool: &Pool) -> bool {
 }
 
 /// Gives the pool the servers' keys.
-pub(super) fn take_keys(pool: &Pool, access: &GossipAccess) {
+pub(super) fn install_keys(pool: &Pool, access: &GossipAccess) {
     let keyring = pool.own_keyring();
     if keyring.reveal() == access.keys {
         return;

@@ -4,8 +4,9 @@
 //! A sidecar makes its first `request` before it joins, and waits until a server responds. The result is `stored` in the data
 //! directory, so that the next start needs no servers.
 //!
-//! From then on, `renewal` is the only owner of everything that was issued: the certificate, the servers' CAs, the `tokens`, and the
-//! way back into the gossip pool (`contacts`). It compares them with what the servers announce, and `schedule` says when it asks again.
+//! From then on, `renewal` is the only owner of the issued credentials: the certificate, the servers' CAs, the
+//! `tokens`, and the way back into the gossip pool (`contacts`). It compares them with what the servers announce, and
+//! `schedule` says when it asks again.
 
 mod contacts;
 mod renewal;
@@ -35,6 +36,18 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
+/// Why an invited node cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum EnrollmentError {
+    #[error("the servers refuse this node: {0}")]
+    Refused(String),
+    #[error(
+        "data_dir belongs to the invited node {invited:?}, not to {configured:?} \
+         (keep that name, or start with a new invitation)"
+    )]
+    OtherNode { invited: String, configured: String },
+}
+
 /// What the servers have issued to a sidecar.
 pub struct Enrollment {
     current: Enrolled,
@@ -54,29 +67,28 @@ impl Enrollment {
     ///
     /// # Errors
     /// The servers refuse the invitation.
-    pub async fn begin(config: &Config) -> Result<Option<Self>, String> {
+    pub async fn begin(config: &Config) -> Result<Option<Self>, EnrollmentError> {
         let stored = config.data_dir.as_deref().and_then(Enrolled::load);
-        let asked = config.enrollment.request.as_ref();
+        let requested = config.enrollment.request.as_ref();
         // With another configuration, the node may need settings that it has not requested so far.
-        let fits = |stored: &Enrolled| match (&stored.invitation, asked.map(|asked| &asked.proof)) {
+        let fits = |stored: &Enrolled| match (&stored.invitation, requested.map(|requested| &requested.proof)) {
             (Some(_), proof) => !matches!(proof, Some(Some(Proof::Introduction(_)))),
             (None, Some(proof)) => stored.node == config.node_name && stored.settings.is_some() == proof.is_some(),
             (None, None) => false,
         };
-        Ok(match (stored.filter(fits), asked) {
-            (Some(stored), Some(asked)) => Some(with_newer_invitation(config, asked, stored).await),
-            (None, Some(asked)) => Some(request_until_issued(config, asked).await?),
+
+        Ok(match (stored.filter(fits), requested) {
+            (Some(stored), Some(requested)) => Some(with_newer_invitation(config, requested, stored).await),
+            (None, Some(requested)) => Some(request_until_issued(config, requested).await?),
             (stored, None) => stored.map(Self::from),
         })
     }
 
-    /// Fails if the node has another name than the one that its token is for.
-    pub fn check_name(&self, node: &str) -> Result<(), String> {
+    /// Fails if the node's token was issued for another name.
+    pub fn check_name(&self, node: &str) -> Result<(), EnrollmentError> {
         match &self.current.node {
             own if own.eq_ignore_ascii_case(node) => Ok(()),
-            own => Err(format!(
-                "data_dir belongs to the invited node {own:?}, not to {node:?} (keep that name, or start with a new invitation)"
-            )),
+            own => Err(EnrollmentError::OtherNode { invited: own.clone(), configured: node.to_owned() }),
         }
     }
 
@@ -94,15 +106,15 @@ impl Enrollment {
 /// Requests everything as a new node, and stores it. The token in `former` shows that the node's name is its own.
 async fn request_as_new(
     config: &Config,
-    asked: &EnrollmentRequest,
+    requested: &EnrollmentRequest,
     former: Option<&Enrolled>,
 ) -> Result<Enrollment, RequestError> {
-    let servers = server_addresses(config).await.map_err(|error| error.to_string())?;
+    let servers = server_addresses(config).await.map_err(RequestError::failed)?;
     let configured = config.acl.tokens.agent.or(&config.acl.tokens.default);
     // At another address, this may be the copy of a running host, whose tokens would end.
     let same_host = former.filter(|former| former.address.is_none_or(|address| address == config.advertise));
     let token = same_host.and_then(Enrolled::agent_token).unwrap_or(configured);
-    let enrollment = Requester { config, asked, servers, token }.with_proof(Issued::default()).await?;
+    let enrollment = Requester { config, requested, servers, token }.with_proof(Issued::default()).await?;
     tracing::info!("the servers have issued this node's certificate");
 
     if let Some(data_dir) = &config.data_dir {
@@ -124,26 +136,27 @@ fn discard_outdated_files(data_dir: &Path, former: Option<&Enrolled>, new: &Enro
 }
 
 /// Tries an invitation that the node has not used yet, once: it may have expired, and a restart must not need the servers.
-async fn with_newer_invitation(config: &Config, asked: &EnrollmentRequest, stored: Enrolled) -> Enrollment {
-    if !matches!(&asked.proof, Some(Proof::Invitation(new)) if !stored.has_used(new)) {
+async fn with_newer_invitation(config: &Config, requested: &EnrollmentRequest, stored: Enrolled) -> Enrollment {
+    if !matches!(&requested.proof, Some(Proof::Invitation(new)) if !stored.has_used(new)) {
         return stored.into();
     }
-    let result = tokio::time::timeout(RESPONSE_LIMIT, request_as_new(config, asked, Some(&stored))).await;
-    result.unwrap_or_else(|_| Err(format!("no response within {RESPONSE_LIMIT:?}").into())).unwrap_or_else(|error| {
+    let result = tokio::time::timeout(RESPONSE_LIMIT, request_as_new(config, requested, Some(&stored))).await;
+    let result = result.unwrap_or_else(|_| Err(RequestError::Failed(format!("no response within {RESPONSE_LIMIT:?}"))));
+    result.unwrap_or_else(|error| {
         tracing::warn!(%error, "invitation not used; starting with the stored certificate");
         stored.into()
     })
 }
 
 /// Requests a certificate until a server issues one, or the servers refuse the invitation.
-async fn request_until_issued(config: &Config, asked: &EnrollmentRequest) -> Result<Enrollment, String> {
+async fn request_until_issued(config: &Config, requested: &EnrollmentRequest) -> Result<Enrollment, EnrollmentError> {
     let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
     let mut reported = None;
     loop {
-        match request_as_new(config, asked, None).await {
+        match request_as_new(config, requested, None).await {
             Ok(enrollment) => return Ok(enrollment),
-            Err(RequestError::Refused(reason)) if matches!(asked.proof, Some(Proof::Invitation(_))) => {
-                return Err(format!("the servers refuse this node: {reason}"));
+            Err(RequestError::Refused(reason)) if matches!(requested.proof, Some(Proof::Invitation(_))) => {
+                return Err(EnrollmentError::Refused(reason));
             }
             Err(error) if reported.as_ref() != Some(&error) => {
                 tracing::warn!(%error, "waiting for a certificate from the servers");

@@ -33,7 +33,7 @@ use super::{
 /// The time between two comparisons.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The fingerprints in a server's heartbeat. A server may have none, or be too old to send them.
+/// The fingerprints in a server's heartbeat. A server may lack the CAs, or be too old to send them.
 #[derive(Clone, Copy, Debug)]
 pub struct Announcement {
     server: SocketAddr,
@@ -82,7 +82,7 @@ impl Renewals {
     pub fn start(enrollment: Enrollment, node: RunningNode, tasks: &Tasks) -> Arc<Self> {
         let Enrollment { current, gossip } = enrollment;
         // The settings have only one key, and a rotation may be in progress.
-        gossip.iter().for_each(|access| contacts::take_keys(&node.pool, access));
+        gossip.iter().for_each(|access| contacts::install_keys(&node.pool, access));
 
         let tokens = Mutex::new(IssuedTokens::new(node.authority.clone(), &current));
         let handle = Arc::new(Self { tokens, reloads: Notify::new() });
@@ -116,7 +116,7 @@ struct RenewalTask {
 impl RenewalTask {
     async fn run(mut self) {
         let config = self.node.config.clone();
-        let Some(asked) = &config.enrollment.request else { return };
+        let Some(requested) = &config.enrollment.request else { return };
         let mut schedule = Schedule::new();
         let mut members = self.node.pool.changes();
         members.mark_changed();
@@ -129,8 +129,8 @@ impl RenewalTask {
             }
             let reason = if is_reloaded { Some(Reason::Reload) } else { self.reason() };
             if schedule.is_due(reason, Instant::now()) {
-                let has_succeeded = self.renew(asked).await;
-                schedule.asked(has_succeeded, Instant::now());
+                let has_succeeded = self.renew(requested).await;
+                schedule.record_attempt(has_succeeded, Instant::now());
             }
 
             // A node that is cut off may know only a part of its cluster, or another one.
@@ -169,9 +169,9 @@ impl RenewalTask {
     }
 
     /// Returns whether a server has issued a certificate.
-    async fn renew(&mut self, asked: &EnrollmentRequest) -> bool {
+    async fn renew(&mut self, requested: &EnrollmentRequest) -> bool {
         let cluster = self.node.cluster.get();
-        match self.request(asked).await {
+        match self.request(requested).await {
             Ok(renewed) => {
                 self.issuing_cluster = cluster;
                 self.last_error = None;
@@ -189,9 +189,9 @@ impl RenewalTask {
     }
 
     /// Asks as a node that the servers know, and otherwise with its proof.
-    async fn request(&self, asked: &EnrollmentRequest) -> Result<Enrollment, RequestError> {
+    async fn request(&self, requested: &EnrollmentRequest) -> Result<Enrollment, RequestError> {
         let token = self.node.authority.own_credential();
-        let requester = Requester { config: &self.node.config, asked, servers: self.servers().await?, token };
+        let requester = Requester { config: &self.node.config, requested, servers: self.servers().await?, token };
         let error = match self.request_with_token(&requester).await {
             Ok(renewed) => return Ok(renewed),
             Err(error) => error,
@@ -199,7 +199,7 @@ impl RenewalTask {
         tracing::debug!(%error, "request for a certificate failed");
 
         let anonymous = Issued { own: None, ..self.current.certificates(now()) };
-        match (&asked.proof, &error) {
+        match (&requested.proof, &error) {
             (Some(Proof::Introduction(_)), _) => requester.with_proof(anonymous).await,
             (Some(Proof::Invitation(new)), _) if !self.current.has_used(new) => {
                 requester.with_proof(Issued::default()).await
@@ -266,7 +266,7 @@ impl RenewalTask {
 
         // A member of the pool takes part in rotations, and may be a step ahead of the response.
         if let Some(access) = renewed.gossip.filter(|_| !self.gossips_with_servers()) {
-            contacts::take_keys(&self.node.pool, &access);
+            contacts::install_keys(&self.node.pool, &access);
             let servers: Vec<_> = access.servers.iter().filter_map(|server| server.parse().ok()).collect();
             rejoin(&self.node.pool, &servers).await;
         }
@@ -285,7 +285,7 @@ impl RenewalTask {
     }
 }
 
-/// Whether the node is in another cluster than the one that has issued its certificate. If that is unknown, it is the first one.
+/// Whether the node has left the cluster that issued its certificate. An unknown issuer is set to the first cluster.
 fn has_moved(issuing: &mut Option<ClusterId>, own: Option<ClusterId>) -> bool {
     own.is_some_and(|own| *issuing.get_or_insert(own) != own)
 }

@@ -1,6 +1,6 @@
 //! Requests for a certificate and settings, to the servers in turn.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{fmt::Display, net::SocketAddr, time::Duration};
 
 use lictor_acl::{Credential, host_token::AuthoritiesProof, invitation::Invitation};
 use lictor_backend::forward::AskError;
@@ -39,16 +39,16 @@ pub enum RequestError {
     Failed(String),
 }
 
-impl From<String> for RequestError {
-    fn from(reason: String) -> Self {
-        Self::Failed(reason)
+impl RequestError {
+    pub fn failed(reason: impl Display) -> Self {
+        Self::Failed(reason.to_string())
     }
 }
 
 /// Sends the requests of a node.
 pub struct Requester<'a> {
     pub config: &'a Config,
-    pub asked: &'a EnrollmentRequest,
+    pub requested: &'a EnrollmentRequest,
     pub servers: Vec<SocketAddr>,
     pub token: Credential,
 }
@@ -61,7 +61,7 @@ impl Requester<'_> {
 
     /// Requests everything as a new node. If `certificates` has no CAs of servers, those of the invitation are trusted.
     pub async fn with_proof(&self, mut certificates: Issued) -> Result<Enrollment, RequestError> {
-        match &self.asked.proof {
+        match &self.requested.proof {
             None => self.with_token(certificates).await,
             Some(Proof::Introduction(introduction)) => {
                 self.request(certificates, read_introduction(&introduction.token)?, None).await
@@ -84,7 +84,7 @@ impl Requester<'_> {
         let request = ProveAuthoritiesRequest { token_digest, nonce: nonce.to_vec().into() };
 
         for server in &self.servers {
-            if let Ok(reply) = limited(client.prove_authorities(&server.to_string(), request.clone())).await
+            if let Ok(reply) = with_time_limit(client.prove_authorities(&server.to_string(), request.clone())).await
                 // Without a CA, the node would trust any server.
                 && !reply.authorities.is_empty()
                 && AuthoritiesProof::new(token.expose(), &nonce, &reply.authorities).accepts(&reply.proof)
@@ -101,18 +101,18 @@ impl Requester<'_> {
         introduction: String,
         invitation: Option<&Invitation>,
     ) -> Result<Enrollment, RequestError> {
-        let Self { config, asked, .. } = self;
+        let Self { config, requested, .. } = self;
         let (key, public_key) = new_key()?;
         let message = EnrollRequest {
             node: config.node_name.clone(),
             public_key: public_key.into(),
-            dns_names: asked.dns_names.clone(),
-            ip_addresses: asked.ip_addresses.iter().map(ToString::to_string).collect(),
+            dns_names: requested.dns_names.clone(),
+            ip_addresses: requested.ip_addresses.iter().map(ToString::to_string).collect(),
             introduction,
             invitation: invitation.map(|own| own.secret.expose().to_owned()).unwrap_or_default(),
         };
 
-        let tls = Tls::open_issued(&config.tls, certificates).map_err(|error| error.to_string())?;
+        let tls = Tls::open_issued(&config.tls, certificates).map_err(RequestError::failed)?;
         let token = self.token.clone();
         let client =
             Client::secured(tls, &config.datacenter).of_node(config.node_name.as_str().into(), move || token.clone());
@@ -126,7 +126,7 @@ impl Requester<'_> {
         let mut has_leader = true;
         let mut asked_leader = false;
         while let Some(server) = remaining.pop() {
-            match limited(client.enroll(&server, message.clone())).await {
+            match with_time_limit(client.enroll(&server, message.clone())).await {
                 Ok(Reply::Enrolled(enrolled)) => return Ok(enrolled),
                 Ok(Reply::Leader(leader)) if !leader.is_empty() && !asked_leader => {
                     asked_leader = true;
@@ -140,11 +140,15 @@ impl Requester<'_> {
                 Err(error) => errors.push(format!("{server}: {error}")),
             }
         }
-        Err(refusal.filter(|_| has_leader).map_or_else(|| errors.join("; ").into(), RequestError::Refused))
+
+        match refusal {
+            Some(reason) if has_leader => Err(RequestError::Refused(reason)),
+            _ => Err(RequestError::Failed(errors.join("; "))),
+        }
     }
 }
 
-async fn limited<T>(response: impl Future<Output = Result<T, AskError>>) -> Result<T, AskError> {
+async fn with_time_limit<T>(response: impl Future<Output = Result<T, AskError>>) -> Result<T, AskError> {
     let response = tokio::time::timeout(RESPONSE_LIMIT, response).await;
     response.unwrap_or_else(|_| Err(AskError::Unknown(format!("no response within {RESPONSE_LIMIT:?}"))))
 }
@@ -200,7 +204,7 @@ fn settings_file(settings: NodeSettings) -> Value {
     file
 }
 
-/// The same for an invited node, which later starts without any configuration.
+/// The settings of an invited node, which later starts without any configuration.
 fn invited_file(settings: NodeSettings, node: &str, domain: &str) -> Value {
     let dns_token = settings.dns_token.clone();
     let consul_version = settings.consul_version.clone();
@@ -213,23 +217,24 @@ fn invited_file(settings: NodeSettings, node: &str, domain: &str) -> Value {
     file
 }
 
-fn read_introduction(token: &IntroToken) -> Result<String, String> {
+fn read_introduction(token: &IntroToken) -> Result<String, RequestError> {
     match token {
         IntroToken::Text(token) => Ok(Credential::expose(token).to_owned()),
         IntroToken::File(path) => {
             let text = std::fs::read_to_string(path)
-                .map_err(|error| format!("intro_token_file: {}: {error}", path.display()))?;
+                .map_err(|error| RequestError::Failed(format!("intro_token_file: {}: {error}", path.display())))?;
             Ok(text.trim().to_owned())
         }
     }
 }
 
 /// Creates a private key (PKCS #8) and its public key, a point on P-256.
-fn new_key() -> Result<(Vec<u8>, Vec<u8>), String> {
+fn new_key() -> Result<(Vec<u8>, Vec<u8>), RequestError> {
     let random = SystemRandom::new();
     let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
-    let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|_| "cannot create a key: no random numbers")?;
-    let pair = EcdsaKeyPair::from_pkcs8(algorithm, key.as_ref(), &random).map_err(|error| error.to_string())?;
+    let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random)
+        .map_err(|_| RequestError::failed("cannot create a key: no random numbers"))?;
+    let pair = EcdsaKeyPair::from_pkcs8(algorithm, key.as_ref(), &random).map_err(RequestError::failed)?;
     Ok((key.as_ref().to_vec(), pair.public_key().as_ref().to_vec()))
 }
 

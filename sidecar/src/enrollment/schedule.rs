@@ -28,7 +28,7 @@ pub(super) struct Schedule {
     next: Option<(Reason, Instant)>,
     after_failure: Backoff,
     after_success: Backoff,
-    /// Lengthens the pauses for [`Reason::CutOff`], which all hosts have at once if the servers are overloaded.
+    /// Lengthens the pauses for [`Reason::CutOff`], which all hosts have simultaneously if the servers are overloaded.
     pub slowdown: u32,
 }
 
@@ -58,7 +58,7 @@ impl Schedule {
     }
 
     /// Plans the request that follows this one if the reason remains.
-    pub fn asked(&mut self, has_succeeded: bool, now: Instant) {
+    pub fn record_attempt(&mut self, has_succeeded: bool, now: Instant) {
         let backoff = if has_succeeded { &mut self.after_success } else { &mut self.after_failure };
         if let Some((reason, due)) = &mut self.next {
             let least = if *reason == Reason::CutOff { SPREAD * (self.slowdown - 1) } else { Duration::ZERO };
@@ -99,7 +99,7 @@ mod tests {
             assert_eq!(schedule.is_due(Some(reason), start + 4 * SPREAD), expected);
             assert!(schedule.is_due(Some(reason), start + 10 * SPREAD));
 
-            schedule.asked(false, start + 10 * SPREAD);
+            schedule.record_attempt(false, start + 10 * SPREAD);
             assert_eq!(schedule.is_due(Some(reason), start + 14 * SPREAD), expected);
         }
     }
@@ -110,7 +110,7 @@ mod tests {
         let mut count = 0;
         for now in times {
             if schedule.is_due(Some(reason), now) {
-                schedule.asked(succeeds, now);
+                schedule.record_attempt(succeeds, now);
                 count += 1;
             }
         }

@@ -1,4 +1,4 @@
-//! Makes a running node use the tokens that were issued last, unless its own settings have others.
+//! Makes a running node use the most recently issued tokens, unless its own settings have others.
 
 use std::sync::Arc;
 
@@ -15,11 +15,11 @@ pub(super) struct IssuedTokens {
 
 impl IssuedTokens {
     pub fn new(authority: Arc<Authority>, enrolled: &Enrolled) -> Self {
-        Self { authority, first: of(enrolled), latest: of(enrolled) }
+        Self { authority, first: tokens_of(enrolled), latest: tokens_of(enrolled) }
     }
 
     pub fn renewed(&mut self, enrolled: &Enrolled) {
-        let former = std::mem::replace(&mut self.latest, of(enrolled));
+        let former = std::mem::replace(&mut self.latest, tokens_of(enrolled));
         self.replace(&former);
     }
 
@@ -27,7 +27,7 @@ impl IssuedTokens {
         self.replace(&self.first);
     }
 
-    /// Also wakes what waits for other permissions, such as registrations that were refused for lack of a certificate.
+    /// Also wakes tasks that wait for other permissions, such as registrations refused for lack of a certificate.
     fn replace(&self, former: &[Option<Credential>; 2]) {
         let mut tokens = OwnTokens::clone(&self.authority.own());
         for (place, used) in [&mut tokens.agent, &mut tokens.dns].into_iter().enumerate() {
@@ -41,6 +41,6 @@ impl IssuedTokens {
     }
 }
 
-fn of(enrolled: &Enrolled) -> [Option<Credential>; 2] {
+fn tokens_of(enrolled: &Enrolled) -> [Option<Credential>; 2] {
     [enrolled.agent_token(), enrolled.dns_token()]
 }

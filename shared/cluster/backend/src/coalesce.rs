@@ -50,7 +50,7 @@ pub struct Coalesce<Q: SharedRequest> {
 struct Queue<A> {
     /// The waiting callers, each with its trace span.
     waiting: Vec<(oneshot::Sender<A>, Option<SpanContext>)>,
-    under_way: bool,
+    is_sending: bool,
     /// The number of callers for which the next request waits.
     expected: usize,
 }
@@ -58,7 +58,7 @@ struct Queue<A> {
 impl<Q: SharedRequest> Coalesce<Q> {
     /// Creates a coalescer for `question`, which runs in short tasks of `tasks`.
     pub fn new(question: Q, tasks: Tasks) -> Arc<Self> {
-        let queue = Mutex::new(Queue { waiting: Vec::new(), under_way: false, expected: 0 });
+        let queue = Mutex::new(Queue { waiting: Vec::new(), is_sending: false, expected: 0 });
         Arc::new(Self { tasks, question, queue, gathered: Notify::new() })
     }
 
@@ -76,10 +76,10 @@ impl<Q: SharedRequest> Coalesce<Q> {
             if queue.waiting.len() == queue.expected {
                 self.gathered.notify_waiters();
             }
-            !std::mem::replace(&mut queue.under_way, true)
+            !std::mem::replace(&mut queue.is_sending, true)
         };
         if first {
-            self.tasks.spawn_cancellable(SenderTask { shared: self.clone(), ended: false }.run());
+            self.tasks.spawn_cancellable(SenderTask { shared: self.clone(), has_finished: false }.run());
         }
         receiver.await.ok()
     }
@@ -105,7 +105,7 @@ impl<Q: SharedRequest> Coalesce<Q> {
 /// The task that sends the requests. When it ends, for whatever reason, no caller is left waiting for it.
 struct SenderTask<Q: SharedRequest> {
     shared: Arc<Coalesce<Q>>,
-    ended: bool,
+    has_finished: bool,
 }
 
 impl<Q: SharedRequest> SenderTask<Q> {
@@ -116,20 +116,23 @@ impl<Q: SharedRequest> SenderTask<Q> {
                 let mut queue = self.shared.queue();
                 queue.waiting.retain(|(caller, _)| !caller.is_closed());
                 if queue.waiting.is_empty() {
-                    queue.under_way = false;
-                    self.ended = true;
+                    queue.is_sending = false;
+                    self.has_finished = true;
                     return;
                 }
                 std::mem::take(&mut queue.waiting)
             };
+
             let span = Span::of(callers.iter().filter_map(|(_, span)| *span), Kind::Internal, Q::NAME);
             let answer = span.around(self.shared.question.ask()).await;
             drop(span);
+
             let concurrent = callers.len() + self.shared.queue().waiting.len();
             for (caller, _) in callers {
                 // An error means that the caller gave up and dropped its receiver.
                 let _ = caller.send(answer.clone());
             }
+
             if concurrent < BUSY_CALLERS {
                 busy_requests = 0;
             } else if busy_requests < BUSY_REQUESTS {
@@ -144,10 +147,10 @@ impl<Q: SharedRequest> SenderTask<Q> {
 impl<Q: SharedRequest> Drop for SenderTask<Q> {
     fn drop(&mut self) {
         // After a normal end, another task may already be serving new callers.
-        if !self.ended {
+        if !self.has_finished {
             let mut queue = self.shared.queue();
             queue.waiting.clear();
-            queue.under_way = false;
+            queue.is_sending = false;
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::{Backend, BackendError};
 
 /// Time limit for a copy.
 const LIMIT: Duration = Duration::from_secs(2);
-/// The same without a known leader, because the servers are probably unreachable.
+/// The time limit without a known leader, because the servers are probably unreachable.
 const LEADERLESS_LIMIT: Duration = Duration::from_millis(500);
 
 impl dyn Backend + '_ {

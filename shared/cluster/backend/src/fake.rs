@@ -61,16 +61,12 @@ impl Fake {
         let (writer, reader) = view::new();
         let contact = Contact { known_leader: true, last: Duration::ZERO };
         let inner = Inner { writer, next: FIRST_INDEX, contact, barriers: 0 };
-        let server = LocalInterface::default();
-        let remote = LocalInterface::default();
-        let fetches = Mutex::default();
-        let is_cut = AtomicBool::new(false);
         Arc::new(Self {
             reader,
-            server,
-            remote,
-            fetches,
-            is_cut,
+            server: LocalInterface::default(),
+            remote: LocalInterface::default(),
+            fetches: Mutex::default(),
+            is_cut: AtomicBool::new(false),
             inner: Mutex::new(inner),
             authority: OnceLock::new(),
             restored: Mutex::default(),

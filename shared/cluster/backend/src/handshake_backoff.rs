@@ -7,14 +7,16 @@ use lictor_base::backoff::{Backoff, slowdown};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::PoolSize;
+
 /// The pause after the second failure in a row.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 /// Failures are forgotten this long after their pause.
-const MEMORY: Duration = Duration::from_secs(60);
+const FORGET_AFTER: Duration = Duration::from_secs(60);
 
 /// Shared by all clients of a sidecar.
 pub struct HandshakeBackoff {
-    pool_size: Box<dyn Fn() -> usize + Send + Sync>,
+    pool_size: PoolSize,
     failing: Mutex<HashMap<String, Failures>>,
 }
 
@@ -24,13 +26,13 @@ struct Failures {
 }
 
 impl HandshakeBackoff {
-    pub fn new(pool_size: impl Fn() -> usize + Send + Sync + 'static) -> Self {
-        Self { pool_size: Box::new(pool_size), failing: Mutex::default() }
+    pub fn new(pool_size: PoolSize) -> Self {
+        Self { pool_size, failing: Mutex::default() }
     }
 
     /// The factor for the time limit of a handshake. In a large pool, many others may be ahead in the server's queue.
     pub fn slowdown(&self) -> u32 {
-        slowdown((self.pool_size)())
+        slowdown(self.pool_size.get())
     }
 
     /// Whether a new connection to this server has to wait.
@@ -40,10 +42,10 @@ impl HandshakeBackoff {
 
     /// Records the result of a handshake. A small pool never pauses.
     pub fn record(&self, server: &str, has_succeeded: bool) {
-        let members = (self.pool_size)();
+        let members = self.pool_size.get();
         let now = Instant::now();
         let mut failing = self.failing.lock();
-        failing.retain(|_, failures| now < failures.paused_until + MEMORY);
+        failing.retain(|_, failures| now < failures.paused_until + FORGET_AFTER);
         if has_succeeded || slowdown(members) == 1 {
             failing.remove(server);
             return;
@@ -72,7 +74,7 @@ mod tests {
             (200, 9, 9, true),
             (200, 9, 20, false),
         ] {
-            let backoff = HandshakeBackoff::new(move || members);
+            let backoff = HandshakeBackoff::new(PoolSize::Fixed(members));
             (0..failures).for_each(|_| backoff.record("a", false));
             tokio::time::advance(Duration::from_secs(seconds)).await;
             assert_eq!(backoff.is_paused("a"), is_paused, "{members} members, {failures} failures, {seconds} s");

@@ -1,8 +1,11 @@
 //! The interface between a node and the servers.
 //!
-//! Both roles implement it with `forward::Forward`: a server executes requests with its own Raft node if it leads, a
-//! sidecar sends them to a server. Everything else, including every read of the catalog, is answered from the node's own
-//! view.
+//! A node answers reads of the catalog from its own view. Everything that needs a server is a [`Request`] to its
+//! [`Backend`]: writes, read barriers, and reads of data that the view lacks.
+//!
+//! Both roles implement the trait with [`Forward`](crate::forward::Forward), which finds the leader and retries. A
+//! server that leads executes a request with its own Raft node; other nodes send it over the network. The wrappers
+//! `MeasuredBackend`, `CountedBackend` and `RateLimitedBackend` add metrics, usage counters and a rate limit.
 
 use std::time::Duration;
 
@@ -12,6 +15,24 @@ use lictor_base::error_phrases::{NO_LEADER, NO_PATH, NO_SERVERS, SHED};
 use lictor_registry::view::Contact;
 
 use crate::{Request, Response};
+
+/// A node's access to the servers.
+///
+/// Callers use the typed methods of `dyn Backend` in `request.rs`, for example `backend.write(command, by)`.
+#[async_trait]
+pub trait Backend: Send + Sync + 'static {
+    /// Sends a request to the servers. The server that executes it authorizes it with the credential `by`.
+    async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError>;
+
+    /// How current this node's view is: whether a leader is known, and the time since the last contact with one.
+    fn contact(&self) -> Contact;
+
+    /// The leader's RPC address, `ip:port`, if known.
+    fn leader(&self) -> Option<String>;
+
+    /// The RPC addresses of all voting servers, sorted.
+    fn peers(&self) -> Vec<String>;
+}
 
 /// Why a request to the servers failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,11 +51,7 @@ pub enum BackendError {
     NoPath,
     /// The requested datacenter is known, but was not asked or did not answer.
     #[error("Datacenter {datacenter:?} is not available: {reason}")]
-    DatacenterUnavailable {
-        /// The datacenter's name.
-        datacenter: String,
-        reason: String,
-    },
+    DatacenterUnavailable { datacenter: String, reason: String },
     /// The caller lacks a permission, with the reason.
     #[error("{0}")]
     Denied(String),
@@ -44,10 +61,10 @@ pub enum BackendError {
     /// The servers get more requests than their operator allows. Nothing was changed.
     #[error("{SHED}")]
     Shed,
-    /// A server rejected the request.
+    /// A server rejected the request, or it failed in another way. The message has the prefix of RPC errors.
     #[error("rpc error: {0}")]
     Failed(String),
-    /// The request was refused and nothing was changed, with the reason.
+    /// The request was refused, with a complete message. Nothing was changed, unless the message states otherwise.
     #[error("{0}")]
     Refused(String),
 }
@@ -59,22 +76,4 @@ impl From<Denial> for BackendError {
             Denial::NotFound | Denial::Missing { .. } => Self::Denied(denial.to_string()),
         }
     }
-}
-
-/// A node's access to the servers.
-///
-/// Callers use the typed methods of `dyn Backend` in `request.rs`, for example `backend.write(command, by)`.
-#[async_trait]
-pub trait Backend: Send + Sync + 'static {
-    /// Sends a request to the servers. The server that executes it authorizes it with the credential `by`.
-    async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError>;
-
-    /// Returns how current this node's view is.
-    fn contact(&self) -> Contact;
-
-    /// The leader's RPC address, `ip:port`, if known.
-    fn leader(&self) -> Option<String>;
-
-    /// The RPC addresses of all voting servers, sorted.
-    fn peers(&self) -> Vec<String>;
 }

@@ -17,6 +17,7 @@ mod interface;
 mod local_interface;
 mod measured_backend;
 mod messages;
+mod pool_size;
 pub mod prepared;
 mod rate_limited_backend;
 mod request;
@@ -26,5 +27,5 @@ pub mod write_batches;
 
 pub use self::{
     counted_backend::CountedBackend, interface::*, local_interface::*, measured_backend::MeasuredBackend, messages::*,
-    rate_limited_backend::RateLimitedBackend, request::*,
+    pool_size::PoolSize, rate_limited_backend::RateLimitedBackend, request::*,
 };

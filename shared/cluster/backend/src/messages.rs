@@ -12,7 +12,7 @@ use futures_util::{Stream, StreamExt, stream, stream::BoxStream};
 use http::HeaderMap;
 use lictor_acl::Credential;
 use lictor_base::time::Time;
-use lictor_net::limits::Claimant;
+use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
     level::LevelRise,
     model::{Index, NodeName, timeline::Sender},
@@ -41,7 +41,6 @@ pub struct ServerReport {
     pub node_id: Uuid,
     /// Its RPC address, `ip:port`.
     pub address: String,
-    /// Whether it votes.
     pub voter: bool,
     pub leader: bool,
     /// Time since the server last answered the leader: zero for the leader, `None` if it never answered.
@@ -59,7 +58,6 @@ pub struct ServerReport {
 /// An HTTP request that a server answers on behalf of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fetch {
-    /// The HTTP method.
     pub method: String,
     /// The request target as received, still percent-encoded.
     pub path_and_query: String,
@@ -84,6 +82,11 @@ pub struct Fetch {
 }
 
 impl Fetch {
+    /// Whether it is a report or a probe by which the agent monitors itself. The claimant marks these requests.
+    pub(crate) fn is_self_monitoring(&self) -> bool {
+        self.claimant == Claimant::AGENT.on(Duty::Health)
+    }
+
     /// Whether it is a blocking query, which a working server may hold for minutes.
     pub fn is_blocking(&self) -> bool {
         let mut parameters = self.path_and_query.split(['?', '&']).skip(1);
@@ -126,7 +129,6 @@ impl Fetched {
 pub struct ByteStream(BoxStream<'static, Result<Bytes, BackendError>>);
 
 impl ByteStream {
-    /// Wraps a stream.
     pub fn new(pieces: impl Stream<Item = Result<Bytes, BackendError>> + Send + 'static) -> Self {
         Self(pieces.boxed())
     }

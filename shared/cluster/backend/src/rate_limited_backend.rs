@@ -14,20 +14,19 @@ use crate::{Backend, BackendError, Request, Response};
 /// Forwards requests within the rate limit and rejects others immediately.
 pub struct RateLimitedBackend {
     backend: Arc<dyn Backend>,
-    pace: RateLimiter,
+    limiter: RateLimiter,
 }
 
 impl RateLimitedBackend {
-    /// Wraps `backend`.
     pub fn new(backend: Arc<dyn Backend>, rate: Rate) -> Self {
-        Self { backend, pace: RateLimiter::new(rate) }
+        Self { backend, limiter: RateLimiter::new(rate) }
     }
 }
 
 #[async_trait]
 impl Backend for RateLimitedBackend {
     async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError> {
-        if self.pace.take(Instant::now()).is_err() {
+        if self.limiter.take(Instant::now()).is_err() {
             CLIENT_RPC_EXCEEDED.increment();
             return Err(BackendError::RateExceeded);
         }

@@ -5,7 +5,6 @@
 use std::time::Duration;
 
 use lictor_acl::Credential;
-use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
     command::{Command, Written},
     model::Index,
@@ -142,9 +141,15 @@ impl Request {
     /// connections, so that they do not use up the streams for writes.
     pub fn is_long(&self) -> bool {
         match self {
-            // The agent's own reports are few and short, so an idle host needs no connection for them.
-            Self::Fetch(fetch) => fetch.claimant != Claimant::AGENT.on(Duty::Health),
-            _ => matches!(self, Self::SaveArchive(_) | Self::RestoreArchive(_)),
+            // The agent's own reports and probes are few and short, so an idle host needs no connection for them.
+            Self::Fetch(fetch) => !fetch.is_self_monitoring(),
+            Self::SaveArchive(_) | Self::RestoreArchive(_) => true,
+            Self::Write(_)
+            | Self::Barrier
+            | Self::Servers { .. }
+            | Self::Renew(_)
+            | Self::ChangeServers(_)
+            | Self::FinishUpgrade => false,
         }
     }
 }
@@ -190,9 +195,6 @@ impl dyn Backend + '_ {
 
     /// Lets a server answer a request for data that this node does not hold. Dropping the future
     /// cancels the request, on the server too.
-    ///
-    /// # Errors
-    /// [`BackendError`] if no server answers.
     pub async fn fetch(&self, fetch: Fetch) -> Result<Fetched, BackendError> {
         content!(self.send(Request::Fetch(fetch), &Credential::none()).await?, Fetched)
     }
@@ -206,9 +208,6 @@ impl dyn Backend + '_ {
     }
 
     /// Returns the whole registry as a file: from the leader or, with `any_server`, from any server, possibly stale.
-    ///
-    /// # Errors
-    /// [`BackendError`] if no server answers.
     pub async fn save_archive(&self, options: SaveOptions, by: &Credential) -> Result<Archive, BackendError> {
         content!(self.send(Request::SaveArchive(options), by).await?, Archive)
     }

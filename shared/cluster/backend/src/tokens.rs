@@ -14,16 +14,14 @@ use crate::{Backend, BackendError, Fetch};
 pub const PATH: &str = "/v1/acl/internal/tokens";
 /// Time limit for each step. A client waits for the result.
 const LIMIT: Duration = Duration::from_secs(2);
-/// The same while no leader is known. A node that has just started gets the full time.
+/// The time limit while no leader is known. A node that has just started gets the full time.
 const LEADERLESS_LIMIT: Duration = Duration::from_millis(500);
 /// Size limit of a response in bytes.
 const RESPONSE_BYTES: usize = 15 << 20;
 
 /// The source of tokens of a node.
 pub struct ServerTokens {
-    /// The node's access to the servers.
     pub backend: Arc<dyn Backend>,
-    /// Its view.
     pub reader: Reader,
 }
 
@@ -72,11 +70,13 @@ impl TokenSource for ServerTokens {
             claimant,
             ..Fetch::default()
         };
+
         let answered = async {
             let fetched = self.backend.fetch(fetch).await?;
             Ok((fetched.status, fetched.whole(RESPONSE_BYTES).await?))
         };
         let answered: Result<_, BackendError> = timeout(limit, answered).await.unwrap_or(Err(BackendError::NoServers));
+
         match answered.map_err(|error| TokenSourceError::Failed(error.to_string()))? {
             (200, body) => {
                 let found: Vec<_> = serde_json::from_slice(&body)

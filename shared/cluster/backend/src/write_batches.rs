@@ -21,13 +21,13 @@ use crate::forward::AskError;
 /// The next batch stops waiting for further callers when none has arrived for this long ...
 const PAUSE: Duration = Duration::from_millis(1);
 /// ... or after this many such pauses.
-const PAUSES: usize = 3;
+const MAX_PAUSES: usize = 3;
 /// With fewer callers than this, waiting costs more than it gains.
-const FEW: usize = 4;
+const MIN_CALLERS: usize = 4;
 /// The most commands in a batch.
-const COMMANDS: usize = 256;
+const MAX_COMMANDS: usize = 256;
 /// The most bytes in a batch of more than one command.
-const BYTES: usize = 1 << 20;
+const MAX_BYTES: usize = 1 << 20;
 
 /// The result of one write.
 pub type WriteResult = Result<Written, AskError>;
@@ -94,7 +94,7 @@ impl<R: Recipient> WriteBatches<R> {
             !std::mem::replace(&mut queue.sending, true)
         };
         if first {
-            tokio::spawn(Sending { writes: self.clone(), ended: false }.run());
+            tokio::spawn(SenderTask { writes: self.clone(), has_finished: false }.run());
         }
         result.await.unwrap_or_else(|_| Err(AskError::Unknown("this node is stopping".into())))
     }
@@ -105,18 +105,19 @@ impl<R: Recipient> WriteBatches<R> {
 
     /// Waits until `callers` commands are queued, or until no more arrive.
     async fn gather(&self, callers: usize) {
-        let mut here = {
+        let mut queued = {
             let mut queue = self.queue();
-            if callers < FEW || queue.waiting.len() >= callers {
+            if callers < MIN_CALLERS || queue.waiting.len() >= callers {
                 return;
             }
             queue.wanted = Some(callers);
             queue.waiting.len()
         };
-        for _ in 0..PAUSES {
+
+        for _ in 0..MAX_PAUSES {
             let complete = timeout(PAUSE, self.gathered.notified()).await.is_ok();
-            let before = std::mem::replace(&mut here, self.queue().waiting.len());
-            if complete || here == before {
+            let before = std::mem::replace(&mut queued, self.queue().waiting.len());
+            if complete || queued == before {
                 break;
             }
         }
@@ -129,19 +130,20 @@ impl<R: Recipient> WriteBatches<R> {
         let mut queue = self.queue();
         let mut next = Vec::new();
         let mut bytes = 0;
-        while next.len() < COMMANDS
+        while next.len() < MAX_COMMANDS
             && let Some(waiting) = queue.waiting.pop_front()
         {
             if waiting.caller.is_closed() {
                 continue;
             }
             bytes += R::bytes(&waiting.write);
-            if bytes > BYTES && !next.is_empty() {
+            if bytes > MAX_BYTES && !next.is_empty() {
                 queue.waiting.push_front(waiting);
                 break;
             }
             next.push(waiting);
         }
+
         if next.is_empty() {
             queue.sending = false;
         }
@@ -150,17 +152,18 @@ impl<R: Recipient> WriteBatches<R> {
 }
 
 /// The task that sends batches while there are writes.
-struct Sending<R: Recipient> {
+struct SenderTask<R: Recipient> {
     writes: Arc<WriteBatches<R>>,
-    ended: bool,
+    has_finished: bool,
 }
 
-impl<R: Recipient> Sending<R> {
+impl<R: Recipient> SenderTask<R> {
     async fn run(mut self) {
         let mut callers_seen = 0;
         loop {
             self.writes.gather(callers_seen).await;
             let Some(waiting) = self.writes.next() else { break };
+
             let mut span = Span::of(waiting.iter().filter_map(|waiting| waiting.span), Kind::Internal, "write.round");
             span.set("lictor.commands", waiting.len());
             let (writes, callers): (Vec<_>, Vec<_>) =
@@ -168,7 +171,8 @@ impl<R: Recipient> Sending<R> {
             let results = span.around(self.writes.recipient.execute(writes)).await;
             span.note(&results);
             drop(span);
-            callers_seen = COMMANDS.min(callers.len() + self.writes.queue().waiting.len());
+
+            callers_seen = MAX_COMMANDS.min(callers.len() + self.writes.queue().waiting.len());
             let missing = || Err(AskError::Unknown("fewer results than commands".into()));
             let mut results = results.map(Vec::into_iter);
             for caller in callers {
@@ -180,13 +184,13 @@ impl<R: Recipient> Sending<R> {
                 let _ = caller.send(result);
             }
         }
-        self.ended = true;
+        self.has_finished = true;
     }
 }
 
-impl<R: Recipient> Drop for Sending<R> {
+impl<R: Recipient> Drop for SenderTask<R> {
     fn drop(&mut self) {
-        if !self.ended {
+        if !self.has_finished {
             self.writes.queue().sending = false;
         }
     }
@@ -312,8 +316,8 @@ mod tests {
         until(&writes, |queue| queue.waiting.len() == 1).await;
         gone.abort();
         assert!(gone.await.unwrap_err().is_cancelled());
-        let large: Vec<_> = (0..3).map(|_| write(&writes, BYTES * 2 / 5)).collect();
-        let huge = write(&writes, 2 * BYTES);
+        let large: Vec<_> = (0..3).map(|_| write(&writes, MAX_BYTES * 2 / 5)).collect();
+        let huge = write(&writes, 2 * MAX_BYTES);
         until(&writes, |queue| queue.waiting.len() == 5).await;
         permits.add_permits(1);
         assert_eq!(next(&mut received).await, 2, "two of the large ones");
@@ -327,7 +331,7 @@ mod tests {
         }
     }
 
-    /// Returns what it is told, whatever was asked.
+    /// Returns a fixed result for every batch.
     struct Fixed(Result<Vec<WriteResult>, AskError>);
 
     impl Recipient for Fixed {

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 /// Number of consecutive failures that open the breaker.
 pub(super) const FAILURES: u32 = 3;
 
-/// The circuit breaker. See the module documentation.
 #[derive(Debug, Default)]
 pub(super) struct Breaker {
     failures: u32,

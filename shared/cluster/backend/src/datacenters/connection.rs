@@ -6,22 +6,23 @@ use lictor_net::limits::{Turn, Turns};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 
-use super::{LOOK_LIMIT, NOBODY_HOLDS, RemoteServers, SILENCE, breaker::Breaker, look};
+use super::{FAILED_PROBE_TTL, PROBE_LIMIT, RemoteServers, SILENCE, breaker::Breaker, probe};
 use crate::{BackendError, Fetch, Fetched, forward::AskError};
 
 /// The most requests of one client that neither a response nor a probe has confirmed. A probe behind a longer burst would time out, and
 /// open the breaker for all clients.
 pub(super) const UNCONFIRMED_OF_CLIENT: usize = 256;
-/// The same for all clients.
+/// The most unconfirmed requests of all clients.
 const UNCONFIRMED: usize = 4 * UNCONFIRMED_OF_CLIENT;
 /// This many blocking queries of one client can still delay a probe at a busy server.
 const BLOCKING_BURST: usize = UNCONFIRMED_OF_CLIENT / 2;
-/// The same for other requests. Their callers wait, so they must learn of a lost datacenter quickly even if they are many.
+/// The size of such a burst of other requests. Their callers wait, so they must learn of a lost datacenter quickly even
+/// if they are many.
 const SHORT_BURST: usize = UNCONFIRMED;
 /// Timeout of the second probe during such a burst.
-const BURST_LOOK_LIMIT: Duration = Duration::from_secs(5);
+const BURST_PROBE_LIMIT: Duration = Duration::from_secs(5);
 
-/// The state of the connection to one datacenter. See the module documentation.
+/// The state of the connection to one datacenter.
 pub(super) struct DatacenterConnection {
     /// The datacenter's name in lower case.
     pub datacenter: String,
@@ -33,23 +34,23 @@ pub(super) struct DatacenterConnection {
     preferred: Mutex<Option<String>>,
     /// The result of the last probe. Locked during a probe, so that concurrent
     /// callers wait for it and share its result.
-    seen: tokio::sync::Mutex<Option<ProbeResult>>,
+    last_probe: tokio::sync::Mutex<Option<ProbeResult>>,
 }
 
 struct ProbeResult {
     /// When the probe started.
     since: Instant,
-    there: Vec<String>,
+    reachable: Vec<String>,
 }
 
 /// Why there is no response.
 #[derive(Debug)]
 pub(super) enum NoResponse {
     /// No server answers. Contains the error of the last one.
-    Nobody(String),
+    Unreachable(String),
     /// A request that must be executed at most once may have reached a server that did not
     /// answer. Other servers may be available.
-    Open(String),
+    UnknownOutcome(String),
 }
 
 /// Why one server did not answer.
@@ -70,7 +71,7 @@ impl DatacenterConnection {
             short: Turns::new(UNCONFIRMED, UNCONFIRMED_OF_CLIENT),
             breaker: Mutex::default(),
             preferred: Mutex::default(),
-            seen: tokio::sync::Mutex::default(),
+            last_probe: tokio::sync::Mutex::default(),
         }
     }
 
@@ -91,71 +92,79 @@ impl DatacenterConnection {
     /// Sends a request to a server, with retries. Returns its response or its rejection.
     pub async fn fetch(
         &self,
-        ask: &dyn RemoteServers,
+        remote: &dyn RemoteServers,
         servers: &[String],
         fetch: &Fetch,
         turn: Turn<'_>,
     ) -> Result<Result<Fetched, BackendError>, NoResponse> {
         let mut turn = Some(turn);
-        let mut left = servers.to_vec();
+        let mut remaining = servers.to_vec();
         let mut reason = String::new();
         loop {
             let preferred = self.preferred().clone();
-            let place = left.iter().position(|server| Some(server) == preferred.as_ref()).unwrap_or(0);
-            if left.is_empty() {
-                return Err(NoResponse::Nobody(reason));
+            let position = remaining.iter().position(|server| Some(server) == preferred.as_ref()).unwrap_or(0);
+            if remaining.is_empty() {
+                return Err(NoResponse::Unreachable(reason));
             }
-            let server = left.remove(place);
-            let unanswered = match self.ask_one(ask, servers, &server, fetch, &mut turn).await {
+            let server = remaining.remove(position);
+            let unanswered = match self.ask_one(remote, servers, &server, fetch, &mut turn).await {
                 Ok(answered) => {
                     *self.preferred() = Some(server);
                     return Ok(answered);
                 }
                 Err(unanswered) => unanswered,
             };
+
             // The next request should start with another server.
             self.preferred().take_if(|preferred| *preferred == server);
-            let has_arrived = !matches!(unanswered, RequestError::Unsent(_));
-            let all_unreachable = matches!(&unanswered, RequestError::Silent(there) if there.is_empty());
+            let may_have_arrived = !matches!(unanswered, RequestError::Unsent(_));
+            let all_unreachable = matches!(&unanswered, RequestError::Silent(reachable) if reachable.is_empty());
             reason = match unanswered {
                 RequestError::Unsent(reason) | RequestError::Unknown(reason) => format!("{server}: {reason}"),
-                RequestError::Silent(there) => {
-                    left.retain(|server| there.contains(server));
+                RequestError::Silent(reachable) => {
+                    remaining.retain(|server| reachable.contains(server));
                     format!("{server} does not respond")
                 }
             };
             tracing::debug!(datacenter = self.datacenter, reason, "request to a server of another datacenter failed");
-            if fetch.once && has_arrived {
+
+            if fetch.once && may_have_arrived {
                 let reason = format!("{reason}; the request may or may not have been executed");
-                return Err(if all_unreachable { NoResponse::Nobody(reason) } else { NoResponse::Open(reason) });
+                return Err(if all_unreachable {
+                    NoResponse::Unreachable(reason)
+                } else {
+                    NoResponse::UnknownOutcome(reason)
+                });
             }
         }
     }
 
     async fn ask_one(
         &self,
-        ask: &dyn RemoteServers,
+        remote: &dyn RemoteServers,
         servers: &[String],
         server: &str,
         fetch: &Fetch,
         turn: &mut Option<Turn<'_>>,
     ) -> Result<Result<Fetched, BackendError>, RequestError> {
         let began = Instant::now();
-        let mut asked = pin!(ask.fetch(server, fetch));
-        let in_doubt = async {
+        let mut response = pin!(remote.fetch(server, fetch));
+        let probe_after_silence = async {
             sleep(SILENCE).await;
-            self.look(ask, servers, began).await
+            self.probe(remote, servers, began).await
         };
         let answer = tokio::select! {
-            answer = &mut asked => answer,
-            there = in_doubt => {
-                if !there.iter().any(|there| there == server) {
-                    return Err(RequestError::Silent(there));
+            answer = &mut response => answer,
+            reachable = probe_after_silence => {
+                if !reachable.iter().any(|other| other == server) {
+                    return Err(RequestError::Silent(reachable));
                 }
+                // The probe has confirmed the request, so the next one may be sent.
                 *turn = None;
-                asked.await
+                response.await
             }
         };
+
         match answer {
             Ok(fetched) => Ok(Ok(fetched)),
             Err(AskError::Shed) => Ok(Err(BackendError::Shed)),
@@ -169,20 +178,23 @@ impl DatacenterConnection {
 
     /// Returns the servers that answer a probe. Reuses the result of a probe that started after `since`, or of
     /// a recent probe without any response.
-    async fn look(&self, ask: &dyn RemoteServers, servers: &[String], since: Instant) -> Vec<String> {
-        let mut seen = self.seen.lock().await;
-        let holds =
-            |seen: &&ProbeResult| seen.since >= since || (seen.there.is_empty() && seen.since.elapsed() < NOBODY_HOLDS);
-        if let Some(seen) = seen.as_ref().filter(holds) {
-            return seen.there.clone();
+    async fn probe(&self, remote: &dyn RemoteServers, servers: &[String], since: Instant) -> Vec<String> {
+        let mut last_probe = self.last_probe.lock().await;
+        let is_reusable = |last_probe: &&ProbeResult| {
+            last_probe.since >= since
+                || (last_probe.reachable.is_empty() && last_probe.since.elapsed() < FAILED_PROBE_TTL)
+        };
+        if let Some(last_probe) = last_probe.as_ref().filter(is_reusable) {
+            return last_probe.reachable.clone();
         }
+
         let since = Instant::now();
-        let mut there = look(ask, servers, &self.datacenter, LOOK_LIMIT).await;
+        let mut reachable = probe(remote, servers, &self.datacenter, PROBE_LIMIT).await;
         let is_burst = self.blocking.longest_queue() > BLOCKING_BURST || self.short.longest_queue() > SHORT_BURST;
-        if there.is_empty() && is_burst {
-            there = look(ask, servers, &self.datacenter, BURST_LOOK_LIMIT).await;
+        if reachable.is_empty() && is_burst {
+            reachable = probe(remote, servers, &self.datacenter, BURST_PROBE_LIMIT).await;
         }
-        *seen = Some(ProbeResult { since, there: there.clone() });
-        there
+        *last_probe = Some(ProbeResult { since, reachable: reachable.clone() });
+        reachable
     }
 }

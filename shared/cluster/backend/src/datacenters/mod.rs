@@ -46,9 +46,9 @@ use crate::{BackendError, Fetch, Fetched, forward::AskError};
 /// Time without a response after which the servers are probed.
 pub const SILENCE: Duration = Duration::from_millis(250);
 /// Timeout of a probe: an intercontinental round trip, including connection setup.
-pub const LOOK_LIMIT: Duration = Duration::from_millis(600);
+pub const PROBE_LIMIT: Duration = Duration::from_millis(600);
 /// How long a probe that found no server is reused, counted from its start.
-const NOBODY_HOLDS: Duration = Duration::from_secs(1);
+const FAILED_PROBE_TTL: Duration = Duration::from_secs(1);
 /// The interval between probes while the breaker is open. It doubles with each probe, up to the longest one.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
@@ -71,20 +71,20 @@ pub struct Datacenters {
 
 struct Inner {
     directory: Directory,
-    ask: Box<dyn RemoteServers>,
+    remote: Box<dyn RemoteServers>,
     /// By lower-case name. Only contains datacenters in the directory.
-    gates: Mutex<HashMap<String, Arc<DatacenterConnection>>>,
+    connections: Mutex<HashMap<String, Arc<DatacenterConnection>>>,
     tasks: Tasks,
 }
 
 impl Datacenters {
     /// Creates connections to the datacenters in this WAN pool. Without a pool, no other datacenter is known.
-    pub fn new(wan: Option<Pool>, ask: impl RemoteServers, tasks: &Tasks) -> Self {
-        Self::of(Directory::of_pool(wan), ask, tasks)
+    pub fn new(wan: Option<Pool>, remote: impl RemoteServers, tasks: &Tasks) -> Self {
+        Self::of(Directory::of_pool(wan), remote, tasks)
     }
 
-    fn of(directory: Directory, ask: impl RemoteServers, tasks: &Tasks) -> Self {
-        let inner = Inner { directory, ask: Box::new(ask), gates: Mutex::default(), tasks: tasks.clone() };
+    fn of(directory: Directory, remote: impl RemoteServers, tasks: &Tasks) -> Self {
+        let inner = Inner { directory, remote: Box::new(remote), connections: Mutex::default(), tasks: tasks.clone() };
         Self { inner: Arc::new(inner) }
     }
 
@@ -98,27 +98,28 @@ impl Datacenters {
         if servers.is_empty() {
             return Err(BackendError::NoPath);
         }
-        let gate = self.inner.gate(&fetch.datacenter);
-        let turn = gate.turn(&fetch).await;
-        if let Some(reason) = gate.breaker().refusal(Instant::now()) {
+
+        let connection = self.inner.connection(&fetch.datacenter);
+        let turn = connection.turn(&fetch).await;
+        if let Some(reason) = connection.breaker().refusal(Instant::now()) {
             DatacenterRequest::Refused.count();
-            return Err(BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason });
+            return Err(BackendError::DatacenterUnavailable { datacenter: connection.datacenter.clone(), reason });
         }
 
         let fetch = Fetch { crossed: true, ..fetch };
         let limit = fetch.limit;
-        match timeout(limit, gate.fetch(&*self.inner.ask, &servers, &fetch, turn)).await {
-            Err(_) => Err(self.inner.failed(&gate, format!("no response within {limit:?}"))),
-            Ok(Err(NoResponse::Open(reason))) => Err(self.inner.failed(&gate, reason)),
-            Ok(Err(NoResponse::Nobody(reason))) => {
-                let opens = gate.breaker().failed(&reason, Instant::now());
+        match timeout(limit, connection.fetch(&*self.inner.remote, &servers, &fetch, turn)).await {
+            Err(_) => Err(self.inner.failed(&connection, format!("no response within {limit:?}"))),
+            Ok(Err(NoResponse::UnknownOutcome(reason))) => Err(self.inner.failed(&connection, reason)),
+            Ok(Err(NoResponse::Unreachable(reason))) => {
+                let opens = connection.breaker().failed(&reason, Instant::now());
                 if opens {
-                    self.inner.probe_until_reachable(gate.clone(), &reason);
+                    self.inner.probe_until_reachable(connection.clone(), &reason);
                 }
-                Err(self.inner.failed(&gate, reason))
+                Err(self.inner.failed(&connection, reason))
             }
             Ok(Ok(answered)) => {
-                gate.breaker().succeeded();
+                connection.breaker().succeeded();
                 DatacenterRequest::Answered.count();
                 answered
             }
@@ -127,47 +128,48 @@ impl Datacenters {
 }
 
 impl Inner {
-    fn failed(&self, gate: &DatacenterConnection, reason: String) -> BackendError {
+    fn failed(&self, connection: &DatacenterConnection, reason: String) -> BackendError {
         DatacenterRequest::Failed.count();
-        BackendError::DatacenterUnavailable { datacenter: gate.datacenter.clone(), reason }
+        BackendError::DatacenterUnavailable { datacenter: connection.datacenter.clone(), reason }
     }
 
-    fn gate(&self, datacenter: &str) -> Arc<DatacenterConnection> {
+    fn connection(&self, datacenter: &str) -> Arc<DatacenterConnection> {
         let name = datacenter.to_ascii_lowercase();
-        self.gates().entry(name).or_insert_with_key(|name| Arc::new(DatacenterConnection::new(name))).clone()
+        self.connections().entry(name).or_insert_with_key(|name| Arc::new(DatacenterConnection::new(name))).clone()
     }
 
-    fn gates(&self) -> MutexGuard<'_, HashMap<String, Arc<DatacenterConnection>>> {
-        self.gates.lock()
+    fn connections(&self) -> MutexGuard<'_, HashMap<String, Arc<DatacenterConnection>>> {
+        self.connections.lock()
     }
 
     /// Probes a datacenter until a server answers, or until none is known any more.
-    fn probe_until_reachable(self: &Arc<Self>, gate: Arc<DatacenterConnection>, reason: &str) {
-        let datacenter = &gate.datacenter;
+    fn probe_until_reachable(self: &Arc<Self>, connection: Arc<DatacenterConnection>, reason: &str) {
+        let datacenter = &connection.datacenter;
         tracing::warn!(datacenter, reason, "datacenter unreachable; requests fail until it responds");
-        let held = UNREACHABLE_DATACENTERS.hold();
+        let gauge = UNREACHABLE_DATACENTERS.hold();
         let inner = self.clone();
         self.tasks.spawn_cancellable(async move {
-            inner.until_it_answers(&gate).await;
-            drop(held);
+            inner.wait_until_reachable(&connection).await;
+            drop(gauge);
         });
     }
 
-    async fn until_it_answers(&self, gate: &DatacenterConnection) {
+    async fn wait_until_reachable(&self, connection: &DatacenterConnection) {
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             sleep(backoff.pause().mul_f64(rand::random_range(0.75..1.25))).await;
-            let servers = self.directory.servers(&gate.datacenter);
+            let servers = self.directory.servers(&connection.datacenter);
             let is_gone = servers.is_empty();
-            let answering = look(&*self.ask, &servers, &gate.datacenter, LOOK_LIMIT).await;
+            let answering = probe(&*self.remote, &servers, &connection.datacenter, PROBE_LIMIT).await;
             if !is_gone && answering.is_empty() {
                 continue;
             }
+
             if is_gone {
-                self.gates().remove(&gate.datacenter);
+                self.connections().remove(&connection.datacenter);
             }
-            if let Some(after) = gate.breaker().close(Instant::now()) {
-                let datacenter = &gate.datacenter;
+            if let Some(after) = connection.breaker().close(Instant::now()) {
+                let datacenter = &connection.datacenter;
                 let after_s = after.as_secs();
                 let now = if is_gone { "datacenter has left" } else { "datacenter reachable again" };
                 tracing::info!(datacenter, after_s, "{now}");
@@ -178,10 +180,10 @@ impl Inner {
 }
 
 /// Probes all servers and returns those that answer.
-async fn look(ask: &dyn RemoteServers, servers: &[String], datacenter: &str, limit: Duration) -> Vec<String> {
-    let looks = servers.iter().map(async |server| {
-        let is_there = timeout(limit, ask.is_there(server, datacenter)).await.unwrap_or(false);
+async fn probe(remote: &dyn RemoteServers, servers: &[String], datacenter: &str, limit: Duration) -> Vec<String> {
+    let probes = servers.iter().map(async |server| {
+        let is_there = timeout(limit, remote.is_there(server, datacenter)).await.unwrap_or(false);
         is_there.then(|| server.clone())
     });
-    join_all(looks).await.into_iter().flatten().collect()
+    join_all(probes).await.into_iter().flatten().collect()
 }

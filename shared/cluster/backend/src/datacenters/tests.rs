@@ -105,7 +105,7 @@ async fn an_unknown_datacenter_has_no_path() {
     let datacenters = World::default().datacenters(&[(1, ServerBehavior::Answers)]);
     let fetch = Fetch { datacenter: "dc3".into(), ..read() };
     assert_eq!(timed(&datacenters, fetch).await.0, Err(BackendError::NoPath));
-    assert!(datacenters.inner.gates().is_empty(), "what callers name takes no memory");
+    assert!(datacenters.inner.connections().is_empty(), "what callers name takes no memory");
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,7 +116,7 @@ async fn another_server_answers_if_one_fails() {
         let datacenters = world.datacenters(&[(1, Answers), (2, other)]);
         for _ in 0..10 {
             // Remove the preference for the server that answered last.
-            *datacenters.inner.gate("dc2").preferred() = None;
+            *datacenters.inner.connection("dc2").preferred() = None;
             let (body, took) = timed(&datacenters, read()).await;
             assert_eq!(body.as_deref(), Ok("10.0.0.1:1"), "{other:?}");
             assert!(took <= Duration::from_millis(limit_ms), "{other:?} {took:?}");
@@ -133,7 +133,7 @@ async fn at_most_once_request_is_retried_only_if_undelivered() {
     for (first, times) in [(ServerBehavior::Breaks, 1), (ServerBehavior::Silent, 1), (ServerBehavior::Refuses, 2)] {
         let world = World::default();
         let datacenters = world.datacenters(&[(1, first), (2, ServerBehavior::Answers)]);
-        *datacenters.inner.gate("dc2").preferred() = Some("10.0.0.1:1".into());
+        *datacenters.inner.connection("dc2").preferred() = Some("10.0.0.1:1".into());
         let (result, _) = timed(&datacenters, Fetch { once: true, ..read() }).await;
         assert_eq!((world.asked(), result.is_ok()), (times, times == 2), "{first:?}");
     }
@@ -144,10 +144,10 @@ async fn writes_to_a_server_that_dies_do_not_make_a_datacenter_unreachable() {
     for dying in [ServerBehavior::Breaks, ServerBehavior::Silent] {
         let world = World::default();
         let datacenters = world.datacenters(&[(1, dying), (2, ServerBehavior::Answers)]);
-        let preferred = || datacenters.inner.gate("dc2").preferred().clone();
+        let preferred = || datacenters.inner.connection("dc2").preferred().clone();
         for _ in 0..2 * breaker::FAILURES {
             // Prefer the server that answered last.
-            *datacenters.inner.gate("dc2").preferred() = Some("10.0.0.1:1".into());
+            *datacenters.inner.connection("dc2").preferred() = Some("10.0.0.1:1".into());
             assert!(is_unavailable(&timed(&datacenters, Fetch { once: true, ..read() }).await.0), "{dying:?}");
             assert_eq!(preferred(), None, "{dying:?}: the next does not begin with it");
         }
@@ -161,7 +161,7 @@ async fn many_callers_of_a_silent_datacenter_hear_it_within_about_a_second_and_t
     let datacenters = world.datacenters(&[(1, ServerBehavior::Silent), (2, ServerBehavior::Silent)]);
     let callers = (0..200).map(|_| timed(&datacenters, read()));
     for (result, took) in join_all(callers).await {
-        assert!(is_unavailable(&result) && took <= SILENCE + LOOK_LIMIT, "{took:?} {result:?}");
+        assert!(is_unavailable(&result) && took <= SILENCE + PROBE_LIMIT, "{took:?} {result:?}");
     }
     assert_eq!(world.looks.load(Relaxed), 2, "one look for all of them, at both servers");
     let asked = world.asked();

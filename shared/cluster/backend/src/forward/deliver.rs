@@ -40,6 +40,7 @@ impl<S: Servers> Route<S> {
         if !self.servers.applies_once() {
             return self.send(&mut Request::Write(command), by).await;
         }
+
         let started = Instant::now();
         let mut writer = self.writers.take();
         let mut request = Request::Write(Command::Once(writer.next_id(seen), Box::new(command)));
@@ -60,20 +61,19 @@ impl<S: Servers> Route<S> {
     async fn retry(&self, request: &mut Request, by: &Credential, started: Instant) -> Result<Delivered, BackendError> {
         let delivery = request.delivery();
         let is_write = matches!(delivery, Delivery::Write { .. });
-        let Timeouts { hold, mut response } = self.timeouts;
-        if delivery == Delivery::Barrier {
-            response = response.min(BARRIER_HOLD);
-        }
-        let end = started + response;
-        let mut hold_end = started + hold.min(response);
+        let Timeouts { hold, response } = self.timeouts;
+        let limit = if delivery == Delivery::Barrier { response.min(BARRIER_HOLD) } else { response };
+        let deadline = started + limit;
+        let mut hold_end = started + hold.min(limit);
+
         let mut tried = FailedAttempts::default();
         let mut is_repetition = false;
         loop {
             if let Some(server) = self.choose(delivery.is_for_any_server(), &tried) {
-                let sent = timeout_at(end, self.attempt(&server, request, by)).await;
+                let sent = timeout_at(deadline, self.attempt(&server, request, by)).await;
                 let error = match sent.unwrap_or_else(|_| Err(AskError::Unknown("no response in time".into()))) {
                     Ok(response) => return Ok(Delivered { server, response, is_repetition }),
-                    // A refusal says nothing about the earlier attempt.
+                    // The earlier attempt may have been executed, although this one was refused.
                     Err(AskError::Rejected(_) | AskError::Denied(..) | AskError::Shed) if is_write && is_repetition => {
                         return Err(timed_out(started));
                     }
@@ -83,11 +83,12 @@ impl<S: Servers> Route<S> {
                     Err(AskError::Unknown(_)) if !delivery.is_repeatable() => return Err(timed_out(started)),
                     Err(error) => error,
                 };
+
                 if matches!(error, AskError::Unknown(_)) {
                     is_repetition = true;
-                    hold_end = end.min(Instant::now() + hold);
+                    hold_end = deadline.min(Instant::now() + hold);
                 }
-                if self.failed(&mut tried, server, error) {
+                if self.record_failure(&mut tried, server, error) {
                     continue;
                 }
                 // A caller that reads may answer from its own view.
@@ -95,6 +96,7 @@ impl<S: Servers> Route<S> {
                     return Err(BackendError::NoServers);
                 }
             }
+
             if self.pause(&mut tried, hold_end).await.is_none() {
                 return Err(if is_write && is_repetition {
                     timed_out(started)

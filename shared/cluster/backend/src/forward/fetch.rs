@@ -44,9 +44,10 @@ impl<S: Servers> Route<S> {
         let is_blocking = matches!(request, Request::Fetch(fetch) if fetch.is_blocking());
         let mut deadline = Instant::now() + limit;
         // How long to look for a server that answers.
-        let mut patience = Instant::now() + self.timeouts.hold;
+        let mut hold_end = Instant::now() + self.timeouts.hold;
         let mut tried = FailedAttempts::default();
         let prefers_followed = any_server && matches!(request, Request::Fetch(fetch) if fetch.datacenter.is_empty());
+
         loop {
             let followed = prefers_followed.then(|| self.followed(&tried)).flatten();
             let server = followed.or_else(|| self.choose(any_server, &tried)).ok_or(BackendError::NoServers)?;
@@ -62,17 +63,19 @@ impl<S: Servers> Route<S> {
                 }
                 Ok(Err(error)) => error,
             };
-            if is_blocking && matches!(error, AskError::Unknown(_)) && Instant::now() >= patience {
+
+            if is_blocking && matches!(error, AskError::Unknown(_)) && Instant::now() >= hold_end {
                 // The query has waited at a working server, and its wait begins again at the next one.
                 deadline = Instant::now() + limit;
-                patience = Instant::now() + self.timeouts.hold;
+                hold_end = Instant::now() + self.timeouts.hold;
             }
-            let immediately = self.failed(&mut tried, server, error);
+
+            let retry_immediately = self.record_failure(&mut tried, server, error);
             if self.all_unreachable(&tried) {
                 return Err(BackendError::NoServers);
             }
-            if !immediately {
-                self.pause(&mut tried, patience.min(deadline)).await.ok_or_else(|| self.unavailable_error(&tried))?;
+            if !retry_immediately {
+                self.pause(&mut tried, hold_end.min(deadline)).await.ok_or_else(|| self.unavailable_error(&tried))?;
             }
             tried.retry_unreachable();
         }

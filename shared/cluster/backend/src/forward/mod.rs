@@ -1,9 +1,9 @@
 //! Forwards requests to the leader, for sidecars and for servers that do not lead.
 //!
 //! [`Forward`] is the [`Backend`] of both roles. They differ in [`Servers`], which lists the servers and sends a request
-//! to one of them. `router` decides which server gets requests, and `route` selects one for each attempt. `deliver` repeats
-//! requests according to their [`Delivery`](crate::Delivery), and `fetch` does so for HTTP requests. `write_ids` makes writes
-//! repeatable.
+//! to a given server. `router` decides which server gets requests, and `route` selects one for each attempt. `deliver`
+//! repeats requests according to their [`Delivery`](crate::Delivery), and `fetch` does so for HTTP requests.
+//! `write_ids` makes writes repeatable, and `spare_connections` closes unused connections.
 //!
 //! Read barriers that arrive while one is in flight share the next one (see `coalesce`). They have a short timeout,
 //! because the caller can answer from its own view instead.
@@ -14,6 +14,7 @@ mod deliver;
 mod fetch;
 mod route;
 mod router;
+mod spare_connections;
 #[cfg(test)]
 mod tests;
 mod write_ids;
@@ -32,7 +33,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use self::route::Route;
-pub use self::router::{Router, SPARE_CONNECTIONS};
+pub use self::{router::Router, spare_connections::SpareConnections};
 use crate::{
     Backend, BackendError, Request, Response,
     coalesce::{Coalesce, SharedRequest},
@@ -51,7 +52,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_millis(50);
 pub const UNREACHABLE_FOR: Duration = Duration::from_millis(500);
 /// How long a write waits for the node's own view to show it. The write succeeds even if this time runs out.
 pub const REACH_LIMIT: Duration = Duration::from_secs(5);
-/// The same for a restore.
+/// How long a restore waits for the node's own view to show it.
 const RESTORE_REACH_LIMIT: Duration = Duration::from_secs(30);
 
 /// How long requests wait.
@@ -129,9 +130,6 @@ pub trait Servers: Send + Sync + 'static {
     fn leader_changes(&self) -> BoxStream<'static, ()>;
 
     /// Asks `server` for the leader that it knows. The caller sets the time limit.
-    ///
-    /// # Errors
-    /// [`AskError`] if it does not say.
     async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError>;
 
     /// Whether a follower passes this node's requests on to the leader.
@@ -241,6 +239,7 @@ impl<S: Servers> Backend for Forward<S> {
             Request::Fetch(fetch) => Box::pin(self.forward_fetch(fetch)).await?,
             _ => self.route.send(&mut request, by).await?,
         };
+
         // After a change, wait until this node's view shows it.
         let (index, limit) = match &response {
             Response::Written(written) => (written.index, REACH_LIMIT),

@@ -1,4 +1,4 @@
-//! Selects a server for each attempt, and ends an attempt that has a better one.
+//! Selects a server for each attempt, and ends an attempt when a better server is known.
 //!
 //! The first choice is the router's target, then the leader that the role reports, then the other servers in turn. A
 //! `NotLeader` response with a hint is followed immediately.
@@ -24,7 +24,7 @@ use super::{
 use crate::{BackendError, Delivery, Request, Response};
 
 /// How long a request that cannot be repeated still waits for a server that has been replaced.
-const LAST_CHANCE: Duration = Duration::from_secs(1);
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 pub(super) struct Route<S> {
     pub(super) servers: S,
@@ -45,7 +45,7 @@ pub(super) struct FailedAttempts {
     /// Unreachable servers, which are tried after all others.
     unreachable: Vec<String>,
     /// When the first of them was added.
-    since: Option<Instant>,
+    unreachable_since: Option<Instant>,
     pauses: u32,
 }
 
@@ -58,14 +58,14 @@ impl FailedAttempts {
         if !self.unreachable.contains(server) {
             self.unreachable.push(server.clone());
         }
-        self.since.get_or_insert_with(Instant::now);
+        self.unreachable_since.get_or_insert_with(Instant::now);
     }
 
     /// Clears the unreachable servers after [`UNREACHABLE_FOR`], since they may be back.
     pub(super) fn retry_unreachable(&mut self) {
-        if self.since.is_some_and(|since| since.elapsed() >= UNREACHABLE_FOR) {
+        if self.unreachable_since.is_some_and(|unreachable_since| unreachable_since.elapsed() >= UNREACHABLE_FOR) {
             self.unreachable.clear();
-            self.since = None;
+            self.unreachable_since = None;
         }
     }
 }
@@ -75,7 +75,7 @@ impl<S: Servers> Route<S> {
         Self { servers, timeouts, router: Arc::default(), writers: Writers::default(), turn: AtomicUsize::new(0) }
     }
 
-    /// Sends a request to `server`. It ends with an unknown outcome when there is a better one.
+    /// Sends a request to `server`. It ends with an unknown outcome when a better server is known.
     pub(super) async fn attempt(
         &self,
         server: &String,
@@ -88,7 +88,7 @@ impl<S: Servers> Route<S> {
         let give_up = async {
             self.superseded(server, delivery).await;
             if !delivery.is_repeatable() {
-                sleep(LAST_CHANCE).await;
+                sleep(GRACE_PERIOD).await;
             }
         };
         let recheck = async {
@@ -97,6 +97,7 @@ impl<S: Servers> Route<S> {
                 self.router.recheck();
             }
         };
+
         tokio::select! {
             biased;
             sent = self.servers.send_to(server, request, by) => sent,
@@ -107,18 +108,18 @@ impl<S: Servers> Route<S> {
         }
     }
 
-    /// Returns when there is news that a request in flight should not wait for `server`.
+    /// Returns when a probe or a new target shows that a request in flight should not wait for `server`.
     async fn superseded(&self, server: &String, delivery: Delivery) {
         let mut target = self.router.target.subscribe();
-        let mut findings = self.router.findings.subscribe();
+        let mut last_probe = self.router.last_probe.subscribe();
         let was_target = target.borrow().as_ref() == Some(server);
         loop {
             let has_failed = tokio::select! {
                 _ = target.changed() => false,
-                _ = findings.changed() => {
-                    let findings = findings.borrow_and_update();
+                _ = last_probe.changed() => {
+                    let last_probe = last_probe.borrow_and_update();
                     let needs_leader = !matches!(delivery, Delivery::Http { .. }) && !delivery.is_for_any_server();
-                    findings.has_better_than(server) || (needs_leader && findings.is_wanting(server))
+                    last_probe.has_better_than(server) || (needs_leader && last_probe.is_unusable(server))
                 }
             };
             let has_moved = target.borrow_and_update().as_ref() != Some(server) && was_target;
@@ -131,8 +132,8 @@ impl<S: Servers> Route<S> {
     /// The servers to try. Those that the last probe has found silent are left out.
     fn candidates(&self) -> Vec<String> {
         let all = self.servers.to_ask();
-        let findings = self.router.findings.borrow();
-        let answering: Vec<String> = all.iter().filter(|server| !findings.silent.contains(server)).cloned().collect();
+        let last_probe = self.router.last_probe.borrow();
+        let answering: Vec<String> = all.iter().filter(|server| !last_probe.silent.contains(server)).cloned().collect();
         if answering.is_empty() { all } else { answering }
     }
 
@@ -149,18 +150,19 @@ impl<S: Servers> Route<S> {
     /// Selects the next server in turn, whether it leads or not.
     fn any(&self, tried: &FailedAttempts) -> Option<String> {
         let all = self.candidates();
-        let there: Vec<&String> = all.iter().filter(|server| !tried.avoids(server)).collect();
+        let usable: Vec<&String> = all.iter().filter(|server| !tried.avoids(server)).collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        if there.is_empty() { self.next(tried) } else { Some(there[turn % there.len()].clone()) }
+        if usable.is_empty() { self.next(tried) } else { Some(usable[turn % usable.len()].clone()) }
     }
 
     /// Selects the server for the next attempt.
     fn next(&self, tried: &FailedAttempts) -> Option<String> {
         let known = self.router.target.borrow().clone().or_else(|| self.servers.leader());
-        let is_silent = |server: &String| self.router.findings.borrow().silent.contains(server);
+        let is_silent = |server: &String| self.router.last_probe.borrow().silent.contains(server);
         if let Some(leader) = known.as_ref().filter(|leader| !tried.avoids(leader) && !is_silent(leader)).cloned() {
             return Some(leader);
         }
+
         let all = self.candidates();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let in_turn = |servers: Vec<&String>| {
@@ -177,7 +179,7 @@ impl<S: Servers> Route<S> {
     }
 
     /// Records that `server` failed. Returns whether to try another one without a pause.
-    pub(super) fn failed(&self, tried: &mut FailedAttempts, server: String, error: AskError) -> bool {
+    pub(super) fn record_failure(&self, tried: &mut FailedAttempts, server: String, error: AskError) -> bool {
         debug!(server, %error, "request to server failed");
         let unsent = matches!(error, AskError::Unsent(_));
         let hint = match error {
@@ -188,12 +190,14 @@ impl<S: Servers> Route<S> {
             tried.add_unreachable(&server);
         }
         tried.failed = Some(server);
+
         let hint = hint.filter(|leader| !tried.avoids(leader));
         tried.by_hint = hint.is_some();
         match hint {
             Some(leader) => self.router.set_target(leader),
             None => self.router.recheck(),
         }
+
         if self.all_unreachable(tried) {
             return false;
         }

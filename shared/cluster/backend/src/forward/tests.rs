@@ -33,7 +33,7 @@ struct Scripted {
     applies_once: bool,
     pool_size: usize,
     probes: Mutex<usize>,
-    /// The IDs of all writes that were sent.
+    /// The IDs of all sent writes.
     ids: Mutex<Vec<WriteId>>,
 }
 

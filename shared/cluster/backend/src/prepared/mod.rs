@@ -4,7 +4,7 @@
 //! Instances are returned in random order. If the query or the caller names a node to measure from, they are sorted by
 //! distance, and those on that node itself come first.
 //!
-//! If no instance is found, `http::failover` may ask other datacenters.
+//! If no instance is found, `lictor_reads` may ask other datacenters.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -49,26 +49,27 @@ pub struct ExecutionOptions<'a> {
 pub fn execute<'s>(
     state: &'s State,
     query: &PreparedQuery,
-    asked: &ExecutionOptions<'_>,
+    options: &ExecutionOptions<'_>,
     random: &mut impl Rng,
 ) -> Vec<&'s Arc<Instance>> {
     let service = &query.service;
-    let mut instances = healthy(state, service, asked);
+    let mut instances = healthy(state, service, options);
     let tags = Tags::new(&service.tags);
     let has = |pairs: &Meta, wanted: &Meta| wanted.iter().all(|(key, value)| pairs.get(key) == Some(value));
     instances.retain(|instance| {
         tags.match_those_of(instance)
             && has(&instance.node.meta, &service.node_meta)
             && has(&instance.service.meta, &service.service_meta)
-            && asked.rights.is_none_or(|rights| rights.sees_instance(&instance.node.name, &instance.service.name))
+            && options.rights.is_none_or(|rights| rights.sees_instance(&instance.node.name, &instance.service.name))
     });
+
     instances.shuffle(random);
-    let near = if asked.near.is_empty() { &service.near } else { asked.near };
-    if let Some(node) = reference_node(state, near, asked) {
+    let near = if options.near.is_empty() { &service.near } else { options.near };
+    if let Some(node) = reference_node(state, near, options) {
         instances = sorted(state, &node, instances);
     }
-    if asked.limit > 0 {
-        instances.truncate(asked.limit);
+    if options.limit > 0 {
+        instances.truncate(options.limit);
     }
     instances
 }
@@ -88,15 +89,16 @@ pub fn near_address(requester: IpAddr) -> String {
     format!("{ADDRESS}{requester}")
 }
 
-fn healthy<'s>(state: &'s State, service: &ServiceQuery, asked: &ExecutionOptions<'_>) -> Vec<&'s Arc<Instance>> {
-    let worst = if asked.passing || service.only_passing { Status::Passing } else { Status::Warning };
+fn healthy<'s>(state: &'s State, service: &ServiceQuery, options: &ExecutionOptions<'_>) -> Vec<&'s Arc<Instance>> {
+    let worst = if options.passing || service.only_passing { Status::Passing } else { Status::Warning };
     let counts = |check: &&Arc<Check>| service.ignored_checks.iter().all(|ignored| ignored.key() != check.id.key());
-    if asked.connect || service.connect {
+    if options.connect || service.connect {
         let mut instances = state.connect_instances(&service.service);
         instances.retain(|instance| instance.checks.iter().filter(counts).all(|check| check.status <= worst));
         return instances;
     }
-    let served = state.served(&service.service, worst, asked.protection);
+
+    let served = state.served(&service.service, worst, options.protection);
     if service.ignored_checks.is_empty() {
         return served;
     }
@@ -134,7 +136,7 @@ impl<'q> Tags<'q> {
 }
 
 /// The node to measure distances from.
-fn reference_node(state: &State, near: &str, asked: &ExecutionOptions<'_>) -> Option<Key> {
+fn reference_node(state: &State, near: &str, options: &ExecutionOptions<'_>) -> Option<Key> {
     let node_at = |address: IpAddr| {
         let address = address.to_canonical().to_string();
         state.nodes().find(|node| node.address == address).map(|node| node.name.key())
@@ -144,8 +146,8 @@ fn reference_node(state: &State, near: &str, asked: &ExecutionOptions<'_>) -> Op
     }
     match near {
         "" => None,
-        OWN_NODE => Some(Key::new(asked.own_node)),
-        ASKER => node_at(asked.requester?),
+        OWN_NODE => Some(Key::new(options.own_node)),
+        ASKER => node_at(options.requester?),
         name => Some(Key::new(name)),
     }
 }
