@@ -93,8 +93,8 @@ impl Reads {
                 Ok(_) => BackendError::NoLeader,
                 Err(error) => error,
             };
-            let may_end = error == BackendError::NoLeader && self.backend.contact().last < limit;
-            if !may_end || started.elapsed() >= limit {
+            let may_be_election = error == BackendError::NoLeader && self.backend.contact().last < limit;
+            if !may_be_election || started.elapsed() >= limit {
                 return Err(error);
             }
             sleep(RETRY_PAUSE).await;
@@ -104,11 +104,12 @@ impl Reads {
     /// Ensures the requested consistency, if the servers can be asked.
     ///
     /// # Errors
-    /// They cannot, and the view is empty or too old, or `mode` is [`Mode::Consistent`].
+    /// The servers cannot be asked, and the view is empty or too old, or `mode` is [`Mode::Consistent`].
     pub async fn ensure(&self, mode: Mode) -> Result<Freshness, BackendError> {
         if let Some(freshness) = self.without_servers(mode) {
             return freshness;
         }
+
         let consistency = if mode == Mode::Consistent { Consistency::Consistent } else { Consistency::Leader };
         let error = match timeout(LEADER_LIMIT, self.catch_up()).await {
             Ok(Ok(())) => {
@@ -117,6 +118,7 @@ impl Reads {
             Ok(Err(error)) => error,
             Err(_) => BackendError::NoLeader,
         };
+
         let contact = Contact { known_leader: false, ..self.backend.contact() };
         if mode == Mode::Consistent || contact.is_lost_for(self.settings.max_stale) {
             return Err(error);
@@ -137,7 +139,7 @@ impl Reads {
         self.backend.contact().is_lost_for(self.settings.max_stale)
     }
 
-    /// Returns when the view has every write that was acknowledged before the call.
+    /// Returns when the view has every write acknowledged before the call.
     ///
     /// # Errors
     /// There is no leader to ask.

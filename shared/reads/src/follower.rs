@@ -65,10 +65,10 @@ pub enum FollowError {
 /// The position of one reader in remote data.
 pub struct Follower {
     backend: Arc<dyn Backend>,
-    /// The query that returns at once.
+    /// The query that returns immediately.
     first: Fetch,
     pace: Pace,
-    /// The index after which the next query waits for a change; 0: it returns at once.
+    /// The index after which the next query waits for a change; 0: it returns immediately.
     index: u64,
     backoff: Backoff,
     not_before: Instant,
@@ -87,7 +87,7 @@ impl Follower {
         &self.first.token
     }
 
-    /// Forgets the position, so that the next query returns at once.
+    /// Forgets the position, so that the next query returns immediately.
     pub fn restart(&mut self) {
         self.index = 0;
     }
@@ -126,6 +126,7 @@ impl Follower {
         if fetched.body.len() as u64 + fetched.rest_bytes > max_bytes as u64 {
             return Err(FollowError::TooLarge(max_bytes));
         }
+
         let status = fetched.status;
         let headers = std::mem::take(&mut fetched.headers);
         let body = timeout(self.pace.wait, fetched.whole(max_bytes)).await;
@@ -133,6 +134,7 @@ impl Follower {
         if !matches!(status, 200 | 404) {
             return Err(FollowError::Refused { status, reason: String::from_utf8_lossy(&body).into_owned() });
         }
+
         let index = headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
         let index = index.ok_or(FollowError::NoIndex)?;
         Ok(Followed { status, headers, body, index, is_older: index < self.index })

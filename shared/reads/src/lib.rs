@@ -1,13 +1,19 @@
 //! The read layer of a node: where the data for a question comes from, and how current it is. HTTP, DNS and gRPC all use it.
 //!
-//! - [`Source`] decides whether the view, a copy or a server has the data, and `consistency` how current the view must be.
-//! - [`Lookup`] is a question that the view cannot answer. It is sent to a server, in this datacenter or another, and its
-//!   answer is a small state. `prepared` does that for prepared queries, and `failover` asks other datacenters for them.
-//! - [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other datacenters
-//!   (`cache.remote`), and `subscribed_services` for those that streams ask for.
-//! - [`explanation`] has the facts by which DNS explains an answer to the HTTP interface.
+//! A read has up to three steps:
 //!
-//! Nodes send each other requests of Consul's HTTP API, so that nodes of different releases work together.
+//! 1. [`Source::of`] decides where the data is: in the view, in a copy that the view must request first, or at a
+//!    server.
+//! 2. For data in the view, [`Reads::ensure`] waits until the view is as current as the caller's [`Mode`] requires.
+//! 3. For other data, [`Reads::look_up`] sends a [`Lookup`] to a server of this or another datacenter. The answer is a
+//!    small state. `prepared` does that for prepared queries, and `failover` asks other datacenters for them.
+//!
+//! [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other
+//! datacenters (`cache.remote`), and `subscribed_services` for those that streams ask for. [`explanation`] has the
+//! facts by which DNS explains an answer to the HTTP interface.
+//!
+//! Nodes forward reads as requests of Consul's HTTP API, so a server needs no second implementation of them, and nodes
+//! of different releases work together. DNS and gRPC ask typed questions, and only this crate writes them as paths.
 
 mod consistency;
 pub mod copy_terms;
@@ -46,7 +52,6 @@ pub use self::{
 };
 use self::{shared_lookups::SharedLookups, subscribed_services::SubscribedServices};
 
-/// The settings of reads.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// This node's datacenter.
@@ -117,8 +122,6 @@ impl Reads {
         tasks: &Tasks,
     ) -> Arc<Self> {
         let cached_services = remote_services::start(&settings, &backend, &authority, tasks);
-        let subscribed_services = SubscribedServices::default();
-        let tasks = tasks.clone();
         Arc::new(Self {
             settings,
             reader,
@@ -127,13 +130,13 @@ impl Reads {
             wan,
             usage,
             cached_services,
-            subscribed_services,
+            subscribed_services: SubscribedServices::default(),
             shared_lookups: SharedLookups::default(),
-            tasks,
+            tasks: tasks.clone(),
         })
     }
 
-    /// Whether a request that names this datacenter is for this node's own. An empty name is.
+    /// Whether a name refers to this node's datacenter, as an empty name does.
     pub fn is_local(&self, datacenter: &str) -> bool {
         datacenter.is_empty() || datacenter.eq_ignore_ascii_case(&self.settings.datacenter)
     }

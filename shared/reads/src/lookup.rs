@@ -6,7 +6,7 @@ use std::{net::IpAddr, time::Duration};
 use bytes::Bytes;
 use lictor_acl::{Credential, Denial};
 use lictor_backend::{BackendError, Fetch, coalesce::SharedRequest, datacenters::by_distance, prepared::near_address};
-use lictor_base::query::encode;
+use lictor_base::{error_phrases::NO_PATH, query::encode};
 use lictor_consul_json::{
     remote::{self, RemoteRows},
     translate::{translate, translate_of_others},
@@ -44,7 +44,7 @@ pub enum LookupSubject {
     NodesBelow(SmolStr),
     /// All services, with their tags.
     Services,
-    /// The node with this address or, if there is none, the services.
+    /// The node with this address, or else the services with it.
     Address(IpAddr),
     /// The services with instances that have this address.
     ServicesAt(IpAddr),
@@ -84,7 +84,7 @@ pub enum LookupError {
 }
 
 /// The rows of a lookup; `None` if its datacenter or its prepared query does not exist.
-pub(crate) type Found = Result<Option<RemoteRows>, LookupError>;
+pub(crate) type LookupResult = Result<Option<RemoteRows>, LookupError>;
 
 impl Lookup {
     /// The path and query string of the request. A prepared query measures distances from `near`, if that is given.
@@ -100,6 +100,7 @@ impl Lookup {
         };
         let datacenter =
             if self.datacenter.is_empty() { String::new() } else { format!("&dc={}", encode(&self.datacenter)) };
+
         let (parameter, value) = match &self.subject {
             LookupSubject::NodesBelow(name) => ("filter", format!("Node matches `(?i).[.]{}$`", regex::escape(name))),
             LookupSubject::Address(ip) => ("filter", format!("Address == `{ip}`")),
@@ -124,8 +125,8 @@ impl Lookup {
 }
 
 impl Reads {
-    /// Returns the rows of a lookup or, if there are none, those that show whether there are names below it. `None` if the
-    /// datacenter or the prepared query does not exist.
+    /// Returns the rows of a lookup. For an empty result, returns the rows that show whether there are names below it.
+    /// `None` if the datacenter or the prepared query does not exist.
     pub async fn look_up(&self, lookup: &Lookup, token: &Credential) -> Result<Option<RemoteRows>, LookupError> {
         let rows = self.rows(lookup, token).await?;
         match lookup.below().filter(|_| rows.as_ref().is_some_and(RemoteRows::is_empty)) {
@@ -139,7 +140,7 @@ impl Reads {
         self.wan.as_ref().map_or_else(|| vec![self.settings.datacenter.clone()], by_distance)
     }
 
-    async fn rows(&self, lookup: &Lookup, token: &Credential) -> Found {
+    async fn rows(&self, lookup: &Lookup, token: &Credential) -> LookupResult {
         match &lookup.subject {
             LookupSubject::Datacenter if self.settings.is_server => Ok(exists(&self.known_datacenters(), lookup)),
             LookupSubject::Query(name, requester) if self.is_local(&lookup.datacenter) => {
@@ -153,7 +154,7 @@ impl Reads {
         }
     }
 
-    async fn rows_of_cached(&self, lookup: &Lookup, cached: &CachedService, token: &Credential) -> Found {
+    async fn rows_of_cached(&self, lookup: &Lookup, cached: &CachedService, token: &Credential) -> LookupResult {
         if cached.comes_first(Mode::Stale(None))
             && let Some(instances) = cached.read(token, false).await
         {
@@ -168,28 +169,32 @@ impl Reads {
     }
 
     /// Sends a lookup to a server of its datacenter.
-    pub(crate) async fn ask_server(&self, lookup: &Lookup, near: Option<&str>, token: &Credential) -> Found {
-        let crosses = !self.is_local(&lookup.datacenter) && lookup.subject != LookupSubject::Datacenter;
+    pub(crate) async fn ask_server(&self, lookup: &Lookup, near: Option<&str>, token: &Credential) -> LookupResult {
+        let is_remote = !self.is_local(&lookup.datacenter) && lookup.subject != LookupSubject::Datacenter;
         let fetch = Fetch {
             method: "GET".into(),
             path_and_query: lookup.target(near),
-            datacenter: if crosses { lookup.datacenter.to_string() } else { String::new() },
+            datacenter: if is_remote { lookup.datacenter.to_string() } else { String::new() },
             token: token.clone(),
             any_server: true,
             limit: ANSWER_LIMIT,
             ..Fetch::default()
         };
+
         let request = ServerLookup { backend: self.backend.clone(), fetch };
         // A caller that shares a request may wait for two, which takes long between datacenters.
-        let response = match if crosses { request.ask().await } else { self.share(request).await } {
+        let response = if is_remote { request.ask().await } else { self.share(request).await };
+        let response = match response {
             Err(BackendError::NoPath) => return Ok(None),
             response => response?,
         };
+
         match response {
-            (200, body) if crosses && self.settings.translates_wan => self.decode(lookup, &translate(body)),
+            (200, body) if is_remote && self.settings.translates_wan => self.decode(lookup, &translate(body)),
             (200, body) => self.decode(lookup, &self.with_wan_addresses_of_others(body)),
             (404, _) => Ok(None),
-            (_, body) if body == BackendError::NoPath.to_string() => Ok(None),
+            // Consul's API has no separate status for an unknown datacenter.
+            (_, body) if body == NO_PATH.as_str() => Ok(None),
             (status, body) => Err(LookupError::Refused(status, String::from_utf8_lossy(&body).into_owned())),
         }
     }
@@ -199,7 +204,7 @@ impl Reads {
         if self.settings.translates_wan { translate_of_others(body, &self.settings.datacenter) } else { body }
     }
 
-    pub(crate) fn decode(&self, lookup: &Lookup, body: &[u8]) -> Found {
+    pub(crate) fn decode(&self, lookup: &Lookup, body: &[u8]) -> LookupResult {
         let uses_wan = |datacenter: &str| self.settings.translates_wan && !self.is_local(datacenter);
         let in_wan = uses_wan(&lookup.datacenter);
         let rows = match &lookup.subject {

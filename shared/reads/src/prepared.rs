@@ -1,5 +1,5 @@
-//! Executes a prepared query of this datacenter for a [`Lookup`]: one that needs other datacenters, coordinates, mesh
-//! proxies or its own token.
+//! Executes a prepared query of this datacenter for a [`Lookup`], if the query needs other datacenters, coordinates,
+//! mesh proxies or its own token.
 //!
 //! A server has all of these. A sidecar asks one and, if none answers, returns the instances in its own view.
 
@@ -15,7 +15,7 @@ use lictor_registry::{
     state::Topic,
 };
 
-use crate::{FailoverRequest, Lookup, LookupError, Reads, Source, lookup::Found};
+use crate::{FailoverRequest, Lookup, LookupError, Reads, Source, lookup::LookupResult};
 
 impl Reads {
     pub(crate) async fn execute_query(
@@ -24,12 +24,13 @@ impl Reads {
         name: &str,
         requester: Option<IpAddr>,
         token: &Credential,
-    ) -> Found {
+    ) -> LookupResult {
         if self.reader.is_withheld() {
             return self.ask_server(lookup, None, token).await;
         }
         let Ok(Some(query)) = self.reader.load().find_query(name) else { return Ok(None) };
         let from_view = async || self.execute_in_view(&query, name, requester, token).await;
+
         if self.settings.is_server {
             let local = from_view().await?;
             if local.as_ref().is_some_and(RemoteRows::is_empty)
@@ -40,6 +41,7 @@ impl Reads {
             }
             return Ok(local);
         }
+
         // The servers are probably unreachable, and the client does not wait long.
         if !self.backend.contact().known_leader
             && let Ok(Some(rows)) = from_view().await
@@ -47,14 +49,16 @@ impl Reads {
         {
             return Ok(Some(rows));
         }
+
         let service = Topic::Service(Key::new(&query.service.service));
         let rights = self.authority.recall(token).map(|caller| caller.rights.clone());
         if rights.is_some()
             && Source::of(&self.reader.load(), std::slice::from_ref(&service), rights.as_deref()) == Source::Copy
         {
-            // For the time without servers.
+            // The copy lets the view answer if the servers become unreachable.
             self.reader.request_copy_later(&service);
         }
+
         let near = (query.service.near == OWN_NODE).then_some(self.settings.node_name.as_str());
         match self.ask_server(lookup, near, token).await {
             Err(error) => from_view().await.ok().flatten().map(Some).ok_or(error),
@@ -62,7 +66,8 @@ impl Reads {
         }
     }
 
-    /// The local instances of a query, if not in their order. `None` if only a server can execute it.
+    /// The local instances of a query, possibly in another order than at a server. `None` if only a server can execute
+    /// it.
     async fn execute_in_view(
         &self,
         query: &PreparedQuery,
@@ -77,6 +82,7 @@ impl Reads {
         } else if has_token {
             return Ok(None);
         }
+
         let key = Key::new(&query.service.service);
         let topics = [Topic::Service(key.clone()), Topic::Proxies(key)];
         let needed = &topics[..if query.service.connect { 2 } else { 1 }];
@@ -85,6 +91,7 @@ impl Reads {
             Source::View | Source::Copy => self.backend.copy(&self.reader, &topics[0]).await?,
             Source::Server | Source::Hidden => return Ok(None),
         };
+
         let options = ExecutionOptions {
             own_node: &self.settings.node_name,
             requester,

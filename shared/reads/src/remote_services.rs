@@ -45,7 +45,6 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RemoteService {
     pub datacenter: String,
-    /// The service's name.
     pub service: String,
 }
 
@@ -70,7 +69,7 @@ impl RemoteService {
 pub struct CachedInstance {
     /// The row as the datacenter has sent it, with the fields that this release does not know.
     pub text: String,
-    /// The same, for filter expressions.
+    /// The parsed row, for filter expressions.
     pub value: Value,
     /// The fields that select it.
     pub instance: Instance,
@@ -97,7 +96,7 @@ impl CachedInstances {
 pub struct CachedService {
     name: RemoteService,
     content: watch::Receiver<Content>,
-    /// Makes the task read at once, because the response that it waits for may never arrive.
+    /// Makes the task read immediately, because the response that it waits for may never arrive.
     recheck: Arc<Notify>,
     authority: Arc<Authority>,
     max_stale: Duration,
@@ -244,7 +243,7 @@ impl Updater {
     async fn run(self) {
         let RemoteService { datacenter, service } = &self.name;
         let mut follower = self.follower(self.authority.own().default.clone());
-        let mut outdated = None;
+        let mut stale_gauge = None;
         let mut is_rechecking = false;
         let mut is_complete = true;
         loop {
@@ -257,9 +256,10 @@ impl Updater {
                 }
             };
             is_rechecking = false;
+
             match read {
                 Ok(content) => {
-                    if outdated.take().is_some() {
+                    if stale_gauge.take().is_some() {
                         tracing::info!(datacenter, service, "copy of remote service up to date again");
                     }
                     let was_complete = mem::replace(&mut is_complete, content.is_complete);
@@ -274,8 +274,8 @@ impl Updater {
                     self.content.send_replace(content);
                 }
                 Err(error) => {
-                    if outdated.is_none() {
-                        outdated = Some(STALE_COPIES.hold());
+                    if stale_gauge.is_none() {
+                        stale_gauge = Some(STALE_COPIES.hold());
                         let reason = error.to_string();
                         tracing::warn!(datacenter, service, reason, "cannot update copy of remote service");
                     }
@@ -301,16 +301,22 @@ impl Updater {
         if position.is_none() {
             *follower = self.follower(first);
         }
+
         let mut best = self.read(follower).await;
         for token in tokens {
-            if best.as_ref().map_or_else(|error| !error.is_denial(), |content| content.is_complete) {
+            let may_improve = best.as_ref().map_or_else(UpdateError::is_denial, |content| !content.is_complete);
+            if !may_improve {
                 break;
             }
+
             // Lookups by DNS are the most common use of incomplete instances.
             let is_preferred = best.is_err() || token == self.authority.dns_credential();
             let mut other = self.follower(token);
             match self.read(&mut other).await {
-                Ok(content) if content.is_complete || is_preferred => (best, *follower) = (Ok(content), other),
+                Ok(content) if content.is_complete || is_preferred => {
+                    best = Ok(content);
+                    *follower = other;
+                }
                 _ => {}
             }
         }
@@ -321,7 +327,8 @@ impl Updater {
         let Followed { mut headers, body, index, .. } = follower.next().await?;
         let token = follower.token().clone();
         let rows = Some(rows(&if self.translates_wan { translate(body) } else { body })?);
-        // Release 0.1.0 does not say. Its settings are probably like this node's.
+
+        // Release 0.1.0 sends no terms. Its settings are probably like this node's.
         let (sees_all, allows) = CopyTerms::take(&mut headers).map_or_else(
             || (self.authority.recall(&token).is_some_and(|caller| caller.rights.sees_all_instances()), true),
             |terms| (terms.sees_all, terms.allows),

@@ -1,12 +1,12 @@
 //! Decides where the data for a question about this datacenter comes from.
 //!
-//! In a large registry, a sidecar's view has only some services and nodes (`catalog_copy`). One that is missing is copied
+//! In a large registry, a sidecar's view has only some services and nodes (`catalog_copy`). A missing one is copied
 //! when a client asks for it. What needs the whole catalog, such as lists, searches and distances, is left to a server.
 
 use lictor_acl::Rights;
 use lictor_registry::state::{State, Topic};
 
-/// Who has the data for a question.
+/// Where the data for a question is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
     View,

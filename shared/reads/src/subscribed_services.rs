@@ -45,8 +45,10 @@ impl Reads {
         if services.len() >= MAX_SUBSCRIBED_SERVICES {
             return None;
         }
+
         let (sender, receiver) = watch::channel(SubscribedInstances::default());
         services.insert(key.clone(), sender.clone());
+
         let follower = Follower::new(self.backend.clone(), name.fetch("", token.clone()), PACE);
         let stopping = self.tasks.stopping();
         let services = self.subscribed_services.clone();
