@@ -59,12 +59,12 @@ pub struct Connection {
     /// The end of the connection, while it lacks a required certificate.
     expiry: Option<Pin<Box<Sleep>>>,
     remote: Option<SocketAddr>,
-    /// A byte that was read ahead by [`Connection::first_byte`].
-    ahead: Option<u8>,
+    /// A byte read ahead by [`Connection::first_byte`].
+    peeked: Option<u8>,
     /// The missing bytes of the preface and the deadline for them. `None` after the preface.
-    awaited: Option<(usize, Pin<Box<Sleep>>)>,
+    pending_preface: Option<(usize, Pin<Box<Sleep>>)>,
     closed: CancellationToken,
-    _closes: DropGuard,
+    _close_guard: DropGuard,
     place: Place,
 }
 
@@ -80,7 +80,7 @@ pub struct ConnectInfo {
 }
 
 impl ConnectInfo {
-    /// The peer of a call. Nodes at one address are told apart by their certificates.
+    /// The peer of a call. Nodes at one address are distinguished by their certificates.
     pub fn claimant(extensions: &http::Extensions) -> Claimant {
         let info = extensions.get::<Self>();
         let client = Claimant::client(info.and_then(|info| info.remote).map(|address| address.ip()));
@@ -122,10 +122,10 @@ impl Connection {
             stream.trust();
         }
 
-        let awaited = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_data_timeout()))));
+        let pending_preface = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_data_timeout()))));
         let closed = CancellationToken::new();
-        let _closes = closed.clone().drop_guard();
-        Self { stream, seen, expiry, remote, ahead: None, awaited, closed, _closes, place }
+        let _close_guard = closed.clone().drop_guard();
+        Self { stream, seen, expiry, remote, peeked: None, pending_preface, closed, _close_guard, place }
     }
 
     /// Waits for the first byte, which remains to be read. Part of that is the TLS handshake.
@@ -134,7 +134,7 @@ impl Connection {
     /// The connection has failed, or the first bytes did not arrive in time.
     pub async fn first_byte(&mut self) -> io::Result<u8> {
         let first = self.read_u8().await?;
-        self.ahead = Some(first);
+        self.peeked = Some(first);
         Ok(first)
     }
 
@@ -146,7 +146,7 @@ impl Connection {
         Some(Self { place: acceptor.identify(self.place, Proof { identity, is_server })?, ..self })
     }
 
-    /// Lets the current runtime wait for the socket, instead of the one that has accepted it.
+    /// Lets the current runtime wait for the socket, instead of the accepting runtime.
     ///
     /// # Errors
     /// The handshake is not complete, or no descriptor is free. The connection is then unchanged.
@@ -182,7 +182,7 @@ impl Connected for Connection {
 impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if buffer.remaining() > 0
-            && let Some(first) = self.ahead.take()
+            && let Some(first) = self.peeked.take()
         {
             buffer.put_slice(&[first]);
             return Poll::Ready(Ok(()));
@@ -190,10 +190,11 @@ impl AsyncRead for Connection {
         self.check_expiry(cx)?;
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        let Some((missing, limit)) = &mut self.awaited else { return read };
+
+        let Some((missing, limit)) = &mut self.pending_preface else { return read };
         *missing = missing.saturating_sub(buffer.filled().len() - before);
         if *missing == 0 {
-            self.awaited = None;
+            self.pending_preface = None;
         } else if read.is_pending() && limit.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }

@@ -28,7 +28,7 @@ const BEGINNING_BYTES: usize = 12;
 /// The size of a length, in bytes.
 const LENGTH_BYTES: usize = 4;
 /// The size of the checksum, in bytes.
-const SUM_BYTES: usize = 4;
+const CHECKSUM_BYTES: usize = 4;
 /// The size of the pieces in which a file is read.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -43,7 +43,6 @@ pub struct Format {
 /// Why a file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
-    /// An I/O error.
     #[error(transparent)]
     Io(io::Error),
     /// The file ends too early.
@@ -119,9 +118,6 @@ impl<W: Write> FrameWriter<W> {
     }
 
     /// Writes the end of the file.
-    ///
-    /// # Errors
-    /// If `output` fails.
     pub fn finish(&mut self) -> io::Result<()> {
         self.put(&0_u32.to_le_bytes())?;
         let crc = self.crc.clone().finalize();
@@ -204,16 +200,16 @@ impl<R: Read> Frames<R> {
 /// Decodes a file that arrives in pieces.
 pub struct FrameDecoder {
     format: Format,
-    /// Received bytes that were not decoded yet.
+    /// Received bytes that still have to be decoded.
     buffer: BytesMut,
     crc: Hasher,
     header: Bytes,
-    position: Position,
+    stage: Stage,
 }
 
 /// What a decoder expects next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Position {
+enum Stage {
     Beginning,
     Header,
     Records,
@@ -224,9 +220,7 @@ enum Position {
 impl FrameDecoder {
     /// Expects the beginning of a file.
     pub fn new(format: Format) -> Self {
-        let buffer = BytesMut::new();
-        let header = Bytes::new();
-        Self { format, buffer, crc: Hasher::new(), header, position: Position::Beginning }
+        Self { format, buffer: BytesMut::new(), crc: Hasher::new(), header: Bytes::new(), stage: Stage::Beginning }
     }
 
     /// Adds the next piece. Take all available records before adding another one.
@@ -236,25 +230,25 @@ impl FrameDecoder {
 
     /// The header; `None` if more pieces are needed.
     pub fn header(&mut self) -> Result<Option<&[u8]>, FrameError> {
-        if self.position == Position::Beginning {
+        if self.stage == Stage::Beginning {
             let Some(head) = self.take(BEGINNING_BYTES) else { return Ok(None) };
             let (magic, version) = head.split_at(self.format.magic.len());
             if magic != self.format.magic {
                 return Err(FrameError::Foreign);
             }
-            let found = number(version);
+            let found = read_u32(version);
             if found != self.format.version {
                 return Err(FrameError::Version { found, read: self.format.version });
             }
-            self.position = Position::Header;
+            self.stage = Stage::Header;
         }
-        if self.position == Position::Header {
+        if self.stage == Stage::Header {
             let Some(header) = self.frame()? else { return Ok(None) };
             if header.is_empty() {
                 return Err(FrameError::Damaged("missing header".into()));
             }
             self.header = header;
-            self.position = Position::Records;
+            self.stage = Stage::Records;
         }
         Ok(Some(&self.header))
     }
@@ -268,32 +262,32 @@ impl FrameDecoder {
         if self.header()?.is_none() {
             return Ok(None);
         }
-        if self.position == Position::Records {
+        if self.stage == Stage::Records {
             let Some(frame) = self.frame()? else { return Ok(None) };
             if !frame.is_empty() {
                 return Ok(Some(frame));
             }
-            self.position = Position::Checksum;
+            self.stage = Stage::Checksum;
         }
-        if self.position == Position::Checksum {
+        if self.stage == Stage::Checksum {
             let computed = self.crc.clone().finalize();
-            let Some(sum) = self.take(SUM_BYTES) else { return Ok(None) };
-            if number(&sum) != computed {
+            let Some(sum) = self.take(CHECKSUM_BYTES) else { return Ok(None) };
+            if read_u32(&sum) != computed {
                 return Err(FrameError::Damaged("the checksum does not match".into()));
             }
-            self.position = Position::End;
+            self.stage = Stage::End;
         }
         if self.buffer.is_empty() { Ok(None) } else { Err(after_end()) }
     }
 
     /// Whether the last record has been taken and the checksum verified.
     pub fn is_complete(&self) -> bool {
-        self.position == Position::End
+        self.stage == Stage::End
     }
 
     /// The next frame, which is empty at the end; `None` if more pieces are needed.
     fn frame(&mut self) -> Result<Option<Bytes>, FrameError> {
-        let Some(length) = self.buffer.get(..LENGTH_BYTES).map(number) else { return Ok(None) };
+        let Some(length) = self.buffer.get(..LENGTH_BYTES).map(read_u32) else { return Ok(None) };
         if length > MAX_FRAME_BYTES {
             return Err(FrameError::Damaged("invalid record length".into()));
         }
@@ -322,6 +316,6 @@ fn after_end() -> FrameError {
 }
 
 /// An integer from its first four bytes.
-fn number(bytes: &[u8]) -> u32 {
+fn read_u32(bytes: &[u8]) -> u32 {
     bytes.first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes))
 }

@@ -1,4 +1,8 @@
-//! Finds the level that an encoded command or record needs: the highest one that `levels.txt` gives any of its fields.
+//! Finds the level that an encoded command or record needs: the highest level of its fields in `levels.txt`.
+//!
+//! The leader examines the encoded bytes, so that no handler can forget a field. It does so only while the cluster is
+//! below the program's level. Data directories get a level before the log does: a server that returned to the older
+//! program in between could otherwise never catch up.
 
 use std::{collections::BTreeMap, sync::LazyLock};
 

@@ -58,12 +58,12 @@ where
                 request.headers_mut().insert(HEADER, span_context);
             }
         }
-        let asked = self.service.call(request);
+        let response = self.service.call(request);
         Box::pin(async move {
-            let answer = asked.await;
-            match &answer {
-                Ok(answer) if span.is_recorded() => {
-                    note(&mut span, answer.headers());
+            let response = response.await;
+            match &response {
+                Ok(response) if span.is_recorded() => {
+                    record_status(&mut span, response.headers());
                 }
                 Err(error) if span.is_recorded() => {
                     span.set("error.type", "UNAVAILABLE");
@@ -71,7 +71,7 @@ where
                 }
                 Ok(_) | Err(_) => {}
             }
-            answer
+            response
         })
     }
 }
@@ -81,18 +81,18 @@ where
 pub struct TracedService<S> {
     service: S,
     /// Whether a request without a trace context may start a new trace.
-    begins: bool,
+    may_start_trace: bool,
 }
 
 impl<S> TracedService<S> {
     /// Wraps a service for other nodes. It only continues existing traces.
     pub fn nodes(service: S) -> Self {
-        Self { service, begins: false }
+        Self { service, may_start_trace: false }
     }
 
     /// Wraps a service for applications, which may start new traces.
     pub fn applications(service: S) -> Self {
-        Self { service, begins: true }
+        Self { service, may_start_trace: true }
     }
 }
 
@@ -120,7 +120,7 @@ where
 
     fn call(&mut self, request: Request<Q>) -> Self::Future {
         let header = request.headers().get(HEADER).and_then(|value| value.to_str().ok());
-        let begin = if self.begins { Span::arrival } else { Span::continued };
+        let begin = if self.may_start_trace { Span::arrival } else { Span::continued };
         let mut span = begin(Kind::Server, header);
         if !span.is_recorded() {
             return self.service.call(request);
@@ -128,13 +128,13 @@ where
         // The name of the span if the caller disconnects before the answer.
         span.name(S::NAME);
         let method = method(request.uri().path()).to_owned();
-        let answer = span.around(self.service.call(request));
+        let response = span.around(self.service.call(request));
         Box::pin(async move {
-            let answer = answer.await?;
-            let code = note(&mut span, answer.headers());
+            let response = response.await?;
+            let code = record_status(&mut span, response.headers());
             // Do not record the method name: a client can send any name.
             describe(&mut span, if code == Code::Unimplemented { "_OTHER" } else { &method });
-            Ok(answer)
+            Ok(response)
         })
     }
 }
@@ -152,7 +152,7 @@ fn describe(span: &mut Span, method: &str) {
 }
 
 /// Records the status. Headers without a status mean that the answer has started successfully.
-fn note(span: &mut Span, headers: &HeaderMap) -> Code {
+fn record_status(span: &mut Span, headers: &HeaderMap) -> Code {
     let status = Status::from_header_map(headers);
     let code = status.as_ref().map_or(Code::Ok, Status::code);
     span.set("rpc.response.status_code", name(code));

@@ -27,12 +27,12 @@ const QUEUED_CHANGES: usize = 64;
 #[must_use]
 pub fn balanced(endpoints: watch::Receiver<Endpoints>) -> Channel {
     let (channel, changes) = Channel::balance_channel(QUEUED_CHANGES);
-    let mut tracked = Tracked::new(endpoints);
+    let mut tracker = ChangeTracker::new(endpoints);
     tokio::spawn(async move {
         loop {
             let change = tokio::select! {
                 () = changes.closed() => return,
-                change = tracked.next() => change,
+                change = tracker.next() => change,
             };
             let change = match change {
                 Some(Change::Insert(key, endpoint)) => ChannelChange::Insert(key, endpoint),
@@ -52,24 +52,24 @@ pub fn balanced(endpoints: watch::Receiver<Endpoints>) -> Channel {
 /// Each instance has a channel that connects on first use.
 #[must_use]
 pub fn discover(endpoints: watch::Receiver<Endpoints>) -> Discover {
-    Discover { next: next(Tracked::new(endpoints)) }
+    Discover { next: next(ChangeTracker::new(endpoints)) }
 }
 
 /// The stream returned by [`discover`]. Ends when the watch ends.
 pub struct Discover {
-    next: BoxFuture<'static, (Option<Change<InstanceKey, Endpoint>>, Tracked)>,
+    next: BoxFuture<'static, (Option<Change<InstanceKey, Endpoint>>, ChangeTracker)>,
 }
 
-fn next(mut tracked: Tracked) -> BoxFuture<'static, (Option<Change<InstanceKey, Endpoint>>, Tracked)> {
-    async move { (tracked.next().await, tracked) }.boxed()
+fn next(mut tracker: ChangeTracker) -> BoxFuture<'static, (Option<Change<InstanceKey, Endpoint>>, ChangeTracker)> {
+    async move { (tracker.next().await, tracker) }.boxed()
 }
 
 impl Stream for Discover {
     type Item = Result<Change<InstanceKey, Channel>, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let (change, tracked) = ready!(self.next.as_mut().poll(context));
-        self.next = next(tracked);
+        let (change, tracker) = ready!(self.next.as_mut().poll(context));
+        self.next = next(tracker);
         Poll::Ready(change.map(|change| {
             Ok(match change {
                 Change::Insert(key, endpoint) => Change::Insert(key, endpoint.connect_lazy()),
@@ -80,14 +80,14 @@ impl Stream for Discover {
 }
 
 /// Computes the changes between successive sets.
-struct Tracked {
+struct ChangeTracker {
     endpoints: watch::Receiver<Endpoints>,
     /// The addresses that the balancer has received.
     reported: BTreeMap<InstanceKey, String>,
     waiting: VecDeque<Change<InstanceKey, Endpoint>>,
 }
 
-impl Tracked {
+impl ChangeTracker {
     fn new(mut endpoints: watch::Receiver<Endpoints>) -> Self {
         endpoints.mark_changed();
         Self { endpoints, reported: BTreeMap::new(), waiting: VecDeque::new() }

@@ -25,7 +25,7 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum StreamEnd {
     #[error("{}: {}", .0.code(), .0.message())]
     Status(Status),
     #[error("the agent did not respond within {OPEN_LIMIT:?}")]
@@ -38,7 +38,7 @@ enum Ended {
     Set(#[from] SetError),
 }
 
-impl Ended {
+impl StreamEnd {
     /// Whether a retry fails until the request or the agent's configuration is changed.
     fn is_refusal(&self) -> bool {
         let Self::Status(status) = self else { return false };
@@ -48,25 +48,25 @@ impl Ended {
 
 /// Publishes the instances of `service` to `endpoints` until all receivers are dropped.
 pub async fn follow(mut registry: RegistryClient<Channel>, service: Service, endpoints: watch::Sender<Endpoints>) {
-    let nobody_looks = endpoints.clone();
-    let mut followed = Followed { service, endpoints, set: Set::default() };
+    let sender = endpoints.clone();
+    let mut task = WatchTask { service, endpoints, set: Set::default() };
     tokio::select! {
-        () = nobody_looks.closed() => {}
-        () = followed.forever(&mut registry) => {}
+        () = sender.closed() => {}
+        () = task.run(&mut registry) => {}
     }
 }
 
-struct Followed {
+struct WatchTask {
     service: Service,
     endpoints: watch::Sender<Endpoints>,
     set: Set,
 }
 
-impl Followed {
-    async fn forever(&mut self, registry: &mut RegistryClient<Channel>) {
+impl WatchTask {
+    async fn run(&mut self, registry: &mut RegistryClient<Channel>) {
         let mut backoff = MIN_BACKOFF;
         loop {
-            let (ended, has_worked) = self.one_stream(registry).await;
+            let (ended, has_worked) = self.follow_stream(registry).await;
             let service = self.service.name();
             let trouble = ended.to_string();
             if ended.is_refusal() {
@@ -75,6 +75,7 @@ impl Followed {
                 debug!(service, trouble, "the agent is unreachable; keeping the last known instances");
             }
             self.endpoints.send_if_modified(|published| published.trouble.replace(trouble.clone()) != Some(trouble));
+
             if has_worked {
                 backoff = MIN_BACKOFF;
             }
@@ -84,27 +85,28 @@ impl Followed {
     }
 
     /// Follows one stream until it ends. Also returns whether the stream has delivered a set.
-    async fn one_stream(&mut self, registry: &mut RegistryClient<Channel>) -> (Ended, bool) {
+    async fn follow_stream(&mut self, registry: &mut RegistryClient<Channel>) -> (StreamEnd, bool) {
         self.set.begin();
         let request = self.service.request(self.set.position());
         let mut stream = match timeout(OPEN_LIMIT, registry.watch_service(request)).await {
-            Err(_) => return (Ended::NoAnswer, false),
-            Ok(Err(status)) => return (Ended::Status(status), false),
+            Err(_) => return (StreamEnd::NoAnswer, false),
+            Ok(Err(status)) => return (StreamEnd::Status(status), false),
             Ok(Ok(response)) => response.into_inner(),
         };
+
         let mut has_worked = false;
         let ended = loop {
             let message = match timeout(SILENCE_LIMIT, stream.message()).await {
-                Err(_) => break Ended::Silent,
-                Ok(Err(status)) => break Ended::Status(status),
-                Ok(Ok(None)) => break Ended::Closed,
+                Err(_) => break StreamEnd::Silent,
+                Ok(Err(status)) => break StreamEnd::Status(status),
+                Ok(Ok(None)) => break StreamEnd::Closed,
                 Ok(Ok(Some(message))) => message,
             };
             match self.set.take(message) {
                 Ok(SetChange::Part) => {}
-                Ok(taken) => {
+                Ok(change) => {
                     has_worked = true;
-                    self.tell(&taken);
+                    self.publish(&change);
                 }
                 Err(error) => break error.into(),
             }
@@ -112,16 +114,16 @@ impl Followed {
         (ended, has_worked)
     }
 
-    fn tell(&self, taken: &SetChange) {
+    fn publish(&self, change: &SetChange) {
         let index = self.set.position().map_or(0, |position| position.index);
         self.endpoints.send_if_modified(|published| {
             published.index = index;
-            let was_troubled = published.trouble.take().is_some();
-            if *taken == SetChange::Changed {
+            let had_trouble = published.trouble.take().is_some();
+            if *change == SetChange::Changed {
                 published.instances = self.set.instances().map(|(_, instance)| Arc::clone(instance)).collect();
                 published.state = self.set.state().into();
             }
-            was_troubled || *taken == SetChange::Changed
+            had_trouble || *change == SetChange::Changed
         });
     }
 }

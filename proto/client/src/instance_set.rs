@@ -45,9 +45,9 @@ pub struct Set {
     /// The received parts of an incomplete set or delta.
     pending: Pending,
     /// The index of the last message in this stream.
-    heard: u64,
+    last_index: u64,
     /// Whether this stream has sent the whole set, or has confirmed that it is known.
-    begun: bool,
+    has_whole_set: bool,
 }
 
 #[derive(Debug, Default)]
@@ -60,8 +60,8 @@ impl Set {
     /// Prepares for a new stream. Drops incomplete parts from the previous one.
     pub fn begin(&mut self) {
         self.pending = Pending::default();
-        self.heard = 0;
-        self.begun = false;
+        self.last_index = 0;
+        self.has_whole_set = false;
     }
 
     /// The position from which a watch can resume. `None` without a set.
@@ -85,35 +85,37 @@ impl Set {
     /// [`SetError`]. The set is then unchanged.
     pub fn take(&mut self, message: WatchServiceResponse) -> Result<SetChange, SetError> {
         let position = message.position.unwrap_or_default();
-        if position.index < self.heard {
-            return Err(SetError::WentBack { had: self.heard, found: position.index });
+        if position.index < self.last_index {
+            return Err(SetError::WentBack { had: self.last_index, found: position.index });
         }
-        self.heard = position.index;
-        let taken = match message.event {
+        self.last_index = position.index;
+
+        let change = match message.event {
             Some(Event::Whole(part)) => {
                 let state = part.state();
                 self.add(part.instances, Vec::new())?;
                 self.finish(part.complete, state, true)
             }
-            Some(Event::Delta(_)) if !self.begun => return Err(SetError::OutOfPlace),
+            Some(Event::Delta(_)) if !self.has_whole_set => return Err(SetError::OutOfPlace),
             Some(Event::Delta(part)) => {
                 let state = part.state();
                 self.add(part.upserted, part.removed)?;
                 self.finish(part.complete, state, false)
             }
             Some(Event::Resumed(_)) => {
-                self.begun = true;
+                self.has_whole_set = true;
                 SetChange::Same
             }
-            Some(Event::Heartbeat(_)) if self.begun => SetChange::Same,
+            Some(Event::Heartbeat(_)) if self.has_whole_set => SetChange::Same,
             // The first heartbeat arrives before the set. An unknown event is from a later version.
             Some(Event::Heartbeat(_)) | None => SetChange::Part,
         };
+
         // The digest is 0 before the set and in all parts except the last.
         if position.digest != 0 {
             self.position = Some(position);
         }
-        Ok(taken)
+        Ok(change)
     }
 
     fn add(&mut self, upserted: Vec<Instance>, removed: Vec<InstanceId>) -> Result<(), SetError> {
@@ -136,7 +138,7 @@ impl Set {
         }
         self.instances.extend(upserted.into_iter().map(|one| (InstanceKey::of(&one), Arc::new(one))));
         self.state = state;
-        self.begun = true;
+        self.has_whole_set = true;
         SetChange::Changed
     }
 }

@@ -84,7 +84,7 @@ impl Agent {
     /// The agent at [`LOCAL_AGENT`]. Must be called within a Tokio runtime.
     #[must_use]
     pub fn local() -> Self {
-        Self::behind(Endpoint::from_static(LOCAL_AGENT))
+        Self::from_endpoint(Endpoint::from_static(LOCAL_AGENT))
     }
 
     /// The agent whose gRPC API is at `address`, for example `http://127.0.0.1:8502`. Must be
@@ -95,10 +95,10 @@ impl Agent {
     pub fn at(address: &str) -> Result<Self, InvalidAddress> {
         let endpoint = Endpoint::from_shared(address.to_owned());
         let endpoint = endpoint.map_err(|source| InvalidAddress { address: address.to_owned(), source })?;
-        Ok(Self::behind(endpoint))
+        Ok(Self::from_endpoint(endpoint))
     }
 
-    fn behind(endpoint: Endpoint) -> Self {
+    fn from_endpoint(endpoint: Endpoint) -> Self {
         let endpoint = endpoint
             .connect_timeout(CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)

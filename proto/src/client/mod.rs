@@ -46,7 +46,7 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// datacenters, so beyond this number most connections are to former addresses.
 const MAX_CONNECTIONS: usize = 128;
 /// The most HTTP requests on one connection: half of what a server accepts, so that other calls never wait for a stream.
-const FETCHES_OF_CONNECTION: usize = 1024;
+const FETCHES_PER_CONNECTION: usize = 1024;
 /// A connection with open calls is closed if the server is silent for the sum of these two times. Only the server pings on an idle one.
 /// The system notices a lost host sooner, and the router a frozen server.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -100,8 +100,8 @@ impl Client {
 
     /// Sets the node's name and its token, which are used for requests on the node's own behalf.
     #[must_use]
-    pub fn of_node(self, node: NodeName, shown: impl Fn() -> Credential + Send + Sync + 'static) -> Self {
-        Self { own: Some((node, Arc::new(shown))), ..self }
+    pub fn of_node(self, node: NodeName, token: impl Fn() -> Credential + Send + Sync + 'static) -> Self {
+        Self { own: Some((node, Arc::new(token))), ..self }
     }
 
     /// Sets the node's cluster and view. Servers of another cluster or lineage then refuse its requests.
@@ -129,9 +129,9 @@ impl Client {
     }
 
     /// A request on this node's own behalf.
-    fn own<T>(&self, message: T) -> Request<T> {
-        let Some((node, shown)) = &self.own else { return Request::new(message) };
-        let mut request = by(message, &shown());
+    fn own_request<T>(&self, message: T) -> Request<T> {
+        let Some((node, token)) = &self.own else { return Request::new(message) };
+        let mut request = request_with_token(message, &token());
         // A name that is not a valid header value cannot belong to an admitted node.
         if let Ok(node) = node.as_str().parse() {
             request.metadata_mut().insert(NODE, node);
@@ -141,7 +141,8 @@ impl Client {
 
     /// Returns those of `nodes` that have a watch stream on `server`.
     pub async fn watching(&self, server: &str, nodes: Vec<String>) -> Result<Vec<String>, AskError> {
-        let reply = self.registry(server)?.watching(self.own(WatchingRequest { nodes })).await.map_err(from_status)?;
+        let reply =
+            self.registry(server)?.watching(self.own_request(WatchingRequest { nodes })).await.map_err(from_status)?;
         Ok(reply.into_inner().nodes)
     }
 
@@ -158,7 +159,7 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Denied` if the server does not issue one to this node.
     pub async fn enroll(&self, server: &str, request: EnrollRequest) -> Result<enroll_reply::Reply, AskError> {
-        let reply = self.registry(server)?.enroll(self.own(request)).await.map_err(from_status)?;
+        let reply = self.registry(server)?.enroll(self.own_request(request)).await.map_err(from_status)?;
         reply.into_inner().reply.ok_or_else(|| missing("EnrollReply.reply"))
     }
 
@@ -176,7 +177,7 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Rejected` if the server does not accept this watcher, for example because of its datacenter.
     pub async fn watch(&self, server: &str, request: WatchRequest) -> Result<Streaming<WatchEvent>, AskError> {
-        let stream = self.registry(server)?.watch(self.own(request)).await.map_err(from_status)?;
+        let stream = self.registry(server)?.watch(self.own_request(request)).await.map_err(from_status)?;
         Ok(stream.into_inner())
     }
 
@@ -190,7 +191,7 @@ impl Client {
         server: &str,
         requests: impl Stream<Item = SubscribeRequest> + Send + 'static,
     ) -> Result<Option<Streaming<SubscribeEvent>>, AskError> {
-        match self.registry(server)?.subscribe(self.own(requests)).await {
+        match self.registry(server)?.subscribe(self.own_request(requests)).await {
             Ok(stream) => Ok(Some(stream.into_inner())),
             Err(status) if status.code() == Code::Unimplemented => Ok(None),
             Err(status) => Err(from_status(status)),
@@ -245,7 +246,7 @@ impl Client {
 }
 
 /// A request with the credential's token.
-fn by<T>(message: T, credential: &Credential) -> Request<T> {
+fn request_with_token<T>(message: T, credential: &Credential) -> Request<T> {
     let mut request = Request::new(message);
     // A secret that is not a valid header value cannot belong to a token.
     if !credential.is_none()

@@ -22,7 +22,7 @@ use lictor_registry::{
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::{Client, Connection, FETCHES_OF_CONNECTION, by, fetch, registry};
+use super::{Client, Connection, FETCHES_PER_CONNECTION, fetch, registry, request_with_token};
 use crate::{
     errors::{from_status, missing, unreadable},
     internal::{
@@ -64,7 +64,7 @@ impl Client {
     /// Returns the index that a view must have reached for a current read.
     pub async fn barrier(&self, server: &str) -> Result<Index, AskError> {
         let request = BarrierRequest { consistency: internal::Consistency::Quorum.into() };
-        let reply = self.registry(server)?.barrier(self.own(request)).await.map_err(from_status)?;
+        let reply = self.registry(server)?.barrier(self.own_request(request)).await.map_err(from_status)?;
         match reply.into_inner().reply {
             Some(barrier_reply::Reply::Index(index)) => Ok(Index(index)),
             Some(barrier_reply::Reply::NotLeader(hint)) => Err(hint.into()),
@@ -74,8 +74,8 @@ impl Client {
     }
 
     /// Returns a report on all servers. Without `any_server`, only the leader answers.
-    pub async fn servers(&self, server: &str, any_server: bool, asks: &Credential) -> Result<ServersReport, AskError> {
-        let request = by(ServersRequest { any_server }, asks);
+    pub async fn servers(&self, server: &str, any_server: bool, by: &Credential) -> Result<ServersReport, AskError> {
+        let request = request_with_token(ServersRequest { any_server }, by);
         let reply = self.registry(server)?.servers(request).await.map_err(from_status)?;
         match reply.into_inner().reply {
             Some(servers_reply::Reply::Report(report)) => report.try_into().map_err(unreadable),
@@ -89,7 +89,7 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Unsent` if the server is not ready.
     pub async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
-        let Connection { channel, users, .. } = self.connection_with_fewer(FETCHES_OF_CONNECTION, server)?;
+        let Connection { channel, users, .. } = self.connection_with_fewer(FETCHES_PER_CONNECTION, server)?;
         let reply = registry(channel).fetch(FetchRequest::from(fetch)).await.map_err(from_status)?;
         let replies = reply.into_inner().inspect(move |_| {
             let _until_the_end = &users;
@@ -98,8 +98,8 @@ impl Client {
     }
 
     /// Renews a session at `server`. Returns whether it exists.
-    pub async fn renew(&self, server: &str, session: Uuid, asks: &Credential) -> Result<bool, AskError> {
-        let request = by(RenewRequest::from(session), asks);
+    pub async fn renew(&self, server: &str, session: Uuid, by: &Credential) -> Result<bool, AskError> {
+        let request = request_with_token(RenewRequest::from(session), by);
         let reply = self.registry(server)?.renew(request).await.map_err(from_status)?;
         match reply.into_inner().reply {
             Some(renew_reply::Reply::Known(known)) => Ok(known),
@@ -109,21 +109,21 @@ impl Client {
     }
 
     /// Saves the whole registry as an archive. Without `any_server`, only the leader answers.
-    pub async fn save_archive(
-        &self,
-        server: &str,
-        options: SaveOptions,
-        asks: &Credential,
-    ) -> Result<Archive, AskError> {
-        let request = by(SaveArchiveRequest { any_server: options.any_server, for_consul: options.for_consul }, asks);
+    pub async fn save_archive(&self, server: &str, options: SaveOptions, by: &Credential) -> Result<Archive, AskError> {
+        let request = request_with_token(
+            SaveArchiveRequest { any_server: options.any_server, for_consul: options.for_consul },
+            by,
+        );
         let reply = self.registry(server)?.save_archive(request).await.map_err(from_status)?;
         let mut pieces = reply.into_inner();
+
         let first = pieces.message().await.map_err(from_status)?;
         let head = match first.and_then(|first| first.piece) {
             Some(Piece::Head(head)) => head,
             Some(Piece::NotLeader(hint)) => return Err(hint.into()),
             Some(Piece::Bytes(_)) | None => return Err(missing("SaveArchivePiece.piece")),
         };
+
         let pieces = pieces.map(|piece| match piece.map(|piece| piece.piece) {
             Ok(Some(Piece::Bytes(bytes))) => Ok(bytes),
             Ok(_) => Err(BackendError::Failed("invalid message in the snapshot stream".into())),
@@ -142,12 +142,14 @@ impl Client {
         &self,
         server: &str,
         pieces: ByteStream,
-        asks: &Credential,
+        by: &Credential,
     ) -> Result<Restored, AskError> {
-        let broken = UploadError::default();
-        let pieces = UploadChunks { pieces, broken: broken.clone() };
-        let reply = self.registry(server)?.restore_archive(by(pieces, asks)).await.map_err(from_status)?;
-        let broken = broken.lock().take();
+        let upload_error = UploadError::default();
+        let pieces = UploadChunks { pieces, upload_error: upload_error.clone() };
+        let reply =
+            self.registry(server)?.restore_archive(request_with_token(pieces, by)).await.map_err(from_status)?;
+
+        let upload_error = upload_error.lock().take();
         let internal::RestoreArchiveReply { reply, warnings, previous } = reply.into_inner();
         match reply {
             Some(restore_archive_reply::Reply::Index(index)) => {
@@ -157,7 +159,7 @@ impl Client {
             Some(restore_archive_reply::Reply::NotLeader(hint)) => Err(hint.into()),
             Some(restore_archive_reply::Reply::Unknown(unknown)) => Err(unknown.into()),
             Some(restore_archive_reply::Reply::Rejected(rejected)) => {
-                Err(AskError::Rejected(broken.unwrap_or(rejected.reason)))
+                Err(AskError::Rejected(upload_error.unwrap_or(rejected.reason)))
             }
             None => Err(missing("RestoreArchiveReply.reply")),
         }
@@ -167,20 +169,18 @@ impl Client {
     ///
     /// # Errors
     /// [`AskError`]. Only `Unknown` means that the change may have been made.
-    pub async fn change_servers(
-        &self,
-        server: &str,
-        change: &ServersChange,
-        asks: &Credential,
-    ) -> Result<(), AskError> {
-        let request = by(ChangeServersRequest::from(change), asks);
+    pub async fn change_servers(&self, server: &str, change: &ServersChange, by: &Credential) -> Result<(), AskError> {
+        let request = request_with_token(ChangeServersRequest::from(change), by);
         let reply = self.registry(server)?.change_servers(request).await.map_err(from_status)?;
         changed(reply.into_inner())
     }
 
-    async fn finish_upgrade(&self, server: &str, asks: &Credential) -> Result<(), AskError> {
-        let reply =
-            self.registry(server)?.finish_upgrade(by(FinishUpgradeRequest {}, asks)).await.map_err(from_status)?;
+    async fn finish_upgrade(&self, server: &str, by: &Credential) -> Result<(), AskError> {
+        let reply = self
+            .registry(server)?
+            .finish_upgrade(request_with_token(FinishUpgradeRequest {}, by))
+            .await
+            .map_err(from_status)?;
         changed(reply.into_inner())
     }
 }
@@ -199,10 +199,10 @@ fn changed(reply: ChangeServersReply) -> Result<(), AskError> {
 type UploadError = Arc<Mutex<Option<String>>>;
 
 /// The chunks of an upload up to the first error. The server then reports a truncated archive,
-/// and `broken` contains the cause.
+/// and `upload_error` contains the cause.
 struct UploadChunks {
     pieces: ByteStream,
-    broken: UploadError,
+    upload_error: UploadError,
 }
 
 impl Stream for UploadChunks {
@@ -212,7 +212,7 @@ impl Stream for UploadChunks {
         Poll::Ready(match ready!(self.pieces.poll_next_unpin(context)) {
             Some(Ok(bytes)) => Some(RestoreArchivePiece { bytes }),
             Some(Err(error)) => {
-                *self.broken.lock() = Some(error.to_string());
+                *self.upload_error.lock() = Some(error.to_string());
                 None
             }
             None => None,

@@ -1,4 +1,8 @@
 //! Sends a batch of writes to a server as one request.
+//!
+//! A batch stays a batch from the sidecar to the disks, because most of the cost of a write is its round trip. A
+//! sidecar has one request in progress, and waits briefly for callers that write again (`write_batches` of the
+//! backend).
 
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ use crate::{
     internal::{self, part, subscription},
 };
 
-/// Size limit of the rows in one message, in bytes. A larger row gets a message of its own.
+/// Size limit of the rows in one message, in bytes. A larger row gets a separate message.
 const PIECE_BYTES: usize = 256 << 10;
 /// The limit for nodes. It is close to the maximum, because 0.1.0 needs a whole node in one message.
 const NODE_PIECE_BYTES: usize = MAX_FRAME_BYTES as usize - PIECE_BYTES;

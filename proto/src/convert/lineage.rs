@@ -16,7 +16,7 @@ use super::{
 };
 use crate::internal::{self, epoch::Cause};
 
-/// The number of an epoch in messages; 0 if there is none.
+/// The number of an epoch in messages; 0 for `None`.
 pub fn encode_epoch(epoch: Option<EpochId>) -> u64 {
     epoch.map_or(0, |epoch| epoch.0.get())
 }
@@ -26,7 +26,7 @@ pub fn decode_epoch(number: u64) -> Option<EpochId> {
     NonZeroU64::new(number).map(EpochId)
 }
 
-/// The bytes of a cluster's ID in messages; empty if there is none.
+/// The bytes of a cluster's ID in messages; empty for `None`.
 pub fn encode_cluster(cluster: Option<ClusterId>) -> Bytes {
     cluster.map(|cluster| id_bytes(cluster.0)).unwrap_or_default()
 }

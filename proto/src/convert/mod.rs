@@ -117,8 +117,8 @@ pub fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
     decode::<internal::Record>("Record", bytes)?.try_into()
 }
 
-/// Decodes a record for a sidecar. `None` for one of a table that a later release has added. A server must not skip these,
-/// because it would lose them.
+/// Decodes a record for a sidecar. `None` if it belongs to a table that a later release has added. A server must not
+/// skip these, because it would lose them.
 pub fn decode_known_record(bytes: &[u8]) -> Result<Option<Record>, DecodeError> {
     let record = decode::<internal::Record>("Record", bytes)?;
     (record.record.is_some() || record.history.is_some()).then(|| record.try_into()).transpose()
