@@ -16,14 +16,14 @@ use uuid::Uuid;
 
 use super::{
     DecodeError,
-    coordination::{id, id_bytes},
+    ids::{decode_id, encode_id},
     model::strings,
     required,
 };
 use crate::internal::{self, access_command, access_row};
 
-fn ids(encoded: &[bytes::Bytes], field: &'static str) -> Result<Vec<Uuid>, DecodeError> {
-    encoded.iter().map(|one| id(one, field)).collect()
+fn decode_ids(encoded: &[bytes::Bytes], field: &'static str) -> Result<Vec<Uuid>, DecodeError> {
+    encoded.iter().map(|one| decode_id(one, field)).collect()
 }
 
 fn names(texts: Vec<String>) -> Vec<SmolStr> {
@@ -46,8 +46,8 @@ impl From<&Grants> for internal::Grants {
             datacenters: strings(&policy.datacenters),
         };
         Self {
-            policies: grants.policies.iter().map(|policy| id_bytes(*policy)).collect(),
-            roles: grants.roles.iter().map(|role| id_bytes(*role)).collect(),
+            policies: grants.policies.iter().map(|policy| encode_id(*policy)).collect(),
+            roles: grants.roles.iter().map(|role| encode_id(*role)).collect(),
             services: grants.services.iter().map(service).collect(),
             nodes: grants.nodes.iter().map(node).collect(),
             templated: grants.templated.iter().map(templated).collect(),
@@ -73,8 +73,8 @@ impl TryFrom<internal::Grants> for Grants {
             datacenters: names(policy.datacenters),
         };
         Ok(Self {
-            policies: ids(&grants.policies, "Grants.policies")?,
-            roles: ids(&grants.roles, "Grants.roles")?,
+            policies: decode_ids(&grants.policies, "Grants.policies")?,
+            roles: decode_ids(&grants.roles, "Grants.roles")?,
             services: grants.services.into_iter().map(service).collect(),
             nodes: grants.nodes.into_iter().map(node).collect(),
             templated: grants.templated.into_iter().map(templated).collect(),
@@ -86,7 +86,7 @@ impl From<&AccessToken> for internal::AccessToken {
     fn from(token: &AccessToken) -> Self {
         let secret = token.secret.text();
         Self {
-            accessor: id_bytes(token.accessor),
+            accessor: encode_id(token.accessor),
             accessor_capitals: token.accessor_capitals.0,
             secret: secret.unwrap_or_default().into(),
             secret_digest: match secret {
@@ -118,7 +118,7 @@ impl TryFrom<internal::AccessToken> for AccessToken {
         let secret =
             if token.secret.is_empty() { Secret::digested(digest()?) } else { Secret::new(token.secret.as_str()) };
         Ok(Self {
-            accessor: id(&token.accessor, "AccessToken.accessor")?,
+            accessor: decode_id(&token.accessor, "AccessToken.accessor")?,
             accessor_capitals: Capitals(token.accessor_capitals),
             secret,
             description: token.description.into(),
@@ -137,7 +137,7 @@ impl TryFrom<internal::AccessToken> for AccessToken {
 impl From<&Policy> for internal::AccessPolicy {
     fn from(policy: &Policy) -> Self {
         Self {
-            id: id_bytes(policy.id),
+            id: encode_id(policy.id),
             name: policy.name.to_string(),
             description: policy.description.to_string(),
             rules: policy.rules.to_string(),
@@ -153,7 +153,7 @@ impl TryFrom<internal::AccessPolicy> for Policy {
 
     fn try_from(policy: internal::AccessPolicy) -> Result<Self, DecodeError> {
         Ok(Self {
-            id: id(&policy.id, "AccessPolicy.id")?,
+            id: decode_id(&policy.id, "AccessPolicy.id")?,
             name: policy.name.into(),
             description: policy.description.into(),
             rules: policy.rules.into(),
@@ -167,7 +167,7 @@ impl TryFrom<internal::AccessPolicy> for Policy {
 impl From<&Role> for internal::AccessRole {
     fn from(role: &Role) -> Self {
         Self {
-            id: id_bytes(role.id),
+            id: encode_id(role.id),
             name: role.name.to_string(),
             description: role.description.to_string(),
             grants: Some((&role.grants).into()),
@@ -182,7 +182,7 @@ impl TryFrom<internal::AccessRole> for Role {
 
     fn try_from(role: internal::AccessRole) -> Result<Self, DecodeError> {
         Ok(Self {
-            id: id(&role.id, "AccessRole.id")?,
+            id: decode_id(&role.id, "AccessRole.id")?,
             name: role.name.into(),
             description: role.description.into(),
             grants: role.grants.unwrap_or_default().try_into()?,
@@ -230,6 +230,7 @@ impl From<&BindingRule> for internal::BindingRule {
     fn from(rule: &BindingRule) -> Self {
         let name = rule.bind_name.to_string();
         let none = String::new;
+        // A server without support for policy rules sees a role rule without a name, and rejects the login.
         let (bind, [bind_name, policy_name, template]) = match rule.bind {
             Bind::Service => (internal::Bind::Service, [name, none(), none()]),
             Bind::Node => (internal::Bind::Node, [name, none(), none()]),
@@ -238,7 +239,7 @@ impl From<&BindingRule> for internal::BindingRule {
             Bind::TemplatedPolicy => (internal::Bind::Role, [none(), none(), name]),
         };
         Self {
-            id: id_bytes(rule.id),
+            id: encode_id(rule.id),
             description: rule.description.to_string(),
             auth_method: rule.auth_method.to_string(),
             selector: rule.selector.to_string(),
@@ -266,7 +267,7 @@ impl TryFrom<internal::BindingRule> for BindingRule {
             internal::Bind::Unspecified => return Err(DecodeError::Missing { field: "BindingRule.bind" }),
         };
         Ok(Self {
-            id: id(&rule.id, "BindingRule.id")?,
+            id: decode_id(&rule.id, "BindingRule.id")?,
             description: rule.description.into(),
             auth_method: rule.auth_method.into(),
             selector: rule.selector.into(),
@@ -283,15 +284,15 @@ impl From<&AccessRow> for internal::AccessRow {
     fn from(row: &AccessRow) -> Self {
         let row = match row {
             AccessRow::Token(token) => access_row::Row::Token((&**token).into()),
-            AccessRow::TokenGone(accessor) => access_row::Row::TokenGone(id_bytes(*accessor)),
+            AccessRow::TokenGone(accessor) => access_row::Row::TokenGone(encode_id(*accessor)),
             AccessRow::Policy(policy) => access_row::Row::Policy((&**policy).into()),
-            AccessRow::PolicyGone(policy) => access_row::Row::PolicyGone(id_bytes(*policy)),
+            AccessRow::PolicyGone(policy) => access_row::Row::PolicyGone(encode_id(*policy)),
             AccessRow::Role(role) => access_row::Row::Role((&**role).into()),
-            AccessRow::RoleGone(role) => access_row::Row::RoleGone(id_bytes(*role)),
+            AccessRow::RoleGone(role) => access_row::Row::RoleGone(encode_id(*role)),
             AccessRow::AuthMethod(method) => access_row::Row::AuthMethod((&**method).into()),
             AccessRow::AuthMethodGone(name) => access_row::Row::AuthMethodGone(name.to_string()),
             AccessRow::BindingRule(rule) => access_row::Row::BindingRule((&**rule).into()),
-            AccessRow::BindingRuleGone(rule) => access_row::Row::BindingRuleGone(id_bytes(*rule)),
+            AccessRow::BindingRuleGone(rule) => access_row::Row::BindingRuleGone(encode_id(*rule)),
             AccessRow::Bootstrapped(index) => access_row::Row::Bootstrapped(index.0),
             AccessRow::Servers(secret) => access_row::Row::Servers(secret.text().unwrap_or_default().into()),
         };
@@ -305,15 +306,17 @@ impl TryFrom<internal::AccessRow> for AccessRow {
     fn try_from(row: internal::AccessRow) -> Result<Self, DecodeError> {
         Ok(match required(row.row, "AccessRow.row")? {
             access_row::Row::Token(token) => Self::Token(Arc::new(token.try_into()?)),
-            access_row::Row::TokenGone(accessor) => Self::TokenGone(id(&accessor, "AccessRow.token_gone")?),
+            access_row::Row::TokenGone(accessor) => Self::TokenGone(decode_id(&accessor, "AccessRow.token_gone")?),
             access_row::Row::Policy(policy) => Self::Policy(Arc::new(policy.try_into()?)),
-            access_row::Row::PolicyGone(policy) => Self::PolicyGone(id(&policy, "AccessRow.policy_gone")?),
+            access_row::Row::PolicyGone(policy) => Self::PolicyGone(decode_id(&policy, "AccessRow.policy_gone")?),
             access_row::Row::Role(role) => Self::Role(Arc::new(role.try_into()?)),
-            access_row::Row::RoleGone(role) => Self::RoleGone(id(&role, "AccessRow.role_gone")?),
+            access_row::Row::RoleGone(role) => Self::RoleGone(decode_id(&role, "AccessRow.role_gone")?),
             access_row::Row::AuthMethod(method) => Self::AuthMethod(Arc::new(method.into())),
             access_row::Row::AuthMethodGone(name) => Self::AuthMethodGone(name.into()),
             access_row::Row::BindingRule(rule) => Self::BindingRule(Arc::new(rule.try_into()?)),
-            access_row::Row::BindingRuleGone(rule) => Self::BindingRuleGone(id(&rule, "AccessRow.binding_rule_gone")?),
+            access_row::Row::BindingRuleGone(rule) => {
+                Self::BindingRuleGone(decode_id(&rule, "AccessRow.binding_rule_gone")?)
+            }
             access_row::Row::Bootstrapped(index) => Self::Bootstrapped(Index(index)),
             access_row::Row::Servers(secret) => Self::Servers(Secret::new(secret)),
         })
@@ -330,7 +333,7 @@ impl From<&AccessCommand> for internal::AccessCommand {
             AccessCommand::Initialise { management, accessor, servers } => {
                 let management = management.as_ref().and_then(Secret::text).unwrap_or_default().into();
                 let servers = servers.text().unwrap_or_default().into();
-                let initialise = internal::InitialiseAccess { management, accessor: id_bytes(*accessor), servers };
+                let initialise = internal::InitialiseAccess { management, accessor: encode_id(*accessor), servers };
                 access_command::Command::Initialise(initialise)
             }
             AccessCommand::Bootstrap { token, reset } => {
@@ -363,7 +366,7 @@ impl TryFrom<internal::AccessCommand> for AccessCommand {
         Ok(match required(command.command, "AccessCommand.command")? {
             access_command::Command::Initialise(what) => Self::Initialise {
                 management: (!what.management.is_empty()).then(|| Secret::new(what.management)),
-                accessor: id(&what.accessor, "InitialiseAccess.accessor")?,
+                accessor: decode_id(&what.accessor, "InitialiseAccess.accessor")?,
                 servers: Secret::new(what.servers),
             },
             access_command::Command::Bootstrap(what) => Self::Bootstrap {

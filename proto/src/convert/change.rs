@@ -12,7 +12,8 @@ use lictor_registry::{
 use super::{
     DecodeError,
     command::on_node,
-    coordination::{self, id, id_bytes},
+    coordination,
+    ids::{decode_id, encode_id},
     level::supported_rise,
     required,
     restore::{part, records},
@@ -54,7 +55,7 @@ impl From<&Row> for internal::Row {
             Row::CoordinateGone(node) => row::Row::CoordinateGone(node.to_string()),
             Row::Autopilot(autopilot) => row::Row::Autopilot((&**autopilot).into()),
             Row::Query(query) => row::Row::Query((&**query).into()),
-            Row::QueryGone(query) => row::Row::QueryGone(id_bytes(*query)),
+            Row::QueryGone(query) => row::Row::QueryGone(encode_id(*query)),
             Row::Access(what) => row::Row::Access(what.into()),
         };
         Self { row: Some(row) }
@@ -76,7 +77,7 @@ impl TryFrom<internal::Row> for Row {
             row::Row::CoordinateGone(node) => Self::CoordinateGone(node.into()),
             row::Row::Autopilot(autopilot) => Self::Autopilot(Arc::new(autopilot.into())),
             row::Row::Query(query) => Self::Query(Arc::new(query.try_into()?)),
-            row::Row::QueryGone(query) => Self::QueryGone(id(&query, "Row.query_gone")?),
+            row::Row::QueryGone(query) => Self::QueryGone(decode_id(&query, "Row.query_gone")?),
             row::Row::Access(what) => Self::Access(what.try_into()?),
         })
     }
@@ -113,7 +114,7 @@ impl From<&Record> for internal::Record {
                 value: foreign.value.clone(),
             }),
             Record::Restoring(id, time) => {
-                record::Record::Restoring(internal::Restoring { id: id_bytes(*id), time_ms: time.0 })
+                record::Record::Restoring(internal::Restoring { id: encode_id(*id), time_ms: time.0 })
             }
             Record::Staged(records) => record::Record::Staged(part(0, records)),
             Record::LastWrite(write) => record::Record::LastWrite(internal::LastWrite {
@@ -166,7 +167,9 @@ impl TryFrom<internal::Record> for Record {
             record::Record::Session(session) => Self::Session(Arc::new(session.try_into()?)),
             record::Record::CoordinationIndexes(indexes) => Self::CoordinationIndexes(indexes.into()),
             record::Record::Consul(foreign) => Self::Consul(Arc::new(foreign.try_into()?)),
-            record::Record::Restoring(what) => Self::Restoring(id(&what.id, "Restoring.id")?, Time(what.time_ms)),
+            record::Record::Restoring(what) => {
+                Self::Restoring(decode_id(&what.id, "Restoring.id")?, Time(what.time_ms))
+            }
             record::Record::Staged(part) => Self::Staged(records(&part.records)?),
             record::Record::LastWrite(internal::LastWrite { writer, sequence, index, outcome }) => {
                 let outcome = required(outcome, "LastWrite.outcome")?.try_into()?;

@@ -9,9 +9,8 @@ use lictor_registry::{
 };
 
 use super::{
-    DecodeError,
-    coordination::{id, id_bytes},
-    decode_cluster, encode_cluster,
+    DecodeError, decode_cluster, encode_cluster,
+    ids::{decode_id, encode_id},
     level::supported_rise,
     required,
 };
@@ -197,11 +196,11 @@ impl From<&Refusal> for internal::Refusal {
                 holder: holder.clone(),
                 address: address.clone(),
             }),
-            Refusal::NoSession(session) => refusal::Reason::NoSession(id_bytes(*session)),
+            Refusal::NoSession(session) => refusal::Reason::NoSession(encode_id(*session)),
             Refusal::MissingNode => refusal::Reason::MissingNode(internal::MissingNode {}),
             Refusal::MissingCheck(check) => refusal::Reason::MissingCheck(check.to_string()),
             Refusal::CriticalCheck(check) => refusal::Reason::CriticalCheck(check.to_string()),
-            Refusal::NoQuery(query) => refusal::Reason::NoQuery(id_bytes(*query)),
+            Refusal::NoQuery(query) => refusal::Reason::NoQuery(encode_id(*query)),
             Refusal::QueryNameTaken(name) => refusal::Reason::QueryNameTaken(name.to_string()),
             Refusal::QueryNameIsId(name) => refusal::Reason::QueryNameIsId(name.to_string()),
             Refusal::TemplateForAllTaken => refusal::Reason::TemplateForAllTaken(internal::TemplateForAllTaken {}),
@@ -210,7 +209,7 @@ impl From<&Refusal> for internal::Refusal {
             Refusal::Drain(reason) => refusal::Reason::Drain(reason.clone()),
             Refusal::Bootstrapped(index) => refusal::Reason::Bootstrapped(index.0),
             Refusal::Forgotten => refusal::Reason::Forgotten(internal::Forgotten {}),
-            Refusal::NotRestoring(restore) => refusal::Reason::NotRestoring(id_bytes(*restore)),
+            Refusal::NotRestoring(restore) => refusal::Reason::NotRestoring(encode_id(*restore)),
         };
         Self { reason: Some(reason) }
     }
@@ -225,11 +224,11 @@ impl TryFrom<internal::Refusal> for Refusal {
             refusal::Reason::NameTaken(taken) => {
                 Self::NameTaken { name: taken.name.into(), holder: taken.holder, address: taken.address }
             }
-            refusal::Reason::NoSession(session) => Self::NoSession(id(&session, "Refusal.no_session")?),
+            refusal::Reason::NoSession(session) => Self::NoSession(decode_id(&session, "Refusal.no_session")?),
             refusal::Reason::MissingNode(internal::MissingNode {}) => Self::MissingNode,
             refusal::Reason::MissingCheck(check) => Self::MissingCheck(check.into()),
             refusal::Reason::CriticalCheck(check) => Self::CriticalCheck(check.into()),
-            refusal::Reason::NoQuery(query) => Self::NoQuery(id(&query, "Refusal.no_query")?),
+            refusal::Reason::NoQuery(query) => Self::NoQuery(decode_id(&query, "Refusal.no_query")?),
             refusal::Reason::QueryNameTaken(name) => Self::QueryNameTaken(name.into()),
             refusal::Reason::QueryNameIsId(name) => Self::QueryNameIsId(name.into()),
             refusal::Reason::TemplateForAllTaken(internal::TemplateForAllTaken {}) => Self::TemplateForAllTaken,
@@ -238,7 +237,7 @@ impl TryFrom<internal::Refusal> for Refusal {
             refusal::Reason::Drain(reason) => Self::Drain(reason),
             refusal::Reason::Bootstrapped(index) => Self::Bootstrapped(Index(index)),
             refusal::Reason::Forgotten(_) => Self::Forgotten,
-            refusal::Reason::NotRestoring(restore) => Self::NotRestoring(id(&restore, "Refusal.not_restoring")?),
+            refusal::Reason::NotRestoring(restore) => Self::NotRestoring(decode_id(&restore, "Refusal.not_restoring")?),
         })
     }
 }

@@ -11,16 +11,13 @@ use lictor_registry::{
 };
 use uuid::Uuid;
 
-use super::{DecodeError, model::nanoseconds, required};
+use super::{
+    DecodeError,
+    ids::{decode_id, decode_optional_id, encode_id},
+    model::nanoseconds,
+    required,
+};
 use crate::internal::{self, key_command, record, session_command};
-
-pub(super) fn id_bytes(id: Uuid) -> Bytes {
-    Bytes::copy_from_slice(id.as_bytes())
-}
-
-pub(super) fn id(bytes: &[u8], field: &'static str) -> Result<Uuid, DecodeError> {
-    Uuid::from_slice(bytes).map_err(|_| DecodeError::IdLength { field, length: bytes.len() })
-}
 
 impl From<&KeyValue> for internal::KeyValue {
     fn from(row: &KeyValue) -> Self {
@@ -28,7 +25,7 @@ impl From<&KeyValue> for internal::KeyValue {
             key: row.key.to_string(),
             value: row.value.clone(),
             flags: row.flags,
-            session: row.session.map(id_bytes).unwrap_or_default(),
+            session: row.session.map(encode_id).unwrap_or_default(),
             lock_index: row.lock_index,
             create_index: row.create_index.0,
             modify_index: row.modify_index.0,
@@ -40,7 +37,7 @@ impl TryFrom<internal::KeyValue> for KeyValue {
     type Error = DecodeError;
 
     fn try_from(row: internal::KeyValue) -> Result<Self, DecodeError> {
-        let session = (!row.session.is_empty()).then(|| id(&row.session, "KeyValue.session")).transpose()?;
+        let session = decode_optional_id(&row.session, "KeyValue.session")?;
         Ok(Self {
             key: row.key.into(),
             value: row.value,
@@ -57,7 +54,7 @@ impl From<&Session> for internal::Session {
     fn from(session: &Session) -> Self {
         let texts = |ids: &[CheckId]| ids.iter().map(ToString::to_string).collect();
         Self {
-            id: id_bytes(session.id),
+            id: encode_id(session.id),
             name: session.name.to_string(),
             node: session.node.to_string(),
             node_checks: texts(&session.node_checks),
@@ -80,7 +77,7 @@ impl TryFrom<internal::Session> for Session {
     fn try_from(session: internal::Session) -> Result<Self, DecodeError> {
         let ids = |texts: Vec<String>| texts.into_iter().map(CheckId::from).collect();
         Ok(Self {
-            id: id(&session.id, "Session.id")?,
+            id: decode_id(&session.id, "Session.id")?,
             name: session.name.into(),
             node: session.node.into(),
             node_checks: ids(session.node_checks),
@@ -114,11 +111,11 @@ fn key_at(key: &str, index: Index) -> internal::KeyAt {
 }
 
 fn key_lock(entry: &KeyEntry, session: Uuid) -> internal::KeyLock {
-    internal::KeyLock { entry: Some(entry.into()), session: id_bytes(session) }
+    internal::KeyLock { entry: Some(entry.into()), session: encode_id(session) }
 }
 
 fn lock(lock: internal::KeyLock) -> Result<(KeyEntry, Uuid), DecodeError> {
-    Ok((required(lock.entry, "KeyLock.entry")?.into(), id(&lock.session, "KeyLock.session")?))
+    Ok((required(lock.entry, "KeyLock.entry")?.into(), decode_id(&lock.session, "KeyLock.session")?))
 }
 
 impl From<&KeyCommand> for internal::KeyCommand {
@@ -160,7 +157,7 @@ impl From<&SessionCommand> for internal::SessionCommand {
     fn from(command: &SessionCommand) -> Self {
         let command = match command {
             SessionCommand::Create(session) => session_command::Command::Create((&**session).into()),
-            SessionCommand::Destroy(session) => session_command::Command::Destroy(id_bytes(*session)),
+            SessionCommand::Destroy(session) => session_command::Command::Destroy(encode_id(*session)),
         };
         Self { command: Some(command) }
     }
@@ -172,7 +169,7 @@ impl TryFrom<internal::SessionCommand> for SessionCommand {
     fn try_from(command: internal::SessionCommand) -> Result<Self, DecodeError> {
         Ok(match required(command.command, "SessionCommand.command")? {
             session_command::Command::Create(session) => Self::Create(Box::new(session.try_into()?)),
-            session_command::Command::Destroy(session) => Self::Destroy(id(&session, "SessionCommand.destroy")?),
+            session_command::Command::Destroy(session) => Self::Destroy(decode_id(&session, "SessionCommand.destroy")?),
         })
     }
 }

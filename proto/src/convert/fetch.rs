@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{
     DecodeError,
-    coordination::{id, id_bytes},
+    ids::{decode_id, encode_id},
 };
 use crate::internal::{FetchReply, FetchRequest, Header, RenewRequest};
 
@@ -86,7 +86,7 @@ impl From<FetchReply> for Fetched {
 
 impl From<Uuid> for RenewRequest {
     fn from(session: Uuid) -> Self {
-        Self { session: id_bytes(session) }
+        Self { session: encode_id(session) }
     }
 }
 
@@ -94,6 +94,6 @@ impl TryFrom<RenewRequest> for Uuid {
     type Error = DecodeError;
 
     fn try_from(request: RenewRequest) -> Result<Self, DecodeError> {
-        id(&request.session, "RenewRequest.session")
+        decode_id(&request.session, "RenewRequest.session")
     }
 }

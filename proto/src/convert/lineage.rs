@@ -11,7 +11,7 @@ use lictor_registry::{
 
 use super::{
     DecodeError,
-    coordination::{id, id_bytes},
+    ids::{decode_optional_id, encode_id},
     required,
 };
 use crate::internal::{self, epoch::Cause};
@@ -28,7 +28,7 @@ pub fn decode_epoch(number: u64) -> Option<EpochId> {
 
 /// The bytes of a cluster's ID in messages; empty for `None`.
 pub fn encode_cluster(cluster: Option<ClusterId>) -> Bytes {
-    cluster.map(|cluster| id_bytes(cluster.0)).unwrap_or_default()
+    cluster.map(|cluster| encode_id(cluster.0)).unwrap_or_default()
 }
 
 /// Decodes the bytes from [`encode_cluster`].
@@ -36,7 +36,7 @@ pub fn encode_cluster(cluster: Option<ClusterId>) -> Bytes {
 /// # Errors
 /// They are not an ID.
 pub fn decode_cluster(bytes: &[u8]) -> Result<Option<ClusterId>, DecodeError> {
-    (!bytes.is_empty()).then(|| id(bytes, "cluster").map(ClusterId)).transpose()
+    Ok(decode_optional_id(bytes, "cluster")?.map(ClusterId))
 }
 
 impl From<Position> for internal::Position {

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use bytes::Bytes;
 use lictor_base::{
     coordinate::{COORDINATE_DIMENSIONS, Coordinate},
     time::Time,
@@ -12,9 +11,12 @@ use lictor_registry::model::{
     Service, ServiceAddress, Status, Weights,
 };
 use smol_str::SmolStr;
-use uuid::Uuid;
 
-use super::{DecodeError, required};
+use super::{
+    DecodeError,
+    ids::{decode_optional_id, encode_id},
+    required,
+};
 use crate::internal;
 
 pub(super) fn texts(pairs: &BTreeMap<SmolStr, SmolStr>) -> BTreeMap<String, String> {
@@ -61,7 +63,7 @@ impl From<&Node> for internal::Node {
     fn from(node: &Node) -> Self {
         Self {
             name: node.name.to_string(),
-            id: node.id.map(|id| Bytes::copy_from_slice(id.as_bytes())).unwrap_or_default(),
+            id: node.id.map(encode_id).unwrap_or_default(),
             address: node.address.to_string(),
             tagged_addresses: texts(&node.tagged_addresses),
             meta: texts(&node.meta),
@@ -77,11 +79,9 @@ impl TryFrom<internal::Node> for Node {
     type Error = DecodeError;
 
     fn try_from(node: internal::Node) -> Result<Self, DecodeError> {
-        let length = node.id.len();
-        let id = Uuid::from_slice(&node.id).map_err(|_| DecodeError::IdLength { field: "Node.id", length });
         Ok(Self {
             name: node.name.into(),
-            id: if length == 0 { None } else { Some(id?) },
+            id: decode_optional_id(&node.id, "Node.id")?,
             address: node.address.into(),
             tagged_addresses: pairs(node.tagged_addresses),
             meta: pairs(node.meta),
@@ -348,7 +348,7 @@ impl TryFrom<internal::Check> for Check {
             kind: check.kind.into(),
             interval: check.interval.into(),
             timeout: check.timeout.into(),
-            definition: check.definition.map(|shown| CheckDefinition::from(shown).into()).unwrap_or_default(),
+            definition: check.definition.map(|definition| CheckDefinition::from(definition).into()).unwrap_or_default(),
             runs: check.runs.map(|definition| Box::new(definition.into())),
             origin: origin(check.origin, "Check.origin")?,
             since: Time(check.since_ms),

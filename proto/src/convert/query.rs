@@ -7,7 +7,7 @@ use lictor_registry::{
 
 use super::{
     DecodeError,
-    coordination::{id, id_bytes},
+    ids::{decode_id, decode_optional_id, encode_id},
     model::{pairs, strings, texts},
     required,
 };
@@ -20,9 +20,9 @@ impl From<&PreparedQuery> for internal::PreparedQuery {
             remove_empty_tags: template.remove_empty_tags,
         });
         Self {
-            id: id_bytes(query.id),
+            id: encode_id(query.id),
             name: query.name.to_string(),
-            session: query.session.map(id_bytes).unwrap_or_default(),
+            session: query.session.map(encode_id).unwrap_or_default(),
             template,
             token: query.token.0.to_string(),
             service: Some((&query.service).into()),
@@ -37,12 +37,12 @@ impl TryFrom<internal::PreparedQuery> for PreparedQuery {
     type Error = DecodeError;
 
     fn try_from(query: internal::PreparedQuery) -> Result<Self, DecodeError> {
-        let session = (!query.session.is_empty()).then(|| id(&query.session, "PreparedQuery.session")).transpose()?;
+        let session = decode_optional_id(&query.session, "PreparedQuery.session")?;
         let template = query
             .template
             .map(|template| Template { regexp: template.regexp.into(), remove_empty_tags: template.remove_empty_tags });
         Ok(Self {
-            id: id(&query.id, "PreparedQuery.id")?,
+            id: decode_id(&query.id, "PreparedQuery.id")?,
             name: query.name.into(),
             session,
             template,
@@ -109,7 +109,7 @@ impl From<&QueryCommand> for internal::QueryCommand {
         let command = match command {
             QueryCommand::Create(query) => query_command::Command::Create((&**query).into()),
             QueryCommand::Update(query) => query_command::Command::Update((&**query).into()),
-            QueryCommand::Delete(query) => query_command::Command::Delete(id_bytes(*query)),
+            QueryCommand::Delete(query) => query_command::Command::Delete(encode_id(*query)),
         };
         Self { command: Some(command) }
     }
@@ -122,7 +122,7 @@ impl TryFrom<internal::QueryCommand> for QueryCommand {
         Ok(match required(command.command, "QueryCommand.command")? {
             query_command::Command::Create(query) => Self::Create(Box::new(query.try_into()?)),
             query_command::Command::Update(query) => Self::Update(Box::new(query.try_into()?)),
-            query_command::Command::Delete(query) => Self::Delete(id(&query, "QueryCommand.delete")?),
+            query_command::Command::Delete(query) => Self::Delete(decode_id(&query, "QueryCommand.delete")?),
         })
     }
 }

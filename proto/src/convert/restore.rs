@@ -10,9 +10,9 @@ use prost::{
 };
 
 use super::{
-    DecodeError,
-    coordination::{id, id_bytes},
-    decode_record, encode_record, required,
+    DecodeError, decode_record, encode_record,
+    ids::{decode_id, encode_id},
+    required,
 };
 use crate::internal::{self, record::Record as Kind, restore::Step};
 
@@ -67,7 +67,7 @@ impl From<&RestoreCommand> for internal::Restore {
             }
             RestoreCommand::Abandon(id) => (id, Step::Abandon(internal::RestoreAbandon {})),
         };
-        Self { id: id_bytes(*id), step: Some(step) }
+        Self { id: encode_id(*id), step: Some(step) }
     }
 }
 
@@ -75,7 +75,7 @@ impl TryFrom<internal::Restore> for RestoreCommand {
     type Error = DecodeError;
 
     fn try_from(restore: internal::Restore) -> Result<Self, DecodeError> {
-        let id = id(&restore.id, "Restore.id")?;
+        let id = decode_id(&restore.id, "Restore.id")?;
         Ok(match required(restore.step, "Restore.step")? {
             Step::Begin(_) => Self::Begin(id),
             Step::Part(part) => Self::Records { id, number: part.number, records: records(&part.records)? },

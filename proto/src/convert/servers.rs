@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport};
 use lictor_base::time::Time;
 use lictor_registry::model::Index;
-use uuid::Uuid;
 
-use super::{DecodeError, required};
+use super::{
+    DecodeError,
+    ids::{decode_id, encode_id},
+    required,
+};
 use crate::internal::{self, change_servers_request::Change};
 
 impl From<&ServersReport> for internal::ServersReport {
@@ -35,7 +37,7 @@ impl From<&ServerReport> for internal::ServerReport {
         let milliseconds = |contact: Duration| u64::try_from(contact.as_millis()).unwrap_or(u64::MAX);
         Self {
             name: server.name.to_string(),
-            node_id: Bytes::copy_from_slice(server.node_id.as_bytes()),
+            node_id: encode_id(server.node_id),
             address: server.address.clone(),
             voter: server.voter,
             leader: server.leader,
@@ -52,8 +54,7 @@ impl TryFrom<internal::ServerReport> for ServerReport {
     type Error = DecodeError;
 
     fn try_from(server: internal::ServerReport) -> Result<Self, DecodeError> {
-        let node_id = Uuid::from_slice(&server.node_id)
-            .map_err(|_| DecodeError::IdLength { field: "ServerReport.node_id", length: server.node_id.len() })?;
+        let node_id = decode_id(&server.node_id, "ServerReport.node_id")?;
         Ok(Self {
             name: server.name.into(),
             node_id,

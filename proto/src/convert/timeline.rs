@@ -14,21 +14,16 @@ use lictor_registry::{
         },
     },
 };
-use uuid::Uuid;
 
 use super::{
     DecodeError,
-    coordination::{id, id_bytes},
+    ids::{decode_optional_id, encode_id},
     required,
 };
 use crate::internal::{self, timeline_command, timeline_entry};
 
 fn numbered<T>(number: u32, variant: fn(u32) -> Option<T>, field: &'static str) -> Result<T, DecodeError> {
     variant(number).ok_or(DecodeError::OutOfRange { field, value: number.into() })
-}
-
-fn optional_id(bytes: &[u8], field: &'static str) -> Result<Option<Uuid>, DecodeError> {
-    (!bytes.is_empty()).then(|| id(bytes, field)).transpose()
 }
 
 impl From<&Sender> for internal::Sender {
@@ -53,7 +48,7 @@ impl From<internal::Sender> for Sender {
 
 impl From<&Author> for internal::Author {
     fn from(Author { cause, token, sender }: &Author) -> Self {
-        Self { cause: *cause as u32, token: token.map(id_bytes).unwrap_or_default(), sender: Some(sender.into()) }
+        Self { cause: *cause as u32, token: token.map(encode_id).unwrap_or_default(), sender: Some(sender.into()) }
     }
 }
 
@@ -64,7 +59,7 @@ impl TryFrom<internal::Author> for Author {
         Ok(Self {
             // A sidecar of a later release may know more causes, and its writes must still be applied.
             cause: Cause::from_number(author.cause).unwrap_or(Cause::Request),
-            token: optional_id(&author.token, "Author.token")?,
+            token: decode_optional_id(&author.token, "Author.token")?,
             sender: author.sender.map(Into::into).unwrap_or_default(),
         })
     }
@@ -226,7 +221,7 @@ impl From<&Version> for internal::KeyVersion {
             Past::Row(row) => Some(internal::FormerKey {
                 value: row.value.clone(),
                 flags: row.flags,
-                session: row.session.map(id_bytes).unwrap_or_default(),
+                session: row.session.map(encode_id).unwrap_or_default(),
                 lock_index: row.lock_index,
                 create_index: row.create_index.0,
                 modify_index: row.modify_index.0,
@@ -248,7 +243,7 @@ impl TryFrom<internal::KeyVersion> for Version {
                 key: key.clone(),
                 value: row.value,
                 flags: row.flags,
-                session: optional_id(&row.session, "FormerKey.session")?,
+                session: decode_optional_id(&row.session, "FormerKey.session")?,
                 lock_index: row.lock_index,
                 create_index: Index(row.create_index),
                 modify_index: Index(row.modify_index),

@@ -7,7 +7,7 @@ use lictor_registry::{
 
 use super::{
     DecodeError,
-    coordination::{id, id_bytes},
+    ids::{decode_id, encode_id},
     required,
 };
 use crate::internal::{self, catalog_name, operation, operation_result, put_row};
@@ -24,7 +24,7 @@ impl From<&Operation> for internal::Operation {
                 Message::CheckIndex(internal::KeyAt { key: key.to_string(), index: index.0 })
             }
             Operation::CheckSession(key, session) => {
-                Message::CheckSession(internal::KeySession { key: key.to_string(), session: id_bytes(*session) })
+                Message::CheckSession(internal::KeySession { key: key.to_string(), session: encode_id(*session) })
             }
             Operation::CheckAbsent(key) => Message::CheckAbsent(key.to_string()),
             Operation::Put(row, expected) => {
@@ -40,7 +40,7 @@ impl From<&Operation> for internal::Operation {
                 name: Some(name.into()),
                 expected: expected.map(|index| index.0),
             }),
-            Operation::DestroySession(session) => Message::DestroySession(id_bytes(*session)),
+            Operation::DestroySession(session) => Message::DestroySession(encode_id(*session)),
         };
         Self { operation: Some(operation) }
     }
@@ -58,7 +58,7 @@ impl TryFrom<internal::Operation> for Operation {
             Message::GetTree(prefix) => Self::GetTree(prefix.into()),
             Message::CheckIndex(at) => Self::CheckIndex(at.key.into(), Index(at.index)),
             Message::CheckSession(what) => {
-                Self::CheckSession(what.key.into(), id(&what.session, "KeySession.session")?)
+                Self::CheckSession(what.key.into(), decode_id(&what.session, "KeySession.session")?)
             }
             Message::CheckAbsent(key) => Self::CheckAbsent(key.into()),
             Message::Put(put) => {
@@ -73,7 +73,7 @@ impl TryFrom<internal::Operation> for Operation {
             Message::Remove(remove) => {
                 Self::Remove(required(remove.name, "RemoveRow.name")?.into(), remove.expected.map(Index))
             }
-            Message::DestroySession(session) => Self::DestroySession(id(&session, "Operation.destroy_session")?),
+            Message::DestroySession(session) => Self::DestroySession(decode_id(&session, "Operation.destroy_session")?),
         })
     }
 }
