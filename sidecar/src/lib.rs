@@ -1,9 +1,9 @@
 //! The sidecar: keeps a live copy of the catalog over one watch stream, and forwards requests to the leader.
 //!
 //! [`Sidecar::start`] returns the node's [`Backend`] and keeps its view up to date. `stream` follows
-//! one server at a time and switches to the next of a `round` when it is silent beyond the `adaptive_limits`.
-//! `stream_decoder` applies the messages to the view, `contact` stores the heartbeats, and `backend` sends requests to
-//! the leader.
+//! one server at a time and switches to another when it falls silent. `round` orders the servers, and `adaptive_limits`
+//! gives overloaded ones more time. `stream_decoder` applies the messages to the view, `contact` stores the heartbeats,
+//! and `backend` sends requests to the leader.
 //!
 //! In a large registry, the view has only the services and nodes that this host uses: `copy_policy` selects them, and
 //! `subscriptions` follows their changes, with a `subscription_state` for each stream. `dropped_rows` returns the memory of the rest.

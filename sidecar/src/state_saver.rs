@@ -27,7 +27,7 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 const SPACING: Duration = Duration::from_secs(30);
 /// The longest time without a write while a leader is known.
 const REFRESH: Duration = Duration::from_secs(300);
-/// After a write, the next one for an invalid file waits for this multiple of its duration.
+/// The pause before an invalid file is rewritten, as a multiple of the previous write's duration.
 const INVALIDATION_PAUSE_FACTOR: u32 = 20;
 /// The delay before the first check, and after a check that wrote nothing.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
