@@ -63,7 +63,7 @@ impl FailedAttempts {
 
     /// Clears the unreachable servers after [`UNREACHABLE_FOR`], since they may be back.
     pub(super) fn retry_unreachable(&mut self) {
-        if self.unreachable_since.is_some_and(|unreachable_since| unreachable_since.elapsed() >= UNREACHABLE_FOR) {
+        if self.unreachable_since.is_some_and(|since| since.elapsed() >= UNREACHABLE_FOR) {
             self.unreachable.clear();
             self.unreachable_since = None;
         }
