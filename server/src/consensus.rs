@@ -67,7 +67,6 @@ pub trait Consensus: Send + Sync + 'static {
     /// `NotLeader` if this server is not the leader.
     fn report(&self, any: bool) -> Result<ServersReport, AskError>;
 
-    /// The current term.
     fn term(&self) -> u64 {
         0
     }
@@ -81,9 +80,6 @@ pub trait Consensus: Send + Sync + 'static {
     }
 
     /// Raises the cluster's level.
-    ///
-    /// # Errors
-    /// [`RaiseError`].
     async fn raise_level(&self, _: LevelRise, _: Initiator) -> Result<(), RaiseError> {
         Err(MembershipError::Refused("the level cannot be changed here".into()).into())
     }
@@ -128,7 +124,7 @@ impl Consensus for RaftNode {
     }
 
     fn report(&self, any: bool) -> Result<ServersReport, AskError> {
-        let report = if any { Some(RaftNode::known(self)) } else { RaftNode::report(self) };
+        let report = if any { Some(RaftNode::local_report(self)) } else { RaftNode::report(self) };
         report.ok_or_else(|| AskError::NotLeader { leader: Consensus::leader(self) })
     }
 

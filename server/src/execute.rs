@@ -1,4 +1,8 @@
-//! Executes requests on this server: those of its own backend, and those that other nodes send to the Registry service.
+//! Executes requests on this server, for its backend and for other nodes that call the Registry service.
+//!
+//! A quorum confirms every current read, and concurrent reads share one confirmation. A lease would save that round
+//! trip, but it depends on clocks, and on no host imitating the end of the leader's process. Without one, the other
+//! servers can replace a dead leader immediately (`raft/node/leader_death.rs`).
 
 use std::{mem, sync::Arc};
 
@@ -31,7 +35,6 @@ use crate::{
 
 /// The parts of a server that execute requests.
 pub struct Executor {
-    /// The Raft node.
     pub consensus: Arc<dyn Consensus>,
     /// The writes of this server's own clients.
     writes: Arc<WriteBatches<Proposals>>,
@@ -164,7 +167,7 @@ impl Executor {
             if let Some(written) = screening::without_effect(&self.reader.base_with_keys(), command) {
                 return Ok(Some(written));
             }
-            // Its object may have appeared meanwhile.
+            // Its object may have appeared during the barrier.
             self.authority.authorize(by, command).await?;
             let caller = self.authority.identify(by).await?;
             screening::check_queries(&self.reader.load(), &caller.rights, command)?;

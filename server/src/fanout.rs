@@ -53,7 +53,7 @@ struct Ring {
 struct EncodedChange {
     index: Index,
     encoded: Bytes,
-    /// The nodes that get other bytes.
+    /// The encodings with the definitions of checks, for the nodes of those checks.
     private: Box<[(Key, Bytes)]>,
 }
 
@@ -116,8 +116,8 @@ impl Fanout {
         let encoded: Vec<_> = changes.iter().map(EncodedChange::new).collect();
         let newest = {
             let mut ring = self.ring();
-            for kept in encoded {
-                ring.push(kept);
+            for entry in encoded {
+                ring.push(entry);
             }
             ring.trim(self.max_changes, self.max_bytes);
             ring.newest
@@ -162,14 +162,14 @@ impl ChangeSink for Fanout {
 }
 
 impl Ring {
-    fn push(&mut self, kept: EncodedChange) {
-        if kept.index.0 != self.newest.0 + 1 {
+    fn push(&mut self, entry: EncodedChange) {
+        if entry.index.0 != self.newest.0 + 1 {
             // A gap: watchers cannot continue from the earlier changes.
-            self.restart(Index(kept.index.0.saturating_sub(1)));
+            self.restart(Index(entry.index.0.saturating_sub(1)));
         }
-        self.newest = kept.index;
-        self.bytes += kept.bytes();
-        self.changes.push_back(kept);
+        self.newest = entry.index;
+        self.bytes += entry.bytes();
+        self.changes.push_back(entry);
     }
 
     fn trim(&mut self, max_changes: usize, max_bytes: usize) {
@@ -192,18 +192,18 @@ impl Ring {
         if cursor < self.floor {
             return ChangesAfter::TooOld { floor: self.floor };
         }
-        let from = self.changes.partition_point(|kept| kept.index <= cursor);
+        let from = self.changes.partition_point(|entry| entry.index <= cursor);
         let mut encoded = Vec::new();
         let mut bytes = 0;
         let mut last = cursor;
-        for kept in self.changes.range(from..).take(MAX_BATCH_CHANGES) {
-            let change = kept.for_host(node);
+        for entry in self.changes.range(from..).take(MAX_BATCH_CHANGES) {
+            let change = entry.for_host(node);
             bytes += change.len();
             if bytes > MAX_BATCH_BYTES && !encoded.is_empty() {
                 break;
             }
             encoded.push(change.clone());
-            last = kept.index;
+            last = entry.index;
         }
         if encoded.is_empty() { ChangesAfter::Nothing } else { ChangesAfter::Changes { encoded, last } }
     }
@@ -266,7 +266,7 @@ mod tests {
             fanout.push(&[change(index, 100)]);
             let ring = fanout.ring();
             assert!(ring.bytes <= 1000);
-            assert_eq!(ring.bytes, ring.changes.iter().map(|kept| kept.encoded.len()).sum::<usize>());
+            assert_eq!(ring.bytes, ring.changes.iter().map(|entry| entry.encoded.len()).sum::<usize>());
         }
         fanout.push(&[change(101, 5000)]);
         assert_eq!(indexes(fanout.after(Index(100), &Key::default())), [101]);

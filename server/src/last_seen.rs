@@ -43,7 +43,7 @@ pub struct TooOld {
 pub fn check(directory: &Path, limit: Option<Duration>, now: Time) -> Result<(), TooOld> {
     let path = directory.join(FILE);
     let Some(limit) = limit else {
-        // Usually there is none.
+        // Usually the file does not exist.
         let _ = fs::remove_file(path);
         return Ok(());
     };

@@ -40,23 +40,25 @@ impl RemoteDatacenterClient {
             let is_known = |cluster: ClusterId| members.iter().any(|member| tags::cluster(member) == Some(cluster));
             clients.retain(|(_, cluster), _| cluster.is_none_or(is_known));
         }
-        let made = |(name, id): &Destination| {
+        let new_client = |(name, id): &Destination| {
             let cluster = OwnCluster::default();
-            id.iter().for_each(|id| cluster.set(*id));
+            if let Some(id) = id {
+                cluster.set(*id);
+            }
             Arc::new(Client::secured(self.tls.clone(), name).with_origin(Origin { cluster, view: None }))
         };
-        clients.entry(destination).or_insert_with_key(made).clone()
+        clients.entry(destination).or_insert_with_key(new_client).clone()
     }
 }
 
 /// The cluster of the datacenter's member with this RPC address. A member that is alive may have succeeded a failed one.
 fn cluster_at(members: &[Member], server: &str, datacenter: &str) -> Option<ClusterId> {
     let server = server.parse().ok()?;
-    let is_there = |member: &&Member| {
+    let has_address = |member: &&Member| {
         let name = tags::datacenter(member).filter(|name| name.eq_ignore_ascii_case(datacenter));
         name.and_then(|name| tags::server_address(member, name)) == Some(server)
     };
-    tags::cluster(members.iter().filter(is_there).max_by_key(|member| member.status == MemberStatus::Alive)?)
+    tags::cluster(members.iter().filter(has_address).max_by_key(|member| member.status == MemberStatus::Alive)?)
 }
 
 #[async_trait]

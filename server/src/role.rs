@@ -1,6 +1,6 @@
 //! The server role of a node: Raft, the RPC port, the watch fan-out and the leader's tasks.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_acl::Authority;
@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use uuid::Uuid;
 
 use crate::{
-    backend::{LocalServer, server_backend},
+    backend::{LocalServer, ServerBackend, server_backend},
     backups::{ArchiveService, InitialTokens, scheduled},
     consensus::Consensus,
     enrollment::{EnrollmentService, RemoteLookups},
@@ -40,7 +40,7 @@ use crate::{
 };
 
 /// How long a leaving server waits for another server to become the leader.
-const HAND_OVER: Duration = Duration::from_secs(2);
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
 
 /// Why the RPC port cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +70,7 @@ struct Running {
     authority: Arc<Authority>,
 }
 
+/// The results of `prepare`, until `start` takes them.
 struct Prepared {
     listener: TcpListener,
     raft_id: u64,
@@ -97,6 +98,7 @@ impl Role for ServerRole {
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
         let address = SocketAddr::new(config.listen.bind, config.listen.server);
         let listener = grpc::listen(address).map_err(|reason| BindError { address, reason })?;
+
         let (raft_id, node_id) = match &config.data_dir {
             None => (new_raft_id(), config.node_id.unwrap_or_else(Uuid::new_v4)),
             Some(path) => {
@@ -107,94 +109,84 @@ impl Role for ServerRole {
                 };
                 let data_dir = DataDir::open(path, &owner)?;
                 last_seen::check(path, config.rejoin_age_max, Time::now())?;
+
                 let ids = (data_dir.identity().raft_id, data_dir.identity().node_id);
-                data_dir.cluster()?.into_iter().for_each(|id| cluster.set(id));
+                if let Some(id) = data_dir.cluster()? {
+                    cluster.set(id);
+                }
                 self.data_dir = Some(data_dir);
                 ids
             }
         };
+
         self.prepared = Some(Prepared { listener, raft_id, node_id });
         Ok(node_id)
     }
 
     async fn start(&mut self, node: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {
-        let prepared = self.prepared.take().ok_or("the server role was not prepared exactly once")?;
+        let Prepared { listener, raft_id, node_id } =
+            self.prepared.take().ok_or("the server role was not prepared exactly once")?;
         let NodeContext { config, cluster, pool, wan, tags, writer, reader, tls, interface, authority, notices, tasks } =
             node;
         let RoleConfig::Server { expect, .. } = config.role else {
             return Err("not a server configuration".into());
         };
-        let address = own_address(&config, prepared.node_id);
+
+        // Raft loads the stored state into the view.
+        let address = own_address(&config, node_id);
         let defaults = RaftSettings {
             cluster: cluster.clone(),
             level_file: self.data_dir.as_ref().map(DataDir::level_file),
-            ..RaftSettings::new(prepared.raft_id, address.clone())
+            ..RaftSettings::new(raft_id, address.clone())
         };
         let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
         let raft = self.start_raft(settings, writer, fanout.clone(), tasks.clone()).await?;
-        let origin = Origin { cluster: cluster.clone(), view: Some(reader.clone()) };
-        let own_client = || own_client(&config, &tls, &authority, &origin);
-        let node_id = prepared.node_id;
-        let client = own_client();
-        let rpc = address.rpc.clone();
-        self.running = Some(Running { raft: raft.clone(), node_id, client, authority: authority.clone() });
 
-        let timers = SessionTimers::new(reader.clone());
-        let executor = start_executor(&config, timers.clone(), &raft, &reader, &authority, notices.clone(), &tasks)?;
+        let server = ServerContext { config, address, cluster, pool, raft, reader, tls, authority, notices, tasks };
+        self.running = Some(Running {
+            raft: server.raft.clone(),
+            node_id,
+            client: server.new_client(),
+            authority: server.authority.clone(),
+        });
+
+        // The parts that execute and forward requests.
+        let timers = SessionTimers::new(server.reader.clone());
+        let executor = server.start_executor(timers.clone())?;
         self.executor = Some(executor.clone());
-        let enrollment = EnrollmentService::new(&config, &pool, &reader, &tls, &authority, &executor.consensus);
-        enrollment.iter().for_each(|enrollment| enrollment.start(&raft, &tasks));
-        let datacenters = start_datacenters(wan, &tls, &reader, &authority, &tasks);
-        let own = LocalServer { executor: executor.clone(), address: rpc, datacenters, timeouts: config.rpc_timeouts };
-        let backend = Arc::new(server_backend(own, own_client(), reader.clone(), &tasks));
+        let enrollment = server.start_enrollment(&executor.consensus);
         let issues_certificates = enrollment.is_some();
+        let backend = server.start_backend(executor.clone(), wan);
+
+        // The RPC port.
         let parts = ServerParts {
             executor,
             backend: backend.clone(),
-            cluster: cluster.clone(),
+            cluster: server.cluster.clone(),
             enrollment,
             interface,
-            reader: reader.clone(),
+            reader: server.reader.clone(),
             fanout,
-            pool: Some(pool.clone()),
+            pool: Some(server.pool.clone()),
         };
-        let registry = RegistryService::new(parts, &config.datacenter, &tasks);
-        let stream_monitor = WatchStreamMonitor::new(registry.watchers(), own_client());
+        let registry = RegistryService::new(parts, &server.config.datacenter, &server.tasks);
+        let stream_monitor = WatchStreamMonitor::new(registry.watchers(), server.new_client());
         // Before the port opens: until then, a token that the view still lacks would be called unknown.
-        authority.connect(Arc::new(ServerTokens { backend: backend.clone(), reader: reader.clone() }));
-        serve(prepared.listener, &config, registry, &raft, &tls, &tasks);
-        last_seen::start(config.data_dir.clone(), config.rejoin_age_max, &tasks);
-        reachability::start(raft.clone(), own_client().relayed(), &tasks);
-        start_expiry(&config, timers, &raft, &reader, &tasks);
-        start_replication(&config, backend.clone(), &raft, &reader, &authority, notices, &tasks);
-        let duties = Duties {
-            raft_id: prepared.raft_id,
-            address,
-            expect,
-            join_targets: JoinTargets::new(config.clone(), pool.clone()),
-            data_dir: config.data_dir.clone(),
-            datacenter: config.datacenter.clone(),
-            tags,
-            pool,
-            cluster,
-            raft,
-            client: own_client(),
-            authority,
-            reader,
-            stream_monitor,
-            failing_nodes_share: config.gossip.failing_nodes_share,
-            forget_after: config.gossip.reconnect_timeout,
-            acl: config.acl.clone(),
-            issues_certificates,
-            exclusions: timeline::exclusions(&config),
-        };
-        duties.start(&tasks)?;
+        server.authority.connect(Arc::new(ServerTokens { backend: backend.clone(), reader: server.reader.clone() }));
+        server.serve_rpc(listener, registry);
+
+        // Background tasks.
+        last_seen::start(server.config.data_dir.clone(), server.config.rejoin_age_max, &server.tasks);
+        server.start_leader_tasks(timers, backend.clone());
+        server.start_duties(expect, tags, stream_monitor, issues_certificates)?;
         Ok(backend)
     }
 
     fn reload(&mut self, config: &Config) {
-        self.executor.iter().for_each(|executor| executor.limiter.set(config.request_limits));
+        if let Some(executor) = &self.executor {
+            executor.limiter.set(config.request_limits);
+        }
     }
 
     async fn hand_over(&mut self) {
@@ -202,7 +194,7 @@ impl Role for ServerRole {
         // Without a majority there is no server to transfer leadership to.
         let (confirmed, _) = raft.contact();
         if raft.is_leader() && confirmed && raft.servers().len() > 1 {
-            match tokio::time::timeout(HAND_OVER, raft.transfer_leadership(None)).await {
+            match tokio::time::timeout(HAND_OVER_LIMIT, raft.transfer_leadership(None)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "leadership transfer failed; the other servers will elect a \
                     leader"),
@@ -223,81 +215,143 @@ impl Role for ServerRole {
     }
 }
 
-/// Starts the execution of requests, with the scheduled backups and the upgrades that share its archives.
-fn start_executor(
-    config: &Config,
-    timers: Arc<SessionTimers>,
-    raft: &RaftNode,
-    reader: &Reader,
-    authority: &Arc<Authority>,
+/// The handles that the steps of a server's start share, once Raft runs.
+struct ServerContext {
+    config: Arc<Config>,
+    address: ServerAddress,
+    cluster: OwnCluster,
+    pool: Pool,
+    raft: RaftNode,
+    reader: Reader,
+    tls: Arc<Tls>,
+    authority: Arc<Authority>,
     notices: Notices,
-    tasks: &Tasks,
-) -> Result<Arc<Executor>, RoleError> {
-    let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
-    let name = config.node_name.as_str();
-    let archives = ArchiveService::new(
-        consensus.clone(),
-        reader.clone(),
-        name,
-        &config.datacenter,
-        config.data_dir.clone(),
-        InitialTokens::new(&config.acl),
-    );
-    scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
-
-    let executor = Executor::new(consensus, timers, archives, authority.clone(), reader.clone(), tasks);
-    executor.limiter.set(config.request_limits);
-    executor.upgrades.clone().start(reader.clone(), notices, tasks);
-    Ok(executor)
+    tasks: Tasks,
 }
 
-/// Starts to follow the servers of other datacenters.
-fn start_datacenters(
-    wan: Option<Pool>,
-    tls: &Arc<Tls>,
-    reader: &Reader,
-    authority: &Arc<Authority>,
-    tasks: &Tasks,
-) -> Datacenters {
-    let client = RemoteDatacenterClient::new(tls.clone(), wan.clone());
-    let lookups = RemoteLookups { client, reader: reader.clone(), authority: authority.clone() };
-    Datacenters::new(wan, lookups, tasks)
-}
+impl ServerContext {
+    /// A client for the other servers of this datacenter.
+    fn new_client(&self) -> Client {
+        let origin = Origin { cluster: self.cluster.clone(), view: Some(self.reader.clone()) };
+        let authority = self.authority.clone();
+        Client::secured(self.tls.clone(), &self.config.datacenter)
+            .with_origin(origin)
+            .of_node(self.config.node_name.as_str().into(), move || authority.own_credential())
+    }
 
-/// Starts the leader's tasks that remove what has expired.
-fn start_expiry(config: &Config, timers: Arc<SessionTimers>, raft: &RaftNode, reader: &Reader, tasks: &Tasks) {
-    timeline::start(config, raft.clone(), reader.clone(), tasks);
-    drains::start(raft.clone(), reader.clone(), tasks);
-    sessions::start(timers, raft.clone(), reader.clone(), tasks);
-}
+    /// Starts the execution of requests, with the scheduled backups and the upgrades that share its archives.
+    fn start_executor(&self, timers: Arc<SessionTimers>) -> Result<Arc<Executor>, RoleError> {
+        let Self { config, raft, reader, authority, notices, tasks, .. } = self;
+        let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
+        let archives = ArchiveService::new(
+            consensus.clone(),
+            reader.clone(),
+            config.node_name.as_str(),
+            &config.datacenter,
+            config.data_dir.clone(),
+            InitialTokens::new(&config.acl),
+        );
+        scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
 
-/// Starts the leader's task that copies access control from the primary datacenter.
-fn start_replication(
-    config: &Config,
-    backend: Arc<dyn Backend>,
-    raft: &RaftNode,
-    reader: &Reader,
-    authority: &Arc<Authority>,
-    notices: Notices,
-    tasks: &Tasks,
-) {
-    let raft = raft.clone();
-    let reader = reader.clone();
-    let authority = authority.clone();
-    Replicator { backend, raft, reader, authority, tokens: config.acl.replicates_tokens, notices }.start(tasks);
+        let executor = Executor::new(consensus, timers, archives, authority.clone(), reader.clone(), tasks);
+        executor.limiter.set(config.request_limits);
+        executor.upgrades.clone().start(reader.clone(), notices.clone(), tasks);
+        Ok(executor)
+    }
+
+    /// Returns `None` if this server issues no certificates.
+    fn start_enrollment(&self, consensus: &Arc<dyn Consensus>) -> Option<Arc<EnrollmentService>> {
+        let Self { config, pool, raft, reader, tls, authority, tasks, .. } = self;
+        let enrollment = EnrollmentService::new(config, pool, reader, tls, authority, consensus)?;
+        enrollment.start(raft, tasks);
+        Some(enrollment)
+    }
+
+    /// Starts the forwarding of requests to the leader and to other datacenters.
+    fn start_backend(&self, executor: Arc<Executor>, wan: Option<Pool>) -> Arc<ServerBackend> {
+        let Self { config, address, reader, tls, authority, tasks, .. } = self;
+        let client = RemoteDatacenterClient::new(tls.clone(), wan.clone());
+        let lookups = RemoteLookups { client, reader: reader.clone(), authority: authority.clone() };
+        let datacenters = Datacenters::new(wan, lookups, tasks);
+
+        let local = LocalServer { executor, address: address.rpc.clone(), datacenters, timeouts: config.rpc_timeouts };
+        Arc::new(server_backend(local, self.new_client(), reader.clone(), tasks))
+    }
+
+    /// Serves Raft and the Registry service on the RPC port.
+    fn serve_rpc(&self, listener: TcpListener, registry: RegistryService) {
+        let Self { config, raft, tls, tasks, .. } = self;
+        let policy = CallMemory::new(config.http_limits.memory_per_client);
+        let registry = Metered { service: TracedService::nodes(registry.into_server()), policy };
+        let registry = PeerAuthorization::new(registry, tls, &config.datacenter);
+
+        let raft_service = raft.service();
+        let direct = DirectRaft::new(raft.clone(), raft_service.direct(), tls, &config.datacenter);
+        let raft_service = PeerAuthorization::new(raft_service, tls, &config.datacenter);
+
+        let router = grpc::server().add_service(registry).add_service(raft_service);
+        let incoming = grpc::accept(listener, direct, tls.clone(), config.rpc_limits, tasks.stopping());
+        tasks.spawn("RPC", grpc::serve(router, incoming, tasks.stopping()));
+    }
+
+    /// Starts the tasks that act only while this server leads.
+    fn start_leader_tasks(&self, timers: Arc<SessionTimers>, backend: Arc<dyn Backend>) {
+        let Self { config, raft, reader, tasks, .. } = self;
+        reachability::start(raft.clone(), self.new_client().relayed(), tasks);
+        timeline::start(config, raft.clone(), reader.clone(), tasks);
+        drains::start(raft.clone(), reader.clone(), tasks);
+        sessions::start(timers, raft.clone(), reader.clone(), tasks);
+
+        let replicator = Replicator {
+            backend,
+            raft: raft.clone(),
+            reader: reader.clone(),
+            authority: self.authority.clone(),
+            tokens: config.acl.replicates_tokens,
+            notices: self.notices.clone(),
+        };
+        replicator.start(tasks);
+    }
+
+    /// Starts the loop that forms the cluster, and keeps it consistent with the pool.
+    fn start_duties(
+        self,
+        expect: usize,
+        tags: BTreeMap<String, String>,
+        stream_monitor: WatchStreamMonitor,
+        issues_certificates: bool,
+    ) -> io::Result<()> {
+        let client = self.new_client();
+        let Self { config, address, cluster, pool, raft, reader, authority, tasks, .. } = self;
+        let duties = Duties {
+            raft_id: raft.id(),
+            address,
+            expect,
+            join_targets: JoinTargets::new(config.clone(), pool.clone()),
+            data_dir: config.data_dir.clone(),
+            datacenter: config.datacenter.clone(),
+            tags,
+            pool,
+            cluster,
+            raft,
+            client,
+            authority,
+            reader,
+            stream_monitor,
+            failing_nodes_share: config.gossip.failing_nodes_share,
+            forget_after: config.gossip.reconnect_timeout,
+            acl: config.acl.clone(),
+            issues_certificates,
+            exclusions: timeline::exclusions(&config),
+        };
+        duties.start(&tasks)
+    }
 }
 
 /// This server, as the other servers know it.
 fn own_address(config: &Config, node_id: Uuid) -> ServerAddress {
     let rpc = SocketAddr::new(config.advertise, config.listen.server).to_string();
     ServerAddress { rpc, node_id, name: config.node_name.as_str().into() }
-}
-
-/// A client for the other servers of this datacenter.
-fn own_client(config: &Config, tls: &Arc<Tls>, authority: &Arc<Authority>, origin: &Origin) -> Client {
-    let authority = authority.clone();
-    let client = Client::secured(tls.clone(), &config.datacenter).with_origin(origin.clone());
-    client.of_node(config.node_name.as_str().into(), move || authority.own_credential())
 }
 
 /// The `defaults` with the values of the configuration.
@@ -315,24 +369,4 @@ fn raft_settings(config: &Config, defaults: RaftSettings, tls: &Arc<Tls>) -> Raf
         datacenter: config.datacenter.clone(),
         ..defaults
     }
-}
-
-/// Serves Raft and the Registry service on the RPC port.
-fn serve(
-    listener: TcpListener,
-    config: &Config,
-    registry: RegistryService,
-    raft: &RaftNode,
-    tls: &Arc<Tls>,
-    tasks: &Tasks,
-) {
-    let policy = CallMemory::new(config.http_limits.memory_per_client);
-    let registry = Metered { service: TracedService::nodes(registry.into_server()), policy };
-    let registry = PeerAuthorization::new(registry, tls, &config.datacenter);
-    let service = raft.service();
-    let direct = DirectRaft::new(raft.clone(), service.direct(), tls, &config.datacenter);
-    let raft = PeerAuthorization::new(service, tls, &config.datacenter);
-    let router = grpc::server().add_service(registry).add_service(raft);
-    let incoming = grpc::accept(listener, direct, tls.clone(), config.rpc_limits, tasks.stopping());
-    tasks.spawn("RPC", grpc::serve(router, incoming, tasks.stopping()));
 }

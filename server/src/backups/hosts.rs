@@ -32,13 +32,13 @@ pub fn is_membership(token: &AccessToken) -> bool {
     HostToken::of(token).is_some() || Invitee::of(token).is_some()
 }
 
-/// The records of all such tokens after the restore. `present` must have its timeline. Blocks.
+/// The records of all tokens of hosts and invitations after the restore. `present` must have its timeline. Blocks.
 pub fn memberships(archived: &[Arc<AccessToken>], present: &StateWithKeys) -> Vec<Record> {
-    let kept: Vec<_> = present.access_tokens().filter(|token| is_membership(token)).collect();
-    let created: HashMap<_, _> = kept.iter().filter_map(|token| Some((holder(token)?, token.created))).collect();
+    let current: Vec<_> = present.access_tokens().filter(|token| is_membership(token)).collect();
+    let created: HashMap<_, _> = current.iter().filter_map(|token| Some((holder(token)?, token.created))).collect();
     let is_replaced = |token: &AccessToken| {
-        let is_kept = present.access_token(token.accessor).is_some_and(|own| is_membership(own));
-        is_kept || holder(token).and_then(|holder| created.get(&holder)).is_some_and(|time| *time > token.created)
+        let is_current = present.access_token(token.accessor).is_some_and(|own| is_membership(own));
+        is_current || holder(token).and_then(|holder| created.get(&holder)).is_some_and(|time| *time > token.created)
     };
 
     let mut restored: Vec<_> = archived.iter().filter(|token| is_membership(token) && !is_replaced(token)).collect();
@@ -46,10 +46,11 @@ pub fn memberships(archived: &[Arc<AccessToken>], present: &StateWithKeys) -> Ve
         let deleted = deleted_tokens(present);
         restored.retain(|token| !deleted.contains(&token.accessor));
     }
-    restored.into_iter().chain(kept).map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
+    restored.into_iter().chain(current).map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
 }
 
-/// A host in the primary datacenter may have the same name, but its token for DNS is not local.
+/// Identifies the holder of a token by node, purpose and locality. A host in the primary datacenter may have the same
+/// name, but its token for DNS is not local.
 fn holder(token: &AccessToken) -> Option<(Key, Purpose, bool)> {
     HostToken::of(token).map(|host| (Key::new(host.node), host.purpose, token.is_local))
 }
@@ -66,11 +67,11 @@ fn lost_grants<'a>(archived: &[Arc<AccessToken>], present: &'a State) -> impl It
     tokens.filter(move |token| !remaining.contains(&token.secret.digest())).map(|token| &token.grants)
 }
 
-/// A warning that names the registered services whose identity is in such a token.
+/// A warning that names the registered services whose identity is in a token created after the archive.
 pub fn services_without_token(archived: &[Arc<AccessToken>], present: &State) -> Option<String> {
     let identities = lost_grants(archived, present).flat_map(|grants| &grants.services);
     let services = identities.map(|identity| identity.service.as_str());
-    let names = named(&services.filter(|service| present.instances(service).next().is_some()).collect())?;
+    let names = list_names(&services.filter(|service| present.instances(service).next().is_some()).collect())?;
     Some(format!(
         "the snapshot lacks a token of these services: {names}. Register the instances that use it again, with another one"
     ))
@@ -88,7 +89,7 @@ pub fn readmitted(archived_only: &[Uuid], restored: &State) -> Option<String> {
         Some(host) => Some(host.node),
         None => Invitee::of(token).map(|_| "(open invitations)"),
     });
-    let names = named(&holders.collect())?;
+    let names = list_names(&holders.collect())?;
     Some(format!(
         "the snapshot admits these hosts again: {names}. Repeat the exclusions since the snapshot. In a minute, `lictor doctor` \
          names newer hosts, which need an invitation"
@@ -96,11 +97,11 @@ pub fn readmitted(archived_only: &[Uuid], restored: &State) -> Option<String> {
 }
 
 /// A warning that names the agents whose node identity is in a token that an operator has created after the archive.
-pub fn cut_off(archived: &[Arc<AccessToken>], present: &State, datacenter: &str) -> Option<String> {
+pub fn nodes_without_token(archived: &[Arc<AccessToken>], present: &State, datacenter: &str) -> Option<String> {
     let identities = lost_grants(archived, present).flat_map(|grants| &grants.nodes);
     let nodes = identities.filter(|identity| identity.datacenter.eq_ignore_ascii_case(datacenter));
     let nodes = nodes.map(|identity| identity.node.as_str());
-    let names = named(&nodes.filter(|node| present.node_check(node, SERF_HEALTH).is_some()).collect())?;
+    let names = list_names(&nodes.filter(|node| present.node_check(node, SERF_HEALTH).is_some()).collect())?;
     Some(format!(
         "the snapshot lacks a token of these nodes: {names}. An agent that uses it answers lookups from its last copy until it gets \
          another one"
@@ -109,18 +110,18 @@ pub fn cut_off(archived: &[Arc<AccessToken>], present: &State, datacenter: &str)
 
 /// A warning that names the agents in the pool that have never registered, and for which the archive has no node either. In a new
 /// cluster, they are those that have joined the former one after the archive.
-pub fn unknown(archived_nodes: &HashSet<Key>, present: &State) -> Option<String> {
+pub fn unknown_nodes(archived_nodes: &HashSet<Key>, present: &State) -> Option<String> {
     let members = present.nodes().filter(|node| present.node_check(&node.name, SERF_HEALTH).is_some());
     let refused = members.filter(|node| is_unregistered(present, node));
     let unknown = refused.filter(|node| !archived_nodes.contains(&node.name.key()));
-    let names = named(&unknown.map(|node| node.name.as_str()).collect())?;
+    let names = list_names(&unknown.map(|node| node.name.as_str()).collect())?;
     Some(format!(
         "these nodes have not registered, and the snapshot lacks them: {names}. They may need a new token, or an invitation from \
          `lictor invite -node=NAME`"
     ))
 }
 
-fn named(nodes: &BTreeSet<&str>) -> Option<String> {
+fn list_names(nodes: &BTreeSet<&str>) -> Option<String> {
     let first = nodes.iter().copied().take(MAX_NAMES).collect::<Vec<_>>().join(", ");
     match nodes.len() {
         0 => None,

@@ -22,12 +22,12 @@ impl InitialTokens {
     }
 
     /// The tokens of `present` to add to an archive that has the tokens `archived`.
-    pub(super) fn kept(&self, manifest: &Manifest, archived: &[SecretDigest], present: &State) -> Vec<Record> {
+    pub(super) fn to_carry_over(&self, manifest: &Manifest, archived: &[SecretDigest], present: &State) -> Vec<Record> {
         let was_configured = |secret| match &manifest.initial_tokens {
             // The same files, from which the operator had removed the deleted token.
             Some(configured) if !configured.is_empty() && configured.iter().all(|other| self.0.contains(other)) => true,
             Some(configured) => configured.contains(secret),
-            // Release 0.2.0 does not list them. Its `init` creates both together, so one of them proves the other.
+            // Release 0.2.0 does not list them. Its `init` creates both together, so either proves the other.
             None => !manifest.is_consul() && self.0.iter().any(|secret| archived.contains(secret)),
         };
         let unknown = self.0.iter().filter(|secret| !archived.contains(secret) && !was_configured(*secret));
@@ -70,9 +70,12 @@ mod tests {
                 let token = AccessToken::new(Uuid::new_v4(), Secret::new(secret));
                 loader.push(Record::Access(AccessRow::Token(Arc::new(token))));
             }
-            let kept =
-                InitialTokens(digests("admin dns")).kept(&manifest, &digests(archived), &loader.finish(Index(9)));
-            assert_eq!(kept.len(), expected, "{case}");
+            let to_carry_over = InitialTokens(digests("admin dns")).to_carry_over(
+                &manifest,
+                &digests(archived),
+                &loader.finish(Index(9)),
+            );
+            assert_eq!(to_carry_over.len(), expected, "{case}");
         }
     }
 }

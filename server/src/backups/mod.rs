@@ -25,8 +25,8 @@ use crate::consensus::Consensus;
 /// Maximum number of archives saved at the same time. Each uses a thread.
 const MAX_SAVES: usize = 4;
 /// Number of pieces or parts prepared in advance.
-const AHEAD: usize = 2;
-/// Timeout for the next piece of an upload, and for the first one of a download.
+const READ_AHEAD: usize = 2;
+/// Timeout for the next piece of an upload, and for the first piece of a download.
 const PIECE_LIMIT: Duration = Duration::from_secs(60);
 
 /// Saves and restores archives on a server.
@@ -71,9 +71,6 @@ impl ArchiveService {
     }
 
     /// Keeps the current state before the cluster's level rises. Returns `None` without a data directory.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub async fn keep_before_upgrade(&self) -> Result<Option<PreviousArchive>, AskError> {
         let Some(archives) = self.before_upgrade.clone() else { return Ok(None) };
         let state = self.reader.base_with_keys();
@@ -81,7 +78,7 @@ impl ArchiveService {
         let server = self.node_name.clone();
         blocking(move || match archives.add(manifest, &state) {
             Ok(path) => Ok(Some(PreviousArchive { server, path: path.display().to_string() })),
-            Err(error) => Err(not_kept(&archives, &server, &error)),
+            Err(error) => Err(save_failed(&archives, &server, &error)),
         })
         .await
     }
@@ -103,7 +100,7 @@ impl ArchiveService {
     }
 }
 
-fn not_kept(archives: &PreviousArchives, server: &str, error: &io::Error) -> AskError {
+fn save_failed(archives: &PreviousArchives, server: &str, error: &io::Error) -> AskError {
     let directory = archives.directory().display();
     AskError::Rejected(format!(
         "cannot save the current state in {directory} on the server {server}: {error}; nothing was changed. Check the \

@@ -32,7 +32,6 @@ impl PreviousArchives {
         Self { directory: path::absolute(&directory).unwrap_or(directory), in_use: Mutex::default() }
     }
 
-    /// The directory's path.
     pub fn directory(&self) -> &Path {
         &self.directory
     }

@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{
-    AHEAD, ArchiveService, PIECE_LIMIT, blocking, hosts, not_kept,
+    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts, save_failed,
     warnings::{self, ArchiveSummary},
 };
 use crate::raft::fail_point::FailPoint;
@@ -35,7 +35,7 @@ use crate::raft::fail_point::FailPoint;
 const MAX_ARCHIVE_BYTES: u64 = 8 << 30;
 /// Size of the records at which a part is complete, in bytes: well below the limit of a log entry.
 const PART_BYTES: usize = 512 << 10;
-/// The number of kept tokens in a part.
+/// The number of carried-over tokens in a part.
 const PART_TOKENS: usize = 1024;
 
 impl ArchiveService {
@@ -46,20 +46,23 @@ impl ArchiveService {
     pub async fn restore(&self, pieces: ByteStream, author: Author) -> Result<Restored, AskError> {
         let busy = |_| AskError::Rejected("another restore is in progress; try again later".into());
         let _one_at_a_time = self.restores.try_acquire().map_err(busy)?;
+
         // Refuse early, before a client uploads gigabytes to a server that cannot restore them.
         self.consensus.read_index().await?;
         let file = self.receive(pieces).await?;
-        let Checked { file, manifest, unused, summary } = blocking(move || check(file)).await?;
+        let VerifiedArchive { file, manifest, unused, summary } = blocking(move || verify(file)).await?;
+
         // The upload may have taken long, and the state to keep must have all writes until now.
         let index = self.consensus.read_index().await?;
         self.reader.reach(index).await;
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
-        let mut warnings = self.announce(&manifest, &summary, location.as_ref());
+        let mut warnings = self.log_warnings(&manifest, &summary, location.as_ref());
         let archived_only = hosts::archived_only(&summary.tokens, &self.reader.base());
+
         let replaced = self.replace(file, &manifest, summary, author).await;
         if let Some(path) = previous {
-            self.tidy(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
+            self.prune_previous(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
         }
         let index = replaced.map_err(|error| match (error, &location) {
             (AskError::Unknown(reason), Some(location)) => {
@@ -68,6 +71,7 @@ impl ArchiveService {
             (error, _) => error,
         })?;
         tracing::info!(snapshot = %manifest.id, index = index.0, "snapshot restored");
+
         if !unused.is_empty() {
             tracing::warn!(records = %unused, "snapshot has records of Consul that Lictor stores but does not use");
         }
@@ -92,7 +96,7 @@ impl ArchiveService {
             archives.add(manifest, &state).map(Some).map_err(|error| {
                 let directory = archives.directory().display();
                 tracing::error!(%directory, %error, "restore refused: cannot save the current state");
-                not_kept(&archives, &server, &error)
+                save_failed(&archives, &server, &error)
             })
         })
         .await
@@ -102,8 +106,8 @@ impl ArchiveService {
         PreviousArchive { server: self.node_name.clone(), path: path.display().to_string() }
     }
 
-    /// Logs what the operator must know, before a failure can lose it. Returns the warnings.
-    fn announce(
+    /// Logs the warnings about an archive before a failure can lose them, and returns them.
+    fn log_warnings(
         &self,
         manifest: &Manifest,
         summary: &ArchiveSummary,
@@ -118,19 +122,22 @@ impl ArchiveService {
         for reason in &found {
             tracing::warn!(snapshot = %manifest.id, %reason, "restoring a snapshot that may be the wrong one");
         }
+
         let present = self.reader.base();
-        let unknown = hosts::unknown(&summary.nodes, &present).filter(|_| !summary.tokens.is_empty());
-        let cut_off = hosts::cut_off(&summary.tokens, &present, &self.datacenter);
+        let unknown = hosts::unknown_nodes(&summary.nodes, &present).filter(|_| !summary.tokens.is_empty());
+        let cut_off = hosts::nodes_without_token(&summary.tokens, &present, &self.datacenter);
         for reason in [cut_off, unknown, hosts::services_without_token(&summary.tokens, &present)].into_iter().flatten()
         {
             tracing::warn!(snapshot = %manifest.id, %reason, "restore may cut hosts off");
             found.push(reason);
         }
+
         for (policy, error) in &summary.unparsable_policies {
             tracing::warn!(%policy, %error, "snapshot has a policy that cannot be parsed");
         }
         found.extend(warnings::unparsable_policies(summary));
         found.extend(warnings::newer_consul(summary, &present));
+
         let server = &self.node_name;
         if let Some(PreviousArchive { path, .. }) = previous {
             tracing::info!(%server, %path, "saved the state before a restore");
@@ -143,15 +150,15 @@ impl ArchiveService {
     }
 
     /// Removes the oldest archive of a previous state, or the new one if the restore has certainly failed.
-    async fn tidy(&self, new: PathBuf, is_needed: bool) {
+    async fn prune_previous(&self, new: PathBuf, is_needed: bool) {
         let Some(archives) = self.before_restore.clone() else { return };
-        let tidy = move || {
+        let prune_previous = move || {
             if let Err(error) = if is_needed { archives.prune() } else { durable_files::remove(&new) } {
                 let directory = archives.directory().display();
                 tracing::warn!(%directory, %error, "cannot remove the snapshot of a previous state");
             }
         };
-        drop(tokio::task::spawn_blocking(tidy).await);
+        drop(tokio::task::spawn_blocking(prune_previous).await);
     }
 
     /// Sends a verified archive through the log. Returns the registry's new index.
@@ -162,20 +169,21 @@ impl ArchiveService {
         summary: ArchiveSummary,
         author: Author,
     ) -> Result<Index, AskError> {
-        let (sender, parts) = mpsc::channel(AHEAD);
+        let (sender, parts) = mpsc::channel(READ_AHEAD);
         let present = manifest.is_consul().then(|| self.reader.base());
         let digests: Vec<_> = summary.tokens.iter().map(|token| token.secret.digest()).collect();
-        let mut kept = self.initial_tokens.kept(manifest, &digests, &self.reader.base());
+        let mut carried_over = self.initial_tokens.to_carry_over(manifest, &digests, &self.reader.base());
         let reader = self.reader.clone();
         let level = reader.base().level();
         let reading = tokio::task::spawn_blocking(move || {
             read_parts(file, present.as_deref(), level, &sender);
             // Last, because hosts join while a large archive is restored.
-            kept.extend(hosts::memberships(&summary.tokens, &reader.base_with_keys()));
-            for part in kept.chunks(PART_TOKENS) {
+            carried_over.extend(hosts::memberships(&summary.tokens, &reader.base_with_keys()));
+            for part in carried_over.chunks(PART_TOKENS) {
                 drop(sender.blocking_send(Ok(part.into())));
             }
         });
+
         let id = Uuid::new_v4();
         let restored = self.propose_all(id, parts, Index(manifest.index), author).await;
         if let Err(error) = &restored
@@ -221,7 +229,8 @@ impl ArchiveService {
         let dir = self.dir.clone().unwrap_or_else(std::env::temp_dir);
         let failed =
             |error: io::Error| AskError::Rejected(format!("cannot store the snapshot for verification: {error}"));
-        let mut file = blocking(move || unnamed(&dir).map_err(failed)).await?;
+        let mut file = blocking(move || create_unnamed_file(&dir).map_err(failed)).await?;
+
         let mut bytes = 0;
         loop {
             let piece = tokio::time::timeout(PIECE_LIMIT, pieces.next()).await;
@@ -248,7 +257,7 @@ fn refused(error: &ArchiveError) -> AskError {
     AskError::Rejected(format!("the snapshot {error}"))
 }
 
-fn unnamed(dir: &Path) -> io::Result<File> {
+fn create_unnamed_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!("restore-{}.unfinished", Uuid::new_v4().simple()));
     let file = durable_files::options().read(true).write(true).create_new(true).open(&path)?;
     // Remove the name durably before writing: otherwise, a power loss could leave gigabytes in the directory.
@@ -256,15 +265,14 @@ fn unnamed(dir: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// A verified archive.
-struct Checked {
+struct VerifiedArchive {
     file: File,
     manifest: Manifest,
     unused: UnusedRecords,
     summary: ArchiveSummary,
 }
 
-fn check(mut file: File) -> Result<Checked, AskError> {
+fn verify(mut file: File) -> Result<VerifiedArchive, AskError> {
     let rewind = |file: &mut File| file.rewind().map_err(|error| refused(&error.into()));
     rewind(&mut file)?;
     let mut unused = UnusedRecords::default();
@@ -276,7 +284,7 @@ fn check(mut file: File) -> Result<Checked, AskError> {
     });
     let manifest = checked.map_err(|error| refused(&error))?;
     rewind(&mut file)?;
-    Ok(Checked { file, manifest, unused, summary })
+    Ok(VerifiedArchive { file, manifest, unused, summary })
 }
 
 /// Reads a verified archive again and sends it in parts, without the tokens of hosts. Returns early if the receiver is closed.
@@ -292,6 +300,7 @@ fn read_parts(
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
     let is_membership =
         |record: &Record| matches!(record, Record::Access(AccessRow::Token(token)) if hosts::is_membership(token));
+
     let all = read(file, |entry| {
         let records = entry.records.into_iter().filter(|record| !is_membership(record));
         let records = records.map(|record| match record {

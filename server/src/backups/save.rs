@@ -20,7 +20,7 @@ use lictor_registry::{state::StateWithKeys, view::Contact};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{AHEAD, ArchiveService, MAX_SAVES, PIECE_LIMIT, blocking};
+use super::{ArchiveService, MAX_SAVES, PIECE_LIMIT, READ_AHEAD, blocking};
 
 /// Size of the pieces in which an archive is sent, in bytes.
 const PIECE_BYTES: usize = 64 << 10;
@@ -32,19 +32,21 @@ impl ArchiveService {
     pub async fn save(&self, options: SaveOptions) -> Result<Archive, AskError> {
         let busy =
             |_| AskError::Rejected(format!("this server is already saving {MAX_SAVES} snapshots; try again later"));
-        let place = self.saves.clone().try_acquire_owned().map_err(busy)?;
+        let permit = self.saves.clone().try_acquire_owned().map_err(busy)?;
         if !options.any_server {
             let index = self.consensus.read_index().await?;
             self.reader.reach(index).await;
         }
+
         let (known_leader, last) = self.consensus.contact();
         let contact = Contact { known_leader, last: last.unwrap_or(Duration::MAX) };
         let state = self.reader.base_with_keys();
         let manifest = self.manifest();
         let warnings = if options.for_consul { report_omissions(state.clone()).await? } else { Vec::new() };
-        let (sender, pieces) = mpsc::channel(AHEAD);
+
+        let (sender, pieces) = mpsc::channel(READ_AHEAD);
         let index = state.index();
-        tokio::task::spawn_blocking(move || save(&sender, manifest, &state, options.for_consul, place));
+        tokio::task::spawn_blocking(move || save(&sender, manifest, &state, options.for_consul, permit));
         Ok(Archive { index, contact, warnings, pieces: ByteStream::new(ReceiverStream::new(pieces)) })
     }
 }
@@ -71,22 +73,22 @@ fn save(
     manifest: Manifest,
     state: &StateWithKeys,
     for_consul: bool,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 ) {
-    let output = io::BufWriter::with_capacity(PIECE_BYTES, Channel { sender, begun: Instant::now(), bytes: 0 });
+    let output = io::BufWriter::with_capacity(PIECE_BYTES, ChannelWriter { sender, begun: Instant::now(), bytes: 0 });
     if let Err(error) = write(output, manifest, state, for_consul) {
         drop(sender.blocking_send(Err(BackendError::Failed(format!("cannot write the snapshot: {error}")))));
     }
 }
 
 /// Sends all written bytes to a channel. A slow receiver slows the writer down, down to [`BYTES_PER_SECOND`].
-struct Channel<'a> {
+struct ChannelWriter<'a> {
     sender: &'a mpsc::Sender<Result<Bytes, BackendError>>,
     begun: Instant,
     bytes: u64,
 }
 
-impl Write for Channel<'_> {
+impl Write for ChannelWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let sent = self.sender.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
         sent.map_err(|_| io::ErrorKind::BrokenPipe)?;

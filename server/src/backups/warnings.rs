@@ -36,7 +36,6 @@ pub struct ArchiveSummary {
 }
 
 impl ArchiveSummary {
-    /// Takes note of a record.
     pub fn add(&mut self, entry: &Entry) {
         for record in &entry.records {
             match record {
@@ -116,7 +115,7 @@ pub fn unparsable_policies(archived: &ArchiveSummary) -> Option<String> {
     })
 }
 
-/// Adds the way back to a warning.
+/// Adds instructions for undoing the restore to a warning.
 pub fn with_remedy(warning: &str, previous: Option<&PreviousArchive>) -> String {
     match previous {
         Some(previous) => format!("{warning}. To undo the restore, restore {previous}"),

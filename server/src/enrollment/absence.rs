@@ -24,8 +24,8 @@ use crate::raft::RaftNode;
 /// The time between two sweeps. A short limit shortens it.
 const PAUSE: Duration = Duration::from_secs(60);
 const MIN_PAUSE: Duration = Duration::from_millis(500);
-/// A leader acts only on what it has seen in this many sweeps in a row. So a reboot causes no write, and hosts have time to return
-/// after a restore or an outage of the whole cluster.
+/// A leader acts only on an absence in this many sweeps in a row. So a reboot causes no write, and hosts have time to
+/// return after a restore or an outage of the whole cluster.
 const SWEEPS: u32 = 10;
 
 /// Starts the task, unless it is switched off.

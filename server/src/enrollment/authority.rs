@@ -24,7 +24,7 @@ use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use time::OffsetDateTime;
 
 /// How long a certificate is valid. A sidecar renews it after half of this time.
-pub const LIFE: Duration = Duration::from_secs(72 * 3600);
+pub const LIFETIME: Duration = Duration::from_secs(72 * 3600);
 /// Tolerates clocks that are behind that of the server.
 const CLOCK_SKEW: Duration = Duration::from_secs(60);
 /// Separates this use of the secret from any other.
@@ -32,14 +32,14 @@ const PURPOSE: &[u8] = b"lictor: CA of sidecars' certificates, Ed25519";
 /// The encoding of an Ed25519 private key without its last 32 bytes, the key itself (RFC 8410, section 7).
 const ED25519_PKCS8: [u8; 16] = [0x30, 46, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 34, 4, 32];
 /// The length of an uncompressed point on P-256, and its first byte (SEC 1, section 2.3.3).
-const POINT: (usize, u8) = (65, 4);
+const POINT_BYTES: usize = 65;
+const POINT_PREFIX: u8 = 4;
 /// Limit on the additional names in a certificate, and on the additional addresses.
 const MAX_NAMES: usize = 64;
 
 /// What the CA certifies.
 #[derive(Clone, Debug, Default)]
 pub struct CertificateRequest {
-    /// The node's name.
     pub node: String,
     /// The node's public key, an uncompressed point on P-256.
     pub public_key: Vec<u8>,
@@ -49,7 +49,21 @@ pub struct CertificateRequest {
     pub ip_addresses: Vec<IpAddr>,
 }
 
-/// The CA.
+/// Why no certificate was issued.
+#[derive(Debug, thiserror::Error)]
+pub enum IssueError {
+    #[error("the public key is not a point on P-256")]
+    InvalidKey,
+    #[error("more than {MAX_NAMES} additional names or addresses")]
+    TooManyNames,
+    #[error("dns_san: {0:?} is in the cluster's domain, whose names identify nodes (remove it)")]
+    ReservedName(String),
+    #[error("dns_san: {0}")]
+    InvalidName(rcgen::Error),
+    #[error(transparent)]
+    Signing(rcgen::Error),
+}
+
 pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
@@ -61,9 +75,6 @@ pub struct CertificateAuthority {
 
 impl CertificateAuthority {
     /// Derives the CA from the servers' secret. All servers derive the same certificate.
-    ///
-    /// # Errors
-    /// The cryptographic library has failed.
     pub fn derive(secret: &str, names: &tls::Settings) -> Result<Self, rcgen::Error> {
         let prk = hkdf::Salt::new(hkdf::HKDF_SHA256, PURPOSE).extract(secret.as_bytes());
         let mut key = [0; ED25519_PKCS8.len() + 32];
@@ -81,10 +92,11 @@ impl CertificateAuthority {
         parameters.serial_number = Some(SerialNumber::from_slice(number));
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        // The CA is valid as long as the secret.
+        // The CA is valid until the secret changes.
         parameters.not_before = date_time_ymd(2020, 1, 1);
         parameters.not_after = date_time_ymd(2100, 1, 1);
         let certificate = parameters.self_signed(&key)?.der().clone();
+
         let client_name = format!("client.{}.{}", names.datacenter, names.domain);
         let fingerprint = tls::fingerprint(&certificate).to_vec().into();
         Ok(Self {
@@ -107,29 +119,18 @@ impl CertificateAuthority {
     }
 
     /// Issues a certificate that is valid from now on. Returns it with the time when it expires, in seconds since 1970.
-    ///
-    /// # Errors
-    /// The request is invalid: a message with the remedy.
-    pub fn issue(&self, request: CertificateRequest) -> Result<(CertificateDer<'static>, i64), String> {
+    pub fn issue(&self, request: CertificateRequest) -> Result<(CertificateDer<'static>, i64), IssueError> {
+        self.validate(&request)?;
         let CertificateRequest { node, public_key, dns_names, ip_addresses } = request;
-        if (public_key.len(), public_key.first()) != (POINT.0, Some(&POINT.1)) {
-            return Err("the public key is not a point on P-256".into());
-        }
-        if dns_names.len().max(ip_addresses.len()) > MAX_NAMES {
-            return Err(format!("more than {MAX_NAMES} additional names or addresses"));
-        }
-        if let Some(name) = dns_names.iter().find(|name| self.is_reserved(name)) {
-            return Err(format!(
-                "dns_san: {name:?} is in the cluster's domain, whose names identify nodes (remove it)"
-            ));
-        }
+
         let node_name = format!("{node}.{}", self.client_name).to_lowercase();
         let own = is_label(&node).then_some(node_name);
         let names: Vec<String> =
             [self.client_name.clone(), "localhost".into()].into_iter().chain(own).chain(dns_names).collect();
-        let mut parameters = CertificateParams::new(names).map_err(|error| format!("dns_san: {error}"))?;
+        let mut parameters = CertificateParams::new(names).map_err(IssueError::InvalidName)?;
         let loopback = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
         parameters.subject_alt_names.extend(loopback.into_iter().chain(ip_addresses).map(SanType::IpAddress));
+
         parameters.distinguished_name.push(DnType::CommonName, self.client_name.clone());
         // Servers count a host's connections by the subject. A node's name may be too long for it.
         let unit = hex(&digest::digest(&digest::SHA256, node.to_lowercase().as_bytes()).as_ref()[..16]);
@@ -137,12 +138,26 @@ impl CertificateAuthority {
         parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         parameters.use_authority_key_identifier_extension = true;
+
         let now = OffsetDateTime::now_utc();
         parameters.not_before = now - CLOCK_SKEW;
-        parameters.not_after = now + LIFE;
-        let certificate =
-            parameters.signed_by(&PublicKey(public_key), &self.issuer).map_err(|error| error.to_string())?;
-        Ok((certificate.der().clone(), (now + LIFE).unix_timestamp()))
+        parameters.not_after = now + LIFETIME;
+        let certificate = parameters.signed_by(&PublicKey(public_key), &self.issuer).map_err(IssueError::Signing)?;
+        Ok((certificate.der().clone(), (now + LIFETIME).unix_timestamp()))
+    }
+
+    fn validate(&self, request: &CertificateRequest) -> Result<(), IssueError> {
+        let CertificateRequest { public_key, dns_names, ip_addresses, .. } = request;
+        if public_key.len() != POINT_BYTES || public_key.first() != Some(&POINT_PREFIX) {
+            return Err(IssueError::InvalidKey);
+        }
+        if dns_names.len().max(ip_addresses.len()) > MAX_NAMES {
+            return Err(IssueError::TooManyNames);
+        }
+        match dns_names.iter().find(|name| self.is_reserved(name)) {
+            Some(name) => Err(IssueError::ReservedName(name.clone())),
+            None => Ok(()),
+        }
     }
 
     /// Whether a name is in the cluster's domain.
@@ -208,18 +223,18 @@ mod tests {
         let found: Vec<&str> = parsed.valid_dns_names().collect();
         assert_eq!(found, ["client.dc1.consul", "localhost", "host-a.client.dc1.consul", "web.example"]);
         let life = expires - OffsetDateTime::now_utc().unix_timestamp();
-        assert!((LIFE.as_secs() as i64 - 60..=LIFE.as_secs() as i64).contains(&life), "{life}");
+        assert!((LIFETIME.as_secs() as i64 - 60..=LIFETIME.as_secs() as i64).contains(&life), "{life}");
     }
 
     #[test]
     fn names_of_servers_are_refused() {
         let authority = CertificateAuthority::derive("a", &names()).unwrap();
         for name in ["server.dc1.consul", "SERVER.dc2.Consul.", "*.dc1.consul", "web.service.consul", "consul"] {
-            let error = authority.issue(request(&[name])).unwrap_err();
+            let error = authority.issue(request(&[name])).unwrap_err().to_string();
             assert!(error.contains(&format!("{name:?} is in the cluster's domain")), "{error}");
         }
         assert!(authority.issue(request(&["notconsul"])).is_ok());
         let without_key = CertificateRequest { public_key: vec![4; 64], ..request(&[]) };
-        assert!(authority.issue(without_key).unwrap_err().contains("not a point on P-256"));
+        assert!(authority.issue(without_key).unwrap_err().to_string().contains("not a point on P-256"));
     }
 }

@@ -1,7 +1,7 @@
 //! Issues certificates and settings to sidecars that request them before they join (`auto_encrypt` and `auto_config` in
 //! Consul). `authority` is the CA, and `trusted` the CAs whose certificates are accepted.
 //!
-//! A node gets a certificate if one of these holds:
+//! A node gets a certificate in any of these cases:
 //!
 //! - It has a valid introduction. Then it also gets the settings for joining: the gossip key and a token, for example.
 //! - It has a valid invitation. Then the settings also have a token for DNS, and the servers' `consul_version`.
@@ -57,11 +57,9 @@ const READY_LIMIT: Duration = Duration::from_secs(5);
 /// The pause before using the CA again if the TLS files are invalid.
 const RETRY: Duration = Duration::from_secs(10);
 
-/// The caller of a request.
 pub struct Caller {
     /// Whether the connection has a certificate of this datacenter.
     pub is_certified: bool,
-    /// The caller's token.
     pub credential: Credential,
 }
 
@@ -115,7 +113,7 @@ impl EnrollmentService {
         });
     }
 
-    async fn follow_secret(&self) -> Result<(), String> {
+    async fn follow_secret(&self) -> Result<(), rcgen::Error> {
         let mut trusted = TrustedAuthorities::default();
         let mut known_secret = None;
         let mut authority = None;
@@ -127,17 +125,21 @@ impl EnrollmentService {
             if secret != known_secret {
                 let text = secret.as_ref().and_then(Secret::text);
                 let derived = text.map(|text| CertificateAuthority::derive(text, &self.config.tls)).transpose();
-                authority = derived.map_err(|error| error.to_string())?.map(Arc::new);
+                authority = derived?.map(Arc::new);
                 known_secret = secret;
             }
+
             if trusted.update(authority.as_deref().map(CertificateAuthority::certificate), Instant::now()) {
                 let issued = Issued { client_authorities: trusted.certificates(), ..Issued::default() };
                 while let Err(error) = self.tls.set_issued(issued.clone()) {
                     tracing::error!(%error, "sidecars cannot get certificates while the TLS files are invalid; retrying");
                     tokio::time::sleep(RETRY).await;
                 }
-                authority.iter().for_each(|authority| _ = self.current.send_replace(Some(authority.clone())));
+                if let Some(authority) = &authority {
+                    self.current.send_replace(Some(authority.clone()));
+                }
             }
+
             let expiry = trusted.next_expiry();
             tokio::select! {
                 _ = self.reader.changed(&Topic::Access, index) => {}
@@ -167,11 +169,13 @@ impl EnrollmentService {
         let ready = tokio::time::timeout(READY_LIMIT, current.wait_for(Option::is_some)).await;
         let authority = ready.ok().and_then(Result::ok).and_then(|authority| authority.clone());
         let authority = authority.ok_or_else(|| AskError::Unsent("this server has no CA yet".into()))?;
+
         let ip_addresses = ip_addresses.iter().map(|text| text.parse()).collect::<Result<_, _>>();
         let ip_addresses = ip_addresses.map_err(|_| AskError::Rejected("ip_san: not an IP address".into()))?;
         let certified =
             CertificateRequest { node: node.clone(), public_key: public_key.to_vec(), dns_names, ip_addresses };
-        let (certificate, expires) = authority.issue(certified).map_err(AskError::Rejected)?;
+        let (certificate, expires) =
+            authority.issue(certified).map_err(|error| AskError::Rejected(error.to_string()))?;
 
         let settings = match admission {
             Some(admission) => Some(self.admit(&node, admission).await?),
@@ -247,7 +251,7 @@ impl EnrollmentService {
         self.tls.server_authorities_fingerprint()
     }
 
-    /// Whether the caller has the token that was issued to the agent of this node.
+    /// Whether the caller has the token issued to the agent of this node.
     fn is_host(&self, caller: &Caller, node: &str) -> bool {
         let state = self.reader.load();
         let token = HostToken::presented(&state, &caller.credential);

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::EnrollmentService;
 
 impl EnrollmentService {
-    /// The settings of an introduced host. One that is introduced again gets the same token.
+    /// The settings of an introduced host. A repeated introduction returns the same token.
     pub(super) async fn settings(&self, node: &str) -> Result<NodeSettings, AskError> {
         if !self.config.acl.settings.enabled {
             return Ok(self.common_settings());
@@ -56,7 +56,7 @@ impl EnrollmentService {
         has_majority.then(|| GossipAccess { keys: self.pool.own_keyring().reveal(), servers })
     }
 
-    /// Their gossip addresses.
+    /// The gossip addresses of the live servers.
     fn live_servers(&self) -> Vec<String> {
         let members = self.pool.members();
         let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);

@@ -21,7 +21,7 @@ impl Inner {
         if self.is_certified(request) {
             return Ok(());
         }
-        self.authorize_token_of(text(request, NODE), &shown(request)).await
+        self.authorize_token_of(metadata_value(request, NODE), &request_token(request)).await
     }
 
     /// Checks that the token can write this node.
@@ -43,10 +43,10 @@ impl Inner {
     }
 }
 
-pub(super) fn shown<T>(request: &Request<T>) -> Credential {
-    Credential::new(text(request, TOKEN))
+pub(super) fn request_token<T>(request: &Request<T>) -> Credential {
+    Credential::new(metadata_value(request, TOKEN))
 }
 
-fn text<'a, T>(request: &'a Request<T>, name: &str) -> &'a str {
+fn metadata_value<'a, T>(request: &'a Request<T>, name: &str) -> &'a str {
     request.metadata().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! Encoded parts, shared by all subscription streams. The first stream that sends a change of a service or a node compares
 //! the two states and encodes the difference. The other subscribers of that topic send the same bytes.
 //!
-//! The whole content of a topic takes much longer to encode, and a thousand sidecars may each need fifty at once. These
+//! The whole content of a topic takes much longer to encode, and a thousand sidecars may each need fifty of them. These
 //! parts are encoded in turn on half of the processors, so that Raft, gossip and requests keep running.
 
 use std::{
@@ -24,7 +24,7 @@ const MAX_PARTS: usize = 1024;
 /// The most bytes in the cache. The newest part is kept whatever its size.
 const MAX_BYTES: usize = 16 << 20;
 
-/// The messages of one part. None if nothing has changed.
+/// The messages of one part. Empty if nothing has changed.
 pub(super) type EncodedPart = Arc<[Bytes]>;
 
 /// Identifies a part. On one server, the index of a topic determines its content.
@@ -136,7 +136,7 @@ mod tests {
 
     use super::*;
 
-    static NOBODY: std::sync::LazyLock<Key> = std::sync::LazyLock::new(Key::default);
+    static NO_NODE: std::sync::LazyLock<Key> = std::sync::LazyLock::new(Key::default);
 
     fn web() -> Topic {
         Topic::Service(Key::new("web"))
@@ -160,17 +160,17 @@ mod tests {
         let unrelated = with_instance(&first, "db");
         let second = with_instance(&unrelated, "web");
         let third = with_instance(&second, "web");
-        let shared = cache.get_or_encode(&second, web(), &NOBODY, Some(&first));
-        assert!(Arc::ptr_eq(&shared, &cache.get_or_encode(&second, web(), &NOBODY, Some(&unrelated))));
+        let shared = cache.get_or_encode(&second, web(), &NO_NODE, Some(&first));
+        assert!(Arc::ptr_eq(&shared, &cache.get_or_encode(&second, web(), &NO_NODE, Some(&unrelated))));
         for (state, since) in [(&second, Some(&first)), (&third, Some(&first)), (&third, Some(&second)), (&third, None)]
         {
             let since = since.map(|state| &**state);
             assert_eq!(
-                *cache.get_or_encode(state, web(), &NOBODY, since),
+                *cache.get_or_encode(state, web(), &NO_NODE, since),
                 *encode_part(&state.part(&web(), since).unwrap())
             );
         }
-        assert!(cache.get_or_encode(&unrelated, web(), &NOBODY, Some(&first)).is_empty());
+        assert!(cache.get_or_encode(&unrelated, web(), &NO_NODE, Some(&first)).is_empty());
     }
 
     #[tokio::test(start_paused = true)]
@@ -178,7 +178,7 @@ mod tests {
         let cache = EncodedPartCache { whole_parts: Semaphore::new(0), ..EncodedPartCache::default() };
         let first = with_instance(&StateWithKeys::default(), "web");
         let second = with_instance(&first, "web");
-        let get = |since| timeout(Duration::from_secs(1), cache.get(&second, web(), &NOBODY, since));
+        let get = |since| timeout(Duration::from_secs(1), cache.get(&second, web(), &NO_NODE, since));
         assert!(get(Some(&first)).await.is_ok() && get(None).await.is_err());
         cache.whole_parts.add_permits(1);
         assert!(get(None).await.is_ok() && get(None).await.is_ok());
@@ -189,12 +189,13 @@ mod tests {
         let cache = EncodedPartCache::default();
         let state = with_instance(&StateWithKeys::default(), "web");
         let new_streams =
-            (0..100 * cache.first_parts.available_permits()).map(|_| cache.get_first(&state, web(), &NOBODY));
+            (0..100 * cache.first_parts.available_permits()).map(|_| cache.get_first(&state, web(), &NO_NODE));
         let mut new_streams: Vec<_> = new_streams.map(Box::pin).collect();
-        // All enter the queue, and only the first few go on.
+        // All enter the queue, and only the first few proceed.
         new_streams.iter_mut().for_each(|part| assert!(tokio::task::unconstrained(part).now_or_never().is_none()));
         let first = new_streams.len() / 100;
-        let both = async { tokio::join!(cache.get(&state, web(), &NOBODY, None), join_all(&mut new_streams[..first])) };
+        let both =
+            async { tokio::join!(cache.get(&state, web(), &NO_NODE, None), join_all(&mut new_streams[..first])) };
         assert!(timeout(Duration::from_secs(20), both).await.is_ok());
     }
 

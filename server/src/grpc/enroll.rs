@@ -18,7 +18,7 @@ impl Inner {
         if request.extensions().get::<Peer>().is_none_or(|peer| *peer == Peer::Plain) {
             return Err(Status::permission_denied("certificates are issued over TLS only"));
         }
-        let caller = Caller { is_certified: self.is_certified(&request), credential: access::shown(&request) };
+        let caller = Caller { is_certified: self.is_certified(&request), credential: access::request_token(&request) };
         let reply = match enrollment.enroll(request.into_inner(), &caller).await {
             Ok(enrolled) => Reply::Enrolled(enrolled),
             Err(AskError::NotLeader { leader }) => Reply::Leader(leader.unwrap_or_default()),

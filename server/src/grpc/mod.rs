@@ -108,13 +108,11 @@ pub struct ServerParts {
     pub executor: Arc<Executor>,
     /// Reaches the leader.
     pub backend: Arc<ServerBackend>,
-    /// The cluster's ID.
     pub cluster: OwnCluster,
     /// Issues the certificates of sidecars.
     pub enrollment: Option<Arc<EnrollmentService>>,
     /// Answers the HTTP requests that sidecars forward.
     pub interface: LocalInterface,
-    /// The view.
     pub reader: Reader,
     /// The changes of the view.
     pub fanout: Arc<Fanout>,
@@ -125,7 +123,7 @@ pub struct ServerParts {
 struct Inner {
     executor: Arc<Executor>,
     backend: Arc<dyn Backend>,
-    /// The same backend.
+    /// `backend` with its concrete type, which can relay requests to the leader.
     relay: Arc<ServerBackend>,
     cluster: OwnCluster,
     enrollment: Option<Arc<EnrollmentService>>,
@@ -135,10 +133,10 @@ struct Inner {
     pool: Option<Pool>,
     watchers: Arc<Watchers>,
     datacenter: String,
-    admissions: Pacer,
-    inits: Semaphore,
-    whole: encoded_state::EncodedStateCache,
-    parts: encoded_parts::EncodedPartCache,
+    stream_pacer: Pacer,
+    init_permits: Semaphore,
+    encoded_state: encoded_state::EncodedStateCache,
+    encoded_parts: encoded_parts::EncodedPartCache,
     tasks: Tasks,
 }
 
@@ -158,10 +156,10 @@ impl RegistryService {
             pool,
             watchers: Arc::new(Watchers::new(MAX_STREAMS)),
             datacenter: datacenter.to_owned(),
-            admissions: Pacer::new(),
-            inits: Semaphore::new(MAX_INITS),
-            whole: encoded_state::EncodedStateCache::default(),
-            parts: encoded_parts::EncodedPartCache::default(),
+            stream_pacer: Pacer::new(),
+            init_permits: Semaphore::new(MAX_INITS),
+            encoded_state: encoded_state::EncodedStateCache::default(),
+            encoded_parts: encoded_parts::EncodedPartCache::default(),
             tasks: tasks.clone(),
         };
         Self { inner: Arc::new(inner) }
@@ -190,9 +188,6 @@ pub fn server() -> Server {
 }
 
 /// Opens the RPC port.
-///
-/// # Errors
-/// If the address cannot be bound.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     peers::listen(address, UNACKNOWLEDGED_LIMIT)
 }
@@ -347,9 +342,9 @@ impl Registry for RegistryService {
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<WatchStream>, Status> {
-        let (shown, held) = self.inner.admit(&request, request.get_ref()).await?;
+        let (token, registration) = self.inner.admit(&request, request.get_ref()).await?;
         let beginning = self.inner.begin(request.get_ref()).await?;
-        Ok(Response::new(watch::start(self.inner.clone(), request.into_inner(), beginning, shown, held)))
+        Ok(Response::new(watch::start(self.inner.clone(), request.into_inner(), beginning, token, registration)))
     }
 
     async fn subscribe(
@@ -360,27 +355,29 @@ impl Registry for RegistryService {
         let first = timeout(subscribe::FIRST_REQUEST_LIMIT, requests.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no first message in time"))??.unwrap_or_default();
         let begin = first.begin.clone().unwrap_or_default();
+
         let request = Request::from_parts(metadata, extensions, ());
-        let (shown, held) = self.inner.admit(&request, &begin).await?;
+        let (token, registration) = self.inner.admit(&request, &begin).await?;
         let beginning = self.inner.begin(&begin).await?;
-        Ok(Response::new(subscribe::start(self.inner.clone(), first, beginning, requests, shown, held)?))
+        Ok(Response::new(subscribe::start(self.inner.clone(), first, beginning, requests, token, registration)?))
     }
 }
 
 impl Inner {
-    /// Admits the stream of a node that follows this server. Returns its place, and the token that must be checked again.
+    /// Admits the stream of a node that follows this server. Returns its token, for later checks, and its entry.
     async fn admit<T>(&self, caller: &Request<T>, begin: &WatchRequest) -> Result<(Credential, WatcherEntry), Status> {
-        let shown = access::shown(caller);
-        self.authorize_token_of(&begin.node, &shown).await?;
-        self.refuse(begin)?;
-        self.complete_rename(begin, &shown).await?;
-        let held = self.watchers.enter(&begin.node).map_err(metering::refusal)?;
-        self.admissions.wait(ConnectInfo::claimant(caller.extensions())).await;
+        let token = access::request_token(caller);
+        self.authorize_token_of(&begin.node, &token).await?;
+        self.check_watch_request(begin)?;
+        self.complete_rename(begin, &token).await?;
+
+        let registration = self.watchers.enter(&begin.node).map_err(metering::refusal)?;
+        self.stream_pacer.wait(ConnectInfo::claimant(caller.extensions())).await;
         Meter::of(caller.extensions()).release();
-        Ok((shown, held))
+        Ok((token, registration))
     }
 
-    fn refuse(&self, request: &WatchRequest) -> Result<(), Status> {
+    fn check_watch_request(&self, request: &WatchRequest) -> Result<(), Status> {
         if request.protocol_version != PROTOCOL_VERSION {
             let ours = PROTOCOL_VERSION;
             let theirs = request.protocol_version;

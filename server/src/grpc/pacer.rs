@@ -7,7 +7,7 @@ use lictor_net::limits::{Claimant, Turns};
 use tokio::time::{Instant, sleep};
 
 /// This many callers pause at the same time.
-const AT_ONCE: usize = 2;
+const CONCURRENT_TURNS: usize = 2;
 /// The pause on an idle server. It ends only after the tasks that are already queued.
 const PAUSE: Duration = Duration::from_millis(1);
 /// If it takes longer than this, the server is overloaded.
@@ -17,7 +17,7 @@ pub(super) struct Pacer(Turns);
 
 impl Pacer {
     pub fn new() -> Self {
-        Self(Turns::new(AT_ONCE, AT_ONCE))
+        Self(Turns::new(CONCURRENT_TURNS, CONCURRENT_TURNS))
     }
 
     /// Waits until the claimant's work may begin.
@@ -43,7 +43,7 @@ mod tests {
         for (stall, expected) in [(Duration::ZERO, 5 * PAUSE), (2 * LATE, 3 * LATE + 4 * PAUSE)] {
             let pacer = Pacer::new();
             let start = Instant::now();
-            let burst = (0..5 * AT_ONCE).map(|_| pacer.wait(Claimant::client(None)));
+            let burst = (0..5 * CONCURRENT_TURNS).map(|_| pacer.wait(Claimant::client(None)));
             join(join_all(burst), advance(stall)).await;
             assert_eq!(start.elapsed(), expected, "{stall:?}");
         }

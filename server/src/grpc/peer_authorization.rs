@@ -34,8 +34,8 @@ enum Callers {
     /// Servers and clients of this datacenter.
     Nodes,
     /// Servers and clients of this datacenter, and servers of other datacenters.
-    NodesAndFarServers,
-    /// The same as `Nodes`, and connections with TLS but without a certificate.
+    NodesAndRemoteServers,
+    /// Servers and clients of this datacenter, and connections with TLS but without a certificate.
     NodesAndAnonymous,
 }
 
@@ -44,8 +44,8 @@ const OPEN: [(&str, Callers); 14] = [
     ("/lictor.internal.v1.Registry/Write", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Barrier", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Describe", Callers::Nodes),
-    ("/lictor.internal.v1.Registry/Servers", Callers::NodesAndFarServers),
-    ("/lictor.internal.v1.Registry/Fetch", Callers::NodesAndFarServers),
+    ("/lictor.internal.v1.Registry/Servers", Callers::NodesAndRemoteServers),
+    ("/lictor.internal.v1.Registry/Fetch", Callers::NodesAndRemoteServers),
     ("/lictor.internal.v1.Registry/Renew", Callers::Nodes),
     ("/lictor.internal.v1.Registry/SaveArchive", Callers::Nodes),
     ("/lictor.internal.v1.Registry/RestoreArchive", Callers::Nodes),
@@ -63,14 +63,16 @@ impl Callers {
         OPEN.iter().find(|(open, _)| *open == method).map_or(Self::Servers, |(_, callers)| *callers)
     }
 
-    /// Checks whether the peer may call the method. `demanded` states whether certificates are required.
-    fn check_peer(self, peer: &Peer, demanded: bool, datacenter: &str) -> Result<(), TlsRejection> {
+    /// Checks whether the peer may call the method.
+    fn check_peer(self, peer: &Peer, requires_certificate: bool, datacenter: &str) -> Result<(), TlsRejection> {
         let admitted = match peer {
-            Peer::Plain if demanded => return Err(TlsRejection::Plain),
-            Peer::Anonymous if demanded && self != Self::NodesAndAnonymous => return Err(TlsRejection::NoCertificate),
+            Peer::Plain if requires_certificate => return Err(TlsRejection::Plain),
+            Peer::Anonymous if requires_certificate && self != Self::NodesAndAnonymous => {
+                return Err(TlsRejection::NoCertificate);
+            }
             Peer::Plain | Peer::Anonymous => true,
-            Peer::Unnamed => !demanded,
-            Peer::Server { .. } => peer.is_server_of(datacenter) || self == Self::NodesAndFarServers,
+            Peer::Unnamed => !requires_certificate,
+            Peer::Server { .. } => peer.is_server_of(datacenter) || self == Self::NodesAndRemoteServers,
             Peer::Client { .. } => peer.is_client_of(datacenter) && self != Self::Servers,
         };
         if admitted { Ok(()) } else { Err(TlsRejection::Role) }
@@ -89,7 +91,7 @@ fn count(method: &str) {
 pub struct PeerAuthorization<S> {
     service: S,
     /// `None` if the port has no TLS: every peer may call every method.
-    gate: Option<Arc<PeerPolicy>>,
+    policy: Option<Arc<PeerPolicy>>,
 }
 
 /// Decides which methods a peer may call.
@@ -101,7 +103,7 @@ pub(super) struct PeerPolicy {
 impl<S> PeerAuthorization<S> {
     /// Wraps a service of a server in this datacenter.
     pub fn new(service: S, tls: &Arc<Tls>, datacenter: &str) -> Self {
-        Self { service, gate: PeerPolicy::new(tls, datacenter) }
+        Self { service, policy: PeerPolicy::new(tls, datacenter) }
     }
 }
 
@@ -149,9 +151,9 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
-        if let Some(gate) = &self.gate {
+        if let Some(policy) = &self.policy {
             let peer = request.extensions().get::<ConnectInfo>().map(|info| info.seen.peer()).unwrap_or_default();
-            if let Err(status) = gate.check(request.uri().path(), &peer) {
+            if let Err(status) = policy.check(request.uri().path(), &peer) {
                 return Box::pin(async move { Ok(status.into_http()) });
             }
             request.extensions_mut().insert(peer);
@@ -182,7 +184,7 @@ mod tests {
         let none = [false; 6];
         let node = [false, false, false, true, true, false];
         let remote = [false, false, false, false, true, false];
-        for (peer, demanded, otherwise) in [
+        for (peer, requires_certificate, otherwise) in [
             (server("dc1"), all, all),
             (server("DC1"), all, all),
             (server("dc2"), remote, remote),
@@ -192,9 +194,10 @@ mod tests {
             (Peer::Anonymous, none, all),
             (Peer::Plain, none, all),
         ] {
-            let admitted =
-                |demanded| methods.map(|method| Callers::of(method).check_peer(&peer, demanded, "dc1").is_ok());
-            assert_eq!((admitted(true), admitted(false)), (demanded, otherwise), "{peer:?}");
+            let admitted = |requires_certificate| {
+                methods.map(|method| Callers::of(method).check_peer(&peer, requires_certificate, "dc1").is_ok())
+            };
+            assert_eq!((admitted(true), admitted(false)), (requires_certificate, otherwise), "{peer:?}");
         }
         assert_eq!(Callers::Nodes.check_peer(&Peer::Plain, true, "dc1"), Err(TlsRejection::Plain));
         assert_eq!(Callers::NodesAndAnonymous.check_peer(&Peer::Plain, true, "dc1"), Err(TlsRejection::Plain));

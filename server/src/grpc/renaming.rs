@@ -25,6 +25,7 @@ impl Inner {
         let (Some(pool), Ok(id)) = (&self.pool, Uuid::from_slice(&watcher.node_id)) else { return Ok(()) };
         let former = self.reader.load().node_by_id(id).map(|node| node.name.clone());
         let Some(former) = former.filter(|former| former.key() != Key::new(&watcher.node)) else { return Ok(()) };
+
         let authority = &self.executor.authority;
         let not_yet = || Status::resource_exhausted(format!("node {former} is being renamed"));
         match authority.authorize_node(by, &former).await {
@@ -32,12 +33,14 @@ impl Inner {
             Err(Denial::Unknown(_)) => return Err(not_yet()),
             Err(Denial::NotFound | Denial::Missing { .. }) => return Ok(()),
         }
+
         let members = pool.members();
         let holder = members.iter().find(|member| member.status == MemberStatus::Alive && tags::id(member) == Some(id));
         if Key::new(&holder.ok_or_else(not_yet)?.name) != Key::new(&watcher.node) {
             // Two hosts have this ID.
             return Ok(());
         }
+
         let rename = async {
             self.reader.reach(self.backend.barrier().await.ok()?).await;
             while let Some(command) = reconcile::rename_step(&watcher.node, id, &self.reader.base()) {

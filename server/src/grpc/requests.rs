@@ -16,7 +16,7 @@ use crate::execute::BatchBarrier;
 /// The sender of a request.
 pub(super) struct Caller {
     token: Credential,
-    /// Whether its request goes on to the leader.
+    /// Whether its request is relayed to the leader.
     is_relayed: bool,
 }
 
@@ -26,7 +26,7 @@ impl Inner {
     }
 
     pub(super) fn caller<T>(&self, request: &Request<T>) -> Caller {
-        Caller { token: access::shown(request), is_relayed: self.relays(request) }
+        Caller { token: access::request_token(request), is_relayed: self.relays(request) }
     }
 
     pub(super) async fn execute(
@@ -47,10 +47,10 @@ impl Inner {
         tokens: &[String],
         relays: bool,
     ) -> Vec<WriteOutcome> {
-        let by = |place: usize| Credential::new(tokens.get(place).map_or("", String::as_str));
+        let by = |position: usize| Credential::new(tokens.get(position).map_or("", String::as_str));
         let commands = commands.into_iter().map(decode).enumerate();
         if relays {
-            let relayed = commands.map(|(place, command)| self.relay_write(command, by(place)));
+            let relayed = commands.map(|(position, command)| self.relay_write(command, by(position)));
             return join_all(relayed).await.into_iter().map(outcome).collect();
         }
 
@@ -58,9 +58,9 @@ impl Inner {
         let mut admitted = Vec::with_capacity(commands.len());
         // The results of the commands that are not proposed.
         let mut decided = Vec::with_capacity(commands.len());
-        for (place, mut command) in commands {
+        for (position, mut command) in commands {
             let result = match &mut command {
-                Ok(command) => self.executor.admit(command, &by(place), &barrier).await.transpose(),
+                Ok(command) => self.executor.admit(command, &by(position), &barrier).await.transpose(),
                 Err(error) => Some(Err(error.clone())),
             };
             admitted.extend(command.ok().filter(|_| result.is_none()));

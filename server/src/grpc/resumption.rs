@@ -19,15 +19,14 @@ use super::Inner;
 /// How long this server may take to catch up. Shorter than the watcher's time limit.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
 
-/// How a stream begins.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Beginning {
+pub(super) struct StreamStart {
     pub resumption: Resumption,
     /// The lowest index that the stream may send a state for.
     pub floor: Index,
 }
 
-impl Beginning {
+impl StreamStart {
     /// Whether the indexes of the watcher's data mean the same here.
     pub fn trusts_indexes(self) -> bool {
         self.resumption == Resumption::Continued
@@ -36,7 +35,7 @@ impl Beginning {
 
 impl Inner {
     /// Compares the watcher's position with this server's lineage.
-    pub(super) async fn begin(&self, request: &WatchRequest) -> Result<Beginning, Status> {
+    pub(super) async fn begin(&self, request: &WatchRequest) -> Result<StreamStart, Status> {
         let index = Index(request.position.map_or(request.resume_index, |position| position.index));
         let resumption = match self.resumption(request, index) {
             Some(resumption) => resumption,
@@ -49,7 +48,7 @@ impl Inner {
                     .ok_or_else(behind)?
             }
         };
-        Ok(Beginning { resumption, floor: if resumption == Resumption::Diverged { Index(0) } else { index } })
+        Ok(StreamStart { resumption, floor: if resumption == Resumption::Diverged { Index(0) } else { index } })
     }
 
     /// `None` if the position is not in this server's lineage so far.

@@ -2,7 +2,7 @@
 //!
 //! One task serves a stream. It wakes when a subscribed topic changes, when the subscriber sends a request, and for
 //! heartbeats. For each changed topic, it sends the difference between the state that the subscriber has and the current
-//! one. So a subscriber that does not read costs nothing but its last state, and later gets all changes at once.
+//! one. So a subscriber that does not read costs nothing but its last state, and later gets all changes together.
 //!
 //! A subscriber that returns names the indexes of its copies, and gets only the changed topics. If its copies are of
 //! another lineage, it gets everything (`resumption`).
@@ -37,8 +37,8 @@ use tracing::{Instrument, debug, debug_span};
 
 use super::{
     Inner,
-    resumption::Beginning,
-    watch::{Ended, HEARTBEAT, next_heartbeat, send},
+    resumption::StreamStart,
+    watch::{HEARTBEAT, StreamEnd, next_heartbeat, send},
     watchers::WatcherEntry,
 };
 
@@ -51,7 +51,7 @@ const MAX_PREFIXES: usize = 256;
 /// A message is complete when it has at least this many bytes. Each stream keeps a buffer as large as its largest message.
 const MESSAGE_BYTES: usize = 16 << 10;
 /// The longest time between two messages with an index.
-const PROGRESS: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two heartbeats while a leader is known. It is longer than in a watch stream, because heartbeats are most
 /// of this stream's cost. It keeps `X-Consul-Lastcontact` below 2 s.
 const QUIET_HEARTBEAT: Duration = Duration::from_millis(1500);
@@ -69,7 +69,7 @@ pub type SubscribeStream = ReceiverStream<Result<SubscribeEvent, Status>>;
 pub(super) fn start(
     inner: Arc<Inner>,
     mut first: SubscribeRequest,
-    beginning: Beginning,
+    beginning: StreamStart,
     requests: Streaming<SubscribeRequest>,
     token: Credential,
     registration: WatcherEntry,
@@ -83,6 +83,7 @@ pub(super) fn start(
         first.common_index = 0;
         first.subscribe.iter_mut().for_each(|subscription| subscription.index = 0);
     }
+
     let mut subscriber = Subscriber {
         token,
         requests,
@@ -104,11 +105,12 @@ pub(super) fn start(
     };
     State::common_topics().for_each(|topic| subscriber.tracker.add(topic));
     subscriber.execute(&first)?;
+
     let task = async move {
         let _counted = WATCH_STREAMS.hold();
         if let Some(Err(ended)) = stopping.run_until_cancelled(subscriber.run()).await {
             debug!(%ended, "subscriptions ended");
-            if let Ended::Invalid(status) = ended {
+            if let StreamEnd::Invalid(status) = ended {
                 // The subscriber may have disconnected.
                 let _ = sender.send(Err(status)).await;
             }
@@ -129,14 +131,14 @@ struct Subscriber {
     sender: mpsc::Sender<Result<SubscribeEvent, Status>>,
     /// The subscribed topics, and those of the common tables.
     tracker: ChangeTracker,
-    /// The topics that were subscribed to after `sent`, with the index of the subscriber's copy; 0: it has none.
+    /// The topics subscribed to after `sent`, with the index of the subscriber's copy, or 0 without a copy.
     added: BTreeMap<Topic, Index>,
     /// The index of the subscriber's copy of the common tables, from an earlier stream.
     common_index: Index,
     prefixes: Vec<String>,
     /// Whether the subscriber can apply changes of a node. Release 0.1.0 needs the whole node each time.
     incremental_nodes: bool,
-    beginning: Beginning,
+    beginning: StreamStart,
     /// The state from which the subscriber has all subscribed topics.
     sent: Option<Arc<State>>,
     /// The last index in a message; 0 before the first one.
@@ -150,18 +152,20 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    async fn run(mut self) -> Result<std::convert::Infallible, Ended> {
+    async fn run(mut self) -> Result<std::convert::Infallible, StreamEnd> {
         let mut has_changes = false;
         loop {
             self.send_changes(mem::take(&mut has_changes)).await?;
+
             let next = if self.sent_index == Index(0) { Instant::now() + START_PAUSE } else { self.heartbeat_at };
+            let awaits_index = self.wanted_index > self.sent_index && self.sent_index > Index(0);
             tokio::select! {
                 request = self.requests.message() => match request {
                     Ok(Some(request)) => self.execute(&request)?,
-                    Ok(None) | Err(_) => return Err(Ended::Gone),
+                    Ok(None) | Err(_) => return Err(StreamEnd::Disconnected),
                 },
                 () = self.tracker.changed() => has_changes = true,
-                () = self.inner.reader.reach(self.wanted_index), if self.wanted_index > self.sent_index && self.sent_index > Index(0) => {}
+                () = self.inner.reader.reach(self.wanted_index), if awaits_index => {}
                 () = sleep_until(next) => {}
             }
         }
@@ -197,7 +201,7 @@ impl Subscriber {
         Ok(())
     }
 
-    /// Subscribes to new services with one of the prefixes.
+    /// Subscribes to new services with any of the prefixes.
     fn subscribe_by_prefix(&mut self, state: &State) -> Result<(), Status> {
         for prefix in mem::take(&mut self.prefixes) {
             for name in state.service_names_below(&prefix) {
@@ -209,16 +213,18 @@ impl Subscriber {
     }
 
     /// Sends the changes since the last call, and a heartbeat if it is due, or soon due and there are changes.
-    async fn send_changes(&mut self, has_changes: bool) -> Result<(), Ended> {
+    async fn send_changes(&mut self, has_changes: bool) -> Result<(), StreamEnd> {
         let state = self.inner.reader.base();
         let now = Instant::now();
         let has_caught_up = state.index() > Index(0) && state.index() >= self.beginning.floor;
         let mut event = SubscribeEvent::default();
+
         let advance = if has_changes { HEARTBEAT_ADVANCE } else { Duration::ZERO };
         if now + advance >= self.heartbeat_at || (has_caught_up && self.sent.is_none()) {
             event.heartbeat = Some(self.heartbeat().await?);
             self.subscribe_by_prefix(&state)?;
         }
+
         if has_caught_up {
             // After the last subscription, so that every change is either in this state or tracked.
             let (state, changed) = self.tracker.take();
@@ -233,15 +239,16 @@ impl Subscriber {
                 event.indexes = Some(state.indexes().into());
                 event.epoch = encode_epoch(state.position().epoch);
                 self.sent_index = state.index();
-                self.progress_at = now + PROGRESS;
+                self.progress_at = now + PROGRESS_INTERVAL;
             }
             self.sent = Some(state);
         }
+
         if event.heartbeat.is_some() || event.index > 0 { self.send(event).await } else { Ok(()) }
     }
 
     /// The heartbeat that is due. Fails if the subscriber's token is no longer valid.
-    async fn heartbeat(&mut self) -> Result<Heartbeat, Ended> {
+    async fn heartbeat(&mut self) -> Result<Heartbeat, StreamEnd> {
         self.inner.executor.authority.authorize_node(&self.token, &self.node).await?;
         let heartbeat = self.inner.heartbeat(self.beginning.resumption, self.sent.is_none());
         self.heartbeat_at = next_heartbeat(if heartbeat.known_leader { QUIET_HEARTBEAT } else { HEARTBEAT });
@@ -254,23 +261,25 @@ impl Subscriber {
         event: &mut SubscribeEvent,
         state: &State,
         mut changed: BTreeSet<Topic>,
-    ) -> Result<bool, Ended> {
+    ) -> Result<bool, StreamEnd> {
         let common = self.common_part(state).map(|part| encode_part(&part)).unwrap_or_default();
         let mut has_parts = !common.is_empty();
         self.add_part(event, &common).await?;
+
         let inner = self.inner.clone();
         let sent = self.sent.clone();
         let mut added = mem::take(&mut self.added);
         let node = Key::new(&self.node);
         changed.retain(|topic| topic.can_be_copied() && !added.contains_key(topic));
         added.retain(|topic, index| *index != state.index_of(topic));
+
         let changed = changed.into_iter().map(|topic| (topic, sent.as_deref()));
         for (topic, since) in changed.chain(added.into_keys().map(|topic| (topic, None))) {
             let needs_one_message = !self.incremental_nodes && matches!(topic, Topic::Node(_));
             let since = since.filter(|_| !needs_one_message);
             let part = match sent {
-                None => self.with_heartbeats(event, inner.parts.get_first(state, topic, &node)).await?,
-                Some(_) => self.with_heartbeats(event, inner.parts.get(state, topic, &node, since)).await?,
+                None => self.with_heartbeats(event, inner.encoded_parts.get_first(state, topic, &node)).await?,
+                Some(_) => self.with_heartbeats(event, inner.encoded_parts.get(state, topic, &node, since)).await?,
             };
             if needs_one_message && part.len() > 1 {
                 return Err(Status::out_of_range("a node is too large for one message: upgrade this sidecar").into());
@@ -282,7 +291,7 @@ impl Subscriber {
     }
 
     /// Adds the pieces of a part to a message. Sends the message first if it is full.
-    async fn add_part(&mut self, event: &mut SubscribeEvent, part: &[Bytes]) -> Result<(), Ended> {
+    async fn add_part(&mut self, event: &mut SubscribeEvent, part: &[Bytes]) -> Result<(), StreamEnd> {
         for piece in part {
             if event.parts.iter().map(Bytes::len).sum::<usize>() >= MESSAGE_BYTES {
                 self.send(mem::take(event)).await?;
@@ -297,7 +306,7 @@ impl Subscriber {
         &mut self,
         event: &mut SubscribeEvent,
         work: impl Future<Output = T>,
-    ) -> Result<T, Ended> {
+    ) -> Result<T, StreamEnd> {
         let mut work = pin!(work);
         loop {
             if let Ok(result) = timeout_at(self.heartbeat_at, &mut work).await {
@@ -305,8 +314,8 @@ impl Subscriber {
             }
             event.heartbeat = Some(self.heartbeat().await?);
             // Never wait for the subscriber here: `work` may hold a permit that other streams need.
-            if let Ok(place) = self.sender.try_reserve() {
-                place.send(Ok(self.with_request_count(mem::take(event))));
+            if let Ok(permit) = self.sender.try_reserve() {
+                permit.send(Ok(self.with_request_count(mem::take(event))));
             }
         }
     }
@@ -317,7 +326,7 @@ impl Subscriber {
         state.common_part(if has_all { Some(state) } else { self.sent.as_deref() }).map(Part::Common)
     }
 
-    async fn send(&mut self, event: SubscribeEvent) -> Result<(), Ended> {
+    async fn send(&mut self, event: SubscribeEvent) -> Result<(), StreamEnd> {
         send(&self.sender, Ok(self.with_request_count(event))).await
     }
 

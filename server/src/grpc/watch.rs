@@ -30,11 +30,11 @@ use tokio::{
     sync::mpsc,
     time::{Instant, timeout, timeout_at},
 };
-use tokio_stream::wrappers::WatchStream as News;
+use tokio_stream::wrappers;
 use tonic::Status;
 use tracing::{Instrument, debug, debug_span};
 
-use super::{Inner, resumption::Beginning, watchers::WatcherEntry};
+use super::{Inner, resumption::StreamStart, watchers::WatcherEntry};
 use crate::fanout::ChangesAfter;
 
 /// The time between two heartbeats.
@@ -61,12 +61,12 @@ pub struct WatchStream {
     /// Messages from the second task. The stream ends when that task ends.
     messages: mpsc::Receiver<Event>,
     /// Requests a whole state with at least this index from the second task.
-    wants: mpsc::Sender<Index>,
+    init_requests: mpsc::Sender<Index>,
     /// Notifications of new changes.
-    news: News<Index>,
+    newest_index: wrappers::WatchStream<Index>,
     /// The index up to which the watcher has everything. `None` while a whole state is being sent.
     cursor: Option<Index>,
-    /// Whether the first heartbeat, which says how the stream begins, has been sent.
+    /// Whether the first heartbeat, which reports how the stream begins, has been sent.
     has_begun: bool,
 }
 
@@ -97,7 +97,7 @@ impl WatchStream {
         loop {
             let Some(cursor) = self.cursor else { return Poll::Pending };
             // Read the notifications before the ring, so that a later change wakes this task again.
-            while let Poll::Ready(Some(_)) = self.news.poll_next_unpin(context) {}
+            while let Poll::Ready(Some(_)) = self.newest_index.poll_next_unpin(context) {}
             match self.inner.fanout.after(cursor, &self.node) {
                 ChangesAfter::Changes { encoded, last } => {
                     self.cursor = Some(last);
@@ -107,7 +107,7 @@ impl WatchStream {
                     self.cursor = None;
                     // The channel has room, because the previous request was answered. If the
                     // second task has ended, `messages` ends as well.
-                    let _ = self.wants.try_send(floor);
+                    let _ = self.init_requests.try_send(floor);
                 }
                 ChangesAfter::Nothing => return Poll::Pending,
             }
@@ -119,46 +119,54 @@ impl WatchStream {
 pub(super) fn start(
     inner: Arc<Inner>,
     request: WatchRequest,
-    beginning: Beginning,
-    shown: Credential,
-    held: WatcherEntry,
+    beginning: StreamStart,
+    token: Credential,
+    registration: WatcherEntry,
 ) -> WatchStream {
     let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
-    let (wants, wanted) = mpsc::channel(1);
+    let (init_requests, init_receiver) = mpsc::channel(1);
     let stopping = inner.tasks.stopping();
-    let tasks = inner.tasks.clone();
     let span = debug_span!("watch", node = request.node, resume = request.resume_index);
+
     let cursor = Some(Index(request.resume_index)).filter(|index| *index > Index(0) && beginning.trusts_indexes());
     if cursor.is_none() {
         // The empty channel has room for one request.
-        let _ = wants.try_send(beginning.floor);
+        let _ = init_requests.try_send(beginning.floor);
     }
+
     let key = Key::new(&request.node);
-    let node = request.node;
-    let resumption = beginning.resumption;
-    let beat = Instant::now();
-    let beside = HeartbeatTask { inner: inner.clone(), node, shown, resumption, sender, wanted, beat, is_first: true };
-    let life = async move {
+    let heartbeats = HeartbeatTask {
+        inner: inner.clone(),
+        node: request.node,
+        token,
+        resumption: beginning.resumption,
+        sender,
+        init_requests: init_receiver,
+        heartbeat_at: Instant::now(),
+        is_first: true,
+    };
+    let task = async move {
         let _counted = WATCH_STREAMS.hold();
-        if let Some(Err(ended)) = stopping.run_until_cancelled(beside.run()).await {
+        if let Some(Err(ended)) = stopping.run_until_cancelled(heartbeats.run()).await {
             debug!(%ended, "watch stream ended");
         }
-        drop(held);
+        drop(registration);
     };
-    tasks.spawn_short(life.instrument(span));
-    let news = News::new(inner.fanout.newest());
-    WatchStream { inner, node: key, messages, wants, news, cursor, has_begun: false }
+    inner.tasks.spawn_short(task.instrument(span));
+
+    let newest_index = wrappers::WatchStream::new(inner.fanout.newest());
+    WatchStream { inner, node: key, messages, init_requests, newest_index, cursor, has_begun: false }
 }
 
 /// Why a watch stream ended.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Ended {
+pub(super) enum StreamEnd {
     #[error("the watcher disconnected")]
-    Gone,
+    Disconnected,
     #[error("the watcher did not read for too long")]
     Stalled,
     #[error("cannot encode the state")]
-    NoRecords,
+    EncodingFailed,
     #[error("the watcher's token is no longer valid: {0}")]
     Revoked(#[from] Denial),
     #[error("the watcher sent an invalid request: {0}")]
@@ -166,9 +174,9 @@ pub(super) enum Ended {
 }
 
 /// Sends a message to the connection, which must accept it within [`STALL_LIMIT`].
-pub(super) async fn send<E>(sender: &mpsc::Sender<E>, event: E) -> Result<(), Ended> {
+pub(super) async fn send<E>(sender: &mpsc::Sender<E>, event: E) -> Result<(), StreamEnd> {
     let sent = timeout(STALL_LIMIT, sender.send(event)).await;
-    sent.map_err(|_| Ended::Stalled)?.map_err(|_| Ended::Gone)
+    sent.map_err(|_| StreamEnd::Stalled)?.map_err(|_| StreamEnd::Disconnected)
 }
 
 /// The second task of a watch stream, which sends heartbeats and whole states.
@@ -176,75 +184,77 @@ struct HeartbeatTask {
     inner: Arc<Inner>,
     /// The watcher's node, and its token.
     node: String,
-    shown: Credential,
+    token: Credential,
     resumption: Resumption,
     sender: mpsc::Sender<Event>,
     /// Requests for a whole state with at least this index.
-    wanted: mpsc::Receiver<Index>,
+    init_requests: mpsc::Receiver<Index>,
     /// The time of the next heartbeat.
-    beat: Instant,
+    heartbeat_at: Instant,
     /// Whether that is the first one.
     is_first: bool,
 }
 
 impl HeartbeatTask {
-    async fn run(mut self) -> Result<std::convert::Infallible, Ended> {
+    async fn run(mut self) -> Result<std::convert::Infallible, StreamEnd> {
         loop {
-            self.beat_if_due().await?;
-            match timeout_at(self.beat, self.wanted.recv()).await {
+            self.send_heartbeat_if_due().await?;
+            match timeout_at(self.heartbeat_at, self.init_requests.recv()).await {
                 Err(_) => {}
                 Ok(Some(floor)) => self.init(floor).await?,
-                Ok(None) => return Err(Ended::Gone),
+                Ok(None) => return Err(StreamEnd::Disconnected),
             }
         }
     }
 
     /// Sends the whole state with at least index `floor`.
-    async fn init(&mut self, floor: Index) -> Result<(), Ended> {
+    async fn init(&mut self, floor: Index) -> Result<(), StreamEnd> {
         let inner = self.inner.clone();
-        let turn = loop {
+        let permit = loop {
             // Waiting for other streams can take long. Continue to send heartbeats.
-            match timeout_at(self.beat, inner.inits.acquire()).await {
-                Ok(turn) => break turn,
-                Err(_) => self.beat_if_due().await?,
+            match timeout_at(self.heartbeat_at, inner.init_permits.acquire()).await {
+                Ok(permit) => break permit,
+                Err(_) => self.send_heartbeat_if_due().await?,
             }
         };
-        while timeout_at(self.beat, inner.reader.reach(floor)).await.is_err() {
-            self.beat_if_due().await?;
+        while timeout_at(self.heartbeat_at, inner.reader.reach(floor)).await.is_err() {
+            self.send_heartbeat_if_due().await?;
         }
+
         let sent = timeout(INIT_LIMIT, self.send_state(floor)).await;
-        drop(turn);
-        sent.map_err(|_| Ended::Stalled)?
+        drop(permit);
+        sent.map_err(|_| StreamEnd::Stalled)?
     }
 
-    async fn send_state(&mut self, floor: Index) -> Result<(), Ended> {
+    async fn send_state(&mut self, floor: Index) -> Result<(), StreamEnd> {
         // A state older than the view is sufficient if the ring still contains the changes after it.
         let least = self.inner.fanout.floor().max(floor);
-        let whole = self.inner.whole.get(&self.inner.reader, least).await.ok_or(Ended::NoRecords)?;
+        let whole = self.inner.encoded_state.get(&self.inner.reader, least).await.ok_or(StreamEnd::EncodingFailed)?;
         // A restored state may lack the host's tokens. Its former copy still answers its lookups.
-        self.inner.executor.authority.authorize_node(&self.shown, &self.node).await?;
+        self.inner.executor.authority.authorize_node(&self.token, &self.node).await?;
+
         debug!(index = whole.index.0, messages = whole.pieces.len(), "sending the whole state");
         self.send(Event::InitBegin(InitBegin {})).await?;
         for piece in whole.pieces.iter().chain(&whole.private_pieces(&Key::new(&self.node))) {
             self.send(Event::Records(Records { records: piece.clone() })).await?;
-            self.beat_if_due().await?;
+            self.send_heartbeat_if_due().await?;
         }
         self.send(Event::InitDone(InitDone { index: whole.index.0 })).await?;
         Ok(())
     }
 
-    async fn beat_if_due(&mut self) -> Result<(), Ended> {
-        if Instant::now() < self.beat {
+    async fn send_heartbeat_if_due(&mut self) -> Result<(), StreamEnd> {
+        if Instant::now() < self.heartbeat_at {
             return Ok(());
         }
-        self.inner.executor.authority.authorize_node(&self.shown, &self.node).await?;
+        self.inner.executor.authority.authorize_node(&self.token, &self.node).await?;
         let heartbeat = self.inner.heartbeat(self.resumption, std::mem::take(&mut self.is_first));
         self.send(Event::Heartbeat(heartbeat)).await?;
-        self.beat = next_heartbeat(HEARTBEAT);
+        self.heartbeat_at = next_heartbeat(HEARTBEAT);
         Ok(())
     }
 
-    async fn send(&self, event: Event) -> Result<(), Ended> {
+    async fn send(&self, event: Event) -> Result<(), StreamEnd> {
         send(&self.sender, event).await
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 #[derive(Debug)]
 pub struct Watchers {
     streams: Mutex<HashMap<Key, usize>>,
-    places: Capacity,
+    capacity: Capacity,
 }
 
 /// A watch stream's entry, removed on drop.
@@ -19,12 +19,12 @@ pub struct Watchers {
 pub(super) struct WatcherEntry {
     watchers: Arc<Watchers>,
     node: Key,
-    _place: Lease,
+    _lease: Lease,
 }
 
 impl Watchers {
     pub(super) fn new(max_streams: usize) -> Self {
-        Self { streams: Mutex::default(), places: Capacity::new(ExceededLimit::RpcStreams, max_streams, max_streams) }
+        Self { streams: Mutex::default(), capacity: Capacity::new(ExceededLimit::RpcStreams, max_streams, max_streams) }
     }
 
     /// Whether `node` holds a stream here.
@@ -45,9 +45,9 @@ impl Watchers {
     /// Registers a stream of `node`. Each node has a share.
     pub(super) fn enter(self: &Arc<Self>, node: &str) -> Result<WatcherEntry, Exhausted> {
         let node = Key::new(node);
-        let place = self.places.take(Claimant::AGENT.part(&node), 1)?;
+        let lease = self.capacity.take(Claimant::AGENT.part(&node), 1)?;
         *self.streams().entry(node.clone()).or_default() += 1;
-        Ok(WatcherEntry { watchers: self.clone(), node, _place: place })
+        Ok(WatcherEntry { watchers: self.clone(), node, _lease: lease })
     }
 
     fn streams(&self) -> MutexGuard<'_, HashMap<Key, usize>> {

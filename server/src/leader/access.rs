@@ -13,7 +13,7 @@ use lictor_registry::{
 use uuid::Uuid;
 
 /// The most expired tokens that one command deletes.
-const EXPIRED_AT_ONCE: usize = 256;
+const MAX_EXPIRED_PER_COMMAND: usize = 256;
 
 /// The necessary commands. Without access control, only servers that issue certificates need their common secret.
 pub fn commands(state: &State, acl: &Acl, issues_certificates: bool, now: Time) -> Vec<Command> {
@@ -25,7 +25,7 @@ pub fn commands(state: &State, acl: &Acl, issues_certificates: bool, now: Time) 
 }
 
 /// Creates the token of `initial_dns`. It must precede the servers' secret, whose absence marks a new or restored registry.
-/// A restore decides by itself whether the token stays (`backups/initial_tokens.rs`).
+/// After a restore, `backups/initial_tokens.rs` decides whether the token stays.
 fn dns_token(state: &State, acl: &Acl) -> Option<AccessCommand> {
     let secret = Secret::new(acl.initial_dns.expose());
     let has_restored_tokens = state.restored() > Index(0) && state.access_token(ANONYMOUS).is_some();
@@ -62,7 +62,7 @@ fn initialise(state: &State, acl: &Acl) -> Option<AccessCommand> {
 fn expire(state: &State, now: Time) -> Option<AccessCommand> {
     let expired = state.access_tokens().filter(|token| !token.is_valid_at(now));
     let gone: Vec<AccessRow> =
-        expired.take(EXPIRED_AT_ONCE).map(|token| AccessRow::TokenGone(token.accessor)).collect();
+        expired.take(MAX_EXPIRED_PER_COMMAND).map(|token| AccessRow::TokenGone(token.accessor)).collect();
     (!gone.is_empty()).then_some(AccessCommand::Remove(gone))
 }
 

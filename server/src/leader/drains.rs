@@ -10,14 +10,12 @@ use lictor_registry::{
 
 use crate::raft::RaftNode;
 
-/// The time between two looks at the drains.
-const PAUSE: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Starts the task.
 pub fn start(raft: RaftNode, reader: Reader, tasks: &Tasks) {
     tasks.spawn_loop("expiry of drains", async move {
         loop {
-            next_tick(PAUSE).await;
+            next_tick(CHECK_INTERVAL).await;
             let now = Time::now();
             if raft.is_leader()
                 && reader.base().drains().any(|drain| drain.until <= now)

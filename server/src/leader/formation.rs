@@ -74,9 +74,6 @@ impl Agreement {
     }
 
     /// Loads the set from a data directory, if there is one.
-    ///
-    /// # Errors
-    /// If the file exists and cannot be read.
     pub fn load(data_dir: &Path) -> io::Result<Option<Self>> {
         match fs::read(file(data_dir)) {
             Ok(text) => serde_json::from_slice(&text).map(Some).map_err(io::Error::other),
@@ -86,9 +83,6 @@ impl Agreement {
     }
 
     /// Stores the set durably.
-    ///
-    /// # Errors
-    /// If the data directory cannot be written.
     pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         durable_files::replace(&file(data_dir), serde_json::to_vec_pretty(self)?)
     }
@@ -105,6 +99,7 @@ pub fn next(raft_id: u64, expect: usize, agreed: Option<&Agreement>, members: &[
     if servers.iter().any(|server| server.formed && !is_of_the_set(&server.raft_id)) {
         return Step::Wait;
     }
+
     let Some(agreement) = agreed else {
         if expect == 0 {
             return proposed(raft_id, &servers).map_or(Step::Wait, Step::Agree);
@@ -113,6 +108,7 @@ pub fn next(raft_id: u64, expect: usize, agreed: Option<&Agreement>, members: &[
         let complete = set.len() == expect && set.contains_key(&raft_id);
         return if complete { Step::Agree(Agreement { servers: set }) } else { Step::Wait };
     };
+
     let digest = agreement.digest();
     let has_agreed = |id: &u64| *id == raft_id || servers.iter().any(|s| s.raft_id == *id && s.agreed == digest);
     if agreement.servers.keys().all(has_agreed) { Step::Initialise(agreement.servers.clone()) } else { Step::Wait }
@@ -136,7 +132,7 @@ fn proposed(raft_id: u64, servers: &[Candidate]) -> Option<Agreement> {
         let sets =
             (0_u32..1 << candidates.len()).filter(|set| usize::try_from(set.count_ones()) == Ok(proposing.expect));
         let mut sets = sets.map(|set| {
-            let chosen = candidates.iter().enumerate().filter(|(place, _)| set & (1 << place) != 0);
+            let chosen = candidates.iter().enumerate().filter(|(bit, _)| set & (1 << bit) != 0);
             Agreement { servers: chosen.map(|(_, server)| server.entry()).collect() }
         });
         sets.find(|set| set.servers.contains_key(&raft_id) && set.digest() == proposing.agreed)
@@ -273,9 +269,9 @@ mod tests {
         // A later server is not in the set, even if its ID is lower.
         members.push(server(1, 0, &[]));
         assert_eq!(next(1, 0, None, &members, DC), Step::Wait);
-        for (place, id) in [(1, 2), (2, 4)] {
+        for (bit, id) in [(1, 2), (2, 4)] {
             assert_eq!(next(id, 0, None, &members, DC), Step::Agree(agreed.clone()), "{id}");
-            members[place].tags.insert(AGREED.into(), agreed.digest());
+            members[bit].tags.insert(AGREED.into(), agreed.digest());
         }
         for (id, expect) in [(7, 3), (2, 0), (4, 0)] {
             let initialise = Step::Initialise(agreed.servers().clone());

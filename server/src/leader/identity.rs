@@ -1,13 +1,12 @@
 //! The leader's duties for the identity of the cluster: it creates the ID, and adds no server of another cluster.
 
-use lictor_acl::Credential;
 use lictor_backend::{ServerReport, ServersReport, forward::AskError};
 use lictor_base::cluster::{ClusterId, OtherCluster};
 use lictor_gossip::{Member, tags};
-use lictor_proto::client::Client;
 use lictor_registry::{command::Command, level::ClusterLevel, state::State};
 use lictor_telemetry::refusals::{self, Protocol};
 
+use super::Duties;
 use crate::raft::ServerInfo;
 
 /// The command that gives the cluster its ID, and with it level 2, once all servers support that. For a silent server, its tag
@@ -23,43 +22,43 @@ pub fn command(state: &State, own: Option<ClusterId>, report: &ServersReport, me
     is_due.then(|| Command::Identify(own.unwrap_or_else(ClusterId::random)))
 }
 
-/// Whether a server at `rpc` may be added to these `servers`: it is in no cluster yet, or in this one. Then one of them
-/// must be among its voters: the IDs do not tell a server of 0.1.0 apart, or a copy recovered by `peers.json`. Reports a
-/// refusal.
-pub async fn may_add(
-    (member, rpc): (&Member, &str),
-    (own, servers): (Option<ClusterId>, &[ServerInfo]),
-    client: &Client,
-    by: &Credential,
-) -> bool {
-    let refuse = |reason: &dyn std::fmt::Display| {
-        refusals::report(Protocol::Raft, rpc, reason);
-        false
-    };
-    let theirs = tags::cluster(member);
-    if let Err(other) = OtherCluster::check(own, theirs) {
-        return refuse(&other);
-    }
-    // Release 0.1.0 would be added to a cluster of level 2, and show its level only with its first response.
-    if own.is_some() && !member.tags.contains_key(tags::CLUSTER) {
-        let reason = format!("server {} runs an earlier version than all others; upgrade it", member.name);
-        refusals::report_too_old(rpc, reason);
-        return false;
-    }
-    if !member.tags.contains_key(tags::FORMED) {
-        return true;
-    }
-    let remedy = "check the join addresses, or move its data directory aside";
-    let report = match client.servers(rpc, true, by).await {
-        Ok(report) => report,
-        // It may lack the servers' current secret, and has no leader to ask about it.
-        Err(AskError::Denied(..) | AskError::Rejected(_)) if own.zip(theirs).is_some() => return true,
-        Err(error) => {
-            return refuse(&format_args!("server {} does not say its cluster ({error}); {remedy}", member.name));
+impl Duties {
+    /// Whether the member at `rpc` may be added to these `servers`: it is in no cluster yet, or in this one. In the
+    /// second case, its voters must overlap with `servers`, because the cluster ID does not distinguish a server of
+    /// 0.1.0, or a copy recovered by `peers.json`. Reports a refusal.
+    pub(super) async fn may_add(&self, member: &Member, rpc: &str, servers: &[ServerInfo]) -> bool {
+        let refuse = |reason: &dyn std::fmt::Display| {
+            refusals::report(Protocol::Raft, rpc, reason);
+            false
+        };
+
+        let own = self.cluster.get();
+        let theirs = tags::cluster(member);
+        if let Err(other) = OtherCluster::check(own, theirs) {
+            return refuse(&other);
         }
-    };
-    let is_ours = |id| servers.iter().any(|server| server.address.node_id == id);
-    report.servers.is_empty()
-        || report.servers.iter().any(|server| server.voter && is_ours(server.node_id))
-        || refuse(&format_args!("server {} belongs to a cluster of other servers; {remedy}", member.name))
+        // Release 0.1.0 would be added to a cluster of level 2, and show its level only with its first response.
+        if own.is_some() && !member.tags.contains_key(tags::CLUSTER) {
+            let reason = format!("server {} runs an earlier version than all others; upgrade it", member.name);
+            refusals::report_too_old(rpc, reason);
+            return false;
+        }
+        if !member.tags.contains_key(tags::FORMED) {
+            return true;
+        }
+
+        let remedy = "check the join addresses, or move its data directory aside";
+        let report = match self.client.servers(rpc, true, &self.authority.own_credential()).await {
+            Ok(report) => report,
+            // It may lack the servers' current secret, and has no leader to ask about it.
+            Err(AskError::Denied(..) | AskError::Rejected(_)) if own.zip(theirs).is_some() => return true,
+            Err(error) => {
+                return refuse(&format_args!("server {} does not say its cluster ({error}); {remedy}", member.name));
+            }
+        };
+        let is_ours = |id| servers.iter().any(|server| server.address.node_id == id);
+        report.servers.is_empty()
+            || report.servers.iter().any(|server| server.voter && is_ours(server.node_id))
+            || refuse(&format_args!("server {} belongs to a cluster of other servers; {remedy}", member.name))
+    }
 }

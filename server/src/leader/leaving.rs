@@ -17,15 +17,23 @@ const LIMIT: Duration = Duration::from_secs(8);
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Returns once the removal of this server is committed, or at once if there is no other voter.
-///
-/// # Errors
-/// It was not committed in time, with the remedy.
-pub async fn wait_for_removal(raft: &RaftNode, node_id: Uuid, client: &Client, by: &Credential) -> Result<(), String> {
-    let others = raft.servers().into_iter().filter(|server| server.voter && server.raft_id != raft.id());
-    let others: Vec<String> = others.map(|server| server.address.rpc).collect();
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this server has left the pool and stops, but no leader has confirmed its removal within {LIMIT:?}: if the \
+     others have no leader, start it again; otherwise check `operator raft list-peers`"
+)]
+pub struct UnconfirmedRemoval;
+
+/// Returns once the removal of this server is committed, or immediately if there is no other voter.
+pub async fn wait_for_removal(
+    raft: &RaftNode,
+    node_id: Uuid,
+    client: &Client,
+    by: &Credential,
+) -> Result<(), UnconfirmedRemoval> {
+    let others = raft.other_voters();
     let removed = async {
-        // The leader is one of them, unless this server still leads.
+        // The leader is among them, unless this server still leads.
         for server in others.iter().cycle() {
             if raft.is_leader() {
                 drop(raft.transfer_leadership(None).await);
@@ -36,12 +44,7 @@ pub async fn wait_for_removal(raft: &RaftNode, node_id: Uuid, client: &Client, b
             sleep(PAUSE).await;
         }
     };
-    timeout(LIMIT, removed).await.map_err(|_| {
-        format!(
-            "this server has left the pool and stops, but no leader has confirmed its removal within {LIMIT:?}: if the \
-             others have no leader, start it again; otherwise check `operator raft list-peers`"
-        )
-    })
+    timeout(LIMIT, removed).await.map_err(|_| UnconfirmedRemoval)
 }
 
 /// Whether `server` leads, and has committed a set of servers without this one.

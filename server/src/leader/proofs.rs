@@ -15,13 +15,13 @@ use super::formation;
 use crate::raft::{RaftNode, ServerAddress, ServerInfo};
 
 /// The most claims that one pass verifies.
-const AT_ONCE: usize = 32;
+const MAX_CLAIMS_PER_PASS: usize = 32;
 /// The time before a claim is verified again after a failure. It grows until the claim is logged.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A claim is logged once, at this failure. A server that has just stopped fails a few times.
 const LOGGED_FAILURE: u32 = 4;
 
-/// What a member says about itself.
+/// The identity of a server according to a member's tags.
 #[derive(Clone, PartialEq, Eq)]
 struct Claim {
     /// `None` during the first moments of a server.
@@ -34,7 +34,7 @@ enum Verdict {
     Failed { at: Instant, failures: u32 },
 }
 
-/// What this server has found out about the claims of the members.
+/// The results of verifying the members' claims.
 pub struct Proofs {
     raft: RaftNode,
     own: Claim,
@@ -49,38 +49,39 @@ impl Proofs {
         Self { raft, own, datacenter, verdicts: HashMap::new() }
     }
 
-    /// Verifies the open claims of running members, the longest waiting first. Returns whether any remains open.
+    /// Verifies the claims of running members, the longest waiting first. Returns whether any remains unproven.
     pub async fn verify(&mut self, members: &[Member]) -> bool {
         let claims: HashMap<&String, Claim> =
             members.iter().filter_map(|member| Some((&member.name, self.claim(member)?))).collect();
         self.verdicts.retain(|name, (claim, _)| claims.get(name) == Some(claim));
 
-        let mut due: Vec<_> = self.open(members).map(|member| (self.last_failure(member), &member.name)).collect();
+        let mut due: Vec<_> = self.unproven(members).map(|member| (self.last_failure(member), &member.name)).collect();
         due.retain(|(failure, _)| {
             failure.is_none_or(|(at, failures)| at.elapsed() >= RETRY_PAUSE * failures.min(LOGGED_FAILURE))
         });
         due.sort();
-        let attempts = due.into_iter().take(AT_ONCE).map(|(failure, name)| {
+
+        let attempts = due.into_iter().take(MAX_CLAIMS_PER_PASS).map(|(failure, name)| {
             self.attempt(name.clone(), claims[name].clone(), failure.map_or(0, |(_, failures)| failures))
         });
         let verdicts = join_all(attempts).await;
         self.verdicts.extend(verdicts);
-        self.open(members).next().is_some()
+        self.unproven(members).next().is_some()
     }
 
-    /// The members, of which those without a proof have lost the role of a server.
-    pub fn vouched(&self, members: Vec<Member>) -> Vec<Member> {
-        self.changing_unproven(members, |member| {
+    /// Removes the tags of a server from the members without a proof.
+    pub fn demote_unproven(&self, members: Vec<Member>) -> Vec<Member> {
+        self.change_unproven(members, |member| {
             tags::demote(member);
             member.tags.remove(formation::RAFT_ID);
         })
     }
 
     /// The members for the formation of a cluster; `None` until each claim has been tried. A member without a proof is no candidate,
-    /// but its word is enough to prevent a second cluster.
+    /// but its claim is enough to prevent a second cluster.
     pub fn for_formation(&self, members: Vec<Member>) -> Option<Vec<Member>> {
-        let are_tried = self.open(&members).all(|member| self.last_failure(member).is_some());
-        are_tried.then(|| self.changing_unproven(members, |member| member.status = MemberStatus::Failed))
+        let are_tried = self.unproven(&members).all(|member| self.last_failure(member).is_some());
+        are_tried.then(|| self.change_unproven(members, |member| member.status = MemberStatus::Failed))
     }
 
     async fn attempt(&self, name: String, claim: Claim, earlier_failures: u32) -> (String, (Claim, Verdict)) {
@@ -96,30 +97,33 @@ impl Proofs {
         (name, (claim, Verdict::Failed { at: Instant::now(), failures }))
     }
 
-    fn changing_unproven(&self, mut members: Vec<Member>, change: impl Fn(&mut Member)) -> Vec<Member> {
+    fn change_unproven(&self, mut members: Vec<Member>, change: impl Fn(&mut Member)) -> Vec<Member> {
         let servers = self.raft.servers();
-        members.iter_mut().filter(|member| tags::is_server(member) && !self.holds(member, &servers)).for_each(change);
+        members
+            .iter_mut()
+            .filter(|member| tags::is_server(member) && !self.is_proven(member, &servers))
+            .for_each(change);
         members
     }
 
     /// The running members with a complete claim that does not hold yet.
-    fn open<'a>(&self, members: &'a [Member]) -> impl Iterator<Item = &'a Member> {
+    fn unproven<'a>(&self, members: &'a [Member]) -> impl Iterator<Item = &'a Member> {
         let servers = self.raft.servers();
         members.iter().filter(move |member| {
             let is_complete = self.claim(member).is_some_and(|claim| claim.raft_id.is_some());
-            is_complete && member.status.is_running() && !self.holds(member, &servers)
+            is_complete && member.status.is_running() && !self.is_proven(member, &servers)
         })
     }
 
-    fn holds(&self, member: &Member, servers: &[ServerInfo]) -> bool {
+    fn is_proven(&self, member: &Member, servers: &[ServerInfo]) -> bool {
         let Some(claim) = self.claim(member) else { return false };
-        let is_it = |server: &ServerInfo| {
+        let matches_claim = |server: &ServerInfo| {
             // A server that has stopped cannot prove its last address.
             let has_stopped = !member.status.is_running() && server.address.name == claim.address.name;
             claim.raft_id.is_none_or(|id| id == server.raft_id) && (server.address == claim.address || has_stopped)
         };
         claim == self.own
-            || servers.iter().any(is_it)
+            || servers.iter().any(matches_claim)
             || matches!(self.verdicts.get(&member.name), Some((proven, Verdict::Proven)) if *proven == claim)
     }
 

@@ -14,27 +14,34 @@ use crate::raft::RaftNode;
 /// The time between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The time for a request that a follower relays back to the leader.
-const LIMIT: Duration = Duration::from_secs(2);
+const RELAY_LIMIT: Duration = Duration::from_secs(2);
 /// Servers are slow if no follower answers a request within this time that it need not relay.
-const QUICK: Duration = Duration::from_millis(200);
+const SLOW_RESPONSE: Duration = Duration::from_millis(200);
 /// The leadership is handed over after this many failed checks in a row.
-const FAILURES: u32 = 2;
-/// The same while the servers are slow. That may be the only reason for the failures, and a new leader would add to their work.
-const FAILURES_WHEN_SLOW: u32 = 20;
+const MAX_FAILURES: u32 = 2;
+/// Replaces [`MAX_FAILURES`] while the servers are slow. That may be the only reason for the failures, and a new leader
+/// would add to their work.
+const MAX_FAILURES_WHEN_SLOW: u32 = 20;
 
-/// Starts the task. `client` asks for relays.
+/// Starts the task. `client` must ask followers to relay its requests to the leader.
 pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
     tasks.spawn_cancellable(async move {
         let mut failures = 0;
         let mut quick_failures = 0;
         loop {
             sleep(INTERVAL).await;
-            let followers = other_voters(&raft);
-            let has_failed = raft.is_leader() && !is_reachable(&followers, &client).await && raft.is_leader();
+            if !raft.is_leader() {
+                failures = 0;
+                quick_failures = 0;
+                continue;
+            }
+
+            let followers = raft.other_voters();
+            let has_failed = !is_reachable(&followers, &client).await && raft.is_leader();
             failures = if has_failed { failures + 1 } else { 0 };
             quick_failures = if has_failed && is_quick(&followers, &client).await { quick_failures + 1 } else { 0 };
 
-            if quick_failures >= FAILURES || failures >= FAILURES_WHEN_SLOW {
+            if quick_failures >= MAX_FAILURES || failures >= MAX_FAILURES_WHEN_SLOW {
                 let error = raft.transfer_leadership(None).await.err().map(tracing::field::display);
                 tracing::warn!(error, "no other server can connect to this leader; handing over");
                 failures = 0;
@@ -44,14 +51,9 @@ pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
     });
 }
 
-fn other_voters(raft: &RaftNode) -> Vec<String> {
-    let others = raft.servers().into_iter().filter(|server| server.voter && server.raft_id != raft.id());
-    others.map(|server| server.address.rpc).collect()
-}
-
-/// Raft's own requests cannot tell, because they do not wait behind those of sidecars.
+/// Whether a follower responds quickly. Raft's own requests are no measure: they do not wait behind those of sidecars.
 async fn is_quick(followers: &[String], client: &Client) -> bool {
-    let answers = join_all(followers.iter().map(|follower| timeout(QUICK, client.describe(follower)))).await;
+    let answers = join_all(followers.iter().map(|follower| timeout(SLOW_RESPONSE, client.describe(follower)))).await;
     answers.iter().any(|answer| matches!(answer, Ok(Ok(_))))
 }
 
@@ -60,7 +62,7 @@ async fn is_reachable(followers: &[String], client: &Client) -> bool {
     for follower in followers {
         // A server of 0.1.0 does not relay, and names the leader.
         if let Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) } | AskError::Denied(..))) =
-            timeout(LIMIT, client.barrier(follower)).await
+            timeout(RELAY_LIMIT, client.barrier(follower)).await
         {
             return true;
         }

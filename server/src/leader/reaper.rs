@@ -33,9 +33,9 @@ fn is_overdue(state: &State, check: &Check, now: Time) -> bool {
     if check.service_id.is_empty() || check.output.is_empty() {
         return false;
     }
-    let answers = agent.is_some_and(|agent| agent.status == Status::Passing);
+    let is_agent_alive = agent.is_some_and(|agent| agent.status == Status::Passing);
     let since = agent.map_or(check.since, |agent| agent.since.max(check.since));
-    !answers && Duration::from_millis(now.0.saturating_sub(since.0)) > after
+    !is_agent_alive && Duration::from_millis(now.0.saturating_sub(since.0)) > after
 }
 
 #[cfg(test)]

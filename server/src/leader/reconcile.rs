@@ -31,97 +31,101 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 /// How long a new leader waits for a node that is in the catalog but not in the pool.
-const MEETING_TIME: Duration = Duration::from_secs(15);
+const DISCOVERY_GRACE: Duration = Duration::from_secs(15);
 
 /// The rows of a renamed node that one command moves. The size of a command is limited to 8
 /// MiB, and few nodes have this many rows.
-const ROWS_AT_ONCE: usize = 1024;
+const MAX_ROWS_PER_COMMAND: usize = 1024;
 
-/// Whether a member's word is enough to change the node with this name.
-pub type Trust<'a> = &'a dyn Fn(&Member, &str) -> bool;
+/// Whether a member's gossip is enough to change the node with this name.
+pub type GossipPermission<'a> = &'a dyn Fn(&Member, &str) -> bool;
 
-/// The nodes that would turn critical according to the pool: failed members, and `lost` nodes
+/// The nodes that would turn critical according to the pool: failed members, and `missing` nodes
 /// from [`MissingMembers`]. `watch_streams` may still confirm that they are alive.
 pub fn failing(
     members: &[Member],
     state: &State,
     datacenter: &str,
-    lost: &[NodeName],
-    trust: Trust<'_>,
+    missing: &[NodeName],
+    may_change: GossipPermission<'_>,
 ) -> Vec<NodeName> {
-    let seen = DatacenterMembers::new(members, state, datacenter, trust);
-    let failed = seen.gone.iter().filter(|member| member.status == MemberStatus::Failed);
-    let names = failed.map(|member| member.name.as_str()).chain(lost.iter().map(NodeName::as_str));
+    let members = DatacenterMembers::new(members, state, datacenter, may_change);
+    let failed = members.gone.iter().filter(|member| member.status == MemberStatus::Failed);
+    let names = failed.map(|member| member.name.as_str()).chain(missing.iter().map(NodeName::as_str));
     names.filter_map(|name| not_yet_critical(name, state)).map(|check| check.node.clone()).collect()
 }
 
-/// The commands that make the catalog match the pool. `lost` are the nodes that [`MissingMembers`] has
-/// given up on. Only nodes for which `may_fail` returns true turn critical.
+/// The commands that make the catalog match the pool. `missing` is the result of [`MissingMembers::update`].
+/// Only nodes for which `may_fail` returns true turn critical.
 pub fn commands(
     members: &[Member],
     state: &State,
     datacenter: &str,
-    lost: &[NodeName],
+    missing: &[NodeName],
     may_fail: &dyn Fn(&str) -> bool,
-    trust: Trust<'_>,
+    may_change: GossipPermission<'_>,
 ) -> Vec<Command> {
-    let DatacenterMembers { there, gone, former } = DatacenterMembers::new(members, state, datacenter, trust);
-    let there = there.into_iter().filter_map(|member| {
-        if contradicted(member, state).any(|node| !trust(member, &node.name)) {
-            return failed(&member.name, state);
+    let DatacenterMembers { running, gone, former } = DatacenterMembers::new(members, state, datacenter, may_change);
+    let running = running.into_iter().filter_map(|member| {
+        if conflicting_nodes(member, state).any(|node| !may_change(member, &node.name)) {
+            return mark_critical(&member.name, state);
         }
         let former = former.get(&Key::new(&member.name)).copied();
-        alive(member, former, state, datacenter)
+        register_alive(member, former, state, datacenter)
     });
     let gone = gone.into_iter().filter_map(|member| match member.status {
-        MemberStatus::Left => left(member, state),
-        _ => may_fail(&member.name).then(|| failed(&member.name, state)).flatten(),
+        MemberStatus::Left => deregister_left(member, state),
+        _ => may_fail(&member.name).then(|| mark_critical(&member.name, state)).flatten(),
     });
-    let lost = lost.iter().filter(|node| may_fail(node.as_str())).filter_map(|node| failed(node, state));
-    there.chain(gone).chain(lost).collect()
+    let missing = missing.iter().filter(|node| may_fail(node.as_str())).filter_map(|node| mark_critical(node, state));
+    running.chain(gone).chain(missing).collect()
 }
 
-/// Removes `lost` nodes that have been critical for longer than the pool remembers a failed member.
-pub fn forget(lost: &[NodeName], state: &State, now: Time, after: Duration) -> Vec<Command> {
-    let checks = lost.iter().filter_map(|node| state.node_check(node, SERF_HEALTH));
-    let long_ago = |check: &&Arc<Check>| Duration::from_millis(now.0.saturating_sub(check.since.0)) >= after;
-    let gone = checks.filter(|check| check.status == Status::Critical).filter(long_ago);
+/// Removes `missing` nodes that have been critical for longer than the pool remembers a failed member.
+pub fn forget(missing: &[NodeName], state: &State, now: Time, after: Duration) -> Vec<Command> {
+    let checks = missing.iter().filter_map(|node| state.node_check(node, SERF_HEALTH));
+    let is_expired = |check: &&Arc<Check>| Duration::from_millis(now.0.saturating_sub(check.since.0)) >= after;
+    let gone = checks.filter(|check| check.status == Status::Critical).filter(is_expired);
     gone.map(|check| Command::Deregister(Deregistration::Node(check.node.clone()))).collect()
 }
 
 /// The members of one datacenter, without duplicate names.
 struct DatacenterMembers<'a> {
-    there: Vec<&'a Member>,
-    /// Excludes members whose host is present under another name.
+    running: Vec<&'a Member>,
+    /// The members that have failed or left, except those whose host is present under another name.
     gone: Vec<&'a Member>,
     /// The current catalog entries of renamed hosts, by the new name.
     former: HashMap<Key, &'a Arc<Node>>,
 }
 
 impl<'a> DatacenterMembers<'a> {
-    fn new(members: &'a [Member], state: &'a State, datacenter: &str, trust: Trust<'_>) -> Self {
+    fn new(members: &'a [Member], state: &'a State, datacenter: &str, may_change: GossipPermission<'_>) -> Self {
         let ours = members.iter().filter(|member| tags::is_of(member, datacenter));
-        let (mut there, mut gone): (Vec<&Member>, Vec<&Member>) = ours.partition(|member| member.status.is_running());
+        let (mut running, mut gone): (Vec<&Member>, Vec<&Member>) = ours.partition(|member| member.status.is_running());
         // Names that differ only in case are two members in the pool but one node in the
         // catalog. A present member takes precedence.
         let mut names: HashSet<Key> = HashSet::new();
-        there.retain(|member| names.insert(Key::new(&member.name)));
-        let former = there.iter().filter_map(|member| {
+        running.retain(|member| names.insert(Key::new(&member.name)));
+
+        let former = running.iter().filter_map(|member| {
             let entry = state.node_by_id(tags::id(member)?)?;
-            (!names.contains(&entry.name.key()) && trust(member, &entry.name)).then(|| (Key::new(&member.name), entry))
+            (!names.contains(&entry.name.key()) && may_change(member, &entry.name))
+                .then(|| (Key::new(&member.name), entry))
         });
         let former: HashMap<Key, &Arc<Node>> = former.collect();
+
         names.extend(former.values().map(|entry| entry.name.key()));
         gone.retain(|member| names.insert(Key::new(&member.name)));
-        Self { there, gone, former }
+        Self { running, gone, former }
     }
 }
 
 /// The nodes of the catalog that have the member's name or ID, but another name, address or ID than the member.
-fn contradicted<'a>(member: &'a Member, state: &'a State) -> impl Iterator<Item = &'a Arc<Node>> {
+fn conflicting_nodes<'a>(member: &'a Member, state: &'a State) -> impl Iterator<Item = &'a Arc<Node>> {
     let id = tags::id(member);
     let by_name = state.node(&member.name).filter(|node| {
-        node.address.parse() != Ok(member.address.ip()) || node.id.zip(id).is_some_and(|(held, id)| held != id)
+        node.address.parse() != Ok(member.address.ip())
+            || node.id.zip(id).is_some_and(|(registered, id)| registered != id)
     });
     let by_id = id.and_then(|id| state.node_by_id(id)).filter(|node| node.name.key() != Key::new(&member.name));
     by_name.into_iter().chain(by_id)
@@ -135,10 +139,11 @@ pub fn rename_step(name: &str, id: Uuid, state: &State) -> Option<Command> {
     }
     // The leader makes it passing when the node has the member's address.
     let check = serf_health(Status::Critical, "Agent not live or unreachable");
-    Some(renamed(Node { name: name.into(), ..Node::clone(former) }, former, None, check, state))
+    Some(rename(Node { name: name.into(), ..Node::clone(former) }, former, None, check, state))
 }
 
-fn alive(member: &Member, former: Option<&Arc<Node>>, state: &State, datacenter: &str) -> Option<Command> {
+/// The next command that registers a running member, if any is needed. `former` is its node under an earlier name.
+fn register_alive(member: &Member, former: Option<&Arc<Node>>, state: &State, datacenter: &str) -> Option<Command> {
     let address = member.address.ip().to_string();
     let existing = state.node(&member.name);
     let id = tags::id(member);
@@ -150,34 +155,36 @@ fn alive(member: &Member, former: Option<&Arc<Node>>, state: &State, datacenter:
         found.is_some_and(|found| found.port == wanted.port && found.meta == wanted.meta)
     });
     // Names are unique in the pool, so if the catalog has this name with another ID, that host is gone.
-    let former_host = existing.filter(|node| node.id.zip(id).is_some_and(|(held, id)| held != id));
+    let former_host = existing.filter(|node| node.id.zip(id).is_some_and(|(registered, id)| registered != id));
     let check = serf_health(Status::Passing, "Agent alive and reachable");
+
     if let Some(former) = former {
         if let Some(gone) = former_host {
             return Some(Command::Deregister(Deregistration::Node(gone.name.clone())));
         }
-        let node = Node { name: member.name.as_str().into(), ..moved(former, member.address.ip()) };
-        return Some(renamed(node, former, service, check, state));
+        let node = Node { name: member.name.as_str().into(), ..with_address(former, member.address.ip()) };
+        return Some(rename(node, former, service, check, state));
     }
     if passes && former_host.is_some() {
         // A name can only be taken over from a node that is not alive.
-        return failed(&member.name, state);
+        return mark_critical(&member.name, state);
     }
     if passes && same_address && same_service {
         return None;
     }
+
     // A node's entry belongs to its agent, which also sets the metadata; the leader only
     // updates the address. The agent may have written the entry since this state was read.
     let skip_node_update = existing.is_none_or(|node| same_address && (id.is_none() || node.id == id));
     let node = match existing {
-        Some(node) => Node { id: id.or(node.id), ..moved(node, member.address.ip()) },
+        Some(node) => Node { id: id.or(node.id), ..with_address(node, member.address.ip()) },
         None => Node { name: member.name.as_str().into(), id, address: address.into(), ..Node::default() },
     };
     Some(Command::Register(Box::new(Registration { node, skip_node_update, service, checks: vec![check] })))
 }
 
 /// The node with another address, which also replaces the old one in its tagged addresses: DNS prefers those.
-fn moved(node: &Node, to: IpAddr) -> Node {
+fn with_address(node: &Node, to: IpAddr) -> Node {
     let address: SmolStr = to.to_string().into();
     let mut tagged_addresses = node.tagged_addresses.clone();
     tagged_addresses.retain(|network, tagged| {
@@ -192,7 +199,7 @@ fn moved(node: &Node, to: IpAddr) -> Node {
 
 /// Moves everything registered on `former` to `node`. The command that sets the node's ID also
 /// removes the former entry. If the rows need several commands, that is the last one.
-fn renamed(node: Node, former: &Node, service: Option<Service>, check: Check, state: &State) -> Command {
+fn rename(node: Node, former: &Node, service: Option<Service>, check: Check, state: &State) -> Command {
     let name = node.name.clone();
     let services = state.node_services(&former.name).filter(|row| state.node_service(&name, &row.id).is_none());
     let services = services.map(|row| Service { node: name.clone(), ..Service::clone(row) });
@@ -201,12 +208,14 @@ fn renamed(node: Node, former: &Node, service: Option<Service>, check: Check, st
     let checks = checks.map(|row| Check { node: name.clone(), ..Check::clone(row) });
     let service_rows = services.map(|row| CatalogRow::Service(Box::new(row)));
     let mut moved = service_rows.chain(checks.map(|row| CatalogRow::Check(Box::new(row))));
-    let mut rows: Vec<CatalogRow> = moved.by_ref().take(ROWS_AT_ONCE).collect();
+
+    let mut rows: Vec<CatalogRow> = moved.by_ref().take(MAX_ROWS_PER_COMMAND).collect();
     let is_last = moved.next().is_none();
     if is_last {
         rows.extend(service.map(|service| CatalogRow::Service(Box::new(Service { node: name.clone(), ..service }))));
         rows.push(CatalogRow::Check(Box::new(Check { node: name.clone(), ..check })));
     }
+
     let node = Node { id: node.id.filter(|_| is_last), ..node };
     rows.insert(0, CatalogRow::Node(Box::new(node)));
     Command::Transaction(rows.into_iter().map(|row| Operation::Put(row, None)).collect())
@@ -217,13 +226,13 @@ fn not_yet_critical<'a>(name: &str, state: &'a State) -> Option<&'a Arc<Check>> 
 }
 
 /// A transaction adds a check only to an existing node, so a node removed or renamed in the meantime does not return.
-fn failed(name: &str, state: &State) -> Option<Command> {
+fn mark_critical(name: &str, state: &State) -> Option<Command> {
     let node = not_yet_critical(name, state)?.node.clone();
     let check = Check { node, ..serf_health(Status::Critical, "Agent not live or unreachable") };
     Some(Command::Transaction(vec![Operation::Put(CatalogRow::Check(Box::new(check)), None)]))
 }
 
-fn left(member: &Member, state: &State) -> Option<Command> {
+fn deregister_left(member: &Member, state: &State) -> Option<Command> {
     // A node without the check does not belong to the pool: it was registered manually under a former member's name.
     let check = state.node_check(&member.name, SERF_HEALTH)?;
     Some(Command::Deregister(Deregistration::Node(check.node.clone())))
@@ -262,17 +271,21 @@ pub struct MissingMembers {
 
 impl MissingMembers {
     /// Updates the list and returns the nodes that have been missing for too long.
-    pub fn look(&mut self, members: &[Member], state: &State, now: Instant) -> Vec<NodeName> {
-        let met: HashSet<Key> = members.iter().map(|member| Key::new(&member.name)).collect();
+    pub fn update(&mut self, members: &[Member], state: &State, now: Instant) -> Vec<NodeName> {
+        let in_pool: HashSet<Key> = members.iter().map(|member| Key::new(&member.name)).collect();
         let is_of_node = |check: &Arc<Check>| check.service_id.is_empty();
         let gossiping = state.nodes().filter(|node| state.node_check(&node.name, SERF_HEALTH).is_some_and(is_of_node));
-        let unmet: HashMap<Key, NodeName> =
-            gossiping.map(|node| (node.name.key(), node.name.clone())).filter(|(key, _)| !met.contains(key)).collect();
-        self.since.retain(|key, _| unmet.contains_key(key));
-        for (key, name) in unmet {
+        let absent: HashMap<Key, NodeName> = gossiping
+            .map(|node| (node.name.key(), node.name.clone()))
+            .filter(|(key, _)| !in_pool.contains(key))
+            .collect();
+
+        self.since.retain(|key, _| absent.contains_key(key));
+        for (key, name) in absent {
             self.since.entry(key).or_insert((name, now));
         }
-        let too_long = self.since.values().filter(|(_, since)| now.duration_since(*since) >= MEETING_TIME);
+
+        let too_long = self.since.values().filter(|(_, since)| now.duration_since(*since) >= DISCOVERY_GRACE);
         too_long.map(|(name, _)| name.clone()).collect()
     }
 
@@ -350,10 +363,10 @@ mod tests {
     fn early_agent_registration_is_preserved() {
         let mut state = StateWithKeys::default();
         let members = [member("n1", MemberStatus::Alive)];
-        let leaders_word = commands(&members, &state, DC, &[], &|_| true, &|_, _| true);
+        let from_leader = commands(&members, &state, DC, &[], &|_| true, &|_, _| true);
         let node = Node { name: "n1".into(), meta: [("rack".into(), "r1".into())].into(), ..Node::default() };
         let own = Registration { node, ..Registration::default() };
-        for command in [Command::Register(Box::new(own))].iter().chain(&leaders_word) {
+        for command in [Command::Register(Box::new(own))].iter().chain(&from_leader) {
             state.apply(Index(state.index().0 + 1), Time(0), command);
         }
         assert_eq!((&*state.node("n1").unwrap().meta["rack"], health(&state, "n1")), ("r1", Some(Status::Passing)));
@@ -505,20 +518,20 @@ mod tests {
     fn node_missing_in_the_pool_turns_critical() {
         let mut state = StateWithKeys::default();
         settle(&mut state, &[member("n1", MemberStatus::Alive), member("n2", MemberStatus::Alive)]);
-        let mut unmet = MissingMembers::default();
+        let mut absent = MissingMembers::default();
         let start = Instant::now();
-        let met = [member("n1", MemberStatus::Alive)];
-        assert_eq!(unmet.look(&met, &state, start), []);
-        let lost = unmet.look(&met, &state, start + MEETING_TIME);
-        assert_eq!(lost, [NodeName::from("n2")]);
-        let commands = commands(&met, &state, DC, &lost, &|_| true, &|_, _| true);
+        let in_pool = [member("n1", MemberStatus::Alive)];
+        assert_eq!(absent.update(&in_pool, &state, start), []);
+        let missing = absent.update(&in_pool, &state, start + DISCOVERY_GRACE);
+        assert_eq!(missing, [NodeName::from("n2")]);
+        let commands = commands(&in_pool, &state, DC, &missing, &|_| true, &|_, _| true);
         assert_eq!(commands.len(), 1);
         state.apply(Index(9), Time(0), &commands[0]);
         assert_eq!(health(&state, "n2"), Some(Status::Critical));
-        let forgotten = |after| forget(&lost, &state, Time(60_000), Duration::from_secs(after));
+        let forgotten = |after| forget(&missing, &state, Time(60_000), Duration::from_secs(after));
         assert_eq!(forgotten(61), []);
         assert_eq!(forgotten(60), [Command::Deregister(Deregistration::Node("n2".into()))]);
-        let back = [met[0].clone(), member("n2", MemberStatus::Alive)];
-        assert_eq!(unmet.look(&back, &state, start + MEETING_TIME * 2), []);
+        let back = [in_pool[0].clone(), member("n2", MemberStatus::Alive)];
+        assert_eq!(absent.update(&back, &state, start + DISCOVERY_GRACE * 2), []);
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport, forward::AskError};
 use lictor_base::time::Time;
 use lictor_gossip::{Member, MemberStatus, tags};
-use lictor_registry::model::Autopilot;
+use lictor_registry::model::{Autopilot, NodeName};
 use uuid::Uuid;
 
 use crate::raft::{MembershipError, RaftNode, ServerInfo, TransferError};
@@ -23,10 +23,34 @@ const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// fault tolerance. Long enough for a host to restart, because its vote is still useful.
 const DEAD_AFTER: Duration = Duration::from_secs(10 * 60);
 
+/// Why a change is rejected before Raft receives it.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum ChangeError {
+    #[error("{0} was not found in the Raft configuration")]
+    NotFound(ServerName),
+    #[error("{0} is already the leader")]
+    AlreadyLeader(NodeName),
+    #[error("{0} is not a voter and cannot become the leader")]
+    NotVoter(NodeName),
+    #[error("{0} does not respond to the leader and cannot take over")]
+    Unresponsive(NodeName),
+    #[error("{0} is the leader: transfer the leadership to another server first")]
+    RemovesLeader(NodeName),
+    #[error(
+        "without {name}, only {alive} of {voters} voters would be alive, but a quorum needs {}: start another server \
+         first",
+        quorum(*voters)
+    )]
+    LosesQuorum { name: NodeName, alive: usize, voters: usize },
+}
+
+impl From<ChangeError> for AskError {
+    fn from(error: ChangeError) -> Self {
+        Self::Rejected(error.to_string())
+    }
+}
+
 /// Executes an operator's change if this server is the leader.
-///
-/// # Errors
-/// [`AskError`]. `Rejected` contains the reason.
 pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskError> {
     if !raft.is_leader() {
         return Err(not_leader(raft));
@@ -34,9 +58,9 @@ pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskEr
     let servers = raft.servers();
     match change {
         ServersChange::TransferLeader(to) => {
-            let to = to.as_ref().map(|name| find(&servers, name)).transpose().map_err(AskError::Rejected)?;
+            let to = to.as_ref().map(|name| find(&servers, name)).transpose()?;
             if let Some(to) = to {
-                confirmed(raft, |report, within| may_lead(to, report, within)).await?;
+                wait_until_safe(raft, |report, within| check_successor(to, report, within)).await?;
             }
             raft.transfer_leadership(to.map(|to| to.raft_id)).await.map_err(|error| match error {
                 TransferError::NotLeader => not_leader(raft),
@@ -45,7 +69,7 @@ pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskEr
             })
         }
         ServersChange::Remove(name) => {
-            let server = find(&servers, name).map_err(AskError::Rejected)?;
+            let server = find(&servers, name)?;
             tracing::info!(server = %server.address.name, rpc = %server.address.rpc, "removing server at an \
                 operator's request");
             remove(raft, server).await
@@ -62,7 +86,7 @@ pub(super) async fn remove(raft: &RaftNode, server: &ServerInfo) -> Result<(), A
         MembershipError::TimedOut(_) | MembershipError::Stopped(_) => AskError::Unknown(error.to_string()),
     };
     let membership = raft.lock_membership().await.map_err(failed)?;
-    confirmed(raft, |report, within| check_removable(server.address.node_id, report, within)).await?;
+    wait_until_safe(raft, |report, within| check_removable(server.address.node_id, report, within)).await?;
     membership.remove(server.raft_id).await.map_err(failed)
 }
 
@@ -71,71 +95,67 @@ fn not_leader(raft: &RaftNode) -> AskError {
 }
 
 /// Waits until servers that have answered since the call confirm that the change is safe.
-async fn confirmed(
+async fn wait_until_safe(
     raft: &RaftNode,
-    is_safe: impl Fn(&ServersReport, Duration) -> Result<(), String>,
+    check: impl Fn(&ServersReport, Duration) -> Result<(), ChangeError>,
 ) -> Result<(), AskError> {
     let begun = Instant::now();
     let report = || raft.report().ok_or(AskError::NotLeader { leader: None });
     // Report immediately if the change would be unsafe even with all answers.
-    is_safe(&report()?, Duration::MAX).map_err(AskError::Rejected)?;
+    check(&report()?, Duration::MAX)?;
     loop {
         let report = report()?;
-        let Err(reason) = is_safe(&report, begun.elapsed()) else { return Ok(()) };
+        let Err(reason) = check(&report, begun.elapsed()) else { return Ok(()) };
         if begun.elapsed() >= CONFIRM_LIMIT {
-            return Err(AskError::Rejected(reason));
+            return Err(reason.into());
         }
         tokio::time::sleep(CONFIRM_PAUSE).await;
     }
 }
 
-fn find<'a>(servers: &'a [ServerInfo], name: &ServerName) -> Result<&'a ServerInfo, String> {
-    let is_it = |server: &&ServerInfo| match name {
+fn find<'a>(servers: &'a [ServerInfo], name: &ServerName) -> Result<&'a ServerInfo, ChangeError> {
+    let has_name = |server: &&ServerInfo| match name {
         ServerName::Id(id) => server.address.node_id.to_string() == *id,
         ServerName::Address(address) => server.address.rpc == *address,
     };
-    servers.iter().find(is_it).ok_or_else(|| format!("{name} was not found in the Raft configuration"))
+    servers.iter().find(has_name).ok_or_else(|| ChangeError::NotFound(name.clone()))
 }
 
-fn may_lead(server: &ServerInfo, report: &ServersReport, within: Duration) -> Result<(), String> {
+fn check_successor(server: &ServerInfo, report: &ServersReport, within: Duration) -> Result<(), ChangeError> {
     let name = &server.address.name;
     if server.leader {
-        return Err(format!("{name} is already the leader"));
+        return Err(ChangeError::AlreadyLeader(name.clone()));
     }
     if !server.voter {
-        return Err(format!("{name} is not a voter and cannot become the leader"));
+        return Err(ChangeError::NotVoter(name.clone()));
     }
     let found = report.servers.iter().find(|found| found.node_id == server.address.node_id);
     if found.is_some_and(|found| is_alive(found, within)) {
         Ok(())
     } else {
-        Err(format!("{name} does not respond to the leader and cannot take over"))
+        Err(ChangeError::Unresponsive(name.clone()))
     }
 }
 
 /// Checks that the cluster keeps a majority without this server. Only servers that have answered within `within` count.
-fn check_removable(id: Uuid, report: &ServersReport, within: Duration) -> Result<(), String> {
+fn check_removable(id: Uuid, report: &ServersReport, within: Duration) -> Result<(), ChangeError> {
     let Some(server) = report.servers.iter().find(|server| server.node_id == id) else { return Ok(()) };
     let name = &server.name;
     if server.leader {
-        return Err(format!("{name} is the leader: transfer the leadership to another server first"));
+        return Err(ChangeError::RemovesLeader(name.clone()));
     }
     if !server.voter {
         return Ok(());
     }
-    let (alive, voters) = without(id, report, within);
+    let (alive, voters) = count_voters_without(id, report, within);
     if alive >= quorum(voters) {
         return Ok(());
     }
-    Err(format!(
-        "without {name}, only {alive} of {voters} voters would be alive, but a quorum needs {}: start another server \
-         first",
-        quorum(voters)
-    ))
+    Err(ChangeError::LosesQuorum { name: name.clone(), alive, voters })
 }
 
 /// The number of voters that are alive, and of all voters, without this server.
-fn without(id: Uuid, report: &ServersReport, within: Duration) -> (usize, usize) {
+fn count_voters_without(id: Uuid, report: &ServersReport, within: Duration) -> (usize, usize) {
     let others = report.servers.iter().filter(|server| server.voter && server.node_id != id);
     (others.clone().filter(|server| is_alive(server, within)).count(), others.count())
 }
@@ -155,21 +175,23 @@ pub fn dead(report: &ServersReport, members: &[Member], autopilot: &Autopilot, n
     if !autopilot.cleanup_dead_servers {
         return None;
     }
+
     let failed = |server: &&ServerReport| {
         let member = tags::member_of(members, server.node_id, &server.name);
         // A server that is not in the pool, or is there under another ID, may still be joining.
         member.is_some_and(|member| member.status == MemberStatus::Failed) && !is_alive(server, ANSWERS_WITHIN)
     };
-    let goes = |server: &&ServerReport| {
-        let (alive, voters) = without(server.node_id, report, ANSWERS_WITHIN);
+    let removable = |server: &&ServerReport| {
+        let (alive, voters) = count_voters_without(server.node_id, report, ANSWERS_WITHIN);
         if !server.voter {
             return gone_for(server, now) >= DEAD_AFTER;
         }
-        let tolerates = |voters: usize| alive.checked_sub(quorum(voters));
-        let others_get_on = tolerates(voters).is_some() && voters >= autopilot.min_quorum as usize;
-        others_get_on && (tolerates(voters) > tolerates(voters + 1) || gone_for(server, now) >= DEAD_AFTER)
+        let fault_tolerance = |voters: usize| alive.checked_sub(quorum(voters));
+        let keeps_quorum = fault_tolerance(voters).is_some() && voters >= autopilot.min_quorum as usize;
+        keeps_quorum && (fault_tolerance(voters) > fault_tolerance(voters + 1) || gone_for(server, now) >= DEAD_AFTER)
     };
-    report.servers.iter().filter(failed).find(goes).map(|server| server.node_id)
+
+    report.servers.iter().filter(failed).find(removable).map(|server| server.node_id)
 }
 
 fn gone_for(server: &ServerReport, now: Time) -> Duration {
@@ -209,7 +231,7 @@ mod tests {
 
     #[test]
     fn no_server_goes_whose_vote_is_needed() {
-        for (answers, gone, goes) in [
+        for (answers, gone, removable) in [
             (&[true, true, true][..], 2, Ok(())),
             (&[true, true, false], 3, Ok(())),
             (&[true, true, false], 2, Err("only 1 of 2 voters would be alive, but a quorum needs 2")),
@@ -219,9 +241,9 @@ mod tests {
             (&[true, true, false, false, true], 2, Err("only 2 of 4 voters would be alive, but a quorum needs 3")),
         ] {
             let found = check_removable(Uuid::from_u128(gone), &report(answers), Duration::ZERO);
-            match goes {
+            match removable {
                 Ok(()) => assert_eq!(found, Ok(()), "{answers:?} without {gone}"),
-                Err(reason) => assert!(found.unwrap_err().contains(reason), "{answers:?} without {gone}"),
+                Err(reason) => assert!(found.unwrap_err().to_string().contains(reason), "{answers:?} without {gone}"),
             }
         }
     }
@@ -248,8 +270,8 @@ mod tests {
             let found = dead(&report(answers), &members(answers), autopilot, now);
             assert_eq!(found, removed.map(Uuid::from_u128), "{answers:?} {gone_for:?}");
         }
-        let mut unmet = members(&[true, true, false]);
-        unmet.pop();
-        assert_eq!(dead(&report(&[true, true, false]), &unmet, &default, Time(u64::MAX)), None);
+        let mut incomplete_pool = members(&[true, true, false]);
+        incomplete_pool.pop();
+        assert_eq!(dead(&report(&[true, true, false]), &incomplete_pool, &default, Time(u64::MAX)), None);
     }
 }

@@ -24,11 +24,11 @@ use lictor_telemetry::metrics::consul::SESSION_TTLS;
 use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 
-use super::PROPOSALS_AT_ONCE;
+use super::{MAX_CONCURRENT_PROPOSALS, catch_up};
 use crate::raft::RaftNode;
 
 /// The time between two checks. Small compared to the shortest TTL, 10 s.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The deadlines of all sessions with a TTL, on the leader only.
 pub struct SessionTimers {
@@ -39,7 +39,7 @@ pub struct SessionTimers {
 
 #[derive(Default)]
 struct Deadlines {
-    of: HashMap<Uuid, Instant>,
+    by_session: HashMap<Uuid, Instant>,
     /// The index at which the registry was last restored. A restore starts all deadlines again.
     restored: Index,
 }
@@ -61,31 +61,31 @@ impl SessionTimers {
         let state = self.reader.load_full();
         let session = state.session(id);
         if let Some(session) = session.filter(|session| !session.ttl.is_zero()) {
-            deadlines.of.insert(id, deadline(session, Instant::now()));
+            deadlines.by_session.insert(id, deadline(session, Instant::now()));
         }
         Some(session.is_some())
     }
 
     /// Adds and removes deadlines to match the state. Returns the expired sessions.
-    fn look(&self, state: &State, now: Instant) -> Vec<Uuid> {
+    fn update(&self, state: &State, now: Instant) -> Vec<Uuid> {
         let mut deadlines = self.deadlines();
-        let Deadlines { of: deadlines, restored } = deadlines.get_or_insert_default();
+        let Deadlines { by_session: deadlines, restored } = deadlines.get_or_insert_default();
         if std::mem::replace(restored, state.restored()) != state.restored() {
             deadlines.clear();
         }
         deadlines.retain(|id, _| state.session(*id).is_some());
-        let mut over = Vec::new();
+        let mut expired = Vec::new();
         for session in state.sessions().filter(|session| !session.ttl.is_zero()) {
             if *deadlines.entry(session.id).or_insert_with(|| deadline(session, now)) <= now {
-                over.push(session.id);
+                expired.push(session.id);
             }
         }
         SESSION_TTLS.set(deadlines.len());
-        over
+        expired
     }
 
     /// Drops all deadlines, because this server is no longer the leader.
-    fn rest(&self) {
+    fn clear(&self) {
         *self.deadlines() = None;
     }
 }
@@ -96,36 +96,29 @@ fn deadline(session: &Session, now: Instant) -> Instant {
 
 /// Starts the task that expires sessions while this server is the leader.
 pub fn start(timers: Arc<SessionTimers>, raft: RaftNode, reader: Reader, tasks: &Tasks) {
-    tasks.spawn_loop("session timers", async move { keep_time(&timers, &raft, &reader).await });
+    tasks.spawn_loop("session timers", async move { run(&timers, &raft, &reader).await });
 }
 
-async fn keep_time(timers: &SessionTimers, raft: &RaftNode, reader: &Reader) {
-    let mut leads = false;
+async fn run(timers: &SessionTimers, raft: &RaftNode, reader: &Reader) {
+    // A new leader first catches up, because a session that its view lacks could not be renewed.
+    let mut has_caught_up = false;
     loop {
         if !raft.is_leader() {
-            timers.rest();
-            leads = false;
-        } else if leads || has_caught_up(raft, reader).await {
-            leads = true;
-            end_overdue(timers, raft, &reader.load_full()).await;
+            timers.clear();
+            has_caught_up = false;
+        } else if has_caught_up || catch_up(raft, reader).await.is_ok() {
+            has_caught_up = true;
+            destroy_expired(timers, raft, &reader.load_full()).await;
         }
-        next_tick(LOOK).await;
+        next_tick(CHECK_INTERVAL).await;
     }
 }
 
-/// A new leader's view must contain everything that earlier leaders committed; a session that
-/// it lacks could not be renewed.
-async fn has_caught_up(raft: &RaftNode, reader: &Reader) -> bool {
-    let Ok(index) = raft.read_index().await else { return false };
-    reader.reach(index).await;
-    true
-}
-
-async fn end_overdue(timers: &SessionTimers, raft: &RaftNode, state: &State) {
-    let over = timers.look(state, Instant::now());
-    let Some(first) = over.first() else { return };
-    tracing::info!(sessions = over.len(), %first, "ending expired sessions");
-    let ended = stream::iter(over).for_each_concurrent(PROPOSALS_AT_ONCE, |id| async move {
+async fn destroy_expired(timers: &SessionTimers, raft: &RaftNode, state: &State) {
+    let expired = timers.update(state, Instant::now());
+    let Some(first) = expired.first() else { return };
+    tracing::info!(sessions = expired.len(), %first, "ending expired sessions");
+    let ended = stream::iter(expired).for_each_concurrent(MAX_CONCURRENT_PROPOSALS, |id| async move {
         if let Err(error) = raft.propose(Command::Session(SessionCommand::Destroy(id))).await {
             tracing::debug!(%error, session = %id, "cannot end expired session; retrying");
         }
@@ -165,15 +158,15 @@ mod tests {
         let timers = SessionTimers::new(reader);
         let begun = Instant::now();
         assert_eq!(timers.renew(Uuid::from_u128(1)), None, "not the leader");
-        assert!(timers.look(&state, begun).is_empty());
-        assert!(timers.look(&state, begun + ttl).is_empty());
-        assert_eq!(timers.look(&state, begun + 2 * ttl), [Uuid::from_u128(1)]);
+        assert!(timers.update(&state, begun).is_empty());
+        assert!(timers.update(&state, begun + ttl).is_empty());
+        assert_eq!(timers.update(&state, begun + 2 * ttl), [Uuid::from_u128(1)]);
         assert_eq!(timers.renew(Uuid::from_u128(2)), Some(false));
         assert_eq!(timers.renew(Uuid::from_u128(1)), Some(true));
-        assert!(timers.look(&state, begun + ttl).is_empty());
-        timers.rest();
-        assert!(timers.look(&state, begun + 9 * ttl).is_empty(), "a new leader restarts all TTLs");
-        assert!(timers.look(&StateWithKeys::default(), begun + 99 * ttl).is_empty());
+        assert!(timers.update(&state, begun + ttl).is_empty());
+        timers.clear();
+        assert!(timers.update(&state, begun + 9 * ttl).is_empty(), "a new leader restarts all TTLs");
+        assert!(timers.update(&StateWithKeys::default(), begun + 99 * ttl).is_empty());
     }
 
     #[test]
@@ -181,7 +174,7 @@ mod tests {
         let state = with_session(1, Duration::ZERO);
         let timers = SessionTimers::new(view::new().1);
         let begun = Instant::now();
-        timers.look(&state, begun);
-        assert!(timers.look(&state, begun + Duration::from_secs(1_000_000)).is_empty());
+        timers.update(&state, begun);
+        assert!(timers.update(&state, begun + Duration::from_secs(1_000_000)).is_empty());
     }
 }

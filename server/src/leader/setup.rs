@@ -11,13 +11,15 @@ use super::{Duties, identity, propose, timeline};
 use crate::raft::Initiator;
 
 impl Duties {
-    /// Proposes those that the state lacks. A new cluster gets its level here, without an archive. If a server is older, holds the level
-    /// or does not answer, `upgrade` raises it later.
+    /// Proposes the cluster's ID, the start of this term in the timeline, and the settings of autopilot, if the state
+    /// lacks them. A new cluster gets its level here, without an archive. If a server is older, holds the level or
+    /// does not answer, `upgrade` raises it later.
     pub(super) async fn set_up(&self, members: &[Member]) {
         let Self { raft, reader, .. } = self;
         let lacks_autopilot = reader.base().autopilot().is_none();
         let is_new = lacks_autopilot && reader.base().level() == ClusterLevel::V1;
-        if let Some(identify) = identity::command(&reader.base(), self.cluster.get(), &raft.known(), members) {
+
+        if let Some(identify) = identity::command(&reader.base(), self.cluster.get(), &raft.local_report(), members) {
             propose(raft, identify).await;
         }
         if let Some(lead) = timeline::command(&reader.base(), &self.address.name, raft.term(), self.exclusions.clone())

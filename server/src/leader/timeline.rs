@@ -20,11 +20,12 @@ use crate::raft::RaftNode;
 
 /// The time between two comparisons of the timeline with its limits.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
-/// The same after [`BUSY_COMMANDS`]. What is written between two comparisons exceeds the limit, and the file keeps that size.
+/// The pause ends this early once [`BUSY_COMMANDS`] commands are applied. Entries written between two comparisons
+/// exceed the limit, and the file keeps that size.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 const BUSY_COMMANDS: u64 = 8;
 
-/// What this server does not record; `None`: everything.
+/// The keys that this server does not record. `None` if the timeline is disabled.
 pub fn exclusions(config: &Config) -> Option<Arc<Exclusions>> {
     let values = &config.values;
     let prefixes = values.history_exclude_prefixes.clone();

@@ -14,7 +14,7 @@ use tokio::{sync::Mutex, time::sleep};
 
 use crate::{backups::ArchiveService, consensus::Consensus, raft::Initiator};
 
-/// The time between two looks at the servers' levels.
+/// The time between two checks of the servers' levels.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest time after a failed attempt, which may have written an archive.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
@@ -62,7 +62,7 @@ impl Upgrades {
     /// Raises the cluster's level to that of its servers, unless it has it.
     ///
     /// # Errors
-    /// [`AskError`]: `Rejected` says what the upgrade waits for.
+    /// [`AskError`]: `Rejected` names the condition that the upgrade waits for.
     pub async fn finish(&self, initiator: Initiator) -> Result<(), AskError> {
         let _attempt = self.attempt.lock().await;
         let Some(level) = self.next_level(initiator).await? else { return Ok(()) };

@@ -29,7 +29,7 @@ const LONGEST_ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// The interval of the limit for mass failures.
 const INTERVAL: Duration = Duration::from_secs(10);
 /// This many nodes may always turn critical in an interval, however small the share is.
-const ALWAYS: usize = 10;
+const MIN_FAILURES_PER_INTERVAL: usize = 10;
 
 /// Finds out which nodes hold watch streams.
 pub struct WatchStreamMonitor {
@@ -43,19 +43,19 @@ impl WatchStreamMonitor {
         Self { watchers, client }
     }
 
-    /// Returns those of `doubted` that have a watch stream on this server or on one of
-    /// `servers` (`ip:port` of their RPC ports).
-    pub async fn alive(&self, doubted: &[NodeName], servers: Vec<String>, members: usize) -> HashSet<Key> {
-        let limit = LONGEST_ANSWER_LIMIT.min(ANSWER_LIMIT * slowdown(members));
-        let here = doubted.iter().filter(|node| self.watchers.watching(node)).map(NodeName::key);
+    /// Returns the `suspects` that have a watch stream on this server or on any of `servers` (`ip:port` of their RPC
+    /// ports).
+    pub async fn alive(&self, suspects: &[NodeName], servers: Vec<String>, pool_size: usize) -> HashSet<Key> {
+        let limit = LONGEST_ANSWER_LIMIT.min(ANSWER_LIMIT * slowdown(pool_size));
+        let here = suspects.iter().filter(|node| self.watchers.watching(node)).map(NodeName::key);
         let mut alive: HashSet<Key> = here.collect();
-        let elsewhere = join_all(servers.iter().map(|server| self.ask(server, doubted, limit))).await;
+        let elsewhere = join_all(servers.iter().map(|server| self.ask(server, suspects, limit))).await;
         alive.extend(elsewhere.into_iter().flatten());
         alive
     }
 
-    async fn ask(&self, server: &str, doubted: &[NodeName], limit: Duration) -> Vec<Key> {
-        let names = doubted.iter().map(|node| node.as_str().to_owned()).collect();
+    async fn ask(&self, server: &str, suspects: &[NodeName], limit: Duration) -> Vec<Key> {
+        let names = suspects.iter().map(|node| node.as_str().to_owned()).collect();
         match timeout(limit, self.client.watching(server, names)).await {
             Ok(Ok(watching)) => watching.iter().map(|name| Key::new(name)).collect(),
             Ok(Err(error)) => {
@@ -73,32 +73,34 @@ impl WatchStreamMonitor {
 /// Limits how many nodes may turn critical in an interval.
 #[derive(Debug, Default)]
 pub struct FailureLimiter {
-    since: Option<Instant>,
-    turned: usize,
-    reported: bool,
+    interval_start: Option<Instant>,
+    allowed_in_interval: usize,
+    is_logged: bool,
 }
 
 impl FailureLimiter {
-    /// How many of the `wanting` failed nodes may turn critical now, if the pool has `nodes`
+    /// How many of the failed nodes may turn critical now, if the pool has `nodes`
     /// members and `share` of them may turn critical in each interval. A share of 1 disables
     /// the limit. The result counts towards the interval.
-    pub fn allow(&mut self, wanting: usize, nodes: usize, share: f64, now: Instant) -> usize {
-        if wanting == 0 {
+    pub fn allow(&mut self, failures: usize, nodes: usize, share: f64, now: Instant) -> usize {
+        if failures == 0 {
             HELD_BACK_NODES.set(0);
         }
-        if self.since.is_none_or(|since| now.duration_since(since) >= INTERVAL) {
-            self.since = Some(now);
-            self.turned = 0;
-            self.reported &= wanting > 0;
+        if self.interval_start.is_none_or(|interval_start| now.duration_since(interval_start) >= INTERVAL) {
+            self.interval_start = Some(now);
+            self.allowed_in_interval = 0;
+            self.is_logged &= failures > 0;
         }
-        let most = if share >= 1.0 { usize::MAX } else { share_of(nodes, share).max(ALWAYS) };
-        let allowed = wanting.min(most.saturating_sub(self.turned));
-        self.turned += allowed;
-        let held_back = wanting - allowed;
+
+        let quota = if share >= 1.0 { usize::MAX } else { share_of(nodes, share).max(MIN_FAILURES_PER_INTERVAL) };
+        let allowed = failures.min(quota.saturating_sub(self.allowed_in_interval));
+        self.allowed_in_interval += allowed;
+
+        let held_back = failures - allowed;
         HELD_BACK_NODES.set(held_back);
-        if held_back > 0 && !std::mem::replace(&mut self.reported, true) {
+        if held_back > 0 && !std::mem::replace(&mut self.is_logged, true) {
             tracing::error!(
-                failed = wanting, nodes, held_back, interval = ?INTERVAL,
+                failed = failures, nodes, held_back, interval = ?INTERVAL,
                 "MASS FAILURE: many nodes failed at the same time; limiting how many turn critical in each interval \
                  (failing_nodes_share; 1 disables the limit). Check this server's network"
             );
@@ -113,13 +115,8 @@ fn share_of(nodes: usize, share: f64) -> usize {
     (nodes as f64 * share.clamp(0.0, 1.0)).floor() as usize
 }
 
-/// Sets the metric for failed nodes that are kept from turning critical by their watch streams.
-pub fn note_witnessed(count: usize) {
-    WITNESSED_NODES.set(count);
-}
-
 /// Resets the metrics, because only the leader maintains them.
-pub fn note_no_leader() {
+pub fn reset_metrics() {
     WITNESSED_NODES.set(0);
     HELD_BACK_NODES.set(0);
 }
@@ -133,11 +130,11 @@ mod tests {
         let mut brake = FailureLimiter::default();
         let start = Instant::now();
         let table = [(0, 300, 200), (1, 100, 0), (9, 100, 0), (10, 100, 100), (11, 150, 100), (12, 1, 0)];
-        for (second, wanting, allowed) in table {
+        for (second, failures, allowed) in table {
             let now = start + Duration::from_secs(second);
-            assert_eq!(brake.allow(wanting, 1000, 0.2, now), allowed, "after {second} s");
+            assert_eq!(brake.allow(failures, 1000, 0.2, now), allowed, "after {second} s");
         }
         assert_eq!(FailureLimiter::default().allow(900, 1000, 1.0, start), 900, "off");
-        assert_eq!(FailureLimiter::default().allow(30, 20, 0.2, start), ALWAYS, "a few always");
+        assert_eq!(FailureLimiter::default().allow(30, 20, 0.2, start), MIN_FAILURES_PER_INTERVAL, "a few always");
     }
 }

@@ -12,7 +12,7 @@
 //! | `peers.json` has just left the sender out | an excluded server still runs |
 //!
 //! **Lost entries.** A server from an older disk lacks entries that it has acknowledged, and cannot know that. So servers
-//! tell each other what is committed. Nobody votes for a candidate that lacks such an entry, not even for itself.
+//! exchange their commit indexes. No server votes for a candidate that lacks such an entry, not even for itself.
 //!
 //! A server without a cluster ID takes that of the first admitted sender, or of its state. Both are committed.
 
@@ -28,7 +28,9 @@ use lictor_registry::{
 };
 use parking_lot::Mutex;
 
-use super::{LogId, StoredMembership, Vote, environment, format::Sender, log::LogReader, recovery::Recovered};
+use super::{
+    LogId, RaftSettings, StoredMembership, Vote, environment, format::Sender, log::LogReader, recovery::Recovered,
+};
 
 /// The file in `raft/` with the cluster's ID. The gossip pool needs the ID before the log is replayed.
 pub(super) const CLUSTER_FILE: &str = "cluster-id";
@@ -42,7 +44,7 @@ pub(super) enum AdmissionError {
         "the server at {0} belongs to a cluster without the other one; check the join addresses, or move aside the data \
          directory of the server that should change its cluster"
     )]
-    Stranger(String),
+    UnknownSender(String),
     #[error(
         "the logs of the servers have diverged: the one at {address} has reached {position} in another lineage, because \
          servers were recovered by peers.json or restored from older disks; save what you need of the server that the \
@@ -76,20 +78,26 @@ pub(super) struct Admission {
 }
 
 impl Admission {
-    /// Creates the admission of the server with this Raft ID and address. `directory` is that of the log.
+    /// `directory` is that of the log.
     pub fn new(
-        (id, address): (u64, String),
-        cluster: OwnCluster,
+        settings: &RaftSettings,
         directory: Option<&Path>,
         reader: Reader,
         log: LogReader,
         recovered: Option<Recovered>,
     ) -> Self {
-        let file = directory.map(|directory| directory.join(CLUSTER_FILE));
-        let storing = Default::default();
-        let began_empty = log.last().is_none();
-        let reported = Mutex::default();
-        Self { id, address, cluster, file, storing, reader, log, began_empty, recovered, reported }
+        Self {
+            id: settings.raft_id,
+            address: settings.server.rpc.clone(),
+            cluster: settings.cluster.clone(),
+            file: directory.map(|directory| directory.join(CLUSTER_FILE)),
+            storing: tokio::sync::Mutex::default(),
+            reader,
+            began_empty: log.last().is_none(),
+            log,
+            recovered,
+            reported: Mutex::default(),
+        }
     }
 
     /// Describes this server.
@@ -106,13 +114,15 @@ impl Admission {
     /// Checks a request with this vote, which names its sender. `entries` are IDs from the log of a sender that leads.
     pub fn check(
         &self,
-        (vote, sender): (&Vote, Option<&Sender>),
+        vote: &Vote,
+        sender: Option<&Sender>,
         members: &StoredMembership,
         mut entries: impl Iterator<Item = LogId>,
     ) -> Result<(), AdmissionError> {
         let id = vote.leader_id.node_id;
         let theirs = sender.and_then(|sender| sender.lineage.cluster);
         self.cluster.check(theirs)?;
+
         let (own_vote, committed) = self.log.vote_and_committed();
         let is_member = members.get_node(&id).is_some();
         // A new server receives the log from its beginning, where the leader may not be a member yet.
@@ -120,8 +130,9 @@ impl Admission {
         let is_voter = members.voter_ids().any(|voter| voter == id);
         let is_known = is_voter || is_joining || own_vote.is_some_and(|own| own.leader_id.node_id == id);
         if !is_known && self.cluster.get().zip(theirs).is_none() {
-            return Err(AdmissionError::Stranger(self.address.clone()));
+            return Err(AdmissionError::UnknownSender(self.address.clone()));
         }
+
         // A deposed leader may have uncommitted entries of any kind. openraft refuses it.
         let committed = committed.filter(|_| own_vote.is_none_or(|own| vote.leader_id >= own.leader_id));
         let lineage = self.reader.load().lineage();
@@ -130,6 +141,7 @@ impl Admission {
         {
             return Err(AdmissionError::Diverged { address: self.address.clone(), position: lineage.position() });
         }
+
         if self.recovered.as_ref().is_some_and(|recovered| recovered.excludes(id, members)) {
             return Err(AdmissionError::Excluded(self.address.clone()));
         }
@@ -150,7 +162,7 @@ impl Admission {
         *reported = committed.max(*reported);
     }
 
-    /// Whether a log with this last entry lacks one that a member has reported as committed.
+    /// Whether a log with this last entry lacks an entry that a member has reported as committed.
     pub fn lacks_committed(&self, last: Option<LogId>) -> bool {
         let reported = *self.reported.lock();
         reported.is_some_and(|reported| last.is_none_or(|last| last < reported || last.index < reported.index))
@@ -162,9 +174,6 @@ impl Admission {
     }
 
     /// Stores the cluster's ID unless this server has one. Durable on return. Returns false if the server has another.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub async fn adopt(&self, cluster: Option<ClusterId>) -> io::Result<bool> {
         let Some(cluster) = cluster.filter(|cluster| self.cluster.get() != Some(*cluster)) else { return Ok(true) };
         let _one_at_a_time = self.storing.lock().await;

@@ -16,7 +16,6 @@ pub(super) struct CommandMetrics {
 }
 
 impl CommandMetrics {
-    /// Returns the metrics for a command.
     pub fn of(command: &Command) -> Self {
         let (written, applied) = match command {
             Command::Register(_) => (&consul::REGISTRATIONS, &consul::APPLIED_REGISTRATIONS),
@@ -33,7 +32,7 @@ impl CommandMetrics {
         Self { written: [Some(written), None], applied: Some(applied) }
     }
 
-    /// Tokens and policies have metrics of their own, in addition to the one for all writes of access control.
+    /// Tokens and policies have separate metrics, in addition to the one for all writes of access control.
     fn of_access(command: &AccessCommand) -> Self {
         let (written, applied) = match command {
             AccessCommand::Put { row: AccessRow::Token(_), .. } => {

@@ -42,7 +42,7 @@ const LOCK: &str = "lock";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys
 /// and registrations remain valid. (`server.new` is the former name of `server.json.new`.)
-const HARMLESS: [&str; 10] = [
+const ALLOWED_ENTRIES: [&str; 10] = [
     LOCK,
     "server.json.new",
     "server.new",
@@ -66,7 +66,6 @@ pub struct Identity {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<ClusterLevel>,
     pub node_id: Uuid,
-    /// The node's name.
     pub name: NodeName,
     /// The datacenter that the server belongs to.
     pub datacenter: SmolStr,
@@ -79,7 +78,6 @@ pub struct Identity {
 pub struct Owner {
     /// The configured node ID. If this is `None`, a new directory gets the one in its file `node-id`, or a random one.
     pub node_id: Option<Uuid>,
-    /// The node's name.
     pub name: NodeName,
     pub datacenter: SmolStr,
 }
@@ -89,12 +87,7 @@ pub struct Owner {
 pub enum DataDirError {
     /// A file or directory cannot be read or written.
     #[error("data directory: {path}: {reason}", path = path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The I/O error.
-        reason: io::Error,
-    },
+    Io { path: PathBuf, reason: io::Error },
     /// Another process has locked the directory.
     #[error(
         "data directory {path} is in use by another process; stop it or set another -data-dir",
@@ -110,7 +103,6 @@ pub enum DataDirError {
     Format {
         /// The identity file.
         path: PathBuf,
-        /// Its format.
         found: u64,
     },
     /// The cluster was upgraded beyond this program.
@@ -133,7 +125,7 @@ pub enum DataDirError {
          another -data-dir",
         path = path.display()
     )]
-    NotOurs {
+    OtherOwner {
         /// The identity file.
         path: PathBuf,
         /// The field that differs.
@@ -151,7 +143,6 @@ pub enum DataDirError {
     Unreadable {
         /// The identity file.
         path: PathBuf,
-        /// The parse error.
         reason: String,
     },
     /// There is a Raft log, but no identity file.
@@ -159,11 +150,10 @@ pub enum DataDirError {
         "{path}: contains Raft data, but server.json is missing; restore it, or set another -data-dir",
         path = .0.display()
     )]
-    Nameless(PathBuf),
+    MissingIdentity(PathBuf),
     /// The directory contains files that are not a server's.
     #[error("data directory {path}: unexpected file {entry:?}; set another -data-dir", path = path.display())]
     Foreign {
-        /// The directory.
         path: PathBuf,
         /// The first such file.
         entry: String,
@@ -203,6 +193,7 @@ impl DataDir {
         if !file.exists() {
             refuse_foreign(path)?;
         }
+
         let lock = lock(path)?;
         // Entries that an earlier process left must be durable before this one relies on them.
         durable_files::sync_directory(path).map_err(|reason| io_error(path, reason))?;
@@ -211,6 +202,7 @@ impl DataDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => create(path, &file, owner)?,
             Err(reason) => return Err(io_error(&file, reason)),
         };
+
         let raft = path.join(RAFT);
         if identity.format == FORMER_FORMAT {
             migration::run(&raft)?;
@@ -219,6 +211,7 @@ impl DataDir {
             FailPoint::FormatChanged.pass();
         }
         migration::clean(&raft)?;
+
         if identity.name != owner.name {
             tracing::info!(former = %identity.name, "this server has another name than at its last start");
             identity.name = owner.name.clone();
@@ -236,9 +229,6 @@ impl DataDir {
     }
 
     /// The ID of the cluster that the server has joined; `None` before it has learned one.
-    ///
-    /// # Errors
-    /// The file cannot be read.
     pub fn cluster(&self) -> Result<Option<ClusterId>, DataDirError> {
         let file = self.path.join(RAFT).join(CLUSTER_FILE);
         let remedy =
@@ -292,14 +282,14 @@ fn lock(path: &Path) -> Result<Lock, DataDirError> {
     }
 }
 
-/// Checks that a directory without an identity is new: it contains only files from [`HARMLESS`], and archives.
+/// Checks that a directory without an identity is new: it contains only files from [`ALLOWED_ENTRIES`], and archives.
 fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     for entry in fs::read_dir(path).map_err(|source| io_error(path, source))? {
         let entry = entry.map_err(|source| io_error(path, source))?.file_name();
         if entry == RAFT {
-            return Err(DataDirError::Nameless(path.join(RAFT)));
+            return Err(DataDirError::MissingIdentity(path.join(RAFT)));
         }
-        if !HARMLESS.iter().any(|harmless| entry == *harmless) && !has_only_archives(&path.join(&entry)) {
+        if !ALLOWED_ENTRIES.iter().any(|harmless| entry == *harmless) && !has_only_archives(&path.join(&entry)) {
             return Err(DataDirError::Foreign { path: path.to_owned(), entry: entry.to_string_lossy().into_owned() });
         }
     }
@@ -341,7 +331,8 @@ fn check(file: &Path, bytes: &[u8], owner: &Owner) -> Result<Identity, DataDirEr
     let unreadable =
         |error: serde_json::Error| DataDirError::Unreadable { path: file.into(), reason: error.to_string() };
     let differs =
-        |what, found: String, wanted: String| DataDirError::NotOurs { path: file.into(), what, found, wanted };
+        |what, found: String, wanted: String| DataDirError::OtherOwner { path: file.into(), what, found, wanted };
+
     // Check the format number first: another format may have other fields.
     let json: serde_json::Value = serde_json::from_slice(bytes).map_err(unreadable)?;
     let format = json.get("format").and_then(serde_json::Value::as_u64);
@@ -350,6 +341,7 @@ fn check(file: &Path, bytes: &[u8], owner: &Owner) -> Result<Identity, DataDirEr
     {
         return Err(DataDirError::Format { path: file.into(), found: format });
     }
+
     let found: Identity = serde_json::from_value(json).map_err(unreadable)?;
     if let Some(level) = found.level.filter(|level| *level > ClusterLevel::SUPPORTED) {
         return Err(DataDirError::Level { path: file.into(), level });
@@ -500,13 +492,13 @@ mod tests {
     fn raft_data_without_an_identity_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join(RAFT)).unwrap();
-        assert!(matches!(DataDir::open(dir.path(), &owner()), Err(DataDirError::Nameless(_))));
+        assert!(matches!(DataDir::open(dir.path(), &owner()), Err(DataDirError::MissingIdentity(_))));
     }
 
     #[test]
     fn the_directory_of_something_else_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
-        for harmless in HARMLESS {
+        for harmless in ALLOWED_ENTRIES {
             fs::write(dir.path().join(harmless), Uuid::new_v4().to_string()).unwrap();
         }
         let other = tempfile::tempdir().unwrap();

@@ -71,9 +71,6 @@ pub(super) async fn connect(address: &str) -> io::Result<()> {
 }
 
 /// A direct connection to another server. Outside a simulation, `open` makes it.
-///
-/// # Errors
-/// The server cannot be reached.
 pub(super) async fn stream<'a, S, F: Future<Output = io::Result<S>>>(
     address: &'a str,
     open: impl FnOnce(&'a str) -> F,

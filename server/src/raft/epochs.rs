@@ -1,6 +1,6 @@
 //! Derives the epochs of the registry's lineage from the log (see `lictor_registry::lineage`).
 //!
-//! Every server must derive the same epochs, also one that knows no earlier ones because release 0.1.0 has stored its
+//! Every server must derive the same epochs, even if it knows no earlier ones because release 0.1.0 has stored its
 //! state. So the epoch of a leader's first command depends on that entry alone. The epoch of an election has nothing
 //! unique in its entry, and depends on the epoch before it; a server that does not know that one skips it.
 

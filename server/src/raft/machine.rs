@@ -32,8 +32,8 @@ use super::{
 /// The most entries applied between two view swaps. Limits the delay of the first one while a long log is replayed.
 const BATCH_ENTRIES: usize = 1024;
 
-/// Memory is returned to the system after a commit that lets go of more than this.
-const RETURNED_BYTES: usize = 4 << 20;
+/// Memory is returned to the system after a commit that frees more than this.
+const RELEASE_THRESHOLD_BYTES: usize = 4 << 20;
 
 /// Receives committed changes and passes them on to watchers. Called in log order on the
 /// applying thread, right after the view has been updated: implementations must not block.
@@ -45,7 +45,6 @@ pub trait ChangeSink: Send + Sync + 'static {
     fn replaced(&self, index: Index);
 }
 
-/// The state machine.
 pub(super) struct Machine {
     state: StateWithKeys,
     applied: Option<LogId>,
@@ -73,11 +72,16 @@ impl Machine {
     /// log from there.
     pub fn new(view: view::Writer, sink: Arc<dyn ChangeSink>, store: Arc<StateStore>, stored: Stored) -> Self {
         let Stored { meta, state } = stored;
-        let applied = meta.last_log_id;
-        let membership = meta.last_membership;
-        let stored_keys = store.keys_index();
-        let epochs = Epochs::after(&state);
-        let mut machine = Self { state, applied, membership, epochs, view, sink, store, stored_keys };
+        let mut machine = Self {
+            applied: meta.last_log_id,
+            membership: meta.last_membership,
+            stored_keys: store.keys_index(),
+            epochs: Epochs::after(&state),
+            state,
+            view,
+            sink,
+            store,
+        };
         if machine.applied.is_some() {
             machine.replace_view();
         }
@@ -94,6 +98,7 @@ impl Machine {
         if let Some(epoch) = self.epochs.begun_by(&entry, self.applied, &self.state) {
             self.state.begin_epoch(epoch);
         }
+
         let outcome = match entry.payload {
             EntryPayload::Normal(proposal) => {
                 let command = proposal.take_command().map_err(io::Error::other)?;
@@ -112,6 +117,7 @@ impl Machine {
                 self.skip(index, batch)
             }
         };
+
         self.applied = Some(entry.log_id);
         let written = Written { index: self.state.index(), outcome };
         batch.answers.extend(responder.map(|responder| (responder, written)));
@@ -184,9 +190,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
             }
         }
         self.publish(batch);
+
         if let Some(former) = former {
             environment::spawn_detached(move || {
-                let is_large = former.changed_key_bytes() > RETURNED_BYTES;
+                let is_large = former.changed_key_bytes() > RELEASE_THRESHOLD_BYTES;
                 drop(former);
                 if is_large {
                     lictor_sys::heap::release_free_memory();

@@ -36,23 +36,13 @@ const EXTENSION: &str = "snapshot";
 pub enum MigrationError {
     /// A file or directory cannot be read or written.
     #[error("cannot convert the data directory to the new format: {path}: {reason}", path = path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The I/O error.
-        reason: io::Error,
-    },
+    Io { path: PathBuf, reason: io::Error },
     /// The latest snapshot cannot be used.
     #[error(
         "{path}: {reason}; restore the file, or {DAMAGE_REMEDY}",
         path = path.display()
     )]
-    Snapshot {
-        /// The file.
-        path: PathBuf,
-        /// The damage.
-        reason: String,
-    },
+    Snapshot { path: PathBuf, reason: String },
     /// The new file cannot be written.
     #[error("cannot convert the data directory to the new format: {0}")]
     Store(#[from] StoreError),

@@ -92,6 +92,5 @@ pub struct ServerAddress {
     /// The RPC address, `ip:port`.
     pub rpc: String,
     pub node_id: Uuid,
-    /// The node's name.
     pub name: NodeName,
 }

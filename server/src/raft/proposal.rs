@@ -51,16 +51,13 @@ impl Proposal {
         let mut encoded = Vec::with_capacity(size_of::<u64>() + body.len());
         encoded.extend_from_slice(&time.0.to_le_bytes());
         encoded.extend_from_slice(&body);
-        Self { time, command: held(command), encoded: encoded.into() }
+        Self { time, command: cached(command), encoded: encoded.into() }
     }
 
     /// Decodes the bytes from [`Proposal::encoded`].
-    ///
-    /// # Errors
-    /// [`ProposalError`] if the bytes are not a valid proposal.
     pub fn decode(encoded: Bytes) -> Result<Self, ProposalError> {
-        let (time, command) = parts(&encoded)?;
-        Ok(Self { time, command: held(command), encoded })
+        let (time, command) = decode_parts(&encoded)?;
+        Ok(Self { time, command: cached(command), encoded })
     }
 
     /// The time at which the leader proposed it.
@@ -73,8 +70,8 @@ impl Proposal {
     /// # Errors
     /// [`ProposalError`]; never for a proposal returned by [`Proposal::decode`].
     pub fn take_command(&self) -> Result<Command, ProposalError> {
-        let held = self.command.lock().take();
-        held.map_or_else(|| Ok(parts(&self.encoded)?.1), Ok)
+        let cached = self.command.lock().take();
+        cached.map_or_else(|| Ok(decode_parts(&self.encoded)?.1), Ok)
     }
 
     /// The level that a server needs in order to read all fields of the command.
@@ -88,11 +85,11 @@ impl Proposal {
     }
 }
 
-fn held(command: Command) -> Arc<Mutex<Option<Command>>> {
+fn cached(command: Command) -> Arc<Mutex<Option<Command>>> {
     Arc::new(Mutex::new(Some(command)))
 }
 
-fn parts(encoded: &Bytes) -> Result<(Time, Command), ProposalError> {
+fn decode_parts(encoded: &Bytes) -> Result<(Time, Command), ProposalError> {
     let (time, body) = encoded.split_first_chunk().ok_or(ProposalError::Short(encoded.len()))?;
     Ok((Time(u64::from_le_bytes(*time)), lictor_proto::decode_command(body)?))
 }

@@ -18,7 +18,7 @@ use std::{
 };
 
 use lictor_base::durable_files;
-use openraft::{entry::RaftEntry, vote::RaftLeaderIdExt};
+use openraft::{entry::RaftEntry, errors::NodeNotFound, vote::RaftLeaderIdExt};
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -28,13 +28,41 @@ const FILE: &str = "peers.json";
 const DONE: &str = "peers.json.done";
 /// The largest accepted file, in bytes.
 const MAX_BYTES: u64 = 1 << 20;
+const EXPECTED: &str = r#"a list such as [{"id": "NODE-ID", "address": "IP:PORT", "non_voter": false}]"#;
 
 /// Why a requested recovery failed. Nothing has changed in that case.
 #[derive(Debug, thiserror::Error)]
 #[error("{path}: {reason}; correct the file, or remove it to keep the set of servers", path = path.display())]
 pub struct RecoveryError {
     path: PathBuf,
-    reason: String,
+    reason: PeersError,
+}
+
+/// Why `peers.json` cannot be applied.
+#[derive(Debug, thiserror::Error)]
+enum PeersError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{0}; expected {EXPECTED}")]
+    Json(serde_json::Error),
+    #[error("it lists no server; expected {EXPECTED}")]
+    Empty,
+    #[error("address {0:?} is not IP:PORT")]
+    InvalidAddress(String),
+    #[error("invalid node ID {0:?}")]
+    InvalidId(String),
+    #[error("unknown server ID {id} (known: {}); new servers join later", known.join(", "))]
+    UnknownId { id: Uuid, known: Vec<String> },
+    #[error("duplicate ID {0}")]
+    DuplicateId(Uuid),
+    #[error("this server must be one of the voters")]
+    NotVoter,
+    #[error(transparent)]
+    Membership(NodeNotFound<u64>),
+    #[error("this server was never in a cluster, so there is nothing to recover")]
+    NoCluster,
+    #[error("the recovery succeeded, but the file cannot be renamed to {DONE}: {0}")]
+    Rename(io::Error),
 }
 
 /// An entry of the file.
@@ -74,14 +102,16 @@ pub(super) async fn recover(
     stored: &SnapshotMeta,
 ) -> Result<Option<Recovered>, RecoveryError> {
     let path = dir.join(FILE);
-    let failed = |reason: String| RecoveryError { path: path.clone(), reason };
-    let Some(text) = read(&path).map_err(|error| failed(error.to_string()))? else { return Ok(None) };
+    let failed = |reason: PeersError| RecoveryError { path: path.clone(), reason };
+    let Some(text) = read(&path).map_err(|error| failed(error.into()))? else { return Ok(None) };
     let peers = parse(&text).map_err(failed)?;
-    let (last, present) = known(log, stored).await.map_err(|error| failed(error.to_string()))?;
+
+    let (last, present) = log_end_and_membership(log, stored).await.map_err(|error| failed(error.into()))?;
     let (Some(last), Some(present)) = (last, present) else {
-        return Err(failed("this server was never in a cluster, so there is nothing to recover".into()));
+        return Err(failed(PeersError::NoCluster));
     };
     let members = members(&peers, raft_id, &present).map_err(failed)?;
+
     let voted = log.vote().map_or(0, |vote| vote.leader_id.term);
     // Raft compares logs by the leader of their last entry first. The next leader in that order keeps the ranks of the
     // remaining servers, whereas their own IDs or votes could let a short log win.
@@ -90,10 +120,10 @@ pub(super) async fn recover(
     let recovered = Recovered { entry: LogId::new(leader, last.index + 1), excluded };
     let entry = Entry::new_membership(recovered.entry, members);
     let vote = Vote::new(voted.max(last.leader_id.term) + 1, raft_id);
-    log.force(last, vote, entry).await.map_err(|error| failed(error.to_string()))?;
-    durable_files::rename(&path, &dir.join(DONE)).map_err(|error| {
-        failed(format!("the recovery succeeded, but the file cannot be renamed to {DONE}: {error}"))
-    })?;
+
+    log.force(last, vote, entry).await.map_err(|error| failed(error.into()))?;
+    durable_files::rename(&path, &dir.join(DONE)).map_err(|error| failed(PeersError::Rename(error)))?;
+
     let names: Vec<&str> = peers.iter().map(|peer| peer.address.as_str()).collect();
     tracing::warn!(
         servers = names.join(", "),
@@ -111,24 +141,26 @@ fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-fn parse(text: &[u8]) -> Result<Vec<Peer>, String> {
-    let form = r#"a list such as [{"id": "NODE-ID", "address": "IP:PORT", "non_voter": false}]"#;
-    let peers: Vec<Peer> = serde_json::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text))
-        .map_err(|error| format!("{error}; expected {form}"))?;
+fn parse(text: &[u8]) -> Result<Vec<Peer>, PeersError> {
+    let peers: Vec<Peer> =
+        serde_json::from_slice(text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)).map_err(PeersError::Json)?;
     if peers.is_empty() {
-        return Err(format!("it lists no server; expected {form}"));
+        return Err(PeersError::Empty);
     }
     for peer in &peers {
         let address = &peer.address;
         if address.parse::<std::net::SocketAddr>().is_err() {
-            return Err(format!("address {address:?} is not IP:PORT"));
+            return Err(PeersError::InvalidAddress(address.clone()));
         }
     }
     Ok(peers)
 }
 
-/// The end of the log and the effective membership: the last one in the log, otherwise the one of the stored state.
-async fn known(log: &LogStore, stored: &SnapshotMeta) -> io::Result<(Option<LogId>, Option<Membership>)> {
+/// The end of the log and the effective membership: the last one in the log, otherwise that of the stored state.
+async fn log_end_and_membership(
+    log: &LogStore,
+    stored: &SnapshotMeta,
+) -> io::Result<(Option<LogId>, Option<Membership>)> {
     let (last, in_log) = log.last_membership().await?;
     let membership = in_log.unwrap_or_else(|| stored.last_membership.membership().clone());
     let membership = Some(membership).filter(|members| members.voter_ids().next().is_some());
@@ -136,26 +168,26 @@ async fn known(log: &LogStore, stored: &SnapshotMeta) -> io::Result<(Option<LogI
 }
 
 /// The membership that the file describes.
-fn members(peers: &[Peer], raft_id: u64, present: &Membership) -> Result<Membership, String> {
+fn members(peers: &[Peer], raft_id: u64, present: &Membership) -> Result<Membership, PeersError> {
     let mut nodes: BTreeMap<u64, ServerAddress> = BTreeMap::new();
     let mut voters = BTreeSet::new();
     for peer in peers {
-        let id: Uuid = peer.id.parse().map_err(|_| format!("invalid node ID {:?}", peer.id))?;
+        let id: Uuid = peer.id.parse().map_err(|_| PeersError::InvalidId(peer.id.clone()))?;
         let (found, address) = present.nodes().find(|(_, server)| server.node_id == id).ok_or_else(|| {
             let known: Vec<String> = present.nodes().map(|(_, server)| server.node_id.to_string()).collect();
-            format!("unknown server ID {id} (known: {}); new servers join later", known.join(", "))
+            PeersError::UnknownId { id, known }
         })?;
         if nodes.insert(*found, ServerAddress { rpc: peer.address.clone(), ..address.clone() }).is_some() {
-            return Err(format!("duplicate ID {id}"));
+            return Err(PeersError::DuplicateId(id));
         }
         if !peer.non_voter {
             voters.insert(*found);
         }
     }
     if !voters.contains(&raft_id) {
-        return Err("this server must be one of the voters".into());
+        return Err(PeersError::NotVoter);
     }
-    Membership::new(vec![voters], nodes).map_err(|error| error.to_string())
+    Membership::new(vec![voters], nodes).map_err(PeersError::Membership)
 }
 
 #[cfg(test)]
@@ -223,7 +255,7 @@ mod tests {
             (r#"[{"id": "x", "address": "host"}]"#.into(), r#"address "host" is not IP:PORT"#),
         ] {
             let error = parse(text.as_bytes()).and_then(|peers| members(&peers, 1, &present())).unwrap_err();
-            assert!(error.contains(expected), "{text}: {error}");
+            assert!(error.to_string().contains(expected), "{text}: {error}");
         }
     }
 }

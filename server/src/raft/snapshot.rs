@@ -2,8 +2,8 @@
 //!
 //! The format is that of `lictor_proto::frames` with the magic `LICTSNAP`. The header is the log ID and the membership.
 //! The sender reads the records from its database (`store`). The receiver decodes them as they arrive, and writes keys and the
-//! timeline to its own database at once, since there may be millions. All of it takes effect together, once the checksum at the end
-//! has been verified.
+//! timeline straight to its database, since there may be millions. All of it takes effect together, once the checksum
+//! at the end has been verified.
 
 use std::io::{self, Read, Write};
 
@@ -34,14 +34,13 @@ pub(super) enum SnapshotData {
 
 /// A received snapshot.
 pub(super) struct Received {
-    /// The state. If `keys` are present, it has none.
+    /// The state, without its keys if those are in `keys`.
     pub stored: Stored,
     /// The keys, written to the database but not committed.
     pub keys: Option<IncomingKeys>,
 }
 
 impl SnapshotData {
-    /// The content.
     pub fn load(self) -> Result<Received, SnapshotError> {
         match self {
             Self::Stored(snapshot) => Ok(Received { stored: read(snapshot.read())?, keys: None }),

@@ -18,7 +18,6 @@ pub struct RaftThreads {
 }
 
 impl RaftThreads {
-    /// Starts the threads.
     pub fn start() -> io::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(WORKERS).thread_name("raft").enable_all().build()?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })

@@ -53,7 +53,7 @@ pub struct Refusal {
     pub(super) method: Method,
     pub(super) url: String,
     pub(super) status: StatusCode,
-    /// Such as `AccessDenied`; empty if the body has none.
+    /// Such as `AccessDenied`; empty if the body has no code.
     pub(super) code: String,
     /// The code and the message; may be empty.
     pub(super) reason: String,

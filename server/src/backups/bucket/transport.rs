@@ -32,15 +32,15 @@ const BODY_BYTES_MAX: usize = 16 << 20;
 /// Credentials are looked up again after this time, long before temporary ones expire.
 const SESSION_AGE_MAX: Duration = Duration::from_secs(60);
 
-/// The way to one bucket. Clones share their state.
+/// The HTTP transport for one bucket. Clones share their state.
 #[derive(Clone)]
 pub struct Transport {
     access: Arc<BucketAccess>,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<SessionCache>>,
 }
 
 #[derive(Default)]
-struct State {
+struct SessionCache {
     /// With the time of its lookup.
     session: Option<(Arc<BucketSession>, Instant)>,
     /// The region that the service has named. It replaces that of the session.

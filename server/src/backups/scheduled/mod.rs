@@ -1,7 +1,7 @@
 //! Backups by the leader: it saves an archive at regular times, and removes the oldest ones.
 //!
-//! The files are the only record. A new leader lists them, and continues the schedule where they end. If it has a directory of its own,
-//! or may not list the bucket, it therefore takes a backup at once.
+//! The files are the only record. A new leader lists them, and continues the schedule where they end. If it has a
+//! separate directory, or may not list the bucket, it therefore takes a backup immediately.
 
 mod names;
 mod space;
@@ -9,6 +9,7 @@ mod store;
 
 use std::{mem, sync::Arc, time::Duration};
 
+use lictor_backend::forward::AskError;
 use lictor_base::{
     backoff::Backoff,
     duration::show,
@@ -20,15 +21,19 @@ use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_telemetry::metrics::{BACKUP_INTERVAL, LAST_BACKUP};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::{names::Names, store::Store};
-use super::ArchiveService;
+use self::{
+    names::Names,
+    store::{StorageError, Store},
+};
+use super::{ArchiveService, bucket::BucketError};
 use crate::raft::RaftNode;
 
-/// The time between two looks at the leadership and the clock.
+/// The time between two checks of the leadership and the clock.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The shortest and the longest pause after a failure.
-const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-/// The time between two looks at the free space of the data directory.
+const MIN_RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
+/// The time between two checks of the free space of the data directory.
 const SPACE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit of one backup.
 const LIMIT: Duration = Duration::from_secs(3600);
@@ -43,7 +48,7 @@ pub fn start(
     raft: RaftNode,
     notices: Notices,
     tasks: &Tasks,
-) -> Result<(), String> {
+) -> Result<(), BucketError> {
     let Some(settings) = config.backup.clone() else { return Ok(()) };
     BACKUP_INTERVAL.reach(settings.interval.as_secs());
     let schedule = Schedule {
@@ -55,6 +60,7 @@ pub fn start(
         newest: None,
         space_checked: Instant::now(),
         fitting: None,
+        last_logged: None,
     };
     tasks.spawn_loop("backups", schedule.run());
     Ok(())
@@ -71,20 +77,31 @@ struct Schedule {
     space_checked: Instant,
     /// How many backups were left after the last removal for lack of space. `None` once more of them fit.
     fitting: Option<usize>,
+    /// The failed step that the log has last reported, and the time of that. `None` after a success.
+    last_logged: Option<(mem::Discriminant<FailedStep>, Instant)>,
 }
 
-/// The step that has failed, with the reason.
-enum Failure {
-    Backup(String),
+enum FailedStep {
+    Backup(BackupError),
     /// The newest backup is recent, but older ones cannot be listed or removed.
-    Cleanup(String),
+    Cleanup(StorageError),
+}
+
+/// Why no backup was written.
+#[derive(Debug, thiserror::Error)]
+enum BackupError {
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error(transparent)]
+    Leadership(#[from] AskError),
+    #[error("not finished within {}", show(LIMIT))]
+    TimedOut,
 }
 
 impl Schedule {
     async fn run(mut self) {
         let mut due = Instant::now();
-        let mut retries = Backoff::new(RETRY.0, RETRY.1);
-        let mut logged: Option<(mem::Discriminant<Failure>, Instant)> = None;
+        let mut retries = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
         loop {
             sleep(PAUSE).await;
             self.watch_space().await;
@@ -96,35 +113,45 @@ impl Schedule {
             if Instant::now() < due {
                 continue;
             }
+
             let names = Names::new(&self.archives.datacenter, cluster);
             let outcome = timeout(LIMIT, self.catch_up(&names)).await;
-            let failure =
-                outcome.unwrap_or_else(|_| Err(Failure::Backup(format!("not finished within {}", show(LIMIT))))).err();
+            let failure = outcome.unwrap_or(Err(FailedStep::Backup(BackupError::TimedOut))).err();
+
             let pause = if let Some(failure) = &failure {
-                let step = mem::discriminant(failure);
-                if logged.is_none_or(|(last, at)| last != step || at.elapsed() >= self.settings.interval.max(RETRY.1)) {
-                    match failure {
-                        Failure::Backup(error) => tracing::error!(error, "backup failed"),
-                        Failure::Cleanup(error) => tracing::warn!(error, "cannot remove old backups"),
-                    }
-                    logged = Some((step, Instant::now()));
-                }
+                self.log_failure(failure);
                 retries.pause().min(self.settings.interval)
             } else {
                 retries.reset();
-                logged = None;
+                self.last_logged = None;
                 self.settings.interval.saturating_sub(self.age())
             };
             due = Instant::now() + pause;
+
             let symptom = failure.map(|failure| match failure {
-                Failure::Backup(error) => self.symptom(&error),
-                Failure::Cleanup(error) => failed_cleanup(error),
+                FailedStep::Backup(error) => self.symptom(&error),
+                FailedStep::Cleanup(error) => failed_cleanup(&error),
             });
             self.notices.set(SymptomKind::Backup, symptom.or_else(|| self.fitting.map(lack_of_space)));
         }
     }
 
-    /// Lets backups give way to a growing registry, also on a server that no longer leads.
+    /// Logs a failure, unless a failure of the same step was logged within the interval.
+    fn log_failure(&mut self, failure: &FailedStep) {
+        let step = mem::discriminant(failure);
+        let interval = self.settings.interval.max(MAX_RETRY_PAUSE);
+        if self.last_logged.is_some_and(|(last, at)| last == step && at.elapsed() < interval) {
+            return;
+        }
+
+        match failure {
+            FailedStep::Backup(error) => tracing::error!(error = error.to_string(), "backup failed"),
+            FailedStep::Cleanup(error) => tracing::warn!(error = error.to_string(), "cannot remove old backups"),
+        }
+        self.last_logged = Some((step, Instant::now()));
+    }
+
+    /// Removes backups whose space a growing registry needs, also on a server that no longer leads.
     async fn watch_space(&mut self) {
         if self.space_checked.elapsed() < SPACE_INTERVAL {
             return;
@@ -136,44 +163,44 @@ impl Schedule {
             && let Ok(files) = self.store.list(&names.start).await
             && let Err(error) = self.make_room(&names, &mut names.times(&files, Time::now())).await
         {
-            tracing::debug!(error, "cannot make room for the registry");
+            tracing::debug!(error = error.to_string(), "cannot make room for the registry");
         }
     }
 
     /// Takes a backup if one is due, and removes those beyond `retain`.
-    async fn catch_up(&mut self, names: &Names) -> Result<(), Failure> {
+    async fn catch_up(&mut self, names: &Names) -> Result<(), FailedStep> {
         let files = match (self.store.list(&names.start).await, &self.settings.place) {
             (Ok(files), _) => files,
-            (Err(error), BackupPlace::Directory(_)) => return Err(Failure::Backup(error)),
+            (Err(error), BackupPlace::Directory(_)) => return Err(FailedStep::Backup(error.into())),
             (Err(error), BackupPlace::Bucket(_)) => return self.catch_up_without_list(names, error).await,
         };
         let mut times = names.times(&files, Time::now());
-        self.note(times.last().copied());
+        self.set_newest(times.last().copied());
 
         // Before the backup too, because it may need that space. A failure is reported after the backup.
         let _ = self.prune(names, &mut times).await;
-        if let Some(time) = self.save_if_due(names).await.map_err(Failure::Backup)? {
+        if let Some(time) = self.save_if_due(names).await.map_err(FailedStep::Backup)? {
             times.retain(|earlier| *earlier < time);
             times.push(time);
         }
-        self.prune(names, &mut times).await.map_err(Failure::Cleanup)
+        self.prune(names, &mut times).await.map_err(FailedStep::Cleanup)
     }
 
     /// Continues from the newest backup that this server knows, because the bucket's key may be allowed only to write.
-    async fn catch_up_without_list(&mut self, names: &Names, list_error: String) -> Result<(), Failure> {
+    async fn catch_up_without_list(&mut self, names: &Names, list_error: StorageError) -> Result<(), FailedStep> {
         // The clock may have been set back.
-        self.note(self.newest.filter(|time| *time <= Time::now()));
-        self.save_if_due(names).await.map_err(Failure::Backup)?;
-        if self.settings.retain.is_some() { Err(Failure::Cleanup(list_error)) } else { Ok(()) }
+        self.set_newest(self.newest.filter(|time| *time <= Time::now()));
+        self.save_if_due(names).await.map_err(FailedStep::Backup)?;
+        if self.settings.retain.is_some() { Err(FailedStep::Cleanup(list_error)) } else { Ok(()) }
     }
 
     /// Returns the time of the new backup.
-    async fn save_if_due(&mut self, names: &Names) -> Result<Option<Time>, String> {
+    async fn save_if_due(&mut self, names: &Names) -> Result<Option<Time>, BackupError> {
         if self.age() < self.settings.interval {
             return Ok(None);
         }
         // A leader that has been replaced must not save an old state under a new time.
-        let index = self.archives.consensus.read_index().await.map_err(|error| error.to_string())?;
+        let index = self.archives.consensus.read_index().await?;
         self.archives.reader.reach(index).await;
 
         let time = Time(Time::now().0 / 1000 * 1000);
@@ -182,11 +209,11 @@ impl Schedule {
         let index = state.index().0;
         self.store.add(&file, self.archives.manifest(), state).await?;
         tracing::info!(file, index, "backup written");
-        self.note(Some(time));
+        self.set_newest(Some(time));
         Ok(Some(time))
     }
 
-    async fn prune(&mut self, names: &Names, times: &mut Vec<Time>) -> Result<(), String> {
+    async fn prune(&mut self, names: &Names, times: &mut Vec<Time>) -> Result<(), StorageError> {
         while self.settings.retain.is_some_and(|retain| times.len() > retain.get()) {
             self.store.remove(&names.of(times[0])).await?;
             times.remove(0);
@@ -195,7 +222,7 @@ impl Schedule {
     }
 
     /// Removes the oldest backups if the disk is too small, unless the operator keeps all of them.
-    async fn make_room(&mut self, names: &Names, times: &mut Vec<Time>) -> Result<(), String> {
+    async fn make_room(&mut self, names: &Names, times: &mut Vec<Time>) -> Result<(), StorageError> {
         if self.settings.retain.is_none() {
             return Ok(());
         }
@@ -211,7 +238,7 @@ impl Schedule {
         Ok(())
     }
 
-    fn note(&mut self, newest: Option<Time>) {
+    fn set_newest(&mut self, newest: Option<Time>) {
         self.newest = newest;
         LAST_BACKUP.reach(newest.map_or(0, |time| time.0 / 1000));
     }
@@ -221,7 +248,7 @@ impl Schedule {
         self.newest.map_or(Duration::MAX, |time| Duration::from_millis(Time::now().0.saturating_sub(time.0)))
     }
 
-    fn symptom(&self, error: &str) -> Symptom {
+    fn symptom(&self, error: &BackupError) -> Symptom {
         let remedy = "Remove the cause that the leader names. It tries again within a minute";
         let symptom = if self.age() > self.settings.interval.saturating_mul(2) {
             Symptom::error(SymptomKind::Backup, "Backups fail, and there is no recent one", remedy)
@@ -232,9 +259,9 @@ impl Schedule {
     }
 }
 
-fn failed_cleanup(error: String) -> Symptom {
+fn failed_cleanup(error: &StorageError) -> Symptom {
     let remedy = "Remove the cause that the leader names, or set backup.retain to 0";
-    Symptom::warning(SymptomKind::Backup, "Old backups cannot be removed", remedy).with(error)
+    Symptom::warning(SymptomKind::Backup, "Old backups cannot be removed", remedy).with(error.to_string())
 }
 
 fn lack_of_space(fitting: usize) -> Symptom {

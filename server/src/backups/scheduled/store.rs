@@ -9,20 +9,34 @@ use std::{
 };
 
 use lictor_archive::Manifest;
-use lictor_base::{durable_files, query, reason::system_reason, tasks::detached};
+use lictor_base::{
+    durable_files, query,
+    reason::system_reason,
+    tasks::{ThreadError, detached},
+};
 use lictor_config::{BackupPlace, Config};
 use lictor_registry::state::StateWithKeys;
 use lictor_telemetry::host;
 
 use super::space::Space;
-use crate::backups::bucket::Bucket;
+use crate::backups::bucket::{Bucket, BucketError};
 
 /// A backup leaves a tenth of the data directory's disk free, or this many bytes: a server stops when that disk is full.
 const RESERVE_BYTES: u64 = 1 << 30;
 /// The free space is checked before each write of at most this many bytes.
 const WRITE_BYTES: usize = 256 << 10;
 
-/// Errors are one line that names the file or the request.
+/// `Display` gives one line that names the file or the request.
+#[derive(Debug, thiserror::Error)]
+pub enum StorageError {
+    #[error("{}: {}", path.display(), system_reason(reason))]
+    File { path: PathBuf, reason: io::Error },
+    #[error(transparent)]
+    Bucket(#[from] BucketError),
+    #[error(transparent)]
+    Thread(#[from] ThreadError),
+}
+
 pub struct Store {
     /// Has the backups, or with a bucket only the unfinished one.
     directory: PathBuf,
@@ -35,12 +49,12 @@ pub struct Store {
 }
 
 impl Store {
-    pub fn new(place: &BackupPlace, config: &Config) -> Result<Self, String> {
+    pub fn new(place: &BackupPlace, config: &Config) -> Result<Self, BucketError> {
         let data_dir = config.data_dir.clone();
         let (directory, bucket) = match place {
             BackupPlace::Directory(directory) => (directory.clone(), None),
             BackupPlace::Bucket(settings) => {
-                let bucket = Bucket::open(settings, &|name| env::var(name).ok()).map_err(|error| error.to_string())?;
+                let bucket = Bucket::open(settings, &|name| env::var(name).ok())?;
                 (data_dir.clone().unwrap_or_else(env::temp_dir), Some(bucket))
             }
         };
@@ -52,9 +66,9 @@ impl Store {
     }
 
     /// The names of the files, at least of those that begin with `start`.
-    pub async fn list(&self, start: &str) -> Result<Vec<String>, String> {
+    pub async fn list(&self, start: &str) -> Result<Vec<String>, StorageError> {
         if let Some(bucket) = &self.bucket {
-            return bucket.list(start).await.map_err(|error| error.to_string());
+            return bucket.list(start).await.map_err(StorageError::Bucket);
         }
         let list = |directory: &Path| {
             durable_files::create_directory(directory)?;
@@ -64,7 +78,7 @@ impl Store {
     }
 
     /// Adds the verified archive of a state, durably.
-    pub async fn add(&mut self, name: &str, manifest: Manifest, state: Arc<StateWithKeys>) -> Result<(), String> {
+    pub async fn add(&mut self, name: &str, manifest: Manifest, state: Arc<StateWithKeys>) -> Result<(), StorageError> {
         let data_dir = self.data_dir.clone();
         let added = async {
             on_disk(self.unfinished.clone(), move |path| write(path, manifest, &state, data_dir.as_deref())).await?;
@@ -72,12 +86,13 @@ impl Store {
             match &self.bucket {
                 Some(bucket) => {
                     let file = on_disk(unfinished, |path| fs::File::open(path)).await?;
-                    bucket.put(name, tokio::fs::File::from_std(file)).await.map_err(|error| error.to_string())
+                    bucket.put(name, tokio::fs::File::from_std(file)).await.map_err(StorageError::Bucket)
                 }
                 None => on_disk(self.directory.join(name), move |path| durable_files::rename(&unfinished, path)).await,
             }
         };
         let added = added.await;
+
         self.failed_bytes = on_disk(self.unfinished.clone(), |path| Ok(path.metadata()?.len())).await.unwrap_or(0);
         added.and(on_disk(self.unfinished.clone(), durable_files::remove).await)
     }
@@ -89,7 +104,7 @@ impl Store {
     }
 
     /// How many of these backups, the oldest first, must go for lack of space.
-    pub async fn surplus(&self, files: Vec<String>) -> Result<usize, String> {
+    pub async fn surplus(&self, files: Vec<String>) -> Result<usize, StorageError> {
         if self.bucket.is_some() {
             return Ok(0);
         }
@@ -106,9 +121,9 @@ impl Store {
         on_disk(self.directory.clone(), measure).await
     }
 
-    pub async fn remove(&self, name: &str) -> Result<(), String> {
+    pub async fn remove(&self, name: &str) -> Result<(), StorageError> {
         match &self.bucket {
-            Some(bucket) => bucket.delete(name).await.map_err(|error| error.to_string()),
+            Some(bucket) => bucket.delete(name).await.map_err(StorageError::Bucket),
             None => on_disk(self.directory.join(name), durable_files::remove).await,
         }
     }
@@ -117,33 +132,35 @@ impl Store {
 async fn on_disk<T: Send + 'static>(
     path: PathBuf,
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
-) -> Result<T, String> {
-    let work = move || work(&path).map_err(|error| format!("{}: {}", path.display(), system_reason(&error)));
-    detached("backup", work).await.map_err(|error| error.to_string())?
+) -> Result<T, StorageError> {
+    let work = move || work(&path).map_err(|reason| StorageError::File { path, reason });
+    detached("backup", work).await?
 }
 
 fn write(path: &Path, manifest: Manifest, state: &StateWithKeys, data_dir: Option<&Path>) -> io::Result<()> {
     durable_files::remove(path)?;
     let file = durable_files::options().write(true).create_new(true).open(path)?;
-    let shared = data_dir.filter(|directory| is_same_disk(directory, path));
-    let mut writer = BufWriter::with_capacity(WRITE_BYTES, Sparing { file: &file, shared });
+
+    let data_dir = data_dir.filter(|directory| is_same_disk(directory, path));
+    let mut writer = BufWriter::with_capacity(WRITE_BYTES, ReserveCheckingWriter { file: &file, data_dir });
     lictor_archive::write(&mut writer, manifest, state, false)?;
     writer.flush()?;
     file.sync_all()?;
+
     let verified = lictor_archive::read(fs::File::open(path)?, |_| Ok(()));
     verified.map(drop).map_err(|error| io::Error::other(error.to_string()))
 }
 
-/// A file that leaves the reserve of a disk free.
-struct Sparing<'a> {
+/// Fails a write if the data directory's disk has less free space than its reserve.
+struct ReserveCheckingWriter<'a> {
     file: &'a fs::File,
     /// The data directory, if it is on the same disk.
-    shared: Option<&'a Path>,
+    data_dir: Option<&'a Path>,
 }
 
-impl Write for Sparing<'_> {
+impl Write for ReserveCheckingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.shared.map_or(Ok(()), require_reserve)?;
+        self.data_dir.map_or(Ok(()), require_reserve)?;
         self.file.write(&bytes[..bytes.len().min(WRITE_BYTES)])
     }
 

@@ -12,8 +12,8 @@ use super::rows::RowId;
 
 /// The `ModifyIndex` in the primary datacenter of each copied row.
 #[derive(Default)]
-pub struct Memory {
-    /// A state of the primary that contains all remembered versions. `None` if its version does not tell its lineage.
+pub struct CopiedVersions {
+    /// A state of the primary that contains all remembered versions. `None` if its release reports no lineage.
     position: Option<Position>,
     /// The cluster of that state.
     cluster: Option<ClusterId>,
@@ -22,9 +22,9 @@ pub struct Memory {
     copied: BTreeMap<RowId, Index>,
 }
 
-impl Memory {
+impl CopiedVersions {
     /// Moves to the primary's current state. Forgets everything unless that continues the former one, and the local rows
-    /// are still those that were copied.
+    /// are still the copied ones.
     pub fn advance(&mut self, primary: Option<&Lineage>, restored_here: Index) {
         let continuity = primary.zip(self.position).map(|(lineage, position)| lineage.continuity(position));
         if let Some(cause @ (Continuity::Restored | Continuity::Diverged | Continuity::Ahead)) = continuity {
@@ -48,7 +48,7 @@ impl Memory {
         self.copied.get(id) == Some(&version)
     }
 
-    /// Remembers a copied version. One that is newer than the position is not remembered: the primary could lose it and
+    /// Remembers a copied version. A version after the position is not remembered: the primary could lose it and
     /// still continue the position.
     pub fn remember(&mut self, id: RowId, version: Index) {
         if self.position.is_some_and(|position| version <= position.index) {
@@ -58,7 +58,6 @@ impl Memory {
         }
     }
 
-    /// Forgets a row.
     pub fn forget(&mut self, id: &RowId) {
         self.copied.remove(id);
     }
@@ -96,7 +95,7 @@ mod tests {
             ("no epochs", Some(lineage(&[], 30, 0)), 0, false),
             ("release 0.1.0", None, 0, false),
         ] {
-            let mut memory = Memory::default();
+            let mut memory = CopiedVersions::default();
             memory.advance(Some(&lineage(&[(1, 1)], 20, 0)), Index(0));
             memory.remember(ROW, Index(10));
             memory.advance(later.as_ref(), Index(restored_here));
@@ -107,7 +106,7 @@ mod tests {
 
     #[test]
     fn a_version_after_the_position_is_not_remembered() {
-        let mut memory = Memory::default();
+        let mut memory = CopiedVersions::default();
         memory.advance(Some(&lineage(&[(1, 1)], 20, 0)), Index(0));
         memory.remember(ROW, Index(10));
         memory.remember(ROW, Index(21));

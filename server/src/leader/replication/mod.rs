@@ -19,9 +19,10 @@ use lictor_acl::{Authority, Replication};
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_doctor::{Notices, Symptom, SymptomKind};
-use lictor_registry::{model::Index, state::Topic, view::Reader};
+use lictor_registry::{model::Index, view::Reader};
 
-use self::{memory::Memory, primary::Primary, round::Round};
+use self::{memory::CopiedVersions, primary::Primary, round::Round};
+use super::next_restore;
 use crate::raft::RaftNode;
 
 /// How long a blocking query waits for a change.
@@ -33,15 +34,13 @@ const PAUSE: Duration = Duration::from_secs(5);
 pub struct Replicator {
     /// Forwards requests to the primary datacenter.
     pub backend: Arc<dyn Backend>,
-    /// The Raft node.
     pub raft: RaftNode,
-    /// The view.
     pub reader: Reader,
     /// The settings of access control and the replication token.
     pub authority: Arc<Authority>,
     /// Whether global tokens are copied, too.
     pub tokens: bool,
-    /// Tells `doctor` of lasting failures.
+    /// Reports lasting failures to `doctor`.
     pub notices: Notices,
 }
 
@@ -68,6 +67,7 @@ impl Replicator {
                 // Raft has stopped, and this task ends with the node.
                 return std::future::pending().await;
             }
+
             report.running = true;
             self.authority.set_replication(report.clone());
             tokio::select! {
@@ -79,12 +79,13 @@ impl Replicator {
 
     /// Runs rounds until it is cancelled.
     async fn replicate(&self, report: &mut Replication) {
-        let mut memory = Memory::default();
+        let mut memory = CopiedVersions::default();
         let mut logged = None;
         loop {
             let restored = self.reader.base().restored();
             let outcome = Round::run(self, &mut memory, report).await;
             let limit = if outcome.problem.is_some() { PAUSE } else { WAIT };
+
             let lasting = self.publish(report, outcome.problem);
             match &lasting {
                 _ if lasting == logged => {}
@@ -94,7 +95,8 @@ impl Replicator {
             logged = lasting;
             tokio::select! {
                 () = self.wait_for_primary(outcome.index, limit) => {}
-                () = self.wait_for_restore(restored) => {}
+                // A restore may bring back rows that the primary has deleted.
+                () = next_restore(&self.reader, restored) => {}
             }
         }
     }
@@ -112,19 +114,7 @@ impl Replicator {
         }
     }
 
-    /// Returns after a later restore than this one. It may have brought back rows that the primary has deleted.
-    async fn wait_for_restore(&self, restored: Index) {
-        let waiting = self.reader.wait_for(&Topic::Access);
-        loop {
-            let next = waiting.next();
-            if self.reader.base().restored() != restored {
-                return;
-            }
-            next.await;
-        }
-    }
-
-    /// Returns the problem if the former round had one too.
+    /// Publishes the result of a round. Returns the problem if the former round had one too.
     fn publish(&self, report: &mut Replication, problem: Option<String>) -> Option<String> {
         // A single failure is normal at a start, and during an election in the primary datacenter.
         let repeated = problem.clone().filter(|_| !report.error.is_empty());

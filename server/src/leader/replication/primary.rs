@@ -12,7 +12,7 @@ use lictor_registry::{lineage::Lineage, model::Index};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::rows::{Kind, RowId};
+use super::rows::{RowId, RowKind};
 
 /// The time limit for a small answer, in addition to the duration of a blocking query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
@@ -52,7 +52,7 @@ pub enum PrimaryError {
 impl Primary<'_> {
     /// Returns after an ACL change above `index`, or after `wait`.
     pub async fn wait(&self, index: Index, wait: Duration) -> Result<(), PrimaryError> {
-        let target = format!("{}?index={}&wait={}s", Kind::Policy.list_path(), index.0, wait.as_secs());
+        let target = format!("{}?index={}&wait={}s", RowKind::Policy.list_path(), index.0, wait.as_secs());
         self.get(target, wait + wait / 16 + ANSWER_LIMIT).await.map(drop)
     }
 
@@ -65,7 +65,7 @@ impl Primary<'_> {
     }
 
     /// The rows of a kind, and the index of the last ACL change.
-    pub async fn list(&self, kind: Kind) -> Result<(Vec<Value>, Index), PrimaryError> {
+    pub async fn list(&self, kind: RowKind) -> Result<(Vec<Value>, Index), PrimaryError> {
         self.read(kind.list_path(), LIST_LIMIT).await
     }
 

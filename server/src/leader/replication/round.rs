@@ -3,7 +3,7 @@
 //! Removals are written first, because they revoke access and need nothing but the lists. A list or a row that cannot be
 //! read is reported and skipped; its local copy stays.
 //!
-//! A primary that was rebuilt is empty until its restore. It has deleted nothing, so nothing is copied from it until then.
+//! A rebuilt primary is empty until its restore. It has deleted nothing, so nothing is copied from it until then.
 
 use std::collections::BTreeMap;
 
@@ -20,33 +20,50 @@ use serde_json::Value;
 
 use super::{
     Replicator,
-    memory::Memory,
+    memory::CopiedVersions,
     primary::PrimaryError,
-    rows::{Kind, RowError, RowId, version},
+    rows::{RowError, RowId, RowKind, version},
 };
-use crate::raft::ProposeError;
+use crate::{
+    leader::catch_up,
+    raft::{ProposeError, ReadError},
+};
 
 /// The most rows in one command.
-const ROWS: usize = 64;
+const MAX_ROWS_PER_COMMAND: usize = 64;
 /// The most rows that are requested at the same time.
 const CONCURRENT_READS: usize = 16;
 
-const PRIMARY_IS_NEW: &str = "the primary datacenter is a new cluster, so this one keeps its tokens and policies: restore a \
-    snapshot there (to discard them instead, save and restore a snapshot of the new cluster)";
+/// Why a round did not get to its end.
+#[derive(Debug, thiserror::Error)]
+enum RoundError {
+    #[error(transparent)]
+    Primary(#[from] PrimaryError),
+    #[error(transparent)]
+    CatchUp(#[from] ReadError),
+    #[error(
+        "the primary datacenter is a new cluster, so this one keeps its tokens and policies: restore a snapshot there \
+         (to discard them instead, save and restore a snapshot of the new cluster)"
+    )]
+    PrimaryIsNew,
+    #[error("cannot read {id}: {reason}")]
+    ReadRow { id: RowId, reason: PrimaryError },
+    #[error("cannot write the copied rows: {0}")]
+    Write(ProposeError),
+}
 
-/// The result of a round.
-pub struct Outcome {
+pub struct RoundOutcome {
     /// The primary's index after which a change needs another round. `None` if the round did not get to its end.
     pub index: Option<Index>,
-    /// What has failed, for the operator.
+    /// A description of the failure, for the operator.
     pub problem: Option<String>,
 }
 
 /// A round in progress.
 pub struct Round<'a> {
     replicator: &'a Replicator,
-    memory: &'a mut Memory,
-    /// Whether the primary's version tells its lineage. Such a version also lists digests.
+    memory: &'a mut CopiedVersions,
+    /// Whether the primary's release reports its lineage. Such a release also lists digests.
     has_lineage: bool,
     /// The reasons for skipped lists and rows.
     skipped: Vec<String>,
@@ -54,7 +71,7 @@ pub struct Round<'a> {
 
 /// The primary's rows of one kind.
 struct List {
-    kind: Kind,
+    kind: RowKind,
     index: Index,
     rows: BTreeMap<RowId, Value>,
 }
@@ -74,8 +91,12 @@ struct Write {
 }
 
 impl<'a> Round<'a> {
-    /// Copies what has changed, and updates the indexes in `report`.
-    pub async fn run(replicator: &'a Replicator, memory: &'a mut Memory, report: &mut Replication) -> Outcome {
+    /// Copies the changed rows, and updates the indexes in `report`.
+    pub async fn run(
+        replicator: &'a Replicator,
+        memory: &'a mut CopiedVersions,
+        report: &mut Replication,
+    ) -> RoundOutcome {
         let mut round = Self { replicator, memory, has_lineage: false, skipped: Vec::new() };
         match round.copy_all(report).await {
             Ok(index) => {
@@ -83,24 +104,25 @@ impl<'a> Round<'a> {
                     0 => first.clone(),
                     more => format!("{first} (and {more} more)"),
                 });
-                Outcome { index, problem }
+                RoundOutcome { index, problem }
             }
-            Err(reason) => Outcome { index: None, problem: Some(reason) },
+            Err(error) => RoundOutcome { index: None, problem: Some(error.to_string()) },
         }
     }
 
-    async fn copy_all(&mut self, report: &mut Replication) -> Result<Option<Index>, String> {
+    async fn copy_all(&mut self, report: &mut Replication) -> Result<Option<Index>, RoundError> {
         let Replicator { raft, reader, tokens, .. } = self.replicator;
-        let lineage = self.replicator.primary().lineage().await.map_err(|error| error.to_string())?;
+        let lineage = self.replicator.primary().lineage().await?;
         // A new leader may not have applied the rows that the former one has copied.
-        reader.reach(raft.read_index().await.map_err(|error| error.to_string())?).await;
+        catch_up(raft, reader).await?;
         self.has_lineage = lineage.is_some();
+
         let mut lists = Vec::new();
-        for kind in Kind::ALL.into_iter().filter(|kind| *tokens || *kind != Kind::Token) {
+        for kind in RowKind::ALL.into_iter().filter(|kind| *tokens || *kind != RowKind::Token) {
             lists.extend(self.list(kind).await);
         }
         if lineage.as_ref().is_some_and(|lineage| self.awaits_restore(lineage, &lists)) {
-            return Err(PRIMARY_IS_NEW.into());
+            return Err(RoundError::PrimaryIsNew);
         }
 
         self.memory.advance(lineage.as_ref(), reader.base().restored());
@@ -110,12 +132,13 @@ impl<'a> Round<'a> {
             self.copy_changed(list).await?;
             match list.kind {
                 _ if self.skipped.len() > skipped => {}
-                Kind::Policy => report.policies = list.index,
-                Kind::Role => report.roles = list.index,
-                Kind::Token => report.tokens = list.index,
-                Kind::AuthMethod | Kind::BindingRule => {}
+                RowKind::Policy => report.policies = list.index,
+                RowKind::Role => report.roles = list.index,
+                RowKind::Token => report.tokens = list.index,
+                RowKind::AuthMethod | RowKind::BindingRule => {}
             }
         }
+
         // A change or a restore since the lineage was read may have made the lists inconsistent with it or each other.
         let index = lists.first().map(|list| list.index);
         Ok(index.map(|index| lineage.map_or(index, |lineage| index.min(lineage.index.max(Index(1))))))
@@ -128,32 +151,32 @@ impl<'a> Round<'a> {
             return false;
         }
         if self.memory.is_of_other_cluster(lineage) {
-            return Kind::ALL.iter().any(|kind| !kind.copies(&state).is_empty());
+            return RowKind::ALL.iter().any(|kind| !kind.copies(&state).is_empty());
         }
 
         // A new leader remembers no cluster. But only a new registry has created both the anonymous token and the
         // replication token again since they were copied.
-        let Some(tokens) = lists.iter().find(|list| list.kind == Kind::Token) else { return false };
+        let Some(tokens) = lists.iter().find(|list| list.kind == RowKind::Token) else { return false };
         let secret = SecretDigest::of(self.replicator.authority.own().replication.expose());
         let copy = state.access_token_by_secret(secret).filter(|token| !token.is_local);
         copy.is_some_and(|copy| [copy.accessor, ANONYMOUS].iter().all(|id| tokens.lacks(&RowId::Token(*id), &state)))
     }
 
-    async fn list(&mut self, kind: Kind) -> Option<List> {
+    async fn list(&mut self, kind: RowKind) -> Option<List> {
         let listed = self.replicator.primary().list(kind).await;
         let failed = |error| self.skipped.push(format!("cannot read {}: {error}", kind.list_path()));
         let (listed, index) = listed.map_err(failed).ok()?;
         let mut rows = BTreeMap::new();
-        for row in listed.into_iter().filter(|row| kind != Kind::Token || row["Local"] != true) {
+        for row in listed.into_iter().filter(|row| kind != RowKind::Token || row["Local"] != true) {
             match kind.id(&row) {
                 Ok(id) => _ = rows.insert(id, row),
-                Err(reason) => self.skipped.push(reason),
+                Err(error) => self.skipped.push(error.to_string()),
             }
         }
         Some(List { kind, index, rows })
     }
 
-    async fn remove_deleted(&mut self, lists: &[List]) -> Result<(), String> {
+    async fn remove_deleted(&mut self, lists: &[List]) -> Result<(), RoundError> {
         let state = self.replicator.reader.base();
         let mut removals = Vec::new();
         for list in lists.iter().rev() {
@@ -164,7 +187,7 @@ impl<'a> Round<'a> {
         self.write(&removals).await
     }
 
-    async fn copy_changed(&mut self, list: &List) -> Result<(), String> {
+    async fn copy_changed(&mut self, list: &List) -> Result<(), RoundError> {
         let rows = self.read_changed(list).await?;
         let state = self.replicator.reader.base();
         let mut writes = Vec::new();
@@ -183,7 +206,7 @@ impl<'a> Round<'a> {
     }
 
     /// The complete rows that may differ from their copies.
-    async fn read_changed(&mut self, list: &List) -> Result<Vec<(RowId, Value)>, String> {
+    async fn read_changed(&mut self, list: &List) -> Result<Vec<(RowId, Value)>, RoundError> {
         let state = self.replicator.reader.base();
         let changed = list.rows.iter().filter(|(id, row)| !self.memory.has(id, version(row)) || !id.is_in(&state));
         let changed: Vec<_> = changed.map(|(id, row)| (id.clone(), row.clone())).collect();
@@ -191,6 +214,7 @@ impl<'a> Round<'a> {
         if list.kind.is_listed_in_full() {
             return Ok(changed);
         }
+
         let primary = &self.replicator.primary();
         let reads = stream::iter(changed).map(|(id, _)| async move { (primary.row(&id).await, id) });
         let mut reads = reads.buffered(CONCURRENT_READS);
@@ -199,7 +223,7 @@ impl<'a> Round<'a> {
             match row {
                 Ok(row) => rows.extend(row.map(|row| (id, row))),
                 // Each further row would wait for its time limit, too.
-                Err(error @ PrimaryError::Unreachable(_)) => return Err(format!("cannot read {id}: {error}")),
+                Err(reason @ PrimaryError::Unreachable(_)) => return Err(RoundError::ReadRow { id, reason }),
                 Err(error) => self.skip(&id, &error.to_string()),
             }
         }
@@ -219,17 +243,12 @@ impl<'a> Round<'a> {
         }
     }
 
-    async fn write(&mut self, writes: &[Write]) -> Result<(), String> {
-        let mut parts: Vec<_> = writes.chunks(ROWS).rev().collect();
+    async fn write(&mut self, writes: &[Write]) -> Result<(), RoundError> {
+        let mut parts: Vec<_> = writes.chunks(MAX_ROWS_PER_COMMAND).rev().collect();
         while let Some(part) = parts.pop() {
             let rows = part.iter().map(|write| write.row.clone()).collect();
-            match (
-                self.replicator
-                    .raft
-                    .propose(Command::Access(AccessCommand::Replicate(rows)).by(Cause::Replication))
-                    .await,
-                part,
-            ) {
+            let command = Command::Access(AccessCommand::Replicate(rows)).by(Cause::Replication);
+            match (self.replicator.raft.propose(command).await, part) {
                 (Ok(_), _) => part.iter().for_each(|Write { id, version, .. }| match version {
                     Some(version) => self.memory.remember(id.clone(), *version),
                     None => self.memory.forget(id),
@@ -239,7 +258,7 @@ impl<'a> Round<'a> {
                 (Err(error), _) => {
                     // The rows may have been written, and then the remembered versions are no longer the local ones.
                     part.iter().for_each(|write| self.memory.forget(&write.id));
-                    return Err(format!("cannot write the copied rows: {error}"));
+                    return Err(RoundError::Write(error));
                 }
             }
         }

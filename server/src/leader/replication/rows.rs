@@ -16,9 +16,8 @@ use serde_json::Value;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-/// A kind of row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RowKind {
     Policy,
     Role,
     AuthMethod,
@@ -47,7 +46,16 @@ pub enum RowError {
     HiddenSecret,
 }
 
-impl Kind {
+/// The ID of a listed row is no UUID.
+#[derive(Debug, thiserror::Error)]
+#[error("a {} has the ID {id:?}: {reason}", kind.name())]
+pub struct InvalidRowId {
+    kind: RowKind,
+    id: String,
+    reason: uuid::Error,
+}
+
+impl RowKind {
     /// All kinds. A row refers only to kinds before its own.
     pub const ALL: [Self; 5] = [Self::Policy, Self::Role, Self::AuthMethod, Self::BindingRule, Self::Token];
 
@@ -81,10 +89,10 @@ impl Kind {
     }
 
     /// Identifies a listed row.
-    pub fn id(self, row: &Value) -> Result<RowId, String> {
+    pub fn id(self, row: &Value) -> Result<RowId, InvalidRowId> {
         let uuid = |key| {
             let id = text(row, key);
-            Uuid::try_parse(id).map_err(|error| format!("a {} has the ID {id:?}: {error}", self.name()))
+            Uuid::try_parse(id).map_err(|reason| InvalidRowId { kind: self, id: id.into(), reason })
         };
         match self {
             Self::Policy => uuid("ID").map(RowId::Policy),
@@ -114,13 +122,13 @@ impl Kind {
 }
 
 impl RowId {
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> RowKind {
         match self {
-            Self::Policy(_) => Kind::Policy,
-            Self::Role(_) => Kind::Role,
-            Self::AuthMethod(_) => Kind::AuthMethod,
-            Self::BindingRule(_) => Kind::BindingRule,
-            Self::Token(_) => Kind::Token,
+            Self::Policy(_) => RowKind::Policy,
+            Self::Role(_) => RowKind::Role,
+            Self::AuthMethod(_) => RowKind::AuthMethod,
+            Self::BindingRule(_) => RowKind::BindingRule,
+            Self::Token(_) => RowKind::Token,
         }
     }
 

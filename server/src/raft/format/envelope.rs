@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::LogId;
 
-/// What the sender of a request says about its log (see `admission`).
+/// The sender's description of its log (see `admission`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sender {
     /// Its RPC address, for messages.
@@ -24,7 +24,7 @@ pub(crate) struct Sender {
     pub lineage: Lineage,
 }
 
-/// What a server says about its levels (see `levels`).
+/// The levels that a server reports (see `levels`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LevelClaim {
     /// The highest level of its program. It is also the version of this protocol.

@@ -2,6 +2,8 @@
 //!
 //! Postcard has no tags, so the order of fields and variants is the format, and must never change. `tests` has recorded bytes.
 //! A message can grow only at its end, because a reader ignores trailing bytes.
+//!
+//! Only the commands in log entries and the records in snapshots are protobuf, so that the stored format can evolve.
 
 mod envelope;
 mod messages;

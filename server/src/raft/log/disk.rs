@@ -14,7 +14,7 @@ use std::{
 };
 
 use lictor_base::durable_files;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The file extension of segments. A file name is the segment's number in twenty digits, so names sort by number.
 const EXTENSION: &str = "log";
@@ -139,24 +139,24 @@ pub(super) struct Memory(Mutex<BTreeMap<u64, Arc<Mutex<Vec<u8>>>>>);
 
 impl Disk for Memory {
     fn numbers(&self) -> io::Result<Vec<u64>> {
-        Ok(locked(&self.0).keys().copied().collect())
+        Ok(self.0.lock().keys().copied().collect())
     }
 
     fn create(&self, number: u64) -> io::Result<Arc<dyn Segment>> {
         let segment = Arc::new(Mutex::new(Vec::new()));
-        locked(&self.0).insert(number, segment.clone());
+        self.0.lock().insert(number, segment.clone());
         Ok(segment)
     }
 
     fn open(&self, number: u64) -> io::Result<Arc<dyn Segment>> {
-        match locked(&self.0).get(&number) {
+        match self.0.lock().get(&number) {
             Some(segment) => Ok(segment.clone()),
             None => Err(io::ErrorKind::NotFound.into()),
         }
     }
 
     fn remove(&self, number: u64) -> io::Result<()> {
-        locked(&self.0).remove(&number);
+        self.0.lock().remove(&number);
         Ok(())
     }
 
@@ -171,11 +171,11 @@ impl Disk for Memory {
 
 impl Segment for Mutex<Vec<u8>> {
     fn size(&self) -> io::Result<u64> {
-        Ok(locked(self).len() as u64)
+        Ok(self.lock().len() as u64)
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
-        let bytes = locked(self);
+        let bytes = self.lock();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let found = start.checked_add(into.len()).and_then(|end| bytes.get(start..end));
         into.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
@@ -183,7 +183,7 @@ impl Segment for Mutex<Vec<u8>> {
     }
 
     fn write_at(&self, offset: u64, written: &[u8]) -> io::Result<()> {
-        let mut bytes = locked(self);
+        let mut bytes = self.lock();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let end = start + written.len();
         if bytes.len() < end {
@@ -194,15 +194,11 @@ impl Segment for Mutex<Vec<u8>> {
     }
 
     fn resize(&self, size: u64) -> io::Result<()> {
-        locked(self).resize(usize::try_from(size).map_err(io::Error::other)?, 0);
+        self.lock().resize(usize::try_from(size).map_err(io::Error::other)?, 0);
         Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
         Ok(())
     }
-}
-
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

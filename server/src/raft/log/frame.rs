@@ -25,9 +25,8 @@ const ALIGNMENT: usize = 8;
 /// The size of a record's header, in bytes.
 const RECORD_HEAD: usize = 5;
 
-/// The type of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RecordKind {
     /// A log index (u64), followed by the entry.
     Entry = 1,
     Vote = 2,
@@ -39,7 +38,7 @@ pub(super) enum Kind {
     Purged = 5,
 }
 
-impl Kind {
+impl RecordKind {
     fn of(number: u8) -> Option<Self> {
         [Self::Entry, Self::Vote, Self::Committed, Self::Truncated, Self::Purged]
             .into_iter()
@@ -65,7 +64,7 @@ pub(super) fn open(buffer: &mut Vec<u8>) -> usize {
 /// Appends a record whose content is appended by `write`. Returns the offset of the content.
 pub(super) fn record<E>(
     buffer: &mut Vec<u8>,
-    kind: Kind,
+    kind: RecordKind,
     write: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
 ) -> Result<usize, E> {
     let head = buffer.len();
@@ -136,6 +135,14 @@ pub(super) struct Frame<'a> {
     pub body: &'a [u8],
 }
 
+#[derive(Debug)]
+pub(super) struct Record<'a> {
+    pub kind: RecordKind,
+    /// The offset of the content in the segment.
+    pub offset: usize,
+    pub content: &'a [u8],
+}
+
 impl<'a> Frames<'a> {
     /// Reads the segment's header.
     pub fn new(segment: &'a [u8]) -> Result<Self, Damage> {
@@ -152,7 +159,7 @@ impl<'a> Frames<'a> {
     /// The next frame. `None` means that the rest of the segment was never acknowledged.
     pub fn next(&mut self, expected: Option<u64>) -> Result<Option<Frame<'a>>, Damage> {
         let at = self.at;
-        match self.look(at) {
+        match self.frame_at(at) {
             Some(Frame { sequence, .. }) if expected.is_some_and(|expected| expected != sequence) => {
                 Err(Damage::Sequence { at, expected: expected.unwrap_or_default(), found: sequence })
             }
@@ -160,19 +167,19 @@ impl<'a> Frames<'a> {
                 self.at += (FRAME_HEAD + frame.body.len()).next_multiple_of(ALIGNMENT);
                 Ok(Some(frame))
             }
-            None if self.follows() => Err(Damage::Frame { at }),
+            None if self.has_later_frame() => Err(Damage::Frame { at }),
             None => Ok(None),
         }
     }
 
     /// Whether a valid frame begins anywhere after the current offset.
-    fn follows(&self) -> bool {
-        let mut places = (self.at..self.segment.len()).step_by(ALIGNMENT).skip(1);
-        places.any(|at| self.look(at).is_some())
+    fn has_later_frame(&self) -> bool {
+        let mut offsets = (self.at..self.segment.len()).step_by(ALIGNMENT).skip(1);
+        offsets.any(|at| self.frame_at(at).is_some())
     }
 
     /// The valid frame that begins at `at`.
-    fn look(&self, at: usize) -> Option<Frame<'a>> {
+    fn frame_at(&self, at: usize) -> Option<Frame<'a>> {
         let rest = self.segment.get(at..)?;
         let head = rest.first_chunk::<FRAME_HEAD>().filter(|head| head.starts_with(&mark(self.salt)))?;
         let body = rest.get(FRAME_HEAD..)?.get(..u32_at(head, 4) as usize)?;
@@ -183,13 +190,12 @@ impl<'a> Frames<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// The records: kind, offset of the content in the segment, content.
-    pub fn records(&self) -> impl Iterator<Item = Result<(Kind, usize, &'a [u8]), Damage>> + use<'a> {
+    pub fn records(&self) -> impl Iterator<Item = Result<Record<'a>, Damage>> + use<'a> {
         records(self.base, self.body)
     }
 }
 
-fn records(base: usize, body: &[u8]) -> impl Iterator<Item = Result<(Kind, usize, &[u8]), Damage>> {
+fn records(base: usize, body: &[u8]) -> impl Iterator<Item = Result<Record<'_>, Damage>> {
     let mut at = 0;
     std::iter::from_fn(move || {
         let rest = body.get(at..).filter(|rest| !rest.is_empty())?;
@@ -200,13 +206,13 @@ fn records(base: usize, body: &[u8]) -> impl Iterator<Item = Result<(Kind, usize
         };
         let length = u32_at(head, 1) as usize;
         let content = rest.get(RECORD_HEAD..).and_then(|rest| rest.get(..length));
-        let (Some(kind), Some(content)) = (Kind::of(head[0]), content) else {
+        let (Some(kind), Some(content)) = (RecordKind::of(head[0]), content) else {
             at = body.len();
             return Some(Err(damage));
         };
-        let place = base + at + RECORD_HEAD;
+        let offset = base + at + RECORD_HEAD;
         at += RECORD_HEAD + length;
-        Some(Ok((kind, place, content)))
+        Some(Ok(Record { kind, offset, content }))
     })
 }
 
@@ -230,7 +236,7 @@ mod tests {
                 buffer.extend_from_slice(body);
                 Ok(())
             };
-            record(&mut bytes, Kind::Entry, write).unwrap();
+            record(&mut bytes, RecordKind::Entry, write).unwrap();
             close(&mut bytes, start, SALT, sequence);
         }
         bytes
@@ -244,8 +250,8 @@ mod tests {
         while let Some(frame) = frames.next(expected)? {
             expected = Some(frame.sequence + 1);
             for record in frame.records() {
-                let (_, place, content) = record?;
-                assert_eq!(&bytes[place..place + content.len()], content);
+                let Record { offset, content, .. } = record?;
+                assert_eq!(&bytes[offset..offset + content.len()], content);
                 found.push(content.to_vec());
             }
         }

@@ -46,7 +46,7 @@ use tokio::sync::oneshot;
 
 use self::{
     disk::{Directory, Disk, Memory},
-    journal::{Journal, Lookup},
+    journal::{Journal, JournalReader},
     recent_entries::Tail,
 };
 use super::{Entry, LogId, Membership, TypeConfig, Vote, environment};
@@ -55,7 +55,7 @@ use super::{Entry, LogId, Membership, TypeConfig, Vote, environment};
 const REQUEST_BYTES: usize = 1 << 20;
 
 /// Called with the reason when the log cannot be written. Ends the process.
-type Fail = Box<dyn Fn(String) + Send>;
+type OnFailure = Box<dyn Fn(String) + Send>;
 
 /// The log's write handle. Dropping it stops the writer.
 pub(super) struct LogStore {
@@ -71,11 +71,11 @@ pub(super) struct LogReader {
 
 struct Shared {
     /// Reads entries from the disk.
-    lookup: Lookup,
+    journal: JournalReader,
     log: Mutex<Log>,
     /// Notified when the queue gets a job or the store is closed.
     wake: Condvar,
-    /// The same, for the simulated writer task.
+    /// Replaces `wake` for the simulated writer task.
     #[cfg(test)]
     queued: tokio::sync::Notify,
 }
@@ -98,7 +98,7 @@ struct Log {
 
 /// One change to the log and the caller to notify.
 struct Job {
-    work: LogOperation,
+    operation: LogOperation,
     done: OnDurable,
 }
 
@@ -114,16 +114,16 @@ enum LogOperation {
 enum OnDurable {
     Flushed(IOFlushed<TypeConfig>),
     Waiting(oneshot::Sender<io::Result<()>>),
-    Nobody,
+    Ignore,
 }
 
 impl OnDurable {
-    fn tell(self, result: io::Result<()>) {
+    fn notify(self, result: io::Result<()>) {
         match self {
             Self::Flushed(callback) => callback.io_completed(result),
             // The receiver is gone if the caller has stopped waiting.
             Self::Waiting(sender) => drop(sender.send(result)),
-            Self::Nobody => {}
+            Self::Ignore => {}
         }
     }
 }
@@ -139,9 +139,9 @@ impl LogReader {
         self.shared.lock().last
     }
 
-    /// If the durable entries have more than `limit` bytes: the last index to purge so that at most `kept` remain.
-    pub fn excess(&self, limit: u64, kept: u64) -> Option<u64> {
-        self.shared.lookup.last_beyond(limit).and_then(|_| self.shared.lookup.last_beyond(kept))
+    /// If the durable entries have more than `limit` bytes: the last index to purge so that at most `retained` remain.
+    pub fn excess(&self, limit: u64, retained: u64) -> Option<u64> {
+        self.shared.journal.last_beyond(limit).and_then(|_| self.shared.journal.last_beyond(retained))
     }
 
     /// The durable vote, and the last entry that is known to be committed.
@@ -152,7 +152,6 @@ impl LogReader {
 }
 
 impl LogStore {
-    /// A new read handle.
     pub fn reader(&self) -> LogReader {
         LogReader { shared: self.shared.clone() }
     }
@@ -163,9 +162,6 @@ impl LogStore {
     }
 
     /// The end of the log, and the last membership in it.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
     pub async fn last_membership(&self) -> io::Result<(Option<LogId>, Option<Membership>)> {
         let (last, purged) = {
             let log = self.shared.lock();
@@ -186,15 +182,12 @@ impl LogStore {
 
     /// Appends an entry with its own vote, after the existing entries or, if a snapshot reaches further,
     /// after its last entry `after`. Everything is durable on return. Only allowed before Raft runs.
-    ///
-    /// # Errors
-    /// If the log cannot be written.
     pub async fn force(&self, after: LogId, vote: Vote, entry: Entry) -> io::Result<()> {
         let (sender, done) = oneshot::channel();
         if self.shared.lock().last < Some(after) {
             self.purge_to(after)?;
         }
-        self.shared.queue(LogOperation::Vote(vote), OnDurable::Nobody, |_| {})?;
+        self.shared.queue(LogOperation::Vote(vote), OnDurable::Ignore, |_| {})?;
         let copy = entry.clone();
         self.shared.queue(LogOperation::Append(vec![entry]), OnDurable::Waiting(sender), |log| {
             log.last = Some(copy.log_id());
@@ -204,7 +197,7 @@ impl LogStore {
     }
 
     fn purge_to(&self, upto: LogId) -> io::Result<()> {
-        self.shared.queue(LogOperation::Purge(upto), OnDurable::Nobody, |log| {
+        self.shared.queue(LogOperation::Purge(upto), OnDurable::Ignore, |log| {
             log.tail.purge(upto.index());
             log.purged = log.purged.max(Some(upto));
             // Compare by index: the purged entry may have an earlier term than an uncommitted entry before it.
@@ -246,7 +239,7 @@ impl LogStore {
         Self::start(disk, Box::new(fail))
     }
 
-    fn start(disk: Arc<dyn Disk>, fail: Fail) -> io::Result<Self> {
+    fn start(disk: Arc<dyn Disk>, fail: OnFailure) -> io::Result<Self> {
         let (shared, journal) = Shared::open(disk)?;
         let for_writer = shared.clone();
         let writer = std::thread::Builder::new().name("raft-log".into());
@@ -270,13 +263,13 @@ impl Drop for LogStore {
 impl Shared {
     fn open(disk: Arc<dyn Disk>) -> io::Result<(Arc<Self>, Journal)> {
         let journal = Journal::open(disk)?;
-        let marks = journal.marks();
+        let metadata = journal.metadata();
         let last = journal.last()?;
         let log = Log {
-            vote: marks.vote,
-            committed: marks.committed,
+            vote: metadata.vote,
+            committed: metadata.committed,
             committed_moved: false,
-            purged: marks.purged,
+            purged: metadata.purged,
             last,
             tail: Tail::new(last.map_or(0, |id| id.index() + 1)),
             queue: VecDeque::new(),
@@ -285,7 +278,7 @@ impl Shared {
             commits: 0,
         };
         let shared = Self {
-            lookup: journal.lookup(),
+            journal: journal.reader(),
             log: Mutex::new(log),
             wake: Condvar::new(),
             #[cfg(test)]
@@ -299,13 +292,13 @@ impl Shared {
     }
 
     /// Updates the in-memory log and queues the matching change to the journal, atomically.
-    fn queue(&self, work: LogOperation, done: OnDurable, change: impl FnOnce(&mut Log)) -> io::Result<()> {
+    fn queue(&self, operation: LogOperation, done: OnDurable, change: impl FnOnce(&mut Log)) -> io::Result<()> {
         let mut log = self.lock();
         if let Some(failure) = &log.failure {
             return Err(io::Error::other(failure.clone()));
         }
         change(&mut log);
-        log.queue.push_back(Job { work, done });
+        log.queue.push_back(Job { operation, done });
         drop(log);
         self.wake.notify_one();
         #[cfg(test)]
@@ -325,14 +318,16 @@ impl Shared {
         if on_disk.is_empty() {
             return Ok(cached);
         }
-        let lookup = self.lookup.clone();
+
+        let journal = self.journal.clone();
         let range = on_disk.clone();
-        let read = move || read_entries(&lookup, range, limit);
+        let read = move || read_entries(&journal, range, limit);
         let (mut entries, mut left) = environment::blocking(read).await??;
         if self.lock().purged.is_some_and(|purged| purged.index() >= on_disk.start) {
             // Entries were purged after the lock was released. An empty result is safer than one with a gap.
             return Ok(Vec::new());
         }
+
         for entry in cached {
             let bytes = recent_entries::bytes(&entry);
             if bytes > left {
@@ -367,10 +362,10 @@ fn end(range: &impl RangeBounds<u64>) -> u64 {
 }
 
 /// Reads the entries of a range from the disk. Also returns the unused part of the limit.
-fn read_entries(lookup: &Lookup, range: std::ops::Range<u64>, limit: usize) -> io::Result<(Vec<Entry>, usize)> {
+fn read_entries(journal: &JournalReader, range: std::ops::Range<u64>, limit: usize) -> io::Result<(Vec<Entry>, usize)> {
     let mut entries = Vec::new();
     let mut left = limit;
-    for entry in lookup.entries(range)? {
+    for entry in journal.entries(range)? {
         let entry = entry?;
         let bytes = recent_entries::bytes(&entry);
         if bytes > left && !entries.is_empty() {

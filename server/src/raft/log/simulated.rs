@@ -6,7 +6,7 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use super::{Fail, LogStore, Shared, disk::Segment, journal::Journal, writer};
+use super::{LogStore, OnFailure, Shared, disk::Segment, journal::Journal, writer};
 use crate::raft::{
     Vote,
     tests::simulation::{disk::PoweredDisk, shared_state},
@@ -24,14 +24,14 @@ pub(in crate::raft) fn state_file(path: &Path) -> io::Result<Option<Arc<dyn Segm
 
 impl LogStore {
     /// Opens the log on a simulated disk.
-    pub(super) fn simulate(disk: &PoweredDisk, fail: Fail) -> io::Result<Self> {
+    pub(super) fn simulate(disk: &PoweredDisk, fail: OnFailure) -> io::Result<Self> {
         let (shared, journal) = Shared::open(Arc::new(disk.attach()))?;
         tokio::spawn(write(shared.clone(), journal, disk.clone(), fail));
         Ok(Self { shared, writer: None })
     }
 }
 
-async fn write(shared: Arc<Shared>, mut journal: Journal, disk: PoweredDisk, fail: Fail) {
+async fn write(shared: Arc<Shared>, mut journal: Journal, disk: PoweredDisk, fail: OnFailure) {
     loop {
         shared.queued.notified().await;
         loop {
@@ -40,19 +40,19 @@ async fn write(shared: Arc<Shared>, mut journal: Journal, disk: PoweredDisk, fai
                 if log.queue.is_empty() {
                     break;
                 }
-                writer::take(&mut log)
+                writer::take_batch(&mut log)
             };
             disk.delay().await;
             if let Err(error) = writer::store(&mut journal, &batch) {
-                return writer::failed(&shared, batch, &error, &fail);
+                return writer::fail_batch(&shared, batch, &error, &fail);
             }
             disk.delay_after().await;
-            writer::written(&shared, batch);
+            writer::complete_batch(&shared, batch);
         }
     }
 }
 
 /// The vote that a server would find after a power loss at this moment.
 pub(in crate::raft) fn durable_vote(disk: &PoweredDisk) -> io::Result<Option<Vote>> {
-    Ok(Journal::open(Arc::new(disk.durable_copy()))?.marks().vote)
+    Ok(Journal::open(Arc::new(disk.durable_copy()))?.metadata().vote)
 }

@@ -154,7 +154,7 @@ async fn reads_join_the_file_and_the_tail() {
     }
 }
 
-fn open_disk(disk: &FaultyDisk, fail: Fail) -> LogStore {
+fn open_disk(disk: &FaultyDisk, fail: OnFailure) -> LogStore {
     LogStore::start(Arc::new(disk.clone()), fail).unwrap()
 }
 

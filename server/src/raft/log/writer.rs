@@ -9,7 +9,7 @@ use std::{collections::VecDeque, io, time::Instant};
 use lictor_telemetry::metrics::RAFT_LOG_WRITE_SECONDS;
 use openraft::entry::RaftEntry;
 
-use super::{Fail, Job, Log, LogId, LogOperation, Shared, journal::Journal};
+use super::{Job, Log, LogId, LogOperation, OnFailure, Shared, journal::Journal};
 use crate::raft::fail_point::FailPoint;
 
 /// Everything that one commit makes durable.
@@ -19,12 +19,12 @@ pub(super) struct Batch {
 }
 
 /// Writes until the store is closed and the queue is empty, or until a commit fails.
-pub(super) fn run(shared: &Shared, mut journal: Journal, fail: &Fail) {
-    let _ended = Ended(fail);
-    while let Some(batch) = next(shared) {
+pub(super) fn run(shared: &Shared, mut journal: Journal, fail: &OnFailure) {
+    let _guard = PanicGuard(fail);
+    while let Some(batch) = next_batch(shared) {
         match store(&mut journal, &batch) {
-            Ok(()) => written(shared, batch),
-            Err(error) => return failed(shared, batch, &error, fail),
+            Ok(()) => complete_batch(shared, batch),
+            Err(error) => return fail_batch(shared, batch, &error, fail),
         }
     }
 }
@@ -32,18 +32,18 @@ pub(super) fn run(shared: &Shared, mut journal: Journal, fail: &Fail) {
 /// Makes a batch durable. Does not notify the callers yet.
 pub(super) fn store(journal: &mut Journal, batch: &Batch) -> io::Result<()> {
     let began = Instant::now();
-    journal.commit(batch.jobs.iter().map(|job| &job.work), batch.committed)?;
+    journal.commit(batch.jobs.iter().map(|job| &job.operation), batch.committed)?;
     RAFT_LOG_WRITE_SECONDS.observe(began.elapsed());
-    if batch.jobs.iter().any(|job| matches!(job.work, LogOperation::Append(_))) {
+    if batch.jobs.iter().any(|job| matches!(job.operation, LogOperation::Append(_))) {
         FailPoint::LogAppended.pass();
     }
     Ok(())
 }
 
 /// Reports a panic of the writer, after which callers would wait forever.
-struct Ended<'a>(&'a Fail);
+struct PanicGuard<'a>(&'a OnFailure);
 
-impl Drop for Ended<'_> {
+impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0("the Raft log's writer panicked".into());
@@ -53,11 +53,11 @@ impl Drop for Ended<'_> {
 
 /// Waits for the next batch. Takes the commit index together with the queue, so that it is
 /// never durable before its entry.
-fn next(shared: &Shared) -> Option<Batch> {
+fn next_batch(shared: &Shared) -> Option<Batch> {
     let mut log = shared.lock();
     loop {
         if !log.queue.is_empty() || (log.closed && log.committed_moved) {
-            return Some(take(&mut log));
+            return Some(take_batch(&mut log));
         }
         if log.closed {
             return None;
@@ -67,18 +67,18 @@ fn next(shared: &Shared) -> Option<Batch> {
 }
 
 /// Takes all queued jobs, and the commit index if it has changed.
-pub(super) fn take(log: &mut Log) -> Batch {
+pub(super) fn take_batch(log: &mut Log) -> Batch {
     let moved = std::mem::take(&mut log.committed_moved);
     let committed = log.committed.filter(|_| moved);
     Batch { jobs: std::mem::take(&mut log.queue), committed }
 }
 
 /// Notifies the callers of a batch that it is durable.
-pub(super) fn written(shared: &Shared, batch: Batch) {
+pub(super) fn complete_batch(shared: &Shared, batch: Batch) {
     let mut log = shared.lock();
     log.commits += 1;
     for job in &batch.jobs {
-        if let LogOperation::Vote(vote) = job.work {
+        if let LogOperation::Vote(vote) = job.operation {
             log.vote = Some(vote);
         }
     }
@@ -86,17 +86,17 @@ pub(super) fn written(shared: &Shared, batch: Batch) {
     log.tail.evict(durable);
     drop(log);
     for job in batch.jobs {
-        job.done.tell(Ok(()));
+        job.done.notify(Ok(()));
     }
 }
 
 /// The index up to which the journal and the tail agree: no queued job changes an entry before it.
 fn durable(log: &Log, batch: &Batch) -> u64 {
-    let written = batch.jobs.iter().filter_map(|job| match &job.work {
+    let written = batch.jobs.iter().filter_map(|job| match &job.operation {
         LogOperation::Append(entries) => entries.last().map(|entry| entry.index() + 1),
         _ => None,
     });
-    let queued = log.queue.iter().filter_map(|job| match &job.work {
+    let queued = log.queue.iter().filter_map(|job| match &job.operation {
         LogOperation::Append(entries) => entries.first().map(RaftEntry::index),
         LogOperation::Truncate(from) => Some(*from),
         LogOperation::Vote(_) | LogOperation::Purge(_) => None,
@@ -105,7 +105,7 @@ fn durable(log: &Log, batch: &Batch) -> u64 {
 }
 
 /// Fails the batch and everything queued, and closes the store.
-pub(super) fn failed(shared: &Shared, batch: Batch, error: &io::Error, fail: &Fail) {
+pub(super) fn fail_batch(shared: &Shared, batch: Batch, error: &io::Error, fail: &OnFailure) {
     let reason = format!("cannot write the Raft log: {error}");
     // The first failure is the process's last message. openraft would report the same one in its own words.
     fail(reason.clone());
@@ -114,6 +114,6 @@ pub(super) fn failed(shared: &Shared, batch: Batch, error: &io::Error, fail: &Fa
     let queued = std::mem::take(&mut log.queue);
     drop(log);
     for job in batch.jobs.into_iter().chain(queued) {
-        job.done.tell(Err(io::Error::other(reason.clone())));
+        job.done.notify(Err(io::Error::other(reason.clone())));
     }
 }

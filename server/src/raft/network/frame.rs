@@ -8,9 +8,9 @@ use tonic::{
 
 /// The codec for Raft messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Frames;
+pub(super) struct RawCodec;
 
-impl Codec for Frames {
+impl Codec for RawCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -25,7 +25,7 @@ impl Codec for Frames {
     }
 }
 
-impl Encoder for Frames {
+impl Encoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -35,7 +35,7 @@ impl Encoder for Frames {
     }
 }
 
-impl Decoder for Frames {
+impl Decoder for RawCodec {
     type Item = Bytes;
     type Error = Status;
 

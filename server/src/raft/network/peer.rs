@@ -1,11 +1,11 @@
 //! The client of Raft's RPCs. Each peer has one connection for votes, heartbeats and replication, without gRPC unless the
-//! peer runs the first release; a snapshot uses a separate one, with gRPC.
+//! peer fails the handshake of `direct`; a snapshot uses a separate one, with gRPC.
 //!
 //! A connection is established on first use and again after it broke. While a peer is unreachable, calls fail
 //! within the connect timeout and openraft backs off. Replication has a longer timeout than openraft's default
 //! because a follower answers only after its fsync: a slow disk is no reason to send the same entries again.
 //!
-//! The address of a peer is the one last discovered in the LAN gossip pool and proven ([`Peers::found`]),
+//! The address of a peer is the one last discovered in the LAN gossip pool and proven ([`Peers::set_addresses`]),
 //! otherwise the one in the membership. A server that restarted with a new address is therefore
 //! reachable immediately, even while no leader can write that address to the log.
 
@@ -48,7 +48,7 @@ use tonic::{
 use super::{
     MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD,
     direct::{self, ConnectError, DirectConnection},
-    frame::Frames,
+    frame::RawCodec,
     peer_log::PeerLog,
 };
 use crate::raft::{
@@ -60,7 +60,7 @@ use crate::raft::{
 };
 
 /// The time for a TCP connection and, with gRPC, for its handshake.
-const CONNECT: Duration = Duration::from_millis(500);
+const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 /// An idle connection is probed after this long and closed if the probe is not answered for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The time limit for sending and installing a snapshot. A dead peer is detected much earlier.
@@ -68,7 +68,7 @@ const SNAPSHOT_LIMIT: Duration = Duration::from_secs(600);
 /// Chunks of a snapshot that are read ahead of the network.
 const PIECES_AHEAD: usize = 4;
 /// How long gRPC is used for a peer that does not support direct connections.
-const UNSUPPORTED: Duration = Duration::from_secs(60);
+const FALLBACK_DURATION: Duration = Duration::from_secs(60);
 /// The most cached connections. A cluster never has that many servers.
 const MAX_CHANNELS: usize = 64;
 
@@ -77,63 +77,63 @@ const MAX_CHANNELS: usize = 64;
 pub(in crate::raft) struct Peers {
     id: u64,
     /// The time limit of a replication request.
-    append: Duration,
+    append_limit: Duration,
     heartbeat: Duration,
     admission: Arc<Admission>,
     levels: Arc<Levels>,
     log: Arc<PeerLog>,
     channels: Arc<Mutex<HashMap<String, Channel>>>,
-    direct: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<Direct>>>>>,
+    direct: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<DirectState>>>>>,
     /// The last discovered RPC address of each Raft ID.
-    found: Arc<Mutex<BTreeMap<u64, String>>>,
+    discovered: Arc<Mutex<BTreeMap<u64, String>>>,
     tls: Arc<Tls>,
     datacenter: Arc<str>,
     /// Serves the connections, whichever task has opened them.
-    pub runtime: Handle,
+    runtime: Handle,
 }
 
 /// The direct connection to a peer.
 #[derive(Default)]
-enum Direct {
+enum DirectState {
     #[default]
     None,
     Open(Arc<DirectConnection>),
-    /// The peer did not support them at this time.
+    /// The peer did not accept a direct connection at this time.
     Unsupported(Instant),
 }
 
 impl Peers {
     /// Creates the clients of the server with these settings.
-    pub fn new(settings: &RaftSettings, admission: Arc<Admission>, levels: Arc<Levels>) -> Self {
+    pub fn new(settings: &RaftSettings, admission: Arc<Admission>, levels: Arc<Levels>, runtime: Handle) -> Self {
         Self {
             id: settings.raft_id,
-            append: settings.append_limit(),
+            append_limit: settings.append_limit(),
             heartbeat: settings.heartbeat(),
             admission,
             levels,
             log: Arc::default(),
             channels: Arc::default(),
             direct: Arc::default(),
-            found: Arc::default(),
+            discovered: Arc::default(),
             tls: settings.tls.clone(),
             datacenter: settings.datacenter.as_str().into(),
-            runtime: Handle::current(),
+            runtime,
         }
     }
 
     /// Sets the discovered addresses, which override those in the membership. Replaces the previous ones.
-    pub fn found(&self, addresses: BTreeMap<u64, String>) {
-        *self.found.lock() = addresses;
+    pub fn set_addresses(&self, addresses: BTreeMap<u64, String>) {
+        *self.discovered.lock() = addresses;
     }
 
     /// The last discovered address of a server.
     pub fn address(&self, target: u64) -> Option<String> {
-        self.found.lock().get(&target).cloned()
+        self.discovered.lock().get(&target).cloned()
     }
 
     /// The client for a server, which need not be a member.
     pub fn client(&self, target: u64, address: &str) -> Peer {
-        Peer { peers: self.clone(), target, member: address.into(), last_found: Mutex::default() }
+        Peer { peers: self.clone(), target, member_address: address.into(), last_discovered: Mutex::default() }
     }
 
     /// The direct connection to a server; `None` if gRPC must be used.
@@ -147,8 +147,8 @@ impl Peers {
         };
         let mut entry = entry.lock_owned().await;
         match &*entry {
-            Direct::Open(connection) if connection.is_open() => return Ok(Some(connection.clone())),
-            Direct::Unsupported(at) if at.elapsed() < UNSUPPORTED => return Ok(None),
+            DirectState::Open(connection) if connection.is_open() => return Ok(Some(connection.clone())),
+            DirectState::Unsupported(at) if at.elapsed() < FALLBACK_DURATION => return Ok(None),
             _ => {}
         }
 
@@ -159,15 +159,19 @@ impl Peers {
         opening.await.map_err(|error| Status::unavailable(error.to_string()))?
     }
 
-    async fn open_direct(&self, address: &str, entry: &mut Direct) -> Result<Option<Arc<DirectConnection>>, Status> {
-        match direct::connect(address, &self.tls, &self.datacenter, CONNECT).await {
+    async fn open_direct(
+        &self,
+        address: &str,
+        entry: &mut DirectState,
+    ) -> Result<Option<Arc<DirectConnection>>, Status> {
+        match direct::connect(address, &self.tls, &self.datacenter, CONNECT_LIMIT).await {
             Ok(connection) => {
                 let connection = Arc::new(connection);
-                *entry = Direct::Open(connection.clone());
+                *entry = DirectState::Open(connection.clone());
                 Ok(Some(connection))
             }
             Err(ConnectError::Unsupported) => {
-                *entry = Direct::Unsupported(Instant::now());
+                *entry = DirectState::Unsupported(Instant::now());
                 Ok(None)
             }
             Err(ConnectError::Failed(error)) => Err(Status::unavailable(format!("{address}: {error}"))),
@@ -190,7 +194,7 @@ impl Peers {
     /// A new connection that is not shared. It is established on first use.
     fn connection(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-            .connect_timeout(CONNECT)
+            .connect_timeout(CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true);
@@ -211,9 +215,9 @@ pub(in crate::raft) struct Peer {
     peers: Peers,
     target: u64,
     /// The peer's address in the membership.
-    member: String,
+    member_address: String,
     /// Its last discovered address. The pool stops reporting it when the peer leaves, but the removal may need its vote.
-    last_found: Mutex<Option<String>>,
+    last_discovered: Mutex<Option<String>>,
 }
 
 /// Why a call failed.
@@ -234,14 +238,14 @@ impl CallError {
 
 async fn unary(mut grpc: Grpc<Channel>, method: Method, body: Bytes) -> Result<Bytes, Status> {
     grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let answer = grpc.unary(Request::new(body), PathAndQuery::from_static(method.path()), Frames).await?;
+    let answer = grpc.unary(Request::new(body), PathAndQuery::from_static(method.path()), RawCodec).await?;
     Ok(answer.into_inner())
 }
 
 impl Peer {
     /// Asks whether the peer's program supports this level, and reports it if not.
     pub async fn require_level(&self, needed: ClusterLevel) -> Result<(), CallError> {
-        let program = match self.call(Method::Describe, (), self.peers.append).await {
+        let program = match self.call(Method::Describe, (), self.peers.append_limit).await {
             Ok(ServerAddress { .. }) => self.last_program(),
             Err(CallError::Failed(status)) if status.code() == Code::Unimplemented => Some(ClusterLevel::V2),
             Err(error) => return Err(error),
@@ -258,8 +262,9 @@ impl Peer {
     /// cluster, so nothing of its response is kept, and neither is the connection.
     pub async fn verify(&self, claimed: &ServerAddress) -> Result<(), CallError> {
         let grpc = grpc(&claimed.rpc, self.peers.connection(&claimed.rpc)).map_err(CallError::Failed)?;
-        let answer = tokio::time::timeout(self.peers.append, unary(grpc, Method::Describe, self.request(())?)).await;
-        let answer = match answer.map_err(|_| CallError::TimedOut(self.peers.append))? {
+        let answer =
+            tokio::time::timeout(self.peers.append_limit, unary(grpc, Method::Describe, self.request(())?)).await;
+        let answer = match answer.map_err(|_| CallError::TimedOut(self.peers.append_limit))? {
             // Releases before 0.3.0 can only show their certificate. A server's other ports have it too, but not this message.
             Err(status) if status.code() == Code::Unimplemented && NO_SUCH_METHOD.begins(status.message()) => {
                 return Ok(());
@@ -304,7 +309,9 @@ impl Peer {
         let answer = tokio::time::timeout(limit, answer).await;
         let Ok(answer) = answer else {
             // The peer may have stopped, although its host still acknowledges data.
-            connection.iter().for_each(|connection| connection.close());
+            if let Some(connection) = connection {
+                connection.close();
+            }
             return Err(CallError::TimedOut(limit));
         };
         self.response(answer)
@@ -332,7 +339,7 @@ impl Peer {
         let previous = rpc.prev_log_id;
         let last = rpc.last_log_id();
         let request = format::AppendRequest::from(rpc);
-        let response: format::AppendResponse = self.call(Method::Append, request, self.peers.append).await?;
+        let response: format::AppendResponse = self.call(Method::Append, request, self.peers.append_limit).await?;
         response.into_result(previous, last).ok_or_else(|| internal("the response does not match the request"))
     }
 
@@ -349,8 +356,9 @@ impl Peer {
         let answer = self.call(method, format::VoteRequest::from(rpc), option.hard_ttl()).await;
         let answer: format::VoteResponse = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
         let answer = VoteResponse::from(answer);
+
         if answer.vote_granted && is_first {
-            // Both servers may have returned from older disks. Give the others time to say what is committed.
+            // Both servers may have returned from older disks. Give the others time to report their commit indexes.
             tokio::time::sleep(self.peers.heartbeat).await;
         }
         if answer.vote_granted && admission.lacks_committed(last) {
@@ -361,9 +369,9 @@ impl Peer {
 
     /// The current address of the peer.
     fn address(&self) -> String {
-        let mut last_found = self.last_found.lock();
-        *last_found = self.peers.address(self.target).or(last_found.take());
-        last_found.clone().unwrap_or_else(|| self.member.clone())
+        let mut last_discovered = self.last_discovered.lock();
+        *last_discovered = self.peers.address(self.target).or(last_discovered.take());
+        last_discovered.clone().unwrap_or_else(|| self.member_address.clone())
     }
 
     async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<format::Vote, CallError> {
@@ -371,14 +379,16 @@ impl Peer {
         let body = format::SnapshotOpening { leader: vote.into(), meta: (&snapshot.meta).into() };
         let opening = self.request(body)?;
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
+
         // A separate connection, so that heartbeats do not queue behind megabytes of snapshot.
         let address = self.address();
         let mut grpc = grpc(&address, self.peers.connection(&address)).map_err(CallError::Failed)?;
         let answer = async move {
             grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
             let pieces = Request::new(ReceiverStream::new(pieces));
-            grpc.client_streaming(pieces, PathAndQuery::from_static(SNAPSHOT), Frames).await
+            grpc.client_streaming(pieces, PathAndQuery::from_static(SNAPSHOT), RawCodec).await
         };
+
         let (answer, sent) = tokio::join!(answer, send_pieces(opening, snapshot.snapshot, sender));
         // If reading the snapshot failed, the peer has rejected the incomplete snapshot. Report the
         // read error, which is the cause.
@@ -438,8 +448,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let leader = rpc.vote;
         let previous = rpc.prev_log_id;
         let answer = self.append(rpc).await.map_err(|error| self.rpc_error(RPCTypes::AppendEntries, error));
-        self.peers.log.appended((self.target, &self.member), (leader, previous), &answer);
+        self.peers.log.appended(self.target, &self.member_address, leader, previous, &answer);
         let answer = answer?;
+
         let histogram = if entries == 0 { &RAFT_HEARTBEAT } else { &RAFT_APPEND_ENTRIES };
         histogram.observe(began.elapsed());
         RAFT_APPENDED_ENTRIES.increase(entries as u64);
@@ -482,7 +493,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 Err(_) => Err(NetworkError::from_string("the snapshot took too long").into()),
             },
         };
-        self.peers.log.sent_snapshot((target, &self.member), sent.as_ref().err());
+        self.peers.log.sent_snapshot(target, &self.member_address, sent.as_ref().err());
         sent
     }
 

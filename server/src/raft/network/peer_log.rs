@@ -10,9 +10,16 @@ use parking_lot::Mutex;
 
 use crate::raft::{LogId, TypeConfig, Vote};
 
-/// The state of each server, by Raft ID, as long as this one has the same leadership.
 #[derive(Default)]
-pub(super) struct PeerLog(Mutex<(Option<Vote>, HashMap<u64, PeerState>)>);
+pub(super) struct PeerLog(Mutex<PeerStates>);
+
+#[derive(Default)]
+struct PeerStates {
+    /// The vote with which this server leads. A new one resets `peers`.
+    leadership: Option<Vote>,
+    /// By Raft ID.
+    peers: HashMap<u64, PeerState>,
+}
 
 #[derive(Default)]
 struct PeerState {
@@ -25,9 +32,9 @@ struct PeerState {
 
 impl PeerLog {
     /// Records the result of sending a snapshot.
-    pub fn sent_snapshot(&self, (id, server): (u64, &str), error: Option<&StreamingError<TypeConfig>>) {
+    pub fn sent_snapshot(&self, id: u64, server: &str, error: Option<&StreamingError<TypeConfig>>) {
         let mut log = self.0.lock();
-        let peer = log.1.entry(id).or_default();
+        let peer = log.peers.entry(id).or_default();
         if let (Some(error), false) = (error, std::mem::replace(&mut peer.is_transfer_failing, error.is_some())) {
             tracing::warn!(server, %error, "cannot send a snapshot to server; retrying");
         }
@@ -36,21 +43,25 @@ impl PeerLog {
     /// Records the result of a request of `leader` to append entries after `previous`.
     pub fn appended(
         &self,
-        (id, server): (u64, &str),
-        (leader, previous): (Vote, Option<LogId>),
+        id: u64,
+        server: &str,
+        leader: Vote,
+        previous: Option<LogId>,
         result: &Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>,
     ) {
         let mut log = self.0.lock();
-        let (leadership, peers) = &mut *log;
+        let PeerStates { leadership, peers } = &mut *log;
         if leadership.replace(leader) != Some(leader) {
             peers.clear();
         }
+
         let peer = peers.entry(id).or_default();
         match (result, std::mem::replace(&mut peer.is_failing, result.is_err())) {
             (Err(error), false) => tracing::warn!(server, %error, "cannot replicate to server; retrying"),
             (Ok(_), true) => tracing::info!(server, "replication to server works again"),
             _ => {}
         }
+
         match result {
             Ok(Ok(_)) => peer.confirmed = peer.confirmed.max(previous),
             Ok(Err(AppendError::Conflict { .. })) if previous <= peer.confirmed && peer.confirmed.take().is_some() => {

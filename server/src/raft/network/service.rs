@@ -35,7 +35,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService, frame::Frames,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService, frame::RawCodec,
 };
 use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
@@ -67,13 +67,13 @@ impl Contact {
         self.0.lock().map(|at| at.elapsed())
     }
 
-    /// Notes a contact that was `age` ago, unless a later one is known.
-    pub fn note(&self, age: Duration) {
+    /// Records a contact `age` ago, unless a later one is known.
+    pub fn record(&self, age: Duration) {
         let mut last = self.0.lock();
         *last = Instant::now().checked_sub(age).max(*last);
     }
 
-    fn now(&self) {
+    fn record_now(&self) {
         *self.0.lock() = Some(Instant::now());
     }
 }
@@ -145,13 +145,13 @@ impl Server {
         );
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
         self.admission
-            .check((vote, sender), &members, entries.into_iter())
+            .check(vote, sender, &members, entries.into_iter())
             .map_err(|error| not_admitted(&peer, error))?;
         self.levels.check(trailer.levels, &peer).map_err(|error| too_old(&peer, trailer.levels, error))?;
 
         let theirs = sender.and_then(|sender| sender.lineage.cluster);
         let is_ours = self.admission.adopt(theirs).await;
-        match is_ours.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(refused)? {
+        match is_ours.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(unavailable)? {
             true => Ok(()),
             false => Err(Status::unavailable("this server has just joined another cluster")),
         }
@@ -162,7 +162,7 @@ impl Server {
         if self.admission.is_deposed(leader) {
             return Ok(());
         }
-        self.levels.raise_data(claim.data).await.map_err(refused)
+        self.levels.raise_data(claim.data).await.map_err(unavailable)
     }
 
     fn reply<T: Serialize>(&self, answer: &T) -> Result<Bytes, Status> {
@@ -188,9 +188,9 @@ impl Server {
         let answer = if self.admission.lacks_committed(request.last_log_id) {
             denial
         } else if method == Method::Vote {
-            self.raft.vote(request).await.map_err(refused)?
+            self.raft.vote(request).await.map_err(unavailable)?
         } else {
-            self.raft.pre_vote(request).await.map_err(refused)?
+            self.raft.pre_vote(request).await.map_err(unavailable)?
         };
         self.reply(&format::VoteResponse::from(answer))
     }
@@ -199,14 +199,14 @@ impl Server {
     async fn denial(&self) -> Result<VoteResponse<TypeConfig>, Status> {
         let denial =
             |state: &RaftState<TypeConfig>| VoteResponse::new(state.vote_ref(), state.log_ids.last().copied(), false);
-        self.raft.with_raft_state(denial).await.map_err(refused)
+        self.raft.with_raft_state(denial).await.map_err(unavailable)
     }
 
     async fn transfer(&self, request: &[u8]) -> Result<Bytes, Status> {
         let (request, trailer) = self.read::<format::TransferRequest>(request)?;
         let request = TransferLeaderRequest::from(request);
         self.admit(request.from_leader(), &trailer, []).await?;
-        let answer = self.raft.handle_transfer_leader(request).await.map_err(refused)?;
+        let answer = self.raft.handle_transfer_leader(request).await.map_err(unavailable)?;
         self.reply(&format::TransferResponse::from(answer))
     }
 
@@ -222,9 +222,9 @@ impl Server {
         self.follow_level(&leader, trailer.levels).await?;
 
         let committed = request.leader_commit;
-        let answer = self.raft.append_entries(request).await.map_err(refused)?;
+        let answer = self.raft.append_entries(request).await.map_err(unavailable)?;
         if !matches!(answer, Err(AppendError::HigherVote(_))) {
-            self.contact.now();
+            self.contact.record_now();
             self.admission.note_committed(committed);
             if let Some(peer) = peer {
                 self.leader_connection.used(&leader, &peer.closed);
@@ -233,7 +233,7 @@ impl Server {
         self.reply(&format::AppendResponse::from(answer))
     }
 
-    async fn take_snapshot(&self, mut pieces: Streaming<Bytes>) -> Result<Bytes, Status> {
+    async fn receive_snapshot(&self, mut pieces: Streaming<Bytes>) -> Result<Bytes, Status> {
         let busy = || Status::resource_exhausted("another snapshot is being received");
         let _one_at_a_time = self.receiving.try_acquire().map_err(|_| busy())?;
         let opening = pieces.message().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
@@ -252,11 +252,12 @@ impl Server {
         let too_slow = |_| Status::deadline_exceeded("the rest of the snapshot did not arrive");
         while let Some(piece) = timeout(PIECE_LIMIT, pieces.message()).await.map_err(too_slow)?? {
             receiving = blocking(move || receiving.push(&piece).map_err(rejected).map(|()| receiving)).await?;
-            self.contact.now();
+            self.contact.record_now();
         }
+
         let expected = meta.clone();
-        let snapshot = blocking(move || checked(receiving, &expected)).await?;
-        let answer = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(refused)?;
+        let snapshot = blocking(move || finish_snapshot(receiving, &expected)).await?;
+        let answer = self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await.map_err(unavailable)?;
         self.reply(&format::Vote::from(answer.vote))
     }
 
@@ -278,7 +279,7 @@ pub(super) fn consecutive(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     indexes.windows(2).all(|pair| pair[0].checked_add(1) == Some(pair[1]))
 }
 
-fn checked(receiving: SnapshotReceiver, expected: &SnapshotMeta) -> Result<SnapshotData, Status> {
+fn finish_snapshot(receiving: SnapshotReceiver, expected: &SnapshotMeta) -> Result<SnapshotData, Status> {
     let received = receiving.finish().map_err(rejected)?;
     if received.stored.meta != *expected {
         return Err(Status::data_loss("the snapshot differs from its announcement"));
@@ -314,7 +315,7 @@ fn internal(error: impl Display) -> Status {
 }
 
 /// Maps an error of openraft, which has stopped or whose storage failed: the process is about to end.
-fn refused(error: impl Display) -> Status {
+fn unavailable(error: impl Display) -> Status {
     Status::unavailable(error.to_string())
 }
 
@@ -336,15 +337,15 @@ impl UnaryService<Bytes> for Unary {
 }
 
 /// Adapts the snapshot stream to tonic's trait.
-struct TakeSnapshot(Arc<Server>);
+struct ReceiveSnapshot(Arc<Server>);
 
-impl ClientStreamingService<Bytes> for TakeSnapshot {
+impl ClientStreamingService<Bytes> for ReceiveSnapshot {
     type Response = Bytes;
     type Future = BoxFuture<Response<Bytes>, Status>;
 
     fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
         let server = self.0.clone();
-        Box::pin(async move { server.take_snapshot(request.into_inner()).await.map(Response::new) })
+        Box::pin(async move { server.receive_snapshot(request.into_inner()).await.map(Response::new) })
     }
 }
 
@@ -369,12 +370,14 @@ where
         let server = self.server.clone();
         let method = Method::ALL.into_iter().find(|method| method.path() == request.uri().path());
         Box::pin(async move {
-            let mut grpc = Grpc::new(Frames)
+            let mut grpc = Grpc::new(RawCodec)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES);
             Ok(match method {
                 Some(method) => grpc.unary(Unary(server, method), request).await,
-                None if request.uri().path() == SNAPSHOT => grpc.client_streaming(TakeSnapshot(server), request).await,
+                None if request.uri().path() == SNAPSHOT => {
+                    grpc.client_streaming(ReceiveSnapshot(server), request).await
+                }
                 None => Status::unimplemented(NO_SUCH_METHOD.as_str()).into_http(),
             })
         })

@@ -5,7 +5,7 @@ use std::{fmt::Display, io, path::PathBuf, time::Duration};
 use lictor_backend::upgrade::Progress;
 use lictor_registry::{level::ClusterLevel, model::NodeName};
 use openraft::errors::{
-    ChangeMembershipError, ClientWriteError, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
+    ChangeMembershipError, ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
 };
 
 use crate::raft::{RecoveryError, ServerAddress, StoreError, TypeConfig};
@@ -15,12 +15,7 @@ use crate::raft::{RecoveryError, ServerAddress, StoreError, TypeConfig};
 pub enum StartError {
     /// The log's file or directory cannot be used.
     #[error("Raft log {path}: {reason}", path = path.display())]
-    Log {
-        /// The file or directory.
-        path: PathBuf,
-        /// The I/O error.
-        reason: io::Error,
-    },
+    Log { path: PathBuf, reason: io::Error },
     /// The stored state cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -33,6 +28,15 @@ pub enum StartError {
     /// The settings are inconsistent.
     #[error("Raft settings: {0}")]
     Settings(String),
+}
+
+/// Why a running node ends the process.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum MonitorError {
+    #[error(transparent)]
+    Raft(Fatal<TypeConfig>),
+    #[error(transparent)]
+    StoreClusterId(io::Error),
 }
 
 /// Why a command was not written, or may not have been written.
@@ -124,7 +128,7 @@ pub enum RaiseError {
     /// A server has stopped answering, or has returned to an older release.
     #[error("the server {0} has not confirmed the new level; nothing was changed")]
     Unconfirmed(NodeName),
-    /// The same, after data directories have got the new level.
+    /// A server has not confirmed the level after other data directories have stored it.
     #[error(
         "the level has begun to rise, which cannot be undone; the leader completes that when the server {0} answers"
     )]

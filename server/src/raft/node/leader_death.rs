@@ -4,14 +4,14 @@
 //! election. Two observations together suggest that waiting is useless:
 //!
 //! 1. The connection on which the leader replicates to this server was closed. The leader opened it.
-//! 2. The leader's host refuses a new connection: nobody listens on the leader's port.
+//! 2. The leader's host refuses a new connection: no process listens on the leader's port.
 //!
-//! A server with this evidence ends the lease that it has granted, and becomes a candidate in its turn. It judges for
+//! A server with this evidence ends the lease that it has granted, and becomes a candidate in its turn. It decides for
 //! itself only. A new leader needs the votes of a majority, and therefore a majority with the same evidence.
 //!
-//! What is no evidence, so that the ordinary timeouts apply:
+//! These cases are no evidence, so the ordinary timeouts apply:
 //!
-//! - a lost host, a partition, or a stopped process: nothing is closed, or nobody refuses;
+//! - a lost host, a partition, or a stopped process: nothing is closed, or nothing is refused;
 //! - a leader that connects again: its port accepts the connection;
 //! - a leader that stops in an orderly way: it closes its connections after Raft has stopped, and then leads no more.
 //!
@@ -96,7 +96,7 @@ impl RaftNode {
         }
     }
 
-    /// Whether nobody listens on this server's port, although its host answers.
+    /// Whether no process listens on this server's port, although its host answers.
     async fn is_refused_by(&self, server: u64) -> bool {
         let metrics = self.inner.raft.server_metrics();
         let member = metrics.borrow_watched().membership_config.get_node(&server).map(|node| node.rpc.clone());
@@ -120,11 +120,13 @@ impl RaftNode {
         // openraft ends a lease when the leader gives up its leadership. Naming the dead leader as its own successor
         // does nothing else.
         let _ = raft.handle_transfer_leader(TransferLeaderRequest::new(dead, leader, None)).await?;
+
         let voters = {
             let metrics = raft.server_metrics();
             let metrics = metrics.borrow_watched();
             metrics.membership_config.voter_ids().filter(|id| *id != leader).collect::<Vec<_>>()
         };
+
         let heartbeat = self.inner.settings.heartbeat();
         // Give the others time to notice, too.
         sleep(heartbeat / 5).await;

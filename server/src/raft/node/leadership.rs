@@ -16,7 +16,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{RaftNode, TransferError, errors::stopped};
+use super::{
+    RaftNode, TransferError,
+    errors::{MonitorError, stopped},
+};
 use crate::raft::{ServerAddress, TypeConfig};
 
 impl RaftNode {
@@ -54,6 +57,7 @@ impl RaftNode {
         let mut leadership = self.leadership();
         let trigger = self.inner.raft.trigger().transfer_leader(target).await;
         trigger.map_err(|error| TransferError::Stopped(stopped(error)))?;
+
         let limit = 2 * self.inner.settings.leader_limit();
         let id = self.id();
         let another = leadership.wait_for(|leader| leader.is_some_and(|leader| leader != id));
@@ -78,8 +82,8 @@ impl RaftNode {
     /// Whether there is a confirmed leader, and the time since the last contact
     /// ([`Self::last_contact`]). Both are computed together because every catalog read needs them.
     pub fn contact(&self) -> (bool, Duration) {
-        let (heard, age) = self.leader_heard();
-        let leader = self.if_it_counts(heard, age);
+        let (reported, age) = self.reported_leader();
+        let leader = self.unless_expired(reported, age);
         let own = leader == Some(self.id());
         // A server that has just been elected has not been confirmed yet.
         let last = if own { Some(Duration::ZERO) } else { age.or_else(|| self.inner.contact.age()) };
@@ -88,18 +92,18 @@ impl RaftNode {
 
     /// openraft's leader, if it was in contact or, being this server, confirmed by a majority recently.
     fn leader_id(&self) -> Option<u64> {
-        let (leader, age) = self.leader_heard();
-        self.if_it_counts(leader, age)
+        let (leader, age) = self.reported_leader();
+        self.unless_expired(leader, age)
     }
 
-    fn if_it_counts(&self, leader: Option<u64>, age: Option<Duration>) -> Option<u64> {
+    fn unless_expired(&self, leader: Option<u64>, age: Option<Duration>) -> Option<u64> {
         let settings = &self.inner.settings;
         let limit = if leader == Some(self.id()) { settings.lease() } else { settings.leader_limit() };
         leader.filter(|_| age.is_some_and(|age| age <= limit))
     }
 
     /// openraft's leader, and the time since it was last in contact or confirmed by a majority.
-    fn leader_heard(&self) -> (Option<u64>, Option<Duration>) {
+    fn reported_leader(&self) -> (Option<u64>, Option<Duration>) {
         let (leader, alone) = {
             let metrics = self.inner.raft.server_metrics();
             let metrics = metrics.borrow_watched();
@@ -115,14 +119,14 @@ impl RaftNode {
         };
         // openraft forgets the confirmation when this server stops leading.
         if let Some(age) = age {
-            self.inner.contact.note(age);
+            self.inner.contact.record(age);
         }
         (leader, age)
     }
 
     /// If this server is openraft's leader, the time since a majority last confirmed it.
     fn confirmation_age(&self) -> Option<Duration> {
-        let (leader, age) = self.leader_heard();
+        let (leader, age) = self.reported_leader();
         age.filter(|_| leader == Some(self.id()))
     }
 
@@ -145,8 +149,7 @@ impl RaftNode {
         }
     }
 
-    /// Updates the Raft metrics.
-    fn show(&self) {
+    fn update_metrics(&self) {
         let (term, last, applied, snapshot) = {
             let metrics = self.inner.raft.metrics();
             let metrics = metrics.borrow_watched();
@@ -164,36 +167,38 @@ impl RaftNode {
         }
     }
 
-    /// Publishes changes of the leader until the node stops. An openraft error ends the process.
-    pub(super) async fn publish_leader_changes(self, stopping: CancellationToken) -> Result<(), String> {
+    /// Until the node stops, publishes the leader and the metrics, compacts the log, and stores the cluster's ID.
+    pub(super) async fn monitor(self, stopping: CancellationToken) -> Result<(), MonitorError> {
         let mut metrics = self.inner.raft.server_metrics();
         let mut state = ServerState::Learner;
         let mut role = (state, None);
         let mut logged_leader = None;
-        let mut seen = None;
+        let mut checked_index = None;
         loop {
             let stopped = tokio::select! {
                 () = stopping.cancelled() => break,
-                () = self.next_look(&mut seen) => false,
+                () = self.next_check(&mut checked_index) => false,
                 changed = next_role(&mut metrics, &mut role) => changed.is_none(),
             };
+
             let running = self.inner.raft.metrics().borrow_watched().running_state.clone();
             match running {
                 Err(openraft::errors::Fatal::Stopped) if self.inner.is_stopping.load(Ordering::Relaxed) => break,
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(MonitorError::Raft(error)),
                 Ok(()) if stopped => break,
                 Ok(()) => {
                     self.log_leader(&mut logged_leader);
                     self.publish_leader();
                     self.note_stability();
-                    self.show();
+                    self.update_metrics();
                     self.count_state(&mut state);
                     self.compact().await;
                     let cluster = self.inner.reader.load().lineage().cluster;
-                    self.inner.admission.adopt(cluster).await.map_err(|error| error.to_string())?;
+                    self.inner.admission.adopt(cluster).await.map_err(MonitorError::StoreClusterId)?;
                 }
             }
         }
+
         self.inner.leader.send_replace(None);
         RAFT_LEADS.set(0);
         self.shutdown().await;
@@ -201,15 +206,16 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Waits for a heartbeat's interval. If nothing was applied since the index `seen`, waits longer, but not beyond the leader's lease.
-    async fn next_look(&self, seen: &mut Option<Index>) {
+    /// Waits for a heartbeat's interval. If nothing was applied since `checked_index`, waits longer, but not beyond
+    /// the leader's lease.
+    async fn next_check(&self, checked_index: &mut Option<Index>) {
         let index = self.inner.reader.load().index();
-        let Some(former) = seen.replace(index) else { return };
+        let Some(former) = checked_index.replace(index) else { return };
 
         let idle_pause = self.inner.settings.lease() / 2;
-        let (_, age) = self.leader_heard();
-        let is_led = self.inner.leader.borrow().is_some() && age.is_some_and(|age| age < idle_pause);
-        if is_led && former == index {
+        let (_, age) = self.reported_leader();
+        let has_leader = self.inner.leader.borrow().is_some() && age.is_some_and(|age| age < idle_pause);
+        if has_leader && former == index {
             let _ = timeout(idle_pause, self.inner.reader.reach(Index(index.0 + 1))).await;
         } else {
             sleep(self.inner.settings.heartbeat()).await;

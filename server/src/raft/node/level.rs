@@ -1,7 +1,11 @@
 //! Raises the cluster's level, and keeps commands and servers from the cluster that do not fit it.
 //!
 //! A rise has two steps. First every server stores the level in its data directory, so that no older program can start there. Then the
-//! leader commits it. The set of servers does not change meanwhile.
+//! leader commits it. The set of servers does not change in between. The directories come first, because a server that
+//! returned to the older program between the steps could otherwise never catch up.
+//!
+//! The leader finds a command's level in its encoded bytes, so no handler can forget a field. It looks only while the
+//! cluster is below the program's level.
 
 use std::time::Duration;
 
@@ -20,13 +24,13 @@ use tokio::{
 use super::{MembershipError, ProposeError, RaftNode, RaiseError, ReadError, errors::stopped};
 use crate::raft::{fail_point::FailPoint, network::CallError, proposal::Proposal};
 
-/// The time between two looks at the servers' responses.
+/// The time between two checks of the servers' responses.
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// The result of bringing the view up to date, which the commands of a batch share.
 pub(super) type CatchUp = OnceCell<Result<(), ReadError>>;
 
-/// Who asks for a rise.
+/// The origin of a request to raise the level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Initiator {
     Leader,
@@ -43,7 +47,7 @@ impl RaftNode {
         let level = rise.level;
         let _membership = self.lock_membership().await?;
         self.wait_for_servers(|support| support.program >= level).await.map_err(RaiseError::Unconfirmed)?;
-        if initiator == Initiator::Leader && matches!(self.known().progress(), Some(Progress::Held { .. })) {
+        if initiator == Initiator::Leader && matches!(self.local_report().progress(), Some(Progress::Held { .. })) {
             return Err(RaiseError::Held);
         }
 
@@ -119,7 +123,7 @@ impl RaftNode {
         if level == ClusterLevel::V1 {
             command.reduce_to_level_one();
         }
-        encode_within(level, time, &command).map_err(|needed| match self.known().progress() {
+        encode_within(level, time, &command).map_err(|needed| match self.local_report().progress() {
             // The level has just risen, so the caller tries again.
             Some(Progress::Complete) | None => ProposeError::NotLeader { leader: None },
             Some(progress) => ProposeError::NotUpgraded { needed, progress },

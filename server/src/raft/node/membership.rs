@@ -72,6 +72,12 @@ impl RaftNode {
         membership.nodes().map(info).collect()
     }
 
+    /// The RPC addresses of all voters except this server.
+    pub fn other_voters(&self) -> Vec<String> {
+        let others = self.servers().into_iter().filter(|server| server.voter && server.raft_id != self.id());
+        others.map(|server| server.address.rpc).collect()
+    }
+
     /// Adds a server, or updates the address of a known one. A new voter first catches up as a
     /// non-voter, so the cluster does not have to wait for it.
     ///

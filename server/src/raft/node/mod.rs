@@ -1,7 +1,7 @@
 //! [`RaftNode`], the handle through which the rest of a server uses Raft.
 //!
 //! Clones share the same node. `propose` stamps commands with the leader's clock, so applying them needs none. The
-//! leader is the one that openraft reports, unless it is out of date: a leader that no majority has confirmed
+//! leader is taken from openraft, unless it is out of date: a leader that no majority has confirmed
 //! recently, or that has been silent for too long, is ignored. Leader tasks then stop, and callers find out in time.
 //!
 //! openraft's metrics are protected by a lock that its core takes for every update. Never call
@@ -72,6 +72,7 @@ struct Inner {
     admission: Arc<Admission>,
     levels: Arc<Levels>,
     tasks: Tasks,
+    runtime: Handle,
     peers: Peers,
     reader: Reader,
     /// One permit is one KiB of commands.
@@ -79,7 +80,7 @@ struct Inner {
     leader: watch::Sender<Option<u64>>,
     membership_lock: Mutex<()>,
     stability: report::Stability,
-    /// Whether the node was told to stop. openraft reports the failure of its state machine as an ordinary stop.
+    /// Whether `shutdown` was called. openraft reports the failure of its state machine as an ordinary stop.
     is_stopping: AtomicBool,
 }
 
@@ -97,7 +98,7 @@ impl RaftNode {
 
     /// The runtime on which this node was started.
     pub fn runtime(&self) -> &Handle {
-        &self.inner.peers.runtime
+        &self.inner.runtime
     }
 
     /// The gRPC service for the other servers. Add it to the RPC port.
@@ -122,18 +123,18 @@ impl RaftNode {
     pub async fn read_index(&self) -> Result<Index, ReadError> {
         let read = async {
             let (id, _) = self.inner.raft.get_read_log_id(ReadPolicy::ReadIndex).await?;
-            Ok::<_, ReadError>(self.made_by(id.log_id().index).await)
+            Ok::<_, ReadError>(self.registry_index(id.log_id().index).await)
         };
         let limit = self.inner.settings.leader_limit();
         match timeout(limit, read).await.map_err(|_| ReadError::NoQuorum)? {
-            Err(ReadError::NotLeader { leader }) => Err(ReadError::NotLeader { leader: self.heard(leader) }),
+            Err(ReadError::NotLeader { leader }) => Err(ReadError::NotLeader { leader: self.live_leader_hint(leader) }),
             read => read,
         }
     }
 
     /// Converts a log index to the registry's index, or a later one. The offset between them is known
     /// only once the entry has been applied here, because the entry may be a restore or follow one.
-    async fn made_by(&self, log_index: u64) -> Index {
+    async fn registry_index(&self, log_index: u64) -> Index {
         loop {
             let (applied, index) = {
                 let state = self.inner.reader.load();
@@ -147,7 +148,7 @@ impl RaftNode {
     }
 
     /// openraft's hint at the leader's address, unless that leader is gone.
-    fn heard(&self, hint: Option<ServerAddress>) -> Option<ServerAddress> {
+    fn live_leader_hint(&self, hint: Option<ServerAddress>) -> Option<ServerAddress> {
         hint.filter(|_| self.leader().is_some())
     }
 
@@ -170,14 +171,11 @@ impl RaftNode {
 
     /// Sets the current addresses of servers (`ip:port` by Raft ID). They take precedence over
     /// the addresses in the membership and replace those of the previous call.
-    pub fn found(&self, addresses: BTreeMap<u64, String>) {
-        self.inner.peers.found(addresses);
+    pub fn set_peer_addresses(&self, addresses: BTreeMap<u64, String>) {
+        self.inner.peers.set_addresses(addresses);
     }
 
     /// Asks the server at an address whether it has this identity.
-    ///
-    /// # Errors
-    /// Why the claim is not proven.
     pub async fn verify(&self, id: u64, claimed: &ServerAddress) -> Result<(), impl std::error::Error + use<>> {
         self.inner.peers.client(id, &claimed.rpc).verify(claimed).await
     }
@@ -200,7 +198,6 @@ impl RaftNode {
         self.inner.log.commits()
     }
 
-    /// The current term.
     pub fn term(&self) -> u64 {
         self.inner.raft.metrics().borrow_watched().current_term
     }
@@ -209,7 +206,7 @@ impl RaftNode {
     /// again. Does not transfer leadership; see [`RaftNode::transfer_leadership`].
     pub async fn shutdown(&self) {
         self.inner.is_stopping.store(true, Ordering::Relaxed);
-        // `publish_leader_changes` reports a failure.
+        // `monitor` reports a failure.
         drop(self.inner.raft.shutdown().await);
         let store = self.inner.store.clone();
         if let Err(error) = environment::blocking(move || store.close()).await {

@@ -21,7 +21,7 @@ use crate::raft::{MAX_PROPOSAL_BYTES, TypeConfig, command_metrics::CommandMetric
 /// The most KiB of commands in flight. Further callers wait, within their time limit.
 pub(super) const IN_FLIGHT_KIB: usize = 64 << 10;
 /// The minimum weight of a command in KiB. Limits the number of commands in flight to 4096.
-const SMALL_KIB: usize = 16;
+const MIN_WEIGHT_KIB: usize = 16;
 
 type Outcome = Result<Written, ProposeError>;
 
@@ -42,6 +42,8 @@ impl RaftNode {
         let now = environment::now();
         let began = Instant::now();
         let metrics = commands.iter().map(CommandMetrics::of).collect();
+
+        // `None` stands for a proposed command, whose outcome follows below.
         let mut outcomes: Vec<Option<Outcome>> = Vec::with_capacity(commands.len());
         let mut proposals = Vec::with_capacity(commands.len());
         let mut kib = 0;
@@ -59,13 +61,14 @@ impl RaftNode {
                 outcomes.push(Some(Err(ProposeError::TooLarge(bytes))));
                 continue;
             }
-            kib += (bytes >> 10).max(SMALL_KIB);
+            kib += (bytes >> 10).max(MIN_WEIGHT_KIB);
             outcomes.push(None);
             proposals.push(proposal);
         }
+
         let mut written = self.write(proposals, kib).await.into_iter();
-        let ended = || Err(ProposeError::Stopped("fewer outcomes than commands".into()));
-        let outcomes = outcomes.into_iter().map(|outcome| outcome.or_else(|| written.next()).unwrap_or_else(ended));
+        let missing = || Err(ProposeError::Stopped("fewer outcomes than commands".into()));
+        let outcomes = outcomes.into_iter().map(|outcome| outcome.or_else(|| written.next()).unwrap_or_else(missing));
         let outcomes: Vec<Outcome> = outcomes.collect();
         measure(began, metrics, &outcomes);
         outcomes
@@ -78,7 +81,8 @@ impl RaftNode {
         if count == 0 {
             return Vec::new();
         }
-        let _measured = RAFT_COMMIT_SECONDS.time();
+
+        let _timer = RAFT_COMMIT_SECONDS.time();
         let mut span = Span::inside(Kind::Internal, "raft.commit");
         span.set("lictor.commands", count);
         let mut outcomes = Vec::with_capacity(count);
@@ -92,11 +96,12 @@ impl RaftNode {
     async fn write_into(&self, proposals: Vec<Proposal>, kib: usize, outcomes: &mut Vec<Outcome>) {
         let count = proposals.len();
         let stopped = |error: &dyn std::fmt::Display| Err(ProposeError::Stopped(errors::stopped(error)));
-        let places = u32::try_from(kib.min(IN_FLIGHT_KIB)).unwrap_or(u32::MAX);
-        let _places = match self.inner.in_flight.acquire_many(places).await {
-            Ok(places) => places,
+        let permits = u32::try_from(kib.min(IN_FLIGHT_KIB)).unwrap_or(u32::MAX);
+        let _permits = match self.inner.in_flight.acquire_many(permits).await {
+            Ok(permits) => permits,
             Err(error) => return outcomes.resize(count, stopped(&error)),
         };
+
         let mut writes = match self.inner.raft.client_write_many(proposals, WriteOption::default()).await {
             Ok(writes) => writes,
             Err(error) => return outcomes.resize(count, stopped(&error)),
@@ -113,7 +118,7 @@ impl RaftNode {
         match result {
             Ok(WriteResponse { response, .. }) => Ok(response),
             Err(error) => Err(match RaftError::APIError(error).into() {
-                ProposeError::NotLeader { leader } => ProposeError::NotLeader { leader: self.heard(leader) },
+                ProposeError::NotLeader { leader } => ProposeError::NotLeader { leader: self.live_leader_hint(leader) },
                 error => error,
             }),
         }

@@ -43,11 +43,11 @@ impl Stability {
 impl RaftNode {
     /// The report on all servers; `None` unless this server is the leader.
     pub fn report(&self) -> Option<ServersReport> {
-        self.is_leader().then(|| self.known())
+        self.is_leader().then(|| self.local_report())
     }
 
     /// The report regardless of leadership. Only a leader knows the log position of other servers.
-    pub fn known(&self) -> ServersReport {
+    pub fn local_report(&self) -> ServersReport {
         let contacts = self.contacts();
         let metrics = self.inner.raft.data_metrics().borrow_watched().clone();
         let own = metrics.last_log;

@@ -76,23 +76,23 @@ impl RaftSettings {
         }
     }
 
-    fn times(&self, ms: u64) -> u64 {
+    fn scaled(&self, ms: u64) -> u64 {
         ms * u64::from(self.raft_multiplier.clamp(1, 10))
     }
 
     /// The time limit of a replication request.
     pub(in crate::raft) fn append_limit(&self) -> Duration {
-        Duration::from_millis(self.times(APPEND_MS))
+        Duration::from_millis(self.scaled(APPEND_MS))
     }
 
     /// The heartbeat interval, at which the node also checks for leadership changes.
     pub(in crate::raft) fn heartbeat(&self) -> Duration {
-        Duration::from_millis(self.times(HEARTBEAT_MS))
+        Duration::from_millis(self.scaled(HEARTBEAT_MS))
     }
 
     /// A leader that no majority has confirmed for this long has lost its leadership.
     pub(super) fn lease(&self) -> Duration {
-        Duration::from_millis(self.times(LEASE_MS))
+        Duration::from_millis(self.scaled(LEASE_MS))
     }
 
     /// A leader that has been silent for this long no longer counts: an election is in progress.
@@ -108,9 +108,9 @@ impl RaftSettings {
     pub(super) fn config(&self) -> Result<Config, ConfigError> {
         Config {
             cluster_name: "lictor".into(),
-            heartbeat_interval: self.times(HEARTBEAT_MS),
-            election_timeout_min: self.times(ELECTION_MS),
-            election_timeout_max: self.times(LEASE_MS),
+            heartbeat_interval: self.scaled(HEARTBEAT_MS),
+            election_timeout_min: self.scaled(ELECTION_MS),
+            election_timeout_max: self.scaled(LEASE_MS),
             enable_pre_vote: Some(true),
             // Otherwise a restarted leader campaigns without a pre-vote, and deposes its successor.
             enable_leader_restore: Some(false),
@@ -120,7 +120,7 @@ impl RaftSettings {
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             max_in_snapshot_log_to_keep: self.kept_entries,
             purge_batch_size: (self.kept_entries / 4).max(1),
-            install_snapshot_timeout: self.times(LEASE_MS),
+            install_snapshot_timeout: self.scaled(LEASE_MS),
             backoff: Some(BACKOFF.into()),
             ..Config::default()
         }

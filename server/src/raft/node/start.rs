@@ -9,7 +9,10 @@ use std::{
 use lictor_base::{durable_files, tasks::Tasks};
 use lictor_registry::view;
 use openraft::Raft;
-use tokio::sync::{Mutex, Semaphore, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{Mutex, Semaphore, watch},
+};
 
 use super::{Inner, LatestConnection, RaftNode, RaftSettings, StartError, propose::IN_FLIGHT_KIB};
 use crate::raft::{
@@ -36,9 +39,6 @@ impl RaftNode {
     /// Starts a node. Before it returns, it opens the log, loads the stored state into the view and
     /// replays the entries known to be committed. A later storage failure ends the process through `tasks`.
     /// No other node with this Raft ID may be running; the lock on the data directory ensures that.
-    ///
-    /// # Errors
-    /// [`StartError`] if the files cannot be used.
     pub async fn start(
         settings: RaftSettings,
         writer: view::Writer,
@@ -46,33 +46,29 @@ impl RaftNode {
         tasks: &Tasks,
     ) -> Result<Self, StartError> {
         let config = settings.config().map_err(|error| StartError::Settings(error.to_string()))?;
+
         let data_dir = settings.data_dir.clone();
         let for_failures = tasks.clone();
         let open = move || open(data_dir.as_deref(), for_failures);
         let opened = environment::blocking(open).await.map_err(|error| StartError::Storage(error.to_string()))?;
-        let (log, store, stored) = opened?;
+        let Storage { log, store, stored } = opened?;
         let recovered = match &settings.data_dir {
             Some(dir) => recovery::recover(&dir.join(RAFT_DIR), settings.raft_id, &log, &stored.meta).await?,
             None => None,
         };
+
         let log_reader = log.reader();
         let reader = writer.reader();
         let machine = Machine::new(writer, sink, store.clone(), stored);
-        let own = (settings.raft_id, settings.server.rpc.clone());
         let directory = settings.data_dir.as_ref().map(|dir| dir.join(RAFT_DIR));
-        let admission = Admission::new(
-            own,
-            settings.cluster.clone(),
-            directory.as_deref(),
-            reader.clone(),
-            log.reader(),
-            recovered,
-        );
+        let admission = Admission::new(&settings, directory.as_deref(), reader.clone(), log.reader(), recovered);
         let admission = Arc::new(admission);
         let levels = Arc::new(Levels::new(&settings, reader.clone(), tasks.clone()));
-        let peers = Peers::new(&settings, admission.clone(), levels.clone());
+        let runtime = Handle::current();
+        let peers = Peers::new(&settings, admission.clone(), levels.clone(), runtime.clone());
         let raft = Raft::new(settings.raft_id, Arc::new(config), peers.clone(), log, machine);
         let raft = raft.await.map_err(|error| StartError::Storage(error.to_string()))?;
+
         let inner = Inner {
             settings,
             raft,
@@ -83,6 +79,7 @@ impl RaftNode {
             admission,
             levels,
             tasks: tasks.clone(),
+            runtime,
             peers,
             reader,
             in_flight: Semaphore::new(IN_FLIGHT_KIB),
@@ -92,30 +89,41 @@ impl RaftNode {
             is_stopping: false.into(),
         };
         let node = Self { inner: Arc::new(inner) };
-        tasks.spawn("raft", node.clone().publish_leader_changes(tasks.stopping()));
+
+        tasks.spawn("raft", node.clone().monitor(tasks.stopping()));
         tasks.spawn_short(node.clone().replace_dead_leaders(tasks.stopping()));
         Ok(node)
     }
 }
 
+struct Storage {
+    log: LogStore,
+    store: Arc<StateStore>,
+    /// The content of `store`.
+    stored: Stored,
+}
+
 /// Opens the files in `raft/` in the data directory, or a log and a state in memory.
-fn open(data_dir: Option<&Path>, tasks: Tasks) -> Result<(LogStore, Arc<StateStore>, Stored), StartError> {
+fn open(data_dir: Option<&Path>, tasks: Tasks) -> Result<Storage, StartError> {
     let dir = data_dir.map(|dir| dir.join(RAFT_DIR));
     if let Some(dir) = &dir {
         durable_files::open_directory(dir).map_err(|reason| StartError::Log { path: dir.clone(), reason })?;
     }
+
     let for_store = tasks.clone();
     let (store, stored) = StateStore::open(dir.as_deref(), move |reason| for_store.fail(reason))?;
+
     let path = dir.map(|dir| dir.join("log"));
-    let place = path.as_ref().map_or_else(|| "in memory".to_owned(), |path| path.display().to_string());
-    let log = LogStore::open(path.clone(), move |reason| tasks.fail(format!("{reason} ({place})")));
+    let location = path.as_ref().map_or_else(|| "in memory".to_owned(), |path| path.display().to_string());
+    let log = LogStore::open(path.clone(), move |reason| tasks.fail(format!("{reason} ({location})")));
+
     let failed = |reason| StartError::Log { path: path.unwrap_or_else(|| PathBuf::from("in memory")), reason };
     let damaged = |problem| io::Error::other(format!("{problem}; {DAMAGE_REMEDY}"));
     let applied = stored.meta.last_log_id;
     match log {
         Ok(log) if log.committed() > log.last().max(applied) => Err(failed(damaged(END_IS_MISSING))),
         Ok(log) if log.purged() > applied => Err(failed(damaged(BEGINNING_IS_MISSING))),
-        Ok(log) => Ok((log, Arc::new(store), stored)),
+        Ok(log) => Ok(Storage { log, store: Arc::new(store), stored }),
         Err(reason) => Err(failed(reason)),
     }
 }

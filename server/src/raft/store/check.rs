@@ -28,7 +28,7 @@ pub(super) struct Check {
 }
 
 impl Check {
-    /// Prepares to verify the last committed version. The caller must prevent a commit meanwhile.
+    /// Prepares to verify the last committed version. The caller must prevent a concurrent commit.
     pub fn begin(database: &Arc<OpenDatabase>, segment: Arc<dyn Segment>) -> Result<Self, Failure> {
         let pages = database.read()?;
         let mut header = vec![0; HEADER_BYTES];
@@ -36,7 +36,7 @@ impl Check {
         Ok(Self { file: CheckedFile { header, segment }, database: database.clone(), _pages: pages })
     }
 
-    /// Verifies it on a new thread, and ends the server if it is damaged.
+    /// Runs the check on a new thread, and ends the server if the database is damaged.
     pub fn spawn(self) -> io::Result<()> {
         let check = move || {
             let database = self.database.clone();
@@ -47,7 +47,6 @@ impl Check {
         thread::Builder::new().name("check-state".into()).spawn(check).map(drop)
     }
 
-    /// Verifies it.
     pub fn run(self) -> Result<(), Failure> {
         let mut builder = Builder::new();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);

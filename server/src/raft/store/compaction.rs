@@ -10,8 +10,8 @@ use super::{Failure, begin, definition, read_meta};
 
 /// A smaller file is never compacted, in bytes.
 const MIN_BYTES: u64 = 16 << 20;
-/// A file is compacted if it is this many times as long as its records. Up to five times is normal: pages are half full,
-/// and the length of the file doubles when it grows.
+/// A file is compacted if it has this many times the size of its records. Up to five times is normal: pages are half
+/// full, and the length of the file doubles when it grows.
 const MAX_RATIO: u64 = 8;
 
 /// Whether a file of this length is mostly free. Reads records only until the answer is known.
@@ -37,7 +37,7 @@ pub(super) fn is_needed(database: &Database, file_bytes: u64) -> Result<bool, Fa
     Ok(true)
 }
 
-/// Compacts a verified database. A crash meanwhile loses nothing.
+/// Compacts a verified database. A crash during the compaction loses nothing.
 pub(super) fn run(database: &mut Database) -> Result<(), Failure> {
     database.compact(CompactionMode::Maximum)?;
     // The commits of a compaction do not record the free pages, which the next start needs.

@@ -9,7 +9,7 @@ use parking_lot::RwLock;
 
 use crate::raft::log::disk::Segment;
 
-/// A file whose changes are visible at once, but reach the disk only after [`DeferredFile::release`].
+/// A file whose changes are visible immediately, but reach the disk only after [`DeferredFile::release`].
 #[derive(Debug)]
 pub(super) struct DeferredFile {
     file: Arc<dyn Segment>,
@@ -25,13 +25,12 @@ enum Operation {
 }
 
 impl DeferredFile {
-    /// Wraps an open file.
     pub fn new(file: Arc<dyn Segment>) -> Self {
         Self { file, deferred: RwLock::new(Some(Vec::new())) }
     }
 
     /// Executes the operations so far in their order, so that a crash has the same effects as without a delay. Later ones
-    /// are executed at once.
+    /// are executed immediately.
     pub fn release(&self) -> io::Result<()> {
         let mut deferred = self.deferred.write();
         for operation in deferred.iter().flatten() {

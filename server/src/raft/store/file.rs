@@ -64,7 +64,6 @@ pub(super) struct StoreFile {
 }
 
 impl StoreFile {
-    /// Wraps an open file.
     pub fn new(segment: Arc<dyn Segment>) -> Self {
         Self { segment, written: Arc::default(), sealed: Arc::default() }
     }

@@ -68,10 +68,10 @@ impl KeyTable {
         key: &str,
         convert: fn(&[u8], &[u8]) -> Result<T, Failure>,
     ) -> Box<dyn Iterator<Item = T> + Send> {
-        let mut rows = self.database.expect(|| Ok(self.rows.range_owned(key.as_bytes()..)?));
+        let mut rows = self.database.read_or_fail(|| Ok(self.rows.range_owned(key.as_bytes()..)?));
         let database = self.database.clone();
         Box::new(iter::from_fn(move || {
-            database.expect(|| {
+            database.read_or_fail(|| {
                 let Some((key, row)) = rows.next().transpose()? else { return Ok(None) };
                 convert(key.value(), row.value()).map(Some)
             })
@@ -81,14 +81,14 @@ impl KeyTable {
 
 impl OpenDatabase {
     /// Ends the server if a read fails, because the caller must not take a key that cannot be read for a missing one.
-    pub(super) fn expect<T>(&self, read: impl FnOnce() -> Result<T, Failure>) -> T {
+    pub(super) fn read_or_fail<T>(&self, read: impl FnOnce() -> Result<T, Failure>) -> T {
         catch_damage(read).unwrap_or_else(|failure| panic!("{}", self.fatal(failure)))
     }
 }
 
 impl StoredKeys for KeyTable {
     fn get(&self, key: &str) -> Option<Arc<KeyValue>> {
-        self.database.expect(|| {
+        self.database.read_or_fail(|| {
             let found = self.rows.get(key.as_bytes())?;
             found.map(|row| decode(key.as_bytes(), row.value())).transpose()
         })

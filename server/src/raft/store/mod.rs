@@ -9,9 +9,11 @@
 //! A commit writes the difference between two states, so it costs as much as the changes between them. It contains the
 //! changes and their log ID in one transaction: after a crash, the tables match a state that existed, and the log still
 //! has the entries that follow, because it is purged only after a commit. Only the purge waits for a commit.
+//! Nothing on the path of a write has to record its changes, and many changes share a commit.
 //!
 //! The state reads keys from the last committed version (`keys`), so memory holds only those that have changed since.
 //! The same holds for the entries of the timeline (`timeline`). Everything else is loaded at the start.
+//! There may be millions of keys, most of them rarely used, whereas a lookup of a service must never wait for a disk.
 //!
 //! Other servers receive a snapshot from a read transaction (`transfer`), while commits continue. `file` adapts the
 //! storage. Without a data directory, the database is in memory.
@@ -92,32 +94,17 @@ fn definition(table: Table) -> Definition {
 pub enum StoreError {
     /// The file cannot be read or written.
     #[error("cannot use {path}: {reason}", path = path.display())]
-    Failed {
-        /// The file.
-        path: PathBuf,
-        /// The error.
-        reason: String,
-    },
+    Failed { path: PathBuf, reason: String },
     /// The file's contents have been damaged.
     #[error(
         "{path} is damaged ({reason}); {DAMAGE_REMEDY}",
         path = path.display()
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// The damage.
-        reason: String,
-    },
+    Damaged { path: PathBuf, reason: String },
     /// A later version has written the file.
     #[error("{path} has format {found}, but this version reads {FORMAT}; use a later version of Lictor",
         path = path.display())]
-    Format {
-        /// The file.
-        path: PathBuf,
-        /// Its format.
-        found: u32,
-    },
+    Format { path: PathBuf, found: u32 },
 }
 
 impl From<StoreError> for io::Error {
@@ -192,7 +179,7 @@ pub(super) struct StateStore {
     transfers: Transfers,
 }
 
-/// The keys in the last commit, and the index of the state that was committed.
+/// The keys in the last commit, and the index of the committed state.
 type LatestKeys = (Arc<dyn StoredKeys>, Index);
 
 /// The database. It stays open while a state refers to its keys.
@@ -206,7 +193,7 @@ struct OpenDatabase {
 }
 
 impl OpenDatabase {
-    /// Begins to read the latest commit. The guard must live as long as anything that was opened from the transaction.
+    /// Begins to read the latest commit. The guard must outlive everything opened from the transaction.
     fn read(&self) -> Result<(ReadTransaction, ReaderGuard), Failure> {
         Ok((self.redb.begin_read()?, self.readers.add()))
     }
@@ -248,11 +235,13 @@ impl StateStore {
         let file = StoreFile::new(deferred.clone());
         let transfers = Transfers::new(file.written());
         let sealed = file.sealed();
+
         let at_path = |failure: Failure| failure.at(&path);
         let size = file::discard_unfinished(&*deferred).and_then(|()| deferred.size());
         let size = size.map_err(Failure::from).map_err(at_path)?;
         let is_checked = size <= max_bytes_checked;
         let mut redb = catch_damage(|| open(file, is_checked)).map_err(at_path)?;
+
         let release = || deferred.release().map_err(Failure::from).map_err(at_path);
         if catch_damage(|| compaction::is_needed(&redb, size)).map_err(at_path)? {
             if !is_checked {
@@ -264,6 +253,7 @@ impl StateStore {
             release()?;
             compaction::run(&mut redb).map_err(at_path)?;
         }
+
         let database = Arc::new(OpenDatabase { redb, path: path.clone(), fail, sealed, readers: Readers::default() });
         let (stored, keys) = catch_damage(|| load(&database)).map_err(at_path)?;
         release()?;
@@ -271,6 +261,7 @@ impl StateStore {
             let check = Check::begin(&database, segment).map_err(at_path)?;
             check.spawn().map_err(Failure::from).map_err(at_path)?;
         }
+
         let store = Self {
             path,
             database: Mutex::new(Some(database)),
@@ -286,7 +277,7 @@ impl StateStore {
     /// # Errors
     /// [`StoreError`]. The store must not be used for writing again.
     pub fn commit(&self, new: &Stored) -> Result<(), StoreError> {
-        self.with(|database| {
+        self.with_database(|database| {
             let transaction = begin(&database.redb)?;
             // Locked after the transaction has begun, which waits while a snapshot is received.
             let mut stored = self.stored.lock();
@@ -295,6 +286,7 @@ impl StateStore {
             if last < committed || (last == committed && last.is_some()) {
                 return Ok(());
             }
+
             let mut new = new.clone();
             if !self.store_keys(&mut new.state) {
                 clear(&transaction)?;
@@ -309,7 +301,7 @@ impl StateStore {
 
     /// Prepares for the keys of a snapshot. Commits wait until it is installed or dropped.
     pub fn receive_keys(&self) -> Result<IncomingKeys, StoreError> {
-        self.with(|database| Ok(IncomingKeys::begin(database).map_err(|failure| database.fatal(failure))))?
+        self.with_database(|database| Ok(IncomingKeys::begin(database).map_err(|failure| database.fatal(failure))))?
     }
 
     /// Writes a received state and returns it. Durable on return.
@@ -320,7 +312,7 @@ impl StateStore {
         let Received { stored: mut new, keys } = received;
         match keys {
             None => self.commit(&new)?,
-            Some(keys) => self.with(|database| {
+            Some(keys) => self.with_database(|database| {
                 let (transaction, locks) = keys.into_parts();
                 new.state.load_locks(locks);
                 let mut stored = self.stored.lock();
@@ -344,6 +336,7 @@ impl StateStore {
         FailPoint::StateWritten.pass();
         transaction.commit()?;
         FailPoint::StateCommitted.pass();
+
         database.readers.committed(Instant::now());
         let keys: Arc<dyn StoredKeys> = Arc::new(KeyTable::open(database)?);
         let index = new.state.index();
@@ -373,10 +366,10 @@ impl StateStore {
 
     /// The last committed state, for another server. `None` before the first commit. Does not wait for a commit.
     pub fn snapshot(&self) -> Result<Option<Snapshot>, StoreError> {
-        self.with(|database| {
+        self.with_database(|database| {
             let (transaction, guard) = database.read()?;
             let Some(meta) = read_meta(&transaction)? else { return Ok(None) };
-            let snapshot = StoredSnapshot::new((transaction, guard), &meta, database.clone(), &self.transfers)?;
+            let snapshot = StoredSnapshot::new(transaction, guard, &meta, database.clone(), &self.transfers)?;
             Ok(Some(Snapshot { meta, snapshot: SnapshotData::Stored(snapshot) }))
         })
     }
@@ -391,7 +384,7 @@ impl StateStore {
         }
     }
 
-    fn with<T>(&self, work: impl FnOnce(&Arc<OpenDatabase>) -> Result<T, Failure>) -> Result<T, StoreError> {
+    fn with_database<T>(&self, work: impl FnOnce(&Arc<OpenDatabase>) -> Result<T, Failure>) -> Result<T, StoreError> {
         let database = self.database.lock().clone();
         database.as_ref().ok_or(Failure::Closed).and_then(work).map_err(|failure| failure.at(&self.path))
     }
@@ -443,6 +436,7 @@ fn write(transaction: &WriteTransaction, new: &Stored, old: &StateWithKeys) -> R
         }
         timeline::count_bytes(transaction, table, growth)?;
     }
+
     write_locks(transaction, &new.state, old, &new.meta)?;
     let mut raft = transaction.open_table(RAFT)?;
     raft.insert(FORMAT_KEY, &FORMAT.to_le_bytes()[..])?;
@@ -475,6 +469,7 @@ fn read_meta(transaction: &ReadTransaction) -> Result<Option<SnapshotMeta>, Fail
 fn load(database: &Arc<OpenDatabase>) -> Result<(Stored, Option<LatestKeys>), Failure> {
     let transaction = database.redb.begin_read()?;
     let Some(meta) = read_meta(&transaction)? else { return Ok(Default::default()) };
+
     let mut loader = Loader::default();
     for table in Table::stored().filter(|table| !table.stays_on_disk()) {
         let rows = match transaction.open_table(definition(table)) {
@@ -486,6 +481,7 @@ fn load(database: &Arc<OpenDatabase>) -> Result<(Stored, Option<LatestKeys>), Fa
             loader.push(record::decode(table, key.value(), value.value())?);
         }
     }
+
     let mut state = loader.finish_at(meta.last_log_id.map_or(0, |id| id.index));
     let keys = match KeyTable::open(database) {
         // Release 0.1.0 did not create it without a key.

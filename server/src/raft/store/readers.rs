@@ -1,6 +1,6 @@
 //! Records which versions of the database are still read.
 //!
-//! redb reuses no page that was freed after the oldest of them, so one forgotten reader makes the file grow with every
+//! redb reuses no page freed after the oldest of them, so one forgotten reader makes the file grow with every
 //! write. [`Readers::oldest`] shows such a reader.
 
 use std::{

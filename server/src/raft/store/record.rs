@@ -12,7 +12,6 @@ use lictor_registry::{
 
 use super::Failure;
 
-/// Encodes a record.
 pub(super) fn encode(key: &[u8], record: &Record) -> Vec<u8> {
     let content = lictor_proto::encode_record(record);
     [&checksum(key, &content).to_le_bytes()[..], &content[..]].concat()
@@ -24,7 +23,6 @@ pub(super) fn fits(record: &Record, level: ClusterLevel) -> bool {
         || lictor_proto::levels::of_record(&lictor_proto::encode_record(record)) <= level.max(ClusterLevel::V2)
 }
 
-/// Decodes a record.
 pub(super) fn decode(table: Table, key: &[u8], stored: &[u8]) -> Result<Record, Failure> {
     let content = content(table, key, stored)?;
     lictor_proto::decode_record(content).map_err(|error| damaged(table, key, &error.to_string()))

@@ -65,7 +65,7 @@ fn a_power_loss_at_any_moment_leaves_a_state_that_was_committed() {
         }
         disk.lose_power(&mut random);
         let (store, found) = on(disk.state_file().unwrap()).unwrap_or_else(|error| panic!("{operations}: {error}"));
-        // A commit that was interrupted may be complete.
+        // An interrupted commit may be complete.
         let expected = [Stored::default()].into_iter().chain(states.clone()).collect::<Vec<_>>();
         let which = expected.iter().position(|state| state.meta == found.meta).unwrap();
         assert!((committed..=committed + 1).contains(&which), "{operations}: {which} instead of {committed}");

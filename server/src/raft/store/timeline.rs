@@ -38,12 +38,12 @@ impl LogTable {
 impl StoredTimeline for KeyTable {
     fn blocks(&self, log: Log, from: Place, after: Index, text: &str) -> Box<dyn Iterator<Item = Block> + Send> {
         let Some(table) = &self.logs[log as usize] else { return Box::new(iter::empty()) };
-        let mut rows = self.database.expect(|| Ok(table.blocks.range_owned(..=&from.to_bytes()[..])?));
+        let mut rows = self.database.read_or_fail(|| Ok(table.blocks.range_owned(..=&from.to_bytes()[..])?));
         let database = self.database.clone();
         let text = Finder::new(text).into_owned();
         let mut has_ended = false;
         Box::new(iter::from_fn(move || {
-            database.expect(|| {
+            database.read_or_fail(|| {
                 while !has_ended && let Some((key, stored)) = rows.next_back().transpose()? {
                     let key = key.value();
                     let stored = stored.value();
@@ -63,10 +63,10 @@ impl StoredTimeline for KeyTable {
 
     fn block_sizes(&self, log: Log) -> Box<dyn Iterator<Item = (Place, u64)> + Send> {
         let Some(table) = &self.logs[log as usize] else { return Box::new(iter::empty()) };
-        let mut rows = self.database.expect(|| Ok(table.blocks.range_owned(..)?));
+        let mut rows = self.database.read_or_fail(|| Ok(table.blocks.range_owned(..)?));
         let database = self.database.clone();
         Box::new(iter::from_fn(move || {
-            database.expect(|| {
+            database.read_or_fail(|| {
                 let Some((key, stored)) = rows.next().transpose()? else { return Ok(None) };
                 Ok(Some((place(key.value())?, stored.value().len() as u64)))
             })

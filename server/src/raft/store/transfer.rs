@@ -112,7 +112,8 @@ pub(in crate::raft) struct StoredSnapshot {
 
 impl StoredSnapshot {
     pub(super) fn new(
-        (transaction, reader): (ReadTransaction, ReaderGuard),
+        transaction: ReadTransaction,
+        reader: ReaderGuard,
         meta: &SnapshotMeta,
         database: Arc<OpenDatabase>,
         transfers: &Transfers,
@@ -136,7 +137,7 @@ impl StoredSnapshot {
 
 struct SnapshotReader {
     snapshot: StoredSnapshot,
-    /// The number of bytes of the buffer that were already read.
+    /// The number of bytes already read from the buffer.
     position: usize,
     ended: bool,
 }

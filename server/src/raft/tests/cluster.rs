@@ -91,6 +91,12 @@ impl Place {
     }
 }
 
+async fn stop_all(servers: impl IntoIterator<Item = Running>) {
+    for server in servers {
+        server.stop().await;
+    }
+}
+
 impl Running {
     async fn stop(self) {
         assert!(self.tasks.shutdown(LIMIT).await);
@@ -146,7 +152,7 @@ async fn a_command_above_the_level_names_the_server_that_it_waits_for() {
     let leader = running[0].node.clone();
     leader.propose(Command::SetAutopilot { autopilot: Box::default(), expected: None }).await.unwrap();
     running.pop().unwrap().stop().await;
-    until("the leader misses the server", || leader.known().common_level().is_none()).await;
+    until("the leader misses the server", || leader.local_report().common_level().is_none()).await;
 
     let name = places[2].server().name;
     let row = AccessRow::Servers(lictor_acl::new_servers_secret());
@@ -165,17 +171,15 @@ async fn a_command_above_the_level_names_the_server_that_it_waits_for() {
 
     let rise = LevelRise::without_archive(ClusterLevel::V3);
     assert_eq!(leader.raise_level(rise.clone(), Initiator::Leader).await, Err(RaiseError::Unconfirmed(name)));
-    assert!(leader.known().supports().all(|support| support.data == ClusterLevel::V2));
+    assert!(leader.local_report().supports().all(|support| support.data == ClusterLevel::V2));
 
     running.push(places[2].start().await);
-    until("the server answers", || leader.known().common_level().is_some()).await;
+    until("the server answers", || leader.local_report().common_level().is_some()).await;
     leader.raise_level(rise, Initiator::Leader).await.unwrap();
     leader.propose(Command::Drain(DrainCommand::Expire)).await.unwrap();
     leader.propose(placed).await.unwrap();
     assert!(running[0].view.load().node("placed").unwrap().locality.is_some());
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -214,9 +218,7 @@ async fn three_servers_agree_and_outlive_their_leader() {
     let old = places[0].start().await;
     assert!(old.has("n19"), "replayed before it answers");
     until("the old leader has caught up", || old.has("after")).await;
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
     until("no majority, no leader", || old.node.leader().is_none()).await;
     assert!(!old.node.is_leader());
     assert_eq!(old.node.propose(registration("x")).await.unwrap_err(), ProposeError::NotLeader { leader: None });
@@ -240,9 +242,7 @@ async fn elections_do_not_lose_the_time_of_the_last_contact() {
         transferred = running[0].node.transfer_leadership(None) => transferred.unwrap(),
         () = watch => {}
     }
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -252,9 +252,7 @@ async fn a_restart_of_all_loses_nothing() {
     for number in 0..50 {
         last = running[0].write(&format!("n{number}")).await;
     }
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
     let mut again = Vec::new();
     for place in &places {
         again.push(place.start().await);
@@ -266,9 +264,7 @@ async fn a_restart_of_all_loses_nothing() {
         assert!(server.node.is_initialized().await.unwrap());
         assert!(server.node.wait_recovered(LIMIT).await);
     }
-    for server in again {
-        server.stop().await;
-    }
+    stop_all(again).await;
 }
 
 /// Regression test: a leader that resumed its term after a restart served reads that missed acknowledged
@@ -341,9 +337,7 @@ async fn many_writers_share_commits() {
     assert_eq!(running[0].view.load().nodes().count(), 640);
     let commits = running.iter().map(|server| server.node.log_commits()).sum::<u64>() - before;
     assert!(commits < 3 * 640 / 4, "{commits} commits at three servers for 640 writes");
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
@@ -399,9 +393,7 @@ async fn leadership_is_handed_over_and_servers_leave() {
     let renamed = servers.iter().find(|server| server.raft_id == places[2].raft_id).unwrap();
     assert!(renamed.address == moved && renamed.voter && !renamed.leader);
     running[1].write("after").await;
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -417,9 +409,7 @@ async fn a_removal_succeeds_beside_the_leaders_own_changes() {
     };
     let results = within(async { tokio::join!(duties, leader.remove_server(places[2].raft_id)) }).await;
     assert_eq!(results, (Ok::<_, MembershipError>(()), Ok(())));
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -433,9 +423,7 @@ async fn an_interrupted_change_is_completed_before_the_next() {
     drop(membership);
     drop(within(leader.lock_membership()).await.unwrap());
     assert_eq!(leader.servers().len(), 1);
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -456,9 +444,7 @@ async fn concurrent_removals_keep_the_quorum() {
         "{results:?}"
     );
     running[0].write("after").await;
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -477,9 +463,7 @@ async fn wiped_server_rejects_requests_for_its_former_id() {
     within(running[0].node.add_server(places[1].raft_id, places[1].server(), true)).await.unwrap();
     until("it has everything", || wiped.has("before") && wiped.has("meanwhile")).await;
     running.push(wiped);
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -489,12 +473,10 @@ async fn a_server_that_came_back_elsewhere_is_reached_where_it_was_found() {
     running[0].write("meanwhile").await;
     places[2].port = ReservedPort::free();
     let moved = places[2].start().await;
-    running[0].node.found(BTreeMap::from([(places[2].raft_id, places[2].server().rpc)]));
+    running[0].node.set_peer_addresses(BTreeMap::from([(places[2].raft_id, places[2].server().rpc)]));
     until("it has the writes made during its absence", || moved.has("meanwhile")).await;
     running.push(moved);
-    for server in running {
-        server.stop().await;
-    }
+    stop_all(running).await;
 }
 
 /// Regression test: a thread that reads openraft's metrics while it already borrows them blocks
@@ -533,9 +515,7 @@ fn listing_servers_does_not_affect_them() {
                     written.store(true, Ordering::Relaxed);
                 });
             });
-            for server in servers {
-                server.stop().await;
-            }
+            stop_all(servers).await;
         });
         sender.send(()).unwrap();
     };

@@ -5,7 +5,8 @@
 //! frames: a length of four bytes (big-endian), then the number of the request, its method or the result, and the body.
 //! Responses can arrive in another order than the requests. The bodies are the same as with gRPC.
 //!
-//! To a server of the first release, and for snapshots, `peer` uses gRPC.
+//! `peer` uses gRPC for snapshots, to verify the claim of a server, and as a fallback after a handshake without a
+//! welcome. Releases 0.1.0 and 0.2.0 fall back in the same way.
 
 mod client;
 mod service;

@@ -31,7 +31,7 @@ const GAP_MS: std::ops::Range<u64> = 200..3000;
 /// The latency of messages without faults, in milliseconds.
 pub(super) const LATENCY_MS: u64 = 5;
 
-/// A kind of fault that is rare in the mix, and therefore has runs of its own.
+/// A kind of fault that is rare in the mix, and therefore has separate runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rare {
     /// [`Faults::restart_quickly`].
