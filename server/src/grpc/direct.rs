@@ -93,11 +93,9 @@ impl Dispatcher {
 
     async fn dispatch(self: Arc<Self>, stream: TcpStream, place: Place, grpc: GrpcConnections) {
         let peer = stream.peer_addr().ok().map(|peer| peer.ip().to_canonical());
-        if !peer.is_some_and(|peer| self.raft.has_peer_at(peer)) {
-            self.handshakes.wait(Claimant::client(peer)).await;
-            if is_abandoned(&stream) {
-                return;
-            }
+        let is_server = peer.is_some_and(|peer| self.raft.has_peer_at(peer));
+        if !is_server && !self.handshakes.wait_unless(Claimant::client(peer), || is_abandoned(&stream)).await {
+            return;
         }
 
         // The connection and the acceptor count and log the reasons for which it may end here.
@@ -115,7 +113,8 @@ impl Dispatcher {
     }
 }
 
-/// Whether the peer has closed the connection, so that a handshake would be wasted.
+/// Whether the peer has closed the connection, so that a handshake would be wasted. The caller must poll this,
+/// because a socket with unread bytes is always ready.
 fn is_abandoned(stream: &TcpStream) -> bool {
     matches!(stream.ready(Interest::READABLE).now_or_never(), Some(Ok(ready)) if ready.is_read_closed())
 }
