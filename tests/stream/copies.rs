@@ -201,16 +201,12 @@ async fn copies_above_the_limit_are_evicted_unless_watched() {
 }
 
 /// Opens a stream without a sidecar.
-async fn subscribe_to_node(
-    server: &Server,
-    name: &str,
-    incremental_nodes: bool,
-) -> BoxStream<'static, Result<SubscribeEvent, String>> {
+async fn subscribe_to_node(server: &Server, name: &str) -> BoxStream<'static, Result<SubscribeEvent, String>> {
     let node = "host".into();
     let datacenter = "dc1".into();
     let begin = WatchRequest { node, datacenter, protocol_version: PROTOCOL_VERSION, ..WatchRequest::default() };
     let subscribe = Subscription::new(&Topic::Node(Key::new(name)), Index(0)).into_iter().collect();
-    let first = SubscribeRequest { begin: Some(begin), subscribe, incremental_nodes, ..SubscribeRequest::default() };
+    let first = SubscribeRequest { begin: Some(begin), subscribe, ..SubscribeRequest::default() };
     let requests = stream::iter([first]).chain(stream::pending());
     let events = Client::new().subscribe(&server.address.to_string(), requests).await.unwrap().unwrap();
     events.map_err(|status| status.message().to_owned()).boxed()
@@ -220,21 +216,18 @@ async fn subscribe_to_node(
 async fn only_changed_rows_of_a_node_are_sent() {
     let server = Server::start(&Log::new(&[1]), RING).await;
     (0..100).for_each(|n| _ = server.write(register("n", &format!("s{n}"), Status::Passing)));
-    // A sidecar of 0.1.0 replaces its copy by each part.
-    for (incremental_nodes, name, services) in [(true, "a", 1), (false, "b", 102)] {
-        let events = subscribe_to_node(&server, "n", incremental_nodes).await;
-        let mut parts = events.flat_map(|event| stream::iter(event.unwrap().parts));
-        let mut next_node = async || loop {
-            let part = timeout(LIMIT, parts.next()).await.unwrap().unwrap();
-            if let Part::Node(node) = decode_part(&part).unwrap() {
-                return node;
-            }
-        };
-        assert!(next_node().await.is_whole);
-        server.write(register("n", name, Status::Passing));
-        let part = next_node().await;
-        assert_eq!((part.is_whole, part.services.len()), (!incremental_nodes, services));
-    }
+    let events = subscribe_to_node(&server, "n").await;
+    let mut parts = events.flat_map(|event| stream::iter(event.unwrap().parts));
+    let mut next_node = async || loop {
+        let part = timeout(LIMIT, parts.next()).await.unwrap().unwrap();
+        if let Part::Node(node) = decode_part(&part).unwrap() {
+            return node;
+        }
+    };
+    assert!(next_node().await.is_whole);
+    server.write(register("n", "a", Status::Passing));
+    let part = next_node().await;
+    assert_eq!((part.is_whole, part.services.len()), (false, 1));
     server.stop().await;
 }
 
@@ -257,8 +250,6 @@ async fn node_and_common_tables_may_be_larger_than_a_message() {
     let state = copy(&host.reader, &Topic::Node(Key::new("n"))).await;
     assert_eq!((state.node_checks("n").count(), state.queries().count()), (rows, rows));
     assert!(state.node_checks("n").all(|check| check.output.len() == text.len()));
-    let earlier_version = subscribe_to_node(&server, "n", false).await.try_for_each(|_| async { Ok(()) });
-    assert!(timeout(LIMIT, earlier_version).await.unwrap().unwrap_err().contains("upgrade this sidecar"));
     host.stop().await;
     server.stop().await;
 }

@@ -2761,7 +2761,7 @@ pub struct SubscribeRequest {
     /// The subscriber needs everything up to this index. The server answers as soon as it has that.
     #[prost(uint64, tag = "6")]
     pub reach_index: u64,
-    /// In the first message only: the subscriber supports `NodePart.incremental`. Release 0.1.0 gets whole nodes.
+    /// In the first message only: the subscriber supports `NodePart.incremental`. Only servers up to 0.2.0 read it.
     #[prost(bool, tag = "7")]
     pub incremental_nodes: bool,
 }

@@ -93,7 +93,6 @@ pub(super) fn start(
         added: BTreeMap::new(),
         common_index: Index(first.common_index),
         prefixes: first.service_prefixes.iter().take(MAX_PREFIXES).cloned().collect(),
-        incremental_nodes: first.incremental_nodes,
         beginning,
         sent: None,
         sent_index: Index(0),
@@ -136,8 +135,6 @@ struct Subscriber {
     /// The index of the subscriber's copy of the common tables, from an earlier stream.
     common_index: Index,
     prefixes: Vec<String>,
-    /// Whether the subscriber can apply changes of a node. Release 0.1.0 needs the whole node each time.
-    incremental_nodes: bool,
     beginning: StreamStart,
     /// The state from which the subscriber has all subscribed topics.
     sent: Option<Arc<State>>,
@@ -275,15 +272,10 @@ impl Subscriber {
 
         let changed = changed.into_iter().map(|topic| (topic, sent.as_deref()));
         for (topic, since) in changed.chain(added.into_keys().map(|topic| (topic, None))) {
-            let needs_one_message = !self.incremental_nodes && matches!(topic, Topic::Node(_));
-            let since = since.filter(|_| !needs_one_message);
             let part = match sent {
                 None => self.with_heartbeats(event, inner.encoded_parts.get_first(state, topic, &node)).await?,
                 Some(_) => self.with_heartbeats(event, inner.encoded_parts.get(state, topic, &node, since)).await?,
             };
-            if needs_one_message && part.len() > 1 {
-                return Err(Status::out_of_range("a node is too large for one message: upgrade this sidecar").into());
-            }
             has_parts |= !part.is_empty();
             self.add_part(event, &part).await?;
         }
