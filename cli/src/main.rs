@@ -11,6 +11,7 @@ mod config_directory;
 mod consul_syntax;
 mod container;
 mod help;
+mod observability;
 
 use std::{io, process::ExitCode};
 

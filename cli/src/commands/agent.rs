@@ -1,16 +1,12 @@
 //! `lictor agent`: runs a server or a sidecar until it is stopped.
 
-mod profile;
-mod profiler;
-mod traces;
-
 use std::process::ExitCode;
 
 use lictor_config::{AgentFlags, Config};
 use lictor_server::ServerRole;
 use lictor_sidecar::SidecarRole;
 
-use self::traces::Exporter;
+use crate::observability::{cpu_profiler, trace_exporter::Exporter};
 
 /// Runs the agent until a signal or `lictor leave` stops it.
 ///
@@ -21,7 +17,7 @@ pub async fn run(flags: AgentFlags) -> anyhow::Result<ExitCode> {
     let config = Config::load(&flags)?;
     let level = lictor_node::logging::start(&config.log)?;
     let exporter = config.traces.as_ref().map(|settings| Exporter::start(settings, &config)).transpose()?;
-    let profiler = Some(profiler::take as lictor_node::TakeProfile);
+    let profiler = Some(cpu_profiler::take as lictor_node::TakeProfile);
     let ended = if config.is_server() {
         lictor_node::run(flags, config, level, ServerRole::default(), profiler, sockets).await
     } else {

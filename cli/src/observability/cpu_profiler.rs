@@ -5,7 +5,7 @@
 //! allocates no memory and reads no unmapped address. To find the start of a function it calls libgcc, which takes the
 //! loader's lock with glibc before 2.35; that lock is reentrant. The handler counts stacks in a table of 18 MB, which
 //! stays allocated, as do the copies. Stacks that do not fit, of a kilobyte each, go to a file in
-//! [`ProfilerDirectory`]. Addresses are resolved to names after sampling. [`super::profile`] defines the output format.
+//! [`ProfilerDirectory`]. Addresses are resolved to names after sampling. [`super::pprof_format`] encodes them.
 //!
 //! Waiting threads are not sampled. Stacks are limited to 128 functions. On ARM the innermost function is often wrong,
 //! because `pprof` reads the return address register for it.
@@ -29,7 +29,7 @@ use backtrace::Symbol;
 use nix::sys::signal::{Signal, raise};
 use pprof::{ProfilerGuard, UnresolvedReport};
 
-use super::profile::{Builder, SourceLocation};
+use super::pprof_format::{Builder, SourceLocation};
 
 /// Samples per second of processor time. Not 100, to avoid sampling in step with periodic work.
 const FREQUENCY_HZ: i32 = 99;
