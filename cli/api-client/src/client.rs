@@ -25,11 +25,11 @@ use crate::endpoint::Endpoint;
 pub use crate::{endpoint::AddressError, transport_error::TransportError};
 
 /// Default timeout of a request. The slowest request is a graceful leave.
-const REQUEST_LIMIT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a response body in bytes. A longer one is an error.
 const BODY_MAX_BYTES: usize = 64 * 1024 * 1024;
-/// Size of the pieces in which a file is sent, in bytes.
-const PIECE_BYTES: usize = 64 * 1024;
+/// Size of the chunks in which a file is sent, in bytes.
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum number of characters of an error response that are printed.
 const REASON_MAX_CHARACTERS: usize = 1024;
 /// The header that carries a token.
@@ -78,7 +78,7 @@ pub struct Agent {
     /// Query parameters for every request: `name=value`, encoded.
     parameters: Vec<String>,
     token_origin: Option<&'static str>,
-    limit: Duration,
+    timeout: Duration,
     body_max_bytes: usize,
 }
 
@@ -91,7 +91,6 @@ pub struct AgentResponse {
     pub index: Option<u64>,
     /// Whether rows that the caller may not see are missing.
     pub is_filtered: bool,
-    /// All headers.
     pub headers: HeaderMap,
     /// The complete body.
     pub body: Bytes,
@@ -108,14 +107,14 @@ impl Agent {
             headers: HeaderMap::new(),
             parameters: Vec::new(),
             token_origin: None,
-            limit: REQUEST_LIMIT,
+            timeout: REQUEST_TIMEOUT,
             body_max_bytes: BODY_MAX_BYTES,
         })
     }
 
     /// Connects with TLS and these settings.
-    pub fn by_tls(mut self, asking: ClientTlsSettings) -> Self {
-        self.endpoint = self.endpoint.by_tls(asking);
+    pub fn by_tls(mut self, settings: ClientTlsSettings) -> Self {
+        self.endpoint = self.endpoint.by_tls(settings);
         self
     }
 
@@ -152,8 +151,8 @@ impl Agent {
     }
 
     /// Sets the timeout of a request.
-    pub fn with_limit(mut self, limit: Duration) -> Self {
-        self.limit = limit;
+    pub fn with_limit(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
@@ -169,8 +168,11 @@ impl Agent {
     }
 
     fn with_parameters(&self, path: &str) -> String {
-        let joints = [if path.contains('?') { "&" } else { "?" }].into_iter().chain(std::iter::repeat("&"));
-        self.parameters.iter().zip(joints).fold(path.into(), |path, (parameter, joint)| path + joint + parameter)
+        let separators = [if path.contains('?') { "&" } else { "?" }].into_iter().chain(std::iter::repeat("&"));
+        self.parameters
+            .iter()
+            .zip(separators)
+            .fold(path.into(), |path, (parameter, separator)| path + separator + parameter)
     }
 
     /// Sends a GET request and parses the JSON response.
@@ -187,7 +189,7 @@ impl Agent {
     /// Sends a GET request. Status 404 is not an error.
     pub async fn find(&self, path: &str) -> Result<AgentResponse, ClientError> {
         let (status, answer) = self.exchange(Method::GET, path, Bytes::new()).await?;
-        if answer.found && !status.is_success() { Err(self.refusal(status, &answer.body)) } else { Ok(answer) }
+        if answer.found && !status.is_success() { Err(self.status_error(status, &answer.body)) } else { Ok(answer) }
     }
 
     /// Sends a request with a body and returns the response body.
@@ -211,7 +213,7 @@ impl Agent {
         if status.is_success() || status == StatusCode::CONFLICT {
             return Ok(answer.body);
         }
-        Err(self.refusal(status, &answer.body))
+        Err(self.status_error(status, &answer.body))
     }
 
     /// Sends a POST request without a body and returns the response body.
@@ -219,45 +221,37 @@ impl Agent {
         Ok(self.request(Method::POST, path, Bytes::new()).await?.body)
     }
 
-    /// Uploads a file with a PUT request, in pieces. The timeout
-    /// covers the whole upload, so set one that suits the file.
+    /// Uploads a file with a PUT request, in chunks. The timeout
+    /// covers the whole upload, so choose it by the size of the file.
     pub async fn put_file(&self, path: &str, file: File) -> Result<AgentResponse, ClientError> {
         let exchange = async {
-            let exchange = self.begin_with(Method::PUT, path, StreamBody::new(pieces(file))).await?;
+            let exchange = self.begin_with(Method::PUT, path, StreamBody::new(chunks(file))).await?;
             exchange.finish(self.body_max_bytes).await
         };
-        let answer = timeout(self.limit, exchange).await.unwrap_or(Err(TransportError::Timeout(self.limit)));
-        let (status, answer) = answer.map_err(|reason| self.no_answer("Put", path, reason))?;
-        if status.is_success() { Ok(answer) } else { Err(self.refusal(status, &answer.body)) }
+        let (status, answer) = self.within_timeout("Put", path, exchange).await?;
+        if status.is_success() { Ok(answer) } else { Err(self.status_error(status, &answer.body)) }
     }
 
     /// Sends a GET request and streams the response. The timeout applies until the response begins.
     pub async fn stream(&self, path: &str) -> Result<Exchange, ClientError> {
-        let began = timeout(self.limit, self.begin(Method::GET, path, Bytes::new())).await;
-        let exchange = began
-            .unwrap_or(Err(TransportError::Timeout(self.limit)))
-            .map_err(|reason| self.no_answer("Get", path, reason))?;
+        let exchange = self.within_timeout("Get", path, self.begin(Method::GET, path, Bytes::new())).await?;
         if exchange.status.is_success() {
             return Ok(exchange);
         }
+
         let status = exchange.status;
-        let body = timeout(self.limit, exchange.whole(self.body_max_bytes))
-            .await
-            .unwrap_or(Err(TransportError::Timeout(self.limit)));
-        Err(self.refusal(status, &body.map_err(|reason| self.no_answer("Get", path, reason))?))
+        let body = self.within_timeout("Get", path, exchange.read_body(self.body_max_bytes)).await?;
+        Err(self.status_error(status, &body))
     }
 
     /// Parses a response body.
-    ///
-    /// # Errors
-    /// The body is not the expected JSON.
     pub fn decode<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, ClientError> {
         serde_json::from_slice(body).map_err(|source| ClientError::Json { url: self.url(path), source })
     }
 
     async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<AgentResponse, ClientError> {
         let (status, answer) = self.exchange(method, path, body).await?;
-        if status.is_success() { Ok(answer) } else { Err(self.refusal(status, &answer.body)) }
+        if status.is_success() { Ok(answer) } else { Err(self.status_error(status, &answer.body)) }
     }
 
     async fn exchange(
@@ -273,17 +267,23 @@ impl Agent {
             _ => "Put",
         };
         let exchange = async { self.begin(method, path, body).await?.finish(self.body_max_bytes).await };
-        let answer = timeout(self.limit, exchange).await.unwrap_or(Err(TransportError::Timeout(self.limit)));
-        answer.map_err(|reason| self.no_answer(verb, path, reason))
+        self.within_timeout(verb, path, exchange).await
     }
 
-    fn refusal(&self, status: StatusCode, body: &[u8]) -> ClientError {
+    fn status_error(&self, status: StatusCode, body: &[u8]) -> ClientError {
         let reason = String::from_utf8_lossy(body).trim().chars().take(REASON_MAX_CHARACTERS).collect();
         ClientError::Status { status, reason, agent: Box::new(self.clone()) }
     }
 
-    fn no_answer(&self, verb: &'static str, path: &str, reason: TransportError) -> ClientError {
-        ClientError::NoAnswer { verb, url: self.url(path), reason }
+    /// Applies the timeout to a step of a request, and adds the request's method and URL to its error.
+    async fn within_timeout<T>(
+        &self,
+        verb: &'static str,
+        path: &str,
+        step: impl Future<Output = Result<T, TransportError>>,
+    ) -> Result<T, ClientError> {
+        let result = timeout(self.timeout, step).await.unwrap_or(Err(TransportError::Timeout(self.timeout)));
+        result.map_err(|reason| ClientError::NoAnswer { verb, url: self.url(path), reason })
     }
 
     async fn begin(&self, method: Method, path: &str, body: Bytes) -> Result<Exchange, TransportError> {
@@ -296,6 +296,7 @@ impl Agent {
         B::Error: std::error::Error + Send + Sync + 'static,
     {
         let stream = self.endpoint.connect().await?;
+
         let mut request = Request::new(body);
         *request.method_mut() = method;
         *request.uri_mut() = self
@@ -305,6 +306,7 @@ impl Agent {
         let host = HeaderValue::from_str(self.endpoint.host())?;
         request.headers_mut().insert(header::HOST, host);
         request.headers_mut().extend(self.headers.clone());
+
         let (head, body) = exchange(stream, request).await?.into_parts();
         Ok(Exchange { status: head.status, headers: head.headers, body })
     }
@@ -323,15 +325,11 @@ impl Exchange {
         self.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok())
     }
 
-    /// All headers.
     pub fn headers(&self) -> &HeaderMap {
         &self.headers
     }
 
     /// The next piece of the body, or `None` at its end.
-    ///
-    /// # Errors
-    /// The reason why the connection broke.
     pub async fn next(&mut self) -> Result<Option<Bytes>, TransferError> {
         while let Some(frame) = self.body.frame().await {
             if let Ok(data) = frame?.into_data() {
@@ -347,21 +345,21 @@ impl Exchange {
         let headers = std::mem::take(&mut self.headers);
         let is_filtered = headers.get(FILTERED).is_some_and(|filtered| filtered == "true");
         let found = status != StatusCode::NOT_FOUND;
-        Ok((status, AgentResponse { found, index, is_filtered, headers, body: self.whole(max_bytes).await? }))
+        Ok((status, AgentResponse { found, index, is_filtered, headers, body: self.read_body(max_bytes).await? }))
     }
 
-    async fn whole(self, max_bytes: usize) -> Result<Bytes, TransportError> {
+    async fn read_body(self, max_bytes: usize) -> Result<Bytes, TransportError> {
         let body = Limited::new(self.body, max_bytes).collect().await;
         Ok(body.map_err(TransferError)?.to_bytes())
     }
 }
 
 /// The content of a file as a request body.
-fn pieces(file: File) -> impl Stream<Item = io::Result<Frame<Bytes>>> + Send {
+fn chunks(file: File) -> impl Stream<Item = io::Result<Frame<Bytes>>> + Send {
     stream::try_unfold(file, |mut file| async move {
-        let mut piece = BytesMut::with_capacity(PIECE_BYTES);
-        let read = file.read_buf(&mut piece).await?;
-        Ok((read > 0).then(|| (Frame::data(piece.freeze()), file)))
+        let mut chunk = BytesMut::with_capacity(CHUNK_BYTES);
+        let read = file.read_buf(&mut chunk).await?;
+        Ok((read > 0).then(|| (Frame::data(chunk.freeze()), file)))
     })
 }
 

@@ -21,7 +21,7 @@ use tokio::{
 use crate::transport_error::TransportError;
 
 /// Timeout for connecting, and for the TLS handshake.
-const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why an address is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +62,7 @@ impl Endpoint {
             Some(("unix", _)) => return Err(AddressError::Socket),
             Some((scheme, _)) => return Err(AddressError::Scheme(scheme.into())),
         };
+
         let authority: Authority = authority.trim_end_matches('/').parse().map_err(|_| AddressError::Form)?;
         let has_invalid_port = authority.port().is_none() && authority.as_str() != authority.host();
         if authority.host().is_empty() || authority.as_str().contains('@') || has_invalid_port {
@@ -71,9 +72,9 @@ impl Endpoint {
     }
 
     /// Uses TLS with these settings. Has no effect on a unix socket.
-    pub fn by_tls(self, asking: ClientTlsSettings) -> Self {
+    pub fn by_tls(self, settings: ClientTlsSettings) -> Self {
         match self {
-            Self::Tcp(authority) | Self::Tls(authority, _) => Self::Tls(authority, Box::new(asking)),
+            Self::Tcp(authority) | Self::Tls(authority, _) => Self::Tls(authority, Box::new(settings)),
             Self::Unix(path) => Self::Unix(path),
         }
     }
@@ -101,9 +102,9 @@ impl Endpoint {
                 let (stream, _) = connect_tcp(authority, 80).await?;
                 Ok(Box::new(stream))
             }
-            Self::Tls(authority, asking) => {
+            Self::Tls(authority, settings) => {
                 let (stream, host) = connect_tcp(authority, 443).await?;
-                let secured = timeout(CONNECT_LIMIT, asking.connect(stream, host)).await;
+                let secured = timeout(CONNECT_TIMEOUT, settings.connect(stream, host)).await;
                 let secured = secured.map_err(|_| TransportError::TlsTimeout)?;
                 Ok(Box::new(secured.map_err(|error| TransportError::Tls(error.into()))?))
             }
@@ -121,14 +122,14 @@ async fn connect_tcp(authority: &Authority, default_port: u16) -> Result<(TcpStr
     let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await.map_err(|_| unknown())?.collect();
     let first = addresses.first().ok_or_else(unknown)?;
 
-    let stream = timeout(CONNECT_LIMIT, dial(&addresses))
+    let stream = timeout(CONNECT_TIMEOUT, dial(&addresses))
         .await
         .map_err(|_| TransportError::DialTimeout { network: "tcp", address: first.to_string() })?;
     Ok((stream?, host))
 }
 
 async fn connect_unix(path: &Path) -> Result<UnixStream, TransportError> {
-    match timeout(CONNECT_LIMIT, UnixStream::connect(path)).await {
+    match timeout(CONNECT_TIMEOUT, UnixStream::connect(path)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(cause)) => Err(TransportError::DialUnix { path: path.into(), cause }),
         Err(_) => Err(TransportError::DialTimeout { network: "unix", address: path.display().to_string() }),

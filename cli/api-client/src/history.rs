@@ -28,15 +28,15 @@ pub struct Page<T> {
     pub entries: Vec<T>,
     /// Where the next page begins; empty on the last one.
     pub next: String,
-    /// Of changes, the registry's index; of keys, that of the requested point.
+    /// In a list of changes, the registry's index. In a list of keys, the index of the requested point.
     pub index: u64,
-    /// Of differences, the index of the later point.
+    /// In a list of differences, the index of the later point.
     #[serde(default, skip_serializing)]
     pub to_index: u64,
     #[serde(default)]
     pub complete_since: Mark,
     pub gaps: Vec<Gap>,
-    /// Whether the token may not see all that was requested.
+    /// Whether the token lacks the permission for some of the requested entries.
     #[serde(skip)]
     pub is_filtered: bool,
 }
@@ -74,7 +74,7 @@ impl fmt::Display for Gap {
     }
 }
 
-/// Who has made a change.
+/// The origin of a change: its cause, token, node and address.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Author {
@@ -100,7 +100,7 @@ impl fmt::Display for Author {
     }
 }
 
-/// Replaces an error of these endpoints by one that says what to do.
+/// Adds the remedy to an error of these endpoints.
 pub fn explain(error: ClientError) -> anyhow::Error {
     own_endpoints::explain(error, "keep no history")
 }
@@ -114,10 +114,11 @@ pub async fn page<T: DeserializeOwned>(agent: &Agent, query: &Query) -> anyhow::
 /// Reads the newest `limit` changes as one page; 0: all of them.
 pub async fn changes(agent: &Agent, query: &Query, limit: usize) -> anyhow::Result<Page<Value>> {
     let limit = if limit == 0 { usize::MAX } else { limit };
-    let ask = |missing: usize| query.clone().pair("limit", &missing.min(PAGE_LIMIT).to_string());
-    let mut all: Page<Value> = page(agent, &ask(limit)).await?;
+    let page_query = |missing: usize| query.clone().pair("limit", &missing.min(PAGE_LIMIT).to_string());
+
+    let mut all: Page<Value> = page(agent, &page_query(limit)).await?;
     while !all.next.is_empty() && all.entries.len() < limit {
-        let older = page(agent, &ask(limit - all.entries.len()).pair("before", &all.next)).await?;
+        let older = page(agent, &page_query(limit - all.entries.len()).pair("before", &all.next)).await?;
         if older.next == all.next {
             bail!("{} does not advance", agent.url(query.as_str()));
         }
@@ -130,7 +131,7 @@ pub async fn changes(agent: &Agent, query: &Query, limit: usize) -> anyhow::Resu
 }
 
 impl<T> Page<T> {
-    /// What the page leaves out, as sentences.
+    /// A message for each omission from the page.
     pub fn omissions(&self) -> impl Iterator<Item = String> {
         // Only lists of changes say since when they are complete.
         let hidden = match self.complete_since.time.is_empty() {
@@ -141,7 +142,7 @@ impl<T> Page<T> {
         self.gaps.iter().map(|gap| format!("Not included: {gap}")).chain(filtered)
     }
 
-    /// Where a list of changes ends, as a sentence.
+    /// A message about how far back a list of changes reaches.
     pub fn beginning(&self) -> String {
         match self.next.is_empty() {
             true => {

@@ -61,7 +61,7 @@ impl Member {
     }
 
     fn row(&self) -> Vec<String> {
-        let known = match self.tag("role") {
+        let agent_type = match self.tag("role") {
             "consul" => "server",
             "node" => "client",
             _ => {
@@ -74,7 +74,7 @@ impl Member {
             "" => "< 0.3",
             build => build.split(':').next().unwrap_or(build),
         };
-        [&self.name, &self.address(), self.status(), known, build, self.tag("vsn"), self.tag("dc"), self.segment()]
+        [&self.name, &self.address(), self.status(), agent_type, build, self.tag("vsn"), self.tag("dc"), self.segment()]
             .map(String::from)
             .into()
     }
@@ -93,7 +93,7 @@ pub fn table(members: Vec<Member>) -> String {
     aligned(&header, sorted(members).iter().map(Member::row))
 }
 
-/// The same with all tags.
+/// Like [`table`], but with all tags.
 pub fn detailed_table(members: Vec<Member>) -> String {
     aligned(&["Node", "Address", "Status", "Tags"], sorted(members).iter().map(Member::detailed_row))
 }

@@ -16,9 +16,9 @@ use serde::Deserialize;
 use crate::client::{Agent, ClientError};
 
 /// Timeout for the request for the accessor ID. It is short because the agent has just responded.
-const LIMIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The ways to specify a token.
-const GIVE: &str = "-token-file=FILE, -token=SECRET, CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE";
+const TOKEN_SOURCES: &str = "-token-file=FILE, -token=SECRET, CONSUL_HTTP_TOKEN or CONSUL_HTTP_TOKEN_FILE";
 
 const DISABLED: &str = "Access control is disabled at this agent, so it has no tokens. To enable it, add acl { \
     enabled = true, default_policy = \"deny\" } to the configuration of every agent, restart the servers first, and \
@@ -44,7 +44,7 @@ pub async fn advice(error: &anyhow::Error) -> Option<String> {
     match *status {
         StatusCode::UNAUTHORIZED if ACL_DISABLED.is_in(reason) => Some(DISABLED.into()),
         StatusCode::FORBIDDEN if ALREADY_BOOTSTRAPPED.is_in(reason) => Some(BOOTSTRAPPED.into()),
-        StatusCode::FORBIDDEN if PERMISSION_DENIED.is_in(reason) => Some(missing(agent).await),
+        StatusCode::FORBIDDEN if PERMISSION_DENIED.is_in(reason) => Some(missing_permission(agent).await),
         StatusCode::FORBIDDEN if NOT_BOOTSTRAPPED.is_in(reason) => Some(NO_TOKENS.into()),
         StatusCode::FORBIDDEN if ACL_NOT_FOUND.is_in(reason) => Some(not_found(agent).await),
         _ => None,
@@ -52,16 +52,17 @@ pub async fn advice(error: &anyhow::Error) -> Option<String> {
 }
 
 /// Advice for a missing permission.
-async fn missing(agent: &Agent) -> String {
+async fn missing_permission(agent: &Agent) -> String {
     let caller = caller(agent).await.ok();
     let Some(origin) = agent.token_origin() else {
         return match caller {
             Some(accessor) if accessor != ANONYMOUS.to_string() => format!(
                 "No token was given, and the agent's default token (accessor {accessor}) lacks the permission. Give \
-                 a token with {GIVE}"
+                 a token with {TOKEN_SOURCES}"
             ),
             _ => format!(
-                "No token was given. Give one with {GIVE}. To create the first token of a cluster: lictor acl bootstrap"
+                "No token was given. Give one with {TOKEN_SOURCES}. To create the first token of a cluster: \
+                 lictor acl bootstrap"
             ),
         };
     };
@@ -70,7 +71,7 @@ async fn missing(agent: &Agent) -> String {
             "The token from {origin} (accessor {accessor}) lacks the permission. To show its permissions, with a \
              token that has acl:read: lictor acl token read -accessor-id={accessor} -expanded"
         ),
-        None => format!("The token from {origin} lacks the permission. Give another one with {GIVE}"),
+        None => format!("The token from {origin} lacks the permission. Give another one with {TOKEN_SOURCES}"),
     }
 }
 
@@ -86,13 +87,13 @@ async fn not_found(agent: &Agent) -> String {
         ),
         Err(ClientError::Status { status: StatusCode::FORBIDDEN, .. }) => format!(
             "Unknown token from {origin}: it is misspelled, expired or deleted, or it is an accessor ID instead of a \
-             secret. Give another one with {GIVE}"
+             secret. Give another one with {TOKEN_SOURCES}"
         ),
         Err(_) => format!("The token from {origin} is unknown, or the requested object does not exist"),
     }
 }
 
 async fn caller(agent: &Agent) -> Result<String, ClientError> {
-    let agent = agent.clone().with_limit(LIMIT);
+    let agent = agent.clone().with_limit(TIMEOUT);
     Ok(agent.get::<Caller>("/v1/acl/token/self").await?.accessor)
 }

@@ -114,7 +114,6 @@ pub enum TargetError {
         address: String,
         /// Its source: a flag or variable.
         origin: &'static str,
-        /// The reason.
         source: AddressError,
     },
     /// A certificate without its key, or a key without its certificate.
@@ -127,7 +126,6 @@ pub enum TargetError {
         path: String,
         /// Its source: a flag or variable.
         origin: &'static str,
-        /// The reason.
         reason: anyhow::Error,
     },
     /// The token contains characters that an HTTP header cannot carry.
@@ -144,17 +142,20 @@ pub fn agent(flags: &HttpFlags) -> Result<Agent, TargetError> {
 }
 
 fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -> Result<Agent, TargetError> {
-    let variable = |name: &'static str| environment(name).filter(|value| !value.is_empty()).map(|value| (value, name));
-    let flag = |value: &Option<String>, name: &'static str| value.clone().map(|value| (value, name));
-    let (address, origin) = flag(&flags.http_addr, "-http-addr")
+    let variable = |name| read_variable(&environment, name);
+    let (address, origin) = flags
+        .http_addr
+        .clone()
+        .map(|address| (address, "-http-addr"))
         .or_else(|| variable("CONSUL_HTTP_ADDR"))
         .unwrap_or((DEFAULT_ADDRESS.into(), "the default"));
     let mut agent = Agent::new(&address).map_err(|source| TargetError::Address { address, origin, source })?;
-    if agent.is_https() || variable("CONSUL_HTTP_SSL").is_some_and(|(value, _)| !is_no(&value)) {
-        agent = agent.by_tls(asking(&flags.tls, &environment)?);
+
+    if agent.is_https() || variable("CONSUL_HTTP_SSL").is_some_and(|(value, _)| !is_false(&value)) {
+        agent = agent.by_tls(tls_settings(&flags.tls, &environment)?);
     }
     if let Some((login, _)) = variable("CONSUL_HTTP_AUTH") {
-        agent = agent.with_header(header::AUTHORIZATION, basic(&login));
+        agent = agent.with_header(header::AUTHORIZATION, basic_auth(&login));
     }
 
     for (parameter, flag, name) in [
@@ -166,6 +167,17 @@ fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -
         }
     }
 
+    match token(flags, &environment)? {
+        Some((token, origin)) => agent.with_token(&token, origin).map_err(|_| TargetError::Token),
+        None => Ok(agent),
+    }
+}
+
+/// The token and its origin. Flags take precedence over variables. An empty token counts as absent.
+fn token(
+    flags: &HttpFlags,
+    environment: &impl Fn(&str) -> Option<String>,
+) -> Result<Option<(String, &'static str)>, TargetError> {
     let from_file = |(path, origin): (String, &'static str)| {
         let text = fs::read(&path).map_err(anyhow::Error::from).and_then(input::utf8);
         match text {
@@ -173,28 +185,35 @@ fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -
             Err(reason) => Err(TargetError::TokenFile { path, origin, reason }),
         }
     };
-    let token = match (&flags.token, flag(&flags.token_file, "-token-file")) {
+
+    let token = match (&flags.token, &flags.token_file) {
         (Some(token), _) => Some((token.clone(), "-token")),
-        (None, Some(file)) => Some(from_file(file)?),
-        (None, None) => match variable("CONSUL_HTTP_TOKEN") {
+        (None, Some(path)) => Some(from_file((path.clone(), "-token-file"))?),
+        (None, None) => match read_variable(environment, "CONSUL_HTTP_TOKEN") {
             Some(given) => Some(given),
-            None => variable("CONSUL_HTTP_TOKEN_FILE").map(from_file).transpose()?,
+            None => read_variable(environment, "CONSUL_HTTP_TOKEN_FILE").map(from_file).transpose()?,
         },
     };
-    match token.filter(|(token, _)| !token.is_empty()) {
-        Some((token, origin)) => agent.with_token(&token, origin).map_err(|_| TargetError::Token),
-        None => Ok(agent),
-    }
+    Ok(token.filter(|(token, _)| !token.is_empty()))
+}
+
+/// The value of a variable, with its name for messages. An empty value counts as absent.
+fn read_variable(environment: &impl Fn(&str) -> Option<String>, name: &'static str) -> Option<(String, &'static str)> {
+    environment(name).filter(|value| !value.is_empty()).map(|value| (value, name))
 }
 
 /// The TLS settings: each from its flag, or else from its variable.
-fn asking(flags: &TlsFlags, environment: &impl Fn(&str) -> Option<String>) -> Result<ClientTlsSettings, TargetError> {
+fn tls_settings(
+    flags: &TlsFlags,
+    environment: &impl Fn(&str) -> Option<String>,
+) -> Result<ClientTlsSettings, TargetError> {
     let given = |flag: &Option<String>, name: &str, variable: &str| {
         let flag = flag.clone().map(|value| (name.to_owned(), value));
         let found = flag.or_else(|| environment(variable).map(|value| (variable.to_owned(), value)));
         found.filter(|(_, value)| !value.is_empty())
     };
     let file = |flag, name, variable| given(flag, name, variable).map(|(key, path)| Source::new(&key, path));
+
     let certificate = file(&flags.client_cert, "-client-cert", "CONSUL_CLIENT_CERT");
     let key = file(&flags.client_key, "-client-key", "CONSUL_CLIENT_KEY");
     let pair = match (certificate, key) {
@@ -202,23 +221,24 @@ fn asking(flags: &TlsFlags, environment: &impl Fn(&str) -> Option<String>) -> Re
         (None, None) => None,
         (Some(half), None) | (None, Some(half)) => return Err(TargetError::HalfPair(half.key)),
     };
+
     let server_name = given(&flags.tls_server_name, "-tls-server-name", "CONSUL_TLS_SERVER_NAME");
     Ok(ClientTlsSettings {
         ca_file: file(&flags.ca_file, "-ca-file", "CONSUL_CACERT"),
         ca_path: file(&flags.ca_path, "-ca-path", "CONSUL_CAPATH"),
         pair,
         server_name: server_name.map(|(_, name)| name),
-        accept_any: environment("CONSUL_HTTP_SSL_VERIFY").is_some_and(|value| is_no(&value)),
+        accept_any: environment("CONSUL_HTTP_SSL_VERIFY").is_some_and(|value| is_false(&value)),
     })
 }
 
 /// Whether Go parses the value as false.
-fn is_no(value: &str) -> bool {
+fn is_false(value: &str) -> bool {
     boolean::parse(value) == Some(false)
 }
 
 /// The header for `USER:PASSWORD`, used by a proxy in front of the agent (RFC 7617).
-fn basic(login: &str) -> HeaderValue {
+fn basic_auth(login: &str) -> HeaderValue {
     let login = if login.contains(':') { login.into() } else { format!("{login}:") };
     let mut value = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(login)))
         .expect("base64 has no characters that a header cannot carry");
@@ -295,8 +315,8 @@ mod tests {
             accept_any: true,
             ..ClientTlsSettings::default()
         };
-        assert_eq!(asking(&flags, &environment).unwrap(), expected);
-        assert_eq!(asking(&TlsFlags::default(), &|_| None).unwrap(), ClientTlsSettings::default());
+        assert_eq!(tls_settings(&flags, &environment).unwrap(), expected);
+        assert_eq!(tls_settings(&TlsFlags::default(), &|_| None).unwrap(), ClientTlsSettings::default());
     }
 
     #[test]
@@ -329,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_login_is_sent_as_rfc_7617_says() {
-        assert_eq!(basic("Aladdin:open sesame"), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
-        assert_eq!(basic("user"), "Basic dXNlcjo=");
+        assert_eq!(basic_auth("Aladdin:open sesame"), "Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==");
+        assert_eq!(basic_auth("user"), "Basic dXNlcjo=");
     }
 }
