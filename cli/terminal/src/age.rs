@@ -2,7 +2,7 @@
 
 use lictor_base::time::{Time, parse_moment};
 
-/// A number of seconds in its largest unit: `40s`, `12m`, `5h`, `3d`. A unit is used from two of it.
+/// A number of seconds in its largest unit: `40s`, `12m`, `5h`, `3d`. A unit is used for values of 2 or more.
 pub fn rounded(seconds: u64) -> String {
     let units = [(24 * 3600, 'd'), (3600, 'h'), (60, 'm')];
     let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, 's'));
@@ -11,7 +11,8 @@ pub fn rounded(seconds: u64) -> String {
 
 /// A time in RFC 3339 as `12m ago` or `in 3h`. Another text stays as it is.
 pub fn relative(moment: &str) -> String {
-    let (Some(then), now) = (parse_moment(moment), Time::now()) else { return moment.into() };
+    let Some(then) = parse_moment(moment) else { return moment.into() };
+    let now = Time::now();
     let distance = rounded(then.0.abs_diff(now.0) / 1000);
     if then > now { format!("in {distance}") } else { format!("{distance} ago") }
 }

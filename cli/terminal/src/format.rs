@@ -25,7 +25,6 @@ pub struct FormatFlags {
 }
 
 impl FormatFlags {
-    /// Whether the format is JSON.
     pub fn is_json(&self) -> bool {
         self.format == Format::Json
     }
@@ -47,11 +46,13 @@ pub fn json(value: &impl Serialize) -> Result<String, serde_json::Error> {
 pub fn indented(document: &[u8]) -> Result<String, serde_json::Error> {
     serde_json::from_slice::<IgnoredAny>(document)?;
     let document = String::from_utf8_lossy(document);
+
     let mut text = String::with_capacity(document.len() * 2);
     let mut depth = 0;
     let mut in_string = false;
     let mut is_escaped = false;
     let mut characters = document.chars().peekable();
+
     while let Some(character) = characters.next() {
         if in_string {
             text.push(character);

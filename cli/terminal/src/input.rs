@@ -10,9 +10,6 @@ use base64::{DecodeError, Engine, prelude::BASE64_STANDARD};
 use lictor_base::duration;
 
 /// Reads `-` from standard input and `@FILE` from that file; any other argument is the data itself.
-///
-/// # Errors
-/// The file or standard input cannot be read.
 pub fn bytes(argument: &str) -> anyhow::Result<Vec<u8>> {
     if argument == "-" {
         let mut data = Vec::new();
@@ -47,9 +44,6 @@ pub fn utf8(contents: Vec<u8>) -> anyhow::Result<String> {
 }
 
 /// Decodes Base64 with or without line breaks: `base64` breaks lines after 76 characters.
-///
-/// # Errors
-/// The text is not valid Base64.
 pub fn from_base64(text: &[u8]) -> Result<Vec<u8>, DecodeError> {
     let digits: Vec<u8> = text.iter().copied().filter(|byte| !matches!(byte, b'\r' | b'\n')).collect();
     BASE64_STANDARD.decode(digits)

@@ -19,9 +19,11 @@ pub fn aligned(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> 
 pub fn lines(rows: &[Vec<String>], gap: &str) -> String {
     let rows: Vec<Vec<Cow<'_, str>>> =
         rows.iter().map(|row| row.iter().map(|field| text::field(field)).collect()).collect();
+
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width_of = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|field| width(field)).max();
     let widths: Vec<usize> = (0..columns).map(|column| width_of(column).unwrap_or(0)).collect();
+
     let mut text = String::new();
     for row in &rows {
         for (column, (field, width)) in row.iter().zip(&widths).enumerate() {

@@ -38,10 +38,10 @@ pub(crate) fn multiline(text: &str) -> String {
     escape_except(text, &['\n', '\t'])
 }
 
-fn escape_except(text: &str, kept: &[char]) -> String {
+fn escape_except(text: &str, allowed: &[char]) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
-        if character.is_control() && !kept.contains(&character) {
+        if character.is_control() && !allowed.contains(&character) {
             escaped.extend(character.escape_default());
         } else {
             escaped.push(character);

@@ -6,8 +6,8 @@ use crate::text::{multiline, one_line};
 
 /// Prints a message. On a terminal, escapes control characters other than line feeds and tabs. Ignores a closed
 /// standard error.
-pub fn warn(sentence: &str) {
-    print(sentence, multiline);
+pub fn warn(message: &str) {
+    print(message, multiline);
 }
 
 /// Like [`warn`], but also escapes line feeds and tabs on a terminal.
