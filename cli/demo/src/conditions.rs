@@ -1,5 +1,5 @@
 //! Observes the cluster from outside: over HTTP, over DNS, and by calling an instance. Only [`put`] changes anything.
-//! An unmet condition is a [`ConditionPending`] that names the process.
+//! A condition that does not hold yet is a [`ConditionPending`] that names the process.
 
 use std::{fmt, io};
 
@@ -122,8 +122,8 @@ pub async fn put(host: &Host, path: &str, body: String) -> Result<(), ConditionP
 
 /// Looks up the service in the DNS of `host`.
 pub async fn lookup(host: &Host, kind: RecordType) -> Result<Message, ConditionPending> {
-    let requester = DnsClient::new(host.dns()).await.map_err(|error| ConditionPending::new(&host.name, error))?;
-    requester.ask(QUESTION, kind).await.map_err(|error| ConditionPending::new(&host.name, format!("DNS: {error}")))
+    let client = DnsClient::new(host.dns()).await.map_err(|error| ConditionPending::new(&host.name, error))?;
+    client.query(QUESTION, kind).await.map_err(|error| ConditionPending::new(&host.name, format!("DNS: {error}")))
 }
 
 /// Calls an instance and returns its response line.
@@ -135,6 +135,6 @@ pub async fn call(instance: &Instance) -> Result<String, ConditionPending> {
         stream.read_line(&mut line).await?;
         io::Result::Ok(line)
     };
-    let line = timeout(dns::ANSWER_LIMIT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
+    let line = timeout(dns::RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     line.map_err(|error| ConditionPending::new(&instance.name, error))
 }

@@ -21,7 +21,6 @@ impl Scratch {
         Ok(Self(path))
     }
 
-    /// The path of the directory.
     pub fn path(&self) -> &Path {
         &self.0
     }

@@ -3,15 +3,31 @@
 use std::{io, net::SocketAddr, time::Duration};
 
 use hickory_proto::{
+    ProtoError,
     op::{Edns, Message, Query, ResponseCode},
     rr::{Name, RData, RecordType},
 };
 use tokio::{net::UdpSocket, time::timeout};
 
 /// Timeout of a query.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of a response in bytes (DNS Flag Day 2020).
 const PAYLOAD_BYTES: u16 = 1232;
+
+/// Why a query has no usable response.
+#[derive(Debug, thiserror::Error)]
+pub enum QueryError {
+    #[error(transparent)]
+    Encoding(#[from] ProtoError),
+    #[error(transparent)]
+    Transport(#[from] io::Error),
+    #[error("no response within {} s", RESPONSE_TIMEOUT.as_secs())]
+    Timeout,
+    #[error("NOERROR without a record")]
+    NoRecords,
+    #[error("{0}")]
+    Code(ResponseCode),
+}
 
 /// A client of one server.
 pub struct DnsClient {
@@ -20,9 +36,6 @@ pub struct DnsClient {
 
 impl DnsClient {
     /// Creates a client. Sends nothing yet.
-    ///
-    /// # Errors
-    /// The socket cannot be created.
     pub async fn new(server: SocketAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind("127.0.0.1:0").await?;
         socket.connect(server).await?;
@@ -30,25 +43,22 @@ impl DnsClient {
     }
 
     /// Sends a query. The response has at least one record.
-    ///
-    /// # Errors
-    /// No response within [`ANSWER_LIMIT`], an error response, or one without records, as a message.
-    pub async fn ask(&self, name: &str, kind: RecordType) -> Result<Message, String> {
+    pub async fn query(&self, name: &str, kind: RecordType) -> Result<Message, QueryError> {
         let mut question = Message::query();
-        let name = Name::from_ascii(name).map_err(|error| error.to_string())?;
+        let name = Name::from_ascii(name)?;
         question.add_query(Query::query(name, kind));
         question.metadata.recursion_desired = true;
         let mut edns = Edns::new();
         edns.set_max_payload(PAYLOAD_BYTES);
         question.set_edns(edns);
-        let bytes = question.to_vec().map_err(|error| error.to_string())?;
-        let answer = timeout(ANSWER_LIMIT, self.exchange(&bytes, question.metadata.id)).await;
-        let answer = answer.map_err(|_| format!("no response within {} s", ANSWER_LIMIT.as_secs()))?;
-        let answer = answer.map_err(|error| error.to_string())?;
+        let bytes = question.to_vec()?;
+
+        let answer = timeout(RESPONSE_TIMEOUT, self.exchange(&bytes, question.metadata.id)).await;
+        let answer = answer.map_err(|_| QueryError::Timeout)??;
         match answer.metadata.response_code {
-            ResponseCode::NoError if answer.answers.is_empty() => Err("NOERROR without a record".into()),
+            ResponseCode::NoError if answer.answers.is_empty() => Err(QueryError::NoRecords),
             ResponseCode::NoError => Ok(answer),
-            code => Err(code.to_string()),
+            code => Err(QueryError::Code(code)),
         }
     }
 

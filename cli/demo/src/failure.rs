@@ -7,14 +7,13 @@ use std::{io, process::ExitStatus, time::Duration};
 pub struct ConditionPending {
     /// The name of the observed process.
     pub process: String,
-    /// The observation.
-    pub seen: String,
+    pub observation: String,
 }
 
 impl ConditionPending {
     /// Creates an observation of `process`.
-    pub fn new(process: &str, seen: impl ToString) -> Self {
-        Self { process: process.into(), seen: seen.to_string() }
+    pub fn new(process: &str, observation: impl ToString) -> Self {
+        Self { process: process.into(), observation: observation.to_string() }
     }
 }
 
@@ -22,38 +21,21 @@ impl ConditionPending {
 #[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// A condition was not met in time.
-    #[error("waited {} s until {what}; {}: {}", limit.as_secs(), not_yet.process, not_yet.seen)]
-    TimedOut {
-        /// The condition.
-        what: String,
-        /// The time limit.
-        limit: Duration,
-        /// The last observation.
-        not_yet: ConditionPending,
-    },
+    #[error("waited {} s until {condition}; {}: {}", limit.as_secs(), pending.process, pending.observation)]
+    TimedOut { condition: String, limit: Duration, pending: ConditionPending },
     /// A process exited unexpectedly.
     #[error("{process} exited unexpectedly: {status}")]
-    Ended {
-        /// Its name.
-        process: String,
-        /// Its exit status.
-        status: ExitStatus,
-    },
+    Exited { process: String, status: ExitStatus },
     /// A process could not be started or stopped.
     #[error("{process}")]
-    Process {
-        /// Its name.
-        process: String,
-        /// The reason.
-        source: io::Error,
-    },
+    Process { process: String, source: io::Error },
     /// Lookups failed that should have succeeded.
-    #[error("{failed} of {asked} lookups failed; the first: {}: {}", first.process, first.seen)]
+    #[error("{failed} of {total} lookups failed; the first: {}: {}", first.process, first.observation)]
     Lookups {
         /// Number of failed lookups.
         failed: u64,
         /// Number of all lookups.
-        asked: u64,
+        total: u64,
         first: ConditionPending,
     },
     /// The output cannot be written.
@@ -65,8 +47,8 @@ impl Failure {
     /// The process whose log may explain the failure.
     pub fn process(&self) -> Option<&str> {
         match self {
-            Self::TimedOut { not_yet, .. } => Some(&not_yet.process),
-            Self::Ended { process, .. } | Self::Process { process, .. } => Some(process),
+            Self::TimedOut { pending, .. } => Some(&pending.process),
+            Self::Exited { process, .. } | Self::Process { process, .. } => Some(process),
             Self::Lookups { first, .. } => Some(&first.process),
             Self::Output(_) => None,
         }

@@ -32,9 +32,9 @@ use process::Processes;
 use report::Report;
 
 /// Time limit for each condition.
-const WAIT_LIMIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time between two checks of a condition.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Number of log lines to print when a step fails.
 const LOG_TAIL_LINES: usize = 20;
 
@@ -54,29 +54,29 @@ struct Demo {
 }
 
 impl Demo {
-    /// Calls `look` until it succeeds. `what` describes the condition.
+    /// Calls `check` until it succeeds. `condition` describes it in the report.
     ///
     /// # Errors
-    /// `look` still fails after [`WAIT_LIMIT`], or a process exits.
+    /// `check` still fails after [`WAIT_TIMEOUT`], or a process exits.
     async fn wait_until<T>(
         &mut self,
-        what: &str,
-        mut look: impl AsyncFnMut(&Plan) -> Result<T, ConditionPending>,
+        condition: &str,
+        mut check: impl AsyncFnMut(&Plan) -> Result<T, ConditionPending>,
     ) -> Result<T, Failure> {
-        self.report.waiting(what)?;
-        let deadline = Instant::now() + WAIT_LIMIT;
+        self.report.waiting(condition)?;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
-            let not_yet = match look(&self.plan).await {
-                Ok(seen) => return Ok(seen),
-                Err(not_yet) => not_yet,
+            let pending = match check(&self.plan).await {
+                Ok(value) => return Ok(value),
+                Err(pending) => pending,
             };
-            if let Some((process, status)) = self.processes.ended()? {
-                return Err(Failure::Ended { process, status });
+            if let Some((process, status)) = self.processes.first_exited()? {
+                return Err(Failure::Exited { process, status });
             }
             if Instant::now() >= deadline {
-                return Err(Failure::TimedOut { what: what.into(), limit: WAIT_LIMIT, not_yet });
+                return Err(Failure::TimedOut { condition: condition.into(), limit: WAIT_TIMEOUT, pending });
             }
-            tokio::time::sleep(LOOK_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -95,18 +95,19 @@ pub async fn run(flags: DemoFlags) -> anyhow::Result<ExitCode> {
         processes: Processes::new(program, scratch.path()),
         report: Report::new(),
     };
+
     let outcome = tokio::select! {
         outcome = steps::run(&mut demo) => Some(outcome),
         () = signals.next() => None,
     };
-    let told = tell(outcome, &mut demo, &mut signals, flags.keep).await;
+    let printed = print_outcome(outcome, &mut demo, &mut signals, flags.keep).await;
     demo.processes.kill_all().await;
     // Not an `io::Error`: `main` ignores broken pipes, but here the demo did not complete.
-    told.map_err(|error| anyhow::anyhow!("cannot print: {error}"))
+    printed.map_err(|error| anyhow::anyhow!("cannot print: {error}"))
 }
 
 /// Prints the result and returns the exit code. With `keep`, waits for a signal first.
-async fn tell(
+async fn print_outcome(
     outcome: Option<Result<(), Failure>>,
     demo: &mut Demo,
     signals: &mut Signals,

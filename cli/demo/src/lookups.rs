@@ -15,13 +15,13 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{dns::DnsClient, failure::ConditionPending, plan::Host};
 
 /// Interval between two queries at each agent.
-const PACE: Duration = Duration::from_millis(5);
+const QUERY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Statistics of the queries.
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
     /// Number of queries.
-    pub asked: u64,
+    pub total: u64,
     /// Number of queries without a usable response.
     pub failed: u64,
     /// The longest response time.
@@ -41,10 +41,16 @@ impl Lookups {
     pub fn start<'plan>(hosts: impl IntoIterator<Item = &'plan Host>, name: &str) -> Self {
         let counts = watch::Sender::new(Counts::default());
         let stop = CancellationToken::new();
-        let ask = |host: &Host| {
-            tokio::spawn(ask_on(host.name.clone(), host.dns(), name.to_string(), counts.clone(), stop.clone()))
+        let spawn = |host: &Host| {
+            tokio::spawn(query_until_stopped(
+                host.name.clone(),
+                host.dns(),
+                name.to_string(),
+                counts.clone(),
+                stop.clone(),
+            ))
         };
-        let tasks = hosts.into_iter().map(|host| AbortOnDropHandle::new(ask(host))).collect();
+        let tasks = hosts.into_iter().map(|host| AbortOnDropHandle::new(spawn(host))).collect();
         Self { counts, stop, tasks }
     }
 
@@ -64,27 +70,29 @@ impl Lookups {
     }
 }
 
-async fn ask_on(
+async fn query_until_stopped(
     host: String,
     server: SocketAddr,
     name: String,
     counts: watch::Sender<Counts>,
     stop: CancellationToken,
 ) {
-    let requester = DnsClient::new(server).await;
-    let mut ticks = interval(PACE);
+    let client = DnsClient::new(server).await;
+    let mut ticks = interval(QUERY_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+
     while !stop.is_cancelled() {
         ticks.tick().await;
         let started = Instant::now();
-        let answer = match &requester {
-            Ok(requester) => requester.ask(&name, RecordType::SRV).await.map(|_| ()),
+        let answer = match &client {
+            Ok(client) => client.query(&name, RecordType::SRV).await.map(drop).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
-        let took = started.elapsed();
+        let latency = started.elapsed();
+
         counts.send_modify(|counts| {
-            counts.asked += 1;
-            counts.slowest = counts.slowest.max(took);
+            counts.total += 1;
+            counts.slowest = counts.slowest.max(latency);
             if let Err(reason) = answer {
                 counts.failed += 1;
                 counts.first_failure.get_or_insert_with(|| ConditionPending::new(&host, reason));

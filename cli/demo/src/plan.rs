@@ -13,7 +13,7 @@ use serde_json::json;
 use super::ports;
 
 /// Timeout of a request to an agent. Without a leader, a write may wait at a sidecar.
-const REQUEST_LIMIT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const SERVERS: usize = 3;
 const SIDECARS: usize = 2;
 /// Number of ports of one agent.
@@ -62,19 +62,21 @@ impl Plan {
     pub fn new(scratch: &Path) -> io::Result<Self> {
         let addresses = ports::addresses((SERVERS + SIDECARS) as u8);
         let mut ports = ports::free(&addresses, (SERVERS + SIDECARS) * PORTS + SIDECARS)?;
+
         let mut hosts = Vec::new();
         for (index, address) in addresses.into_iter().enumerate() {
             let is_server = index < SERVERS;
             let name =
                 if is_server { format!("server-{}", index + 1) } else { format!("sidecar-{}", index + 1 - SERVERS) };
-            let own: [u16; PORTS] = std::array::from_fn(|_| ports.pop().unwrap_or_default());
+            let host_ports: [u16; PORTS] = std::array::from_fn(|_| ports.pop().unwrap_or_default());
             let directory = scratch.join(&name);
             fs::create_dir_all(directory.join("config"))?;
-            let http = Agent::new(&format!("127.0.0.1:{}", own[HTTP]))
+            let http = Agent::new(&format!("127.0.0.1:{}", host_ports[HTTP]))
                 .map_err(|error: AddressError| io::Error::other(error))?;
-            let http = http.with_limit(REQUEST_LIMIT);
-            hosts.push(Host { name, address, http, ports: own, is_server, directory });
+            let http = http.with_limit(REQUEST_TIMEOUT);
+            hosts.push(Host { name, address, http, ports: host_ports, is_server, directory });
         }
+
         let sidecars = hosts.split_off(SERVERS);
         let instances = ["file", "http"].into_iter().zip(&sidecars).zip(ports).enumerate();
         let instances = instances.map(|(index, ((tag, host), port))| Instance {
@@ -147,22 +149,18 @@ impl Instance {
 
     /// The configuration file that registers the instance.
     pub fn file(&self) -> String {
-        let name = &self.name;
-        let tag = self.tag;
-        let port = self.address.port();
-        let tcp = self.address.to_string();
+        let Self { name, address, tag } = self;
+        let tcp = address.to_string();
         let check = json!({ "name": "accepts connections", "tcp": tcp, "interval": "1s", "timeout": "500ms" });
-        let service = json!({ "id": name, "name": SERVICE, "port": port, "tags": [tag], "check": check });
+        let service = json!({ "id": name, "name": SERVICE, "port": address.port(), "tags": [tag], "check": check });
         format!("{:#}\n", json!({ "service": service }))
     }
 
     /// The request body that registers the instance.
     pub fn body(&self) -> String {
-        let name = &self.name;
-        let tag = self.tag;
-        let port = self.address.port();
-        let tcp = self.address.to_string();
+        let Self { name, address, tag } = self;
+        let tcp = address.to_string();
         let check = json!({ "Name": "accepts connections", "TCP": tcp, "Interval": "1s", "Timeout": "500ms" });
-        json!({ "ID": name, "Name": SERVICE, "Port": port, "Tags": [tag], "Check": check }).to_string()
+        json!({ "ID": name, "Name": SERVICE, "Port": address.port(), "Tags": [tag], "Check": check }).to_string()
     }
 }

@@ -79,10 +79,7 @@ impl Processes {
     }
 
     /// Returns the first process that has exited unexpectedly.
-    ///
-    /// # Errors
-    /// The status of a process cannot be read.
-    pub fn ended(&mut self) -> io::Result<Option<(String, ExitStatus)>> {
+    pub fn first_exited(&mut self) -> io::Result<Option<(String, ExitStatus)>> {
         for (name, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
                 return Ok(Some((name.clone(), status)));

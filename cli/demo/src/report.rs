@@ -22,9 +22,9 @@ const PLAIN: &str = "\x1b[0m";
 pub struct Report {
     out: Stdout,
     colours: bool,
-    begun: Instant,
+    started: Instant,
     step: usize,
-    step_begun: Instant,
+    step_started: Instant,
     summary: Vec<String>,
 }
 
@@ -34,13 +34,13 @@ impl Report {
         let out = io::stdout();
         let colours = out.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         let now = Instant::now();
-        Self { out, colours, begun: now, step: 0, step_begun: now, summary: Vec::new() }
+        Self { out, colours, started: now, step: 0, step_started: now, summary: Vec::new() }
     }
 
     /// Starts a step.
     pub fn step(&mut self, title: &str) -> io::Result<()> {
         self.step += 1;
-        self.step_begun = Instant::now();
+        self.step_started = Instant::now();
         let number = self.step;
         self.line(format_args!("\n{number:2}  {}", self.painted(BOLD, title)))
     }
@@ -57,22 +57,22 @@ impl Report {
 
     /// Marks the step, or a part of it, as done. Prints the time since its start.
     pub fn done(&mut self, what: &str) -> io::Result<()> {
-        let elapsed = self.step_begun.elapsed();
+        let elapsed = self.step_started.elapsed();
         self.line(format_args!("    {} {what} ({})", self.painted(GREEN, "✓"), seconds(elapsed)))
     }
 
     /// Stores a sentence for the summary.
-    pub fn remember(&mut self, sentence: String) {
-        self.summary.push(sentence);
+    pub fn add_to_summary(&mut self, message: String) {
+        self.summary.push(message);
     }
 
     /// Prints the summary after the last step.
     pub fn passed(&mut self, keep: bool) -> io::Result<()> {
         let steps = self.step;
-        let took = seconds(self.begun.elapsed());
+        let took = seconds(self.started.elapsed());
         self.line(format_args!("\n{} in {took}.", self.painted(GREEN, &format!("All {steps} steps passed"))))?;
         let summary = std::mem::take(&mut self.summary);
-        summary.iter().try_for_each(|sentence| self.line(format_args!("{sentence}")))?;
+        summary.iter().try_for_each(|message| self.line(format_args!("{message}")))?;
         if keep {
             return Ok(());
         }
@@ -82,7 +82,7 @@ impl Report {
     /// Prints a failed step. `tail` is the name of a process and the end of its log.
     pub fn failed(&mut self, failure: Failure, tail: Option<(String, String)>) -> io::Result<()> {
         let failure = anyhow::Error::from(failure);
-        let elapsed = seconds(self.step_begun.elapsed());
+        let elapsed = seconds(self.step_started.elapsed());
         self.line(format_args!("    {} {failure:#} ({elapsed})", self.painted(RED, "✗")))?;
         let Some((process, log)) = tail else { return Ok(()) };
         if log.is_empty() {
@@ -112,6 +112,7 @@ impl Report {
             let address = instance.address;
             self.line(format_args!("  {name:10} pid {:<7}  tcp  {address}", id(name)))?;
         }
+
         let Some(sidecar) = plan.sidecars.first() else { return Ok(()) };
         let http = sidecar.http_address();
         let dns = sidecar.dns();

@@ -24,9 +24,6 @@ const WRITTEN_NODE: &str = "written-after-the-kill";
 const LOOKUPS_BEFORE: u64 = 100;
 
 /// Runs all steps.
-///
-/// # Errors
-/// The first failure.
 pub async fn run(demo: &mut Demo) -> Result<(), Failure> {
     servers_elect_a_leader(demo).await?;
     sidecars_join(demo).await?;
@@ -61,6 +58,7 @@ async fn sidecars_join(demo: &mut Demo) -> Result<(), Failure> {
     for sidecar in &demo.plan.sidecars {
         demo.processes.start(&sidecar.name, &demo.plan.agent_arguments(sidecar))?;
     }
+
     let members = demo.wait_until("both report five alive members and five nodes", async |plan| {
         let mut members = Vec::new();
         for sidecar in &plan.sidecars {
@@ -102,7 +100,7 @@ async fn instances_register(demo: &mut Demo) -> Result<(), Failure> {
 
 async fn instances_are_found(demo: &mut Demo) -> Result<(), Failure> {
     demo.report.step("Clients find the instances")?;
-    let seen = demo.wait_until(
+    let transcript = demo.wait_until(
         "DNS at sidecar-1 and HTTP at sidecar-2 return the instances, and the instances respond",
         async |plan| {
             let addresses = lookup(&plan.sidecars[0], RecordType::A).await?;
@@ -118,8 +116,8 @@ async fn instances_are_found(demo: &mut Demo) -> Result<(), Failure> {
             Ok(text)
         },
     );
-    let seen = seen.await?;
-    demo.report.text(&seen)?;
+    let transcript = transcript.await?;
+    demo.report.text(&transcript)?;
     demo.report.done("DNS, HTTP and the instances agree")?;
     Ok(())
 }
@@ -155,9 +153,9 @@ async fn leader_is_killed(demo: &mut Demo) -> Result<String, Failure> {
     let leader =
         demo.wait_until("the leader is known", async |plan| common_leader(plan, plan.servers.iter()).await).await?;
     let lookups = Lookups::start(&demo.plan.sidecars, QUESTION);
-    demo.wait_until("lookups run in the background, on both hosts", async |plan| match lookups.counts().asked {
-        asked if asked >= LOOKUPS_BEFORE => Ok(()),
-        asked => Err(ConditionPending::new(&plan.sidecars[0].name, format!("{asked} lookups"))),
+    demo.wait_until("lookups run in the background, on both hosts", async |plan| match lookups.counts().total {
+        total if total >= LOOKUPS_BEFORE => Ok(()),
+        total => Err(ConditionPending::new(&plan.sidecars[0].name, format!("{total} lookups"))),
     })
     .await?;
 
@@ -187,14 +185,15 @@ async fn leader_is_killed(demo: &mut Demo) -> Result<String, Failure> {
         }
     })
     .await?;
+
     let counts = lookups.finish().await;
     if let Some(first) = counts.first_failure {
-        return Err(Failure::Lookups { failed: counts.failed, asked: counts.asked, first });
+        return Err(Failure::Lookups { failed: counts.failed, total: counts.total, first });
     }
     let slowest = counts.slowest.as_secs_f64() * 1000.0;
-    let lookups = format!("{} lookups in the meantime: none failed, the slowest took {slowest:.1} ms", counts.asked);
+    let lookups = format!("{} lookups in the meantime: none failed, the slowest took {slowest:.1} ms", counts.total);
     demo.report.done(&lookups)?;
-    demo.report.remember(format!("The leader was killed: writes worked again after {outage}; {lookups}."));
+    demo.report.add_to_summary(format!("The leader was killed: writes worked again after {outage}; {lookups}."));
     Ok(leader)
 }
 
@@ -222,6 +221,7 @@ async fn instance_is_drained(demo: &mut Demo) -> Result<(), Failure> {
         found_everywhere(plan, plan.instances[..1].iter()).await
     })
     .await?;
+
     for command in [&["why", SERVICE][..], &["undrain", &service, &id]] {
         demo.report.text(&demo.processes.command(&demo.plan.sidecars[0], command).await?)?;
     }
@@ -238,7 +238,7 @@ async fn consumers_are_known(demo: &mut Demo) -> Result<(), Failure> {
     demo.wait_until("both sidecars have reported their lookups", async |plan| {
         let usage: Value = get(&plan.sidecars[0], &format!("/v1/lictor/usage/consumers/{SERVICE}")).await?;
         let has_reported =
-            |name: &str| usage["Consumers"].as_array().into_iter().flatten().any(|own| own["Node"] == name);
+            |name: &str| usage["Consumers"].as_array().into_iter().flatten().any(|consumer| consumer["Node"] == name);
         match plan.sidecars.iter().find(|sidecar| !has_reported(&sidecar.name)) {
             Some(sidecar) => Err(ConditionPending::new(&sidecar.name, "no report")),
             None => Ok(()),
