@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use anyhow::bail;
 use lictor_base::consul_version;
+use lictor_terminal::warning::warn_line;
 use tokio::time::sleep;
 
 use super::{
     permissions,
-    progress::say,
     registry::{Registry, is_outage},
     side::{Pair, Side},
 };
@@ -27,7 +27,7 @@ pub async fn connect(registries: &Pair<Registry>, targets: &[Side]) -> anyhow::R
             Err(error) if is_outage(&error) => {
                 let reason = format!("{error:#}");
                 if reason != announced {
-                    say(&format!("waiting: {reason}"));
+                    warn_line(&format!("waiting: {reason}"));
                     announced = reason;
                 }
                 sleep(RETRY_EVERY).await;
@@ -41,13 +41,16 @@ async fn check(registries: &Pair<Registry>, targets: &[Side]) -> anyhow::Result<
     for side in Side::BOTH {
         permissions::check(&registries[side], targets.contains(&side)).await?;
     }
+
     let (consul, lictor) = tokio::try_join!(registries.consul.servers(), registries.lictor.servers())?;
     if !consul.is_disjoint(&lictor) {
         bail!("{} and {} belong to the same cluster", registries.consul.url(), registries.lictor.url());
     }
-    let (theirs, ours) = tokio::try_join!(registries.consul.release(), registries.lictor.release())?;
+
+    let (theirs, ours) =
+        tokio::try_join!(registries.consul.oldest_server_release(), registries.lictor.oldest_server_release())?;
     if let Some(advice) = theirs.zip(ours).and_then(|(theirs, ours)| consul_version::advice(theirs, ours)) {
-        say(&advice);
+        warn_line(&advice);
     }
     Ok(())
 }

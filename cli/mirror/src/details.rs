@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
 use super::{
-    objects::REQUESTS_AT_ONCE,
+    objects::CONCURRENT_REQUESTS,
     registry::Registry,
     side::{Pair, Side},
 };
@@ -49,7 +49,8 @@ impl Details {
                 Ok::<_, anyhow::Error>(row.map(|row| (id, row)))
             }
         });
-        let rows: Vec<Option<(String, Row)>> = stream::iter(rows).buffered(REQUESTS_AT_ONCE).try_collect().await?;
+        let rows: Vec<Option<(String, Row)>> = stream::iter(rows).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+
         let rows: HashMap<String, Row> = rows.into_iter().flatten().collect();
         *self.known[registry.side].lock() = rows.clone();
         Ok(rows.into_values().collect())

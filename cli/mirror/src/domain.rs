@@ -25,25 +25,25 @@ pub trait Domain: Send + Sync + 'static {
     const BATCH: usize = 256;
 
     /// Whether registries create such objects themselves. `-restored` does not delete them.
-    const HAS_OWN: bool = false;
+    const HAS_BUILT_IN_ITEMS: bool = false;
 
-    /// Learns what reading depends on. It is called before the first read, and before each restart.
-    fn adapt(&self, _registries: &Pair<Registry>) -> impl Future<Output = anyhow::Result<()>> + Send {
+    /// Detects the features that reads depend on. Called before the first read, and before each restart.
+    fn detect_features(&self, _registries: &Pair<Registry>) -> impl Future<Output = anyhow::Result<()>> + Send {
         async { Ok(()) }
     }
 
     /// Reads all items of one side.
     fn read(&self, registry: &Registry) -> impl Future<Output = anyhow::Result<Items>> + Send;
 
-    /// Reads all items of one side after a change. `former` are the items as this method last returned them, or none. Kinds
-    /// of objects that can become numerous read only what has changed.
+    /// Reads all items of one side after a change. `former` is the last result of this method, or empty. Kinds of
+    /// objects that can become numerous read only the changes.
     fn read_again(&self, registry: &Registry, _former: Items) -> impl Future<Output = anyhow::Result<Items>> + Send {
         self.read(registry)
     }
 
-    /// Returns the rule for each item. `usual` applies where the kind of object has no reason for another one.
-    fn rules<'a>(&'a self, _seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
-        Box::new(move |_, _| usual)
+    /// Returns the rule for each item. `default_rule` applies where the kind of object has no reason for another one.
+    fn rules<'a>(&'a self, _seen: &'a Pair<Items>, default_rule: Rule) -> Rules<'a> {
+        Box::new(move |_, _| default_rule)
     }
 
     /// Returns the test whether an item counts as equal although it differs.
@@ -51,17 +51,17 @@ pub trait Domain: Send + Sync + 'static {
         Box::new(|_| false)
     }
 
-    /// What an item is to a side that has gone back to an earlier state.
-    fn standing(&self, _seen: &Pair<Items>, _side: Side, _name: &str) -> Standing {
-        Standing::Own
+    /// The ownership of an item on a side that has gone back to an earlier state.
+    fn ownership(&self, _seen: &Pair<Items>, _side: Side, _name: &str) -> Ownership {
+        Ownership::Own
     }
 
-    /// What depends on Consul although Lictor's registry does not show that.
+    /// The dependencies on Consul that Lictor's registry does not show.
     fn remaining(&self, _seen: &Pair<Items>) -> Vec<Remaining> {
         Vec::new()
     }
 
-    /// Prepares for the first pass, and for the first after each election or restore: discards what is cached.
+    /// Prepares for the first pass, and for the first after each election or restore: discards cached data.
     fn restart(
         &self,
         _registries: &Pair<Registry>,
@@ -79,12 +79,12 @@ pub trait Domain: Send + Sync + 'static {
         async { Ok(()) }
     }
 
-    /// Notes the results of interrupted writes that [`Domain::prepare`] has found. It is known by now that the registries
-    /// have not lost them since.
-    fn settle(&self, _journal: &mut Journal) {}
+    /// Records the results of interrupted writes that [`Domain::prepare`] has found. Called after the review has shown
+    /// that the registries have not lost these writes.
+    fn resolve_interrupted_writes(&self, _journal: &mut Journal) {}
 
     /// Prepares for writing, with the items of both sides.
-    fn arrange(
+    fn prepare_writes(
         &self,
         _registries: &Pair<Registry>,
         _seen: &Pair<Items>,
@@ -93,7 +93,7 @@ pub trait Domain: Send + Sync + 'static {
     }
 
     /// The number of a batch, if the registry stores it together with the items. 0 if it does not.
-    fn number(&self, _to: &Registry, _changes: &[Change<'_>]) -> u64 {
+    fn next_batch_number(&self, _to: &Registry, _changes: &[Change<'_>]) -> u64 {
         0
     }
 
@@ -104,9 +104,9 @@ pub trait Domain: Send + Sync + 'static {
     fn write(&self, batch: &Batch<'_>) -> impl Future<Output = anyhow::Result<Outcome>> + Send;
 }
 
-/// What an item is to a side that has gone back to an earlier state.
+/// The ownership of an item on a side that has gone back to an earlier state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum Ownership {
     /// Clients of this side may have written it.
     Own,
     /// It is only a copy, which has no use without its original.
@@ -123,7 +123,6 @@ pub type Equivalence<'a> = Box<dyn Fn(&str) -> bool + Send + 'a>;
 
 /// Items to write to one side.
 pub struct Batch<'a> {
-    /// Both registries.
     pub registries: &'a Pair<Registry>,
     /// All items of both sides.
     pub seen: &'a Pair<Items>,
@@ -131,7 +130,6 @@ pub struct Batch<'a> {
     pub to: Side,
     /// The number in the journal.
     pub number: u64,
-    /// The items.
     pub changes: &'a [Change<'a>],
 }
 

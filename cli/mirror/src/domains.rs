@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use lictor_terminal::warning::warn_line;
+
 use super::{
     access::{self, Policies, Roles, Tokens},
     catalog::Catalog,
     domain::Domain,
     fence::Fence,
     keys::Keys,
-    progress::say,
     queries::Queries,
     registry::Registry,
     side::{Pair, Side},
@@ -24,9 +25,6 @@ pub trait Visitor {
 }
 
 /// Visits all kinds of objects that both registries have.
-///
-/// # Errors
-/// Those of the visitor, or a failed request.
 pub async fn each(
     registries: &Pair<Registry>,
     fence: Arc<Fence>,
@@ -36,6 +34,7 @@ pub async fn each(
     visitor.visit(Keys::new(fence, targets))?;
     visitor.visit(Catalog::new(targets))?;
     visitor.visit(Queries)?;
+
     let (consul, lictor) = tokio::try_join!(access::is_on(&registries.consul), access::is_on(&registries.lictor))?;
     match (consul, lictor) {
         (true, true) => {
@@ -46,7 +45,7 @@ pub async fn each(
         (false, false) => {}
         (true, false) | (false, true) => {
             let off = if consul { Side::Lictor } else { Side::Consul };
-            say(&format!("access control is off in {off}: policies, roles and tokens are left out"));
+            warn_line(&format!("access control is off in {off}: policies, roles and tokens are left out"));
         }
     }
     Ok(())

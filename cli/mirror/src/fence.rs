@@ -1,11 +1,11 @@
-//! Makes it known which batches of keys a registry has executed, and excludes a second mirror.
+//! Records which batches of keys a registry has executed, and excludes a second mirror.
 //!
 //! Each transaction also writes the key [`KEY`]: the ID of this mirror and the number of the batch. So the mirror finds
 //! out after a crash or a timeout whether the batch was executed. The key is written with check-and-set, and
 //! [`Fence::claim`] changes it. So an old transaction that is still on its way fails, as do those of another mirror.
 
 use anyhow::{Context, bail};
-use lictor_api_client::keys::{Entry, path};
+use lictor_api_client::keys::Entry;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ pub const OWN_KEYS: &str = "lictor/mirror/";
 /// The key with the number of the last batch.
 const KEY: &str = "lictor/mirror/writer";
 
-/// Thrown when another mirror has begun to write to the same registry.
+/// Another mirror has begun to write to the same registry.
 #[derive(Debug, thiserror::Error)]
 #[error("another mirror now writes to {0}: only one can run")]
 pub struct Replaced(String);
@@ -30,12 +30,12 @@ pub struct Replaced(String);
 pub struct Fence {
     /// The ID of this mirror.
     owner: String,
-    marks: Pair<Mutex<Option<Mark>>>,
+    claims: Pair<Mutex<Option<Claim>>>,
 }
 
 /// The key as this mirror has written it.
 #[derive(Clone, Copy, Debug)]
-struct Mark {
+struct Claim {
     /// The key's index.
     index: u64,
     /// The number of the last sent batch.
@@ -66,20 +66,20 @@ struct Index {
 impl Fence {
     /// Creates the state for the mirror with this ID.
     pub fn new(owner: String) -> Self {
-        Self { owner, marks: Pair::default() }
+        Self { owner, claims: Pair::default() }
     }
 
     /// Whether the key was claimed and its state is known.
     pub fn is_claimed(&self, registry: &Registry) -> bool {
-        self.mark(registry).is_some()
+        self.current_claim(registry).is_some()
     }
 
-    fn mark(&self, registry: &Registry) -> Option<Mark> {
-        *self.marks[registry.side].lock()
+    fn current_claim(&self, registry: &Registry) -> Option<Claim> {
+        *self.claims[registry.side].lock()
     }
 
-    fn set(&self, registry: &Registry, mark: Option<Mark>) {
-        *self.marks[registry.side].lock() = mark;
+    fn set_claim(&self, registry: &Registry, claim: Option<Claim>) {
+        *self.claims[registry.side].lock() = claim;
     }
 
     /// Claims the key. Earlier transactions can then no longer be executed.
@@ -87,15 +87,16 @@ impl Fence {
     /// # Errors
     /// A request fails, or another client writes the key at the same time.
     pub async fn claim(&self, registry: &Registry) -> anyhow::Result<Previous> {
-        let row = read(registry).await?;
+        let row = registry.key(KEY).await?;
         let value = row.as_ref().map(Entry::value).transpose()?.unwrap_or_default();
         let previous = self.previous(&String::from_utf8_lossy(&value));
         let executed = if let Previous::Own(number) = previous { number } else { 0 };
+
         let index = row.map_or(0, |row| row.modify_index);
         let operation = self.operation_with(index, executed);
         let written = index_of(&registry.transact(&[operation]).await?);
         let index = written.with_context(|| format!("{}: another client writes {KEY}", registry.side))?;
-        self.set(registry, Some(Mark { index, sent: executed }));
+        self.set_claim(registry, Some(Claim { index, sent: executed }));
         Ok(previous)
     }
 
@@ -106,7 +107,7 @@ impl Fence {
     pub async fn release(&self, registry: &Registry) -> anyhow::Result<()> {
         if self.is_claimed(registry) {
             self.check_owner(registry).await?;
-            self.set(registry, None);
+            self.set_claim(registry, None);
         }
         Ok(())
     }
@@ -128,9 +129,9 @@ impl Fence {
 
     /// The number for the next batch.
     pub fn next(&self, registry: &Registry) -> u64 {
-        let Some(mark) = self.mark(registry) else { return 0 };
-        let sent = mark.sent + 1;
-        self.set(registry, Some(Mark { sent, ..mark }));
+        let Some(claim) = self.current_claim(registry) else { return 0 };
+        let sent = claim.sent + 1;
+        self.set_claim(registry, Some(Claim { sent, ..claim }));
         sent
     }
 
@@ -144,21 +145,23 @@ impl Fence {
         number: u64,
         operations: Vec<Value>,
     ) -> anyhow::Result<Transaction> {
-        let mark = self.mark(registry).with_context(|| format!("{}: {KEY} is not claimed", registry.side))?;
+        let claim = self.current_claim(registry).with_context(|| format!("{}: {KEY} is not claimed", registry.side))?;
         // Until the result is known, the state of the key is not.
-        self.set(registry, None);
+        self.set_claim(registry, None);
+
         let operations: Vec<Value> =
-            std::iter::once(self.operation_with(mark.index, number)).chain(operations).collect();
+            std::iter::once(self.operation_with(claim.index, number)).chain(operations).collect();
         let answer = registry.transact(&operations).await?;
         if answer.errors.iter().flatten().any(|error| error.op_index == 0) {
             self.check_owner(registry).await?;
             bail!("{}: {KEY} was changed", registry.side);
         }
-        let mark = match index_of(&answer) {
-            Some(index) => Mark { index, sent: number },
-            None => mark,
+
+        let claim = match index_of(&answer) {
+            Some(index) => Claim { index, sent: number },
+            None => claim,
         };
-        self.set(registry, Some(mark));
+        self.set_claim(registry, Some(claim));
         Ok(answer)
     }
 
@@ -167,11 +170,12 @@ impl Fence {
     /// # Errors
     /// [`Replaced`], or a failed request.
     pub async fn check_owner(&self, registry: &Registry) -> anyhow::Result<()> {
-        let Some(row) = read(registry).await? else { return Ok(()) };
+        let Some(row) = registry.key(KEY).await? else { return Ok(()) };
         let value = row.value()?;
         if value.is_empty() || self.previous(&String::from_utf8_lossy(&value)) != Previous::Foreign {
             return Ok(());
         }
+
         // A snapshot can have the key of an earlier mirror.
         let is_restored = registry.lineage().await?.is_some_and(|lineage| row.modify_index < lineage.restored.0);
         if is_restored { Ok(()) } else { Err(Replaced(registry.url()).into()) }
@@ -179,13 +183,9 @@ impl Fence {
 
     /// Whether no other mirror has written to the registry since this one.
     pub async fn is_own(&self, registry: &Registry) -> anyhow::Result<bool> {
-        let value = read(registry).await?.map(|row| row.value()).transpose()?.unwrap_or_default();
+        let value = registry.key(KEY).await?.map(|row| row.value()).transpose()?.unwrap_or_default();
         Ok(self.previous(&String::from_utf8_lossy(&value)) != Previous::Foreign)
     }
-}
-
-async fn read(registry: &Registry) -> anyhow::Result<Option<Entry>> {
-    Ok(registry.read::<Vec<Entry>>(path(KEY)).await?.and_then(|mut rows| rows.pop()))
 }
 
 /// The index at which a transaction was executed.

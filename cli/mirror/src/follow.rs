@@ -22,7 +22,7 @@ use super::{
     fence::Replaced,
     item::{Both, Items, join},
     merge::{Content, Memory, Rule, Step, Write, decide},
-    progress::{Copied, Progress},
+    progress::{PassSummary, Progress},
     registry::Registry,
     side::{Pair, Side},
 };
@@ -34,7 +34,7 @@ use crate::memory::{
 
 /// Minimum pause between two passes, which collects changes.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
-/// Maximum pause. A pause is half as long as the last pass, which limits the load of large registries.
+/// Maximum pause. A pause takes half the time of the last pass, which limits the load of large registries.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Pause after the first failure. It doubles with each further one.
 const RETRY_MIN: Duration = Duration::from_millis(250);
@@ -43,10 +43,9 @@ const REFUSED_MIN: Duration = Duration::from_secs(2);
 /// Maximum pause after a failure.
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
-/// What all loops have in common.
+/// The settings and state that all loops share.
 #[derive(Clone)]
 pub struct Shared {
-    /// Both registries.
     pub registries: Arc<Pair<Registry>>,
     /// The sides that the mirror writes to.
     pub targets: &'static [Side],
@@ -66,11 +65,11 @@ pub struct Follower<D> {
     shared: Shared,
     journal: Journal,
     /// The items of each side as they were last read.
-    last: Pair<Reading>,
+    last: Pair<CachedItems>,
     /// Items that a registry refuses, and when to try them again.
-    refused: HashMap<String, Refused>,
+    refused: HashMap<String, RefusedItem>,
     /// When to repeat writes that failed because of a concurrent change or a lock delay, whose end changes no index.
-    repeat: Option<Instant>,
+    retry_at: Option<Instant>,
     /// The positions since which there was no election and no restore; `None` if the loop must restart.
     since: Option<Positions>,
     /// Whether the journal was reviewed since the mirror was started.
@@ -79,20 +78,20 @@ pub struct Follower<D> {
 
 /// All items of one side.
 #[derive(Default)]
-struct Reading {
+struct CachedItems {
     /// The side's index before it was read; `None` if the side was written since.
     index: Option<u64>,
     items: Items,
 }
 
-struct Refused {
+struct RefusedItem {
     reason: String,
     since: Instant,
     backoff: Backoff,
     until: Instant,
 }
 
-/// What the journal had before a batch was written.
+/// A batch's number, and the earlier journal entries of its items, which are put back if a write is refused.
 #[derive(Default)]
 struct Intent {
     number: u64,
@@ -105,9 +104,16 @@ type Plan<'a> = Pair<Vec<Change<'a>>>;
 impl<D: Domain> Follower<D> {
     /// Creates the loop with its journal.
     pub fn new(domain: D, shared: Shared, journal: Journal) -> Self {
-        let last = Pair::default();
-        let refused = HashMap::new();
-        Self { domain, shared, journal, last, refused, repeat: None, since: None, is_reviewed: false }
+        Self {
+            domain,
+            shared,
+            journal,
+            last: Pair::default(),
+            refused: HashMap::new(),
+            retry_at: None,
+            since: None,
+            is_reviewed: false,
+        }
     }
 
     /// Runs until another mirror replaces this one.
@@ -118,7 +124,7 @@ impl<D: Domain> Follower<D> {
         let mut indexes = Pair::default();
         let mut retry = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             match self.follow(&mut indexes).await {
                 Ok(()) => retry.reset(),
                 Err(error) if error.is::<Replaced>() => return Err(error),
@@ -135,7 +141,7 @@ impl<D: Domain> Follower<D> {
                     continue;
                 }
             }
-            sleep((begun.elapsed() / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+            sleep((started.elapsed() / 2).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
@@ -143,16 +149,17 @@ impl<D: Domain> Follower<D> {
     async fn follow(&mut self, indexes: &mut Pair<u64>) -> anyhow::Result<()> {
         if self.since.is_none() {
             let lineages = lineage::read(&self.shared.registries).await?;
-            self.domain.adapt(&self.shared.registries).await?;
+            self.domain.detect_features(&self.shared.registries).await?;
             self.domain.restart(&self.shared.registries, &lineages).await?;
             self.since = Some(lineage::positions(&lineages));
         }
+
         self.wait(indexes).await?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let copied = self.pass(indexes).await?;
         // The first copy is not complete while items wait for others that they need.
         if copied.refused.len() == self.refused.len() || self.shared.progress.has_copied(D::NAME) {
-            self.shared.progress.copied(D::NAME, begun.into(), copied);
+            self.shared.progress.copied(D::NAME, started.into(), copied);
         }
         Ok(())
     }
@@ -160,26 +167,25 @@ impl<D: Domain> Follower<D> {
     /// Waits until a side or its lineage has changed, or a refused item is due.
     async fn wait(&mut self, indexes: &mut Pair<u64>) -> anyhow::Result<()> {
         let registries = &self.shared.registries;
-        let due = self.refused.values().map(|refused| refused.until).chain(self.repeat.take()).min();
+        let due = self.refused.values().map(|refused| refused.until).chain(self.retry_at.take()).min();
         let due = async {
             match due {
                 Some(due) => sleep_until(due).await,
                 None => std::future::pending().await,
             }
         };
+
         if indexes.consul == 0 {
-            let current = Pair {
-                consul: registries.consul.changed(D::WATCHED, 0),
-                lictor: registries.lictor.changed(D::WATCHED, 0),
-            };
-            let (consul, lictor) = tokio::try_join!(current.consul, current.lictor)?;
+            let (consul, lictor) =
+                tokio::try_join!(registries.consul.changed(D::WATCHED, 0), registries.lictor.changed(D::WATCHED, 0))?;
             *indexes = Pair { consul, lictor };
             return Ok(());
         }
+
         let idle = async {
             // A change that is already known returns before this.
             sleep(PAUSE_MIN).await;
-            self.shared.progress.is_idle(D::NAME, true);
+            self.shared.progress.set_idle(D::NAME, true);
             std::future::pending::<()>().await;
         };
         // Both sides may have changed. A pass that knows one change only could overwrite the other.
@@ -196,12 +202,12 @@ impl<D: Domain> Follower<D> {
             () = due => {}
             () = idle => {}
         }
-        self.shared.progress.is_idle(D::NAME, false);
+        self.shared.progress.set_idle(D::NAME, false);
         Ok(())
     }
 
     /// The items of one side, read again if its index has changed.
-    async fn read(&self, side: Side, last: Reading, index: u64) -> anyhow::Result<Items> {
+    async fn read(&self, side: Side, last: CachedItems, index: u64) -> anyhow::Result<Items> {
         if last.index == Some(index) {
             return Ok(last.items);
         }
@@ -209,20 +215,23 @@ impl<D: Domain> Follower<D> {
     }
 
     /// Makes both sides equal.
-    async fn pass(&mut self, indexes: &Pair<u64>) -> anyhow::Result<Copied> {
+    async fn pass(&mut self, indexes: &Pair<u64>) -> anyhow::Result<PassSummary> {
         let registries = self.shared.registries.clone();
         self.domain.prepare(&registries, &mut self.journal).await?;
+
         let last = mem::take(&mut self.last);
         let (consul, lictor) = tokio::try_join!(
             self.read(Side::Consul, last.consul, indexes.consul),
             self.read(Side::Lictor, last.lictor, indexes.lictor)
         )?;
         let seen = Pair { consul, lictor };
+
         let lineages = lineage::read(&registries).await?;
-        self.check(&lineages)?;
+        self.check_uninterrupted(&lineages)?;
         self.review(&seen, &lineages, false).await?;
-        self.domain.settle(&mut self.journal);
-        self.domain.arrange(&registries, &seen).await?;
+        self.domain.resolve_interrupted_writes(&mut self.journal);
+
+        self.domain.prepare_writes(&registries, &seen).await?;
         let mut plan = self.plan(&seen);
         let deletes = |changes: &Vec<Change<'_>>| changes.iter().any(|change| change.wanted.is_none());
         if (deletes(&plan.consul) || deletes(&plan.lictor)) && self.review(&seen, &lineages, true).await? {
@@ -230,43 +239,44 @@ impl<D: Domain> Follower<D> {
         }
         let is_written = Pair::each(|side| !plan[side].is_empty());
         self.write(&seen, &plan).await?;
-        let lasting = self.refused.iter().filter(|(_, refused)| refused.since.elapsed() >= REFUSED_MIN);
-        let copied = Copied {
+
+        let persistent = self.refused.iter().filter(|(_, refused)| refused.since.elapsed() >= REFUSED_MIN);
+        let copied = PassSummary {
             items: seen.consul.len().max(seen.lictor.len()),
-            refused: lasting.map(|(name, refused)| format!("{} {name}: {}", D::NAME, refused.reason)).collect(),
+            refused: persistent.map(|(name, refused)| format!("{} {name}: {}", D::NAME, refused.reason)).collect(),
             remaining: self.domain.remaining(&seen),
             since: self.since.and_then(|since| since.lictor),
         };
-        let reading = |side, items| Reading { index: (!is_written[side]).then_some(indexes[side]), items };
-        self.last = Pair { consul: reading(Side::Consul, seen.consul), lictor: reading(Side::Lictor, seen.lictor) };
+
+        let cached = |side, items| CachedItems { index: (!is_written[side]).then_some(indexes[side]), items };
+        self.last = Pair { consul: cached(Side::Consul, seen.consul), lictor: cached(Side::Lictor, seen.lictor) };
         Ok(copied)
     }
 
     /// Checks that all requests since the loop's last restart have reached these lineages.
-    fn check(&self, lineages: &Lineages) -> Result<(), Interrupted> {
+    fn check_uninterrupted(&self, lineages: &Lineages) -> Result<(), Interrupted> {
         self.since.filter(|since| lineage::are_uninterrupted(since, lineages)).map(drop).ok_or(Interrupted)
     }
 
     /// See [`Review::run`].
     async fn review(&mut self, seen: &Pair<Items>, lineages: &Lineages, deletes: bool) -> anyhow::Result<bool> {
-        let domain = &self.domain;
-        let shared = &self.shared;
-        let is_start = !self.is_reviewed;
-        let is_new = Review { domain, shared, seen, lineages, is_start }.run(&mut self.journal, deletes).await?;
+        let review = Review { domain: &self.domain, shared: &self.shared, seen, lineages, is_start: !self.is_reviewed };
+        let is_new = review.run(&mut self.journal, deletes).await?;
         self.is_reviewed = true;
         Ok(is_new)
     }
 
     /// Moves the journal's position past the writes to one side. Otherwise a write that the servers lose later would look
     /// like a client's deletion.
-    async fn confirm(&mut self, side: Side) -> anyhow::Result<()> {
+    async fn advance_position(&mut self, side: Side) -> anyhow::Result<()> {
         let mut origins = self.journal.origins().clone();
         if origins.positions[side].is_none() {
             return Ok(());
         }
+
         let mut lineages = Lineages::default();
         lineages[side] = self.shared.registries[side].lineage().await?;
-        self.check(&lineages)?;
+        self.check_uninterrupted(&lineages)?;
         origins.positions[side] = lineage::positions(&lineages)[side].or(origins.positions[side]);
         self.journal.set_origins(origins);
         Ok(())
@@ -274,11 +284,13 @@ impl<D: Domain> Follower<D> {
 
     /// Decides what to write, and remembers equal items.
     fn plan<'a>(&mut self, seen: &'a Pair<Items>) -> Plan<'a> {
-        let usual = if self.shared.targets.contains(&Side::Consul) { Rule::BothWays } else { Rule::From(Side::Consul) };
-        let rule_of = self.domain.rules(seen, usual);
+        let default_rule =
+            if self.shared.targets.contains(&Side::Consul) { Rule::BothWays } else { Rule::From(Side::Consul) };
+        let rule_of = self.domain.rules(seen, default_rule);
         let now = Instant::now();
         let mut plan = Plan::default();
         let mut remembered = 0;
+
         for (name, items) in join(seen) {
             let contents = contents(&items);
             let memory = self.journal.memory(name);
@@ -286,6 +298,7 @@ impl<D: Domain> Follower<D> {
             // Without `-both`, Consul is right even if its content is outdated.
             let is_usable = memory.outdated().is_none_or(|outdated| self.shared.targets.contains(&outdated.side));
             let usable = if is_usable { memory } else { Memory::default() };
+
             let (to, locks) = match decide(&contents, &usable, rule_of(name, &items)) {
                 Step::Nothing => continue,
                 Step::Remember => {
@@ -301,6 +314,7 @@ impl<D: Domain> Follower<D> {
             }
         }
         drop(rule_of);
+
         if self.journal.items().len() > remembered {
             self.forget_gone(seen);
         }
@@ -330,35 +344,37 @@ impl<D: Domain> Follower<D> {
                 batch.to_vec()
             });
             self.write_batches(seen, batches).await?;
-            self.shared.progress.writes(D::NAME, done, all);
+            self.shared.progress.report_writes(D::NAME, done, all);
         }
         self.journal.write()
     }
 
     async fn write_batches(&mut self, seen: &Pair<Items>, mut batches: Plan<'_>) -> anyhow::Result<()> {
         while !batches.consul.is_empty() || !batches.lictor.is_empty() {
-            let consul = self.intend(Side::Consul, &batches.consul);
-            let lictor = self.intend(Side::Lictor, &batches.lictor);
+            let consul = self.record_intent(Side::Consul, &batches.consul);
+            let lictor = self.record_intent(Side::Lictor, &batches.lictor);
             self.journal.sync()?;
-            let outcomes = tokio::try_join!(
+
+            let (consul_outcome, lictor_outcome) = tokio::try_join!(
                 self.send(seen, Side::Consul, consul.number, &batches.consul),
                 self.send(seen, Side::Lictor, lictor.number, &batches.lictor)
             )?;
             for side in Side::BOTH.into_iter().filter(|side| !batches[*side].is_empty()) {
-                self.confirm(side).await?;
+                self.advance_position(side).await?;
             }
-            self.settle(Side::Consul, &consul, &mut batches.consul, outcomes.0)?;
-            self.settle(Side::Lictor, &lictor, &mut batches.lictor, outcomes.1)?;
+
+            self.record_outcome(Side::Consul, &consul, &mut batches.consul, consul_outcome)?;
+            self.record_outcome(Side::Lictor, &lictor, &mut batches.lictor, lictor_outcome)?;
         }
         Ok(())
     }
 
-    /// Notes in the journal what is about to be written.
-    fn intend(&mut self, to: Side, changes: &[Change<'_>]) -> Intent {
+    /// Records the intended writes in the journal.
+    fn record_intent(&mut self, to: Side, changes: &[Change<'_>]) -> Intent {
         if changes.is_empty() {
             return Intent::default();
         }
-        let number = self.domain.number(&self.shared.registries[to], changes);
+        let number = self.domain.next_batch_number(&self.shared.registries[to], changes);
         let mut before = HashMap::new();
         for change in changes {
             let memory = self.journal.memory(change.name);
@@ -376,7 +392,7 @@ impl<D: Domain> Follower<D> {
     }
 
     /// Notes the result in the journal, and leaves only the changes that must be sent again.
-    fn settle(
+    fn record_outcome(
         &mut self,
         to: Side,
         intent: &Intent,
@@ -388,10 +404,11 @@ impl<D: Domain> Follower<D> {
             Outcome::Aborted(refusals) if refusals.is_empty() => bail!("{to}: a batch failed without a reason"),
             Outcome::Aborted(refusals) => (refusals, false),
         };
+
         for refusal in refusals {
             self.journal.set(&refusal.name, intent.before.get(&refusal.name).copied().unwrap_or_default());
             changes.retain(|change| change.name != refusal.name);
-            self.refuse(refusal, to);
+            self.postpone(refusal, to);
         }
         if is_written {
             for change in changes.drain(..) {
@@ -402,17 +419,18 @@ impl<D: Domain> Follower<D> {
         Ok(())
     }
 
-    /// Postpones an item that a registry refuses. One that has just changed is read again with the next pass.
-    fn refuse(&mut self, refusal: UnwrittenItem, by: Side) {
+    /// Postpones an item that a registry refuses. After a conflict, the item is read again in the next pass.
+    fn postpone(&mut self, refusal: UnwrittenItem, by: Side) {
         let Some(reason) = refusal.reason else {
-            self.repeat = Some(Instant::now() + RETRY_MIN);
+            self.retry_at = Some(Instant::now() + RETRY_MIN);
             return;
         };
+
         let reason = format!("{by}: {reason}");
         let now = Instant::now();
         let first = (now, Backoff::new(RETRY_MIN, RETRY_MAX));
         let (since, mut backoff) = self.refused.get(&refusal.name).map_or(first, |last| (last.since, last.backoff));
-        let refused = Refused { reason, since, until: now + backoff.pause(), backoff };
+        let refused = RefusedItem { reason, since, until: now + backoff.pause(), backoff };
         self.refused.insert(refusal.name, refused);
     }
 }

@@ -12,7 +12,6 @@ use crate::memory::digest::Digest;
 pub struct Item {
     /// The compared content: JSON without unset fields, with sorted names.
     pub content: String,
-    /// The digest of the content.
     pub digest: Digest,
     /// Identifies the item in writes to its side: its ID, or its index for check-and-set.
     pub handle: String,
@@ -79,7 +78,12 @@ impl Item {
     }
 }
 
-/// The index of a row's last change; 0 if it has none.
+/// A string field of a row; empty if it is absent.
+pub fn text<'a>(row: &'a Map<String, Value>, name: &str) -> &'a str {
+    row.get(name).and_then(Value::as_str).unwrap_or_default()
+}
+
+/// The index of a row's last change; 0 if the field is absent.
 pub fn index_of(row: &Map<String, Value>) -> u64 {
     row.get("ModifyIndex").and_then(Value::as_u64).unwrap_or_default()
 }

@@ -9,7 +9,7 @@ use anyhow::Context;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_api_client::keys::{Entry, path};
 use lictor_base::error_phrases;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -51,23 +51,31 @@ impl Keys {
         Self { fence, targets, sessions: Pair::default(), indexes: Pair::default(), executed: Pair::default() }
     }
 
+    /// Reads the keys whose locks the mirror holds in a registry.
+    pub async fn locked_by_mirror(registry: &Registry) -> anyhow::Result<Items> {
+        // Reads do not use the fence.
+        let mut keys = Self::new(Arc::new(Fence::new(String::new())), &[]).read(registry).await?;
+        keys.retain(|_, item| item.lock == Lock::Mirror);
+        Ok(keys)
+    }
+
     /// A session of the mirror on one side, created if none is known.
     async fn own_session(&self, registry: &Registry) -> anyhow::Result<String> {
-        let known = guard(&self.sessions[registry.side]).first().cloned();
+        let known = self.sessions[registry.side].lock().first().cloned();
         if let Some(session) = known {
             return Ok(session);
         }
         node::register(registry).await?;
         let session = locks::create_session(registry).await?;
-        guard(&self.sessions[registry.side]).insert(session.clone());
+        self.sessions[registry.side].lock().insert(session.clone());
         Ok(session)
     }
 
     /// Whether `move-locks` has moved the lock since the items were read.
     async fn is_moved(&self, batch: &Batch<'_>, key: &str) -> anyhow::Result<bool> {
         let home = &batch.registries[batch.to.other()];
-        let rows: Option<Vec<Entry>> = home.read(path(key)).await?;
-        Ok(locks::own_holder(home, rows.unwrap_or_default().first()).await?.is_some())
+        let row = home.key(key).await?;
+        Ok(locks::own_holder(home, row.as_ref()).await?.is_some())
     }
 
     async fn operations(&self, batch: &Batch<'_>, change: &Change<'_>) -> anyhow::Result<Vec<Value>> {
@@ -79,6 +87,7 @@ impl Keys {
             None => return Ok(vec![json!({"KV": {"Verb": "delete-cas", "Key": change.name, "Index": index}})]),
         };
         let content: Value = serde_json::from_str(&content)?;
+
         if !change.locks {
             return Ok(vec![json!({"KV": {
                 "Verb": "cas", "Key": change.name, "Value": content["Value"], "Flags": content["Flags"], "Index": index,
@@ -95,6 +104,7 @@ impl Keys {
         let index = change.present.map_or("0", |present| present.handle.as_str());
         let flags = fields.get("Flags").map(Value::to_string).unwrap_or_default();
         let query = path(change.name).pair("cas", index).pair("flags", &flags);
+
         let refused = |reason| Ok(Outcome::Written(vec![UnwrittenItem { name: change.name.into(), reason }]));
         match to.put_bytes(query, value).await {
             Ok(answer) if answer.trim_ascii() == b"true" => Ok(Outcome::Written(Vec::new())),
@@ -119,21 +129,22 @@ impl Domain for Keys {
 
     async fn read_again(&self, registry: &Registry, former: Items) -> anyhow::Result<Items> {
         let sessions = locks::sessions(registry).await?;
-        let mut indexes = mem::take(&mut *guard(&self.indexes[registry.side]));
-        if sessions != *guard(&self.sessions[registry.side]) {
+        let mut indexes = mem::take(&mut *self.indexes[registry.side].lock());
+        if sessions != *self.sessions[registry.side].lock() {
             // The mirror's locks look different now.
             indexes.clear();
         }
+
         let item = |row: &Entry| item(row, &sessions);
         let items = subtrees::read(registry, former, &mut indexes, item).await?;
-        *guard(&self.indexes[registry.side]) = indexes;
-        *guard(&self.sessions[registry.side]) = sessions;
+        *self.indexes[registry.side].lock() = indexes;
+        *self.sessions[registry.side].lock() = sessions;
         Ok(items)
     }
 
-    fn rules<'a>(&'a self, _seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
+    fn rules<'a>(&'a self, _seen: &'a Pair<Items>, default_rule: Rule) -> Rules<'a> {
         let both_ways = self.targets.contains(&Side::Consul);
-        Box::new(move |name, item| locks::rule(name, item, both_ways).unwrap_or(usual))
+        Box::new(move |name, item| locks::rule(name, item, both_ways).unwrap_or(default_rule))
     }
 
     /// An empty key can stand for a deleted lock of the other side.
@@ -171,7 +182,7 @@ impl Domain for Keys {
                 continue;
             }
             let previous = self.fence.claim(registry).await?;
-            *guard(&self.executed[registry.side]) = match previous {
+            *self.executed[registry.side].lock() = match previous {
                 Previous::Own(executed) => Some(executed),
                 Previous::Foreign => journal.forget().map(|()| None)?,
             };
@@ -180,15 +191,15 @@ impl Domain for Keys {
     }
 
     /// The results are synced together with the next batch, whose number may repeat that of a failed write.
-    fn settle(&self, journal: &mut Journal) {
+    fn resolve_interrupted_writes(&self, journal: &mut Journal) {
         for side in Side::BOTH {
-            if let Some(executed) = guard(&self.executed[side]).take() {
-                settle(journal, side, executed);
+            if let Some(executed) = self.executed[side].lock().take() {
+                resolve_intents(journal, side, executed);
             }
         }
     }
 
-    fn number(&self, to: &Registry, changes: &[Change<'_>]) -> u64 {
+    fn next_batch_number(&self, to: &Registry, changes: &[Change<'_>]) -> u64 {
         if too_long(changes).is_some() { 0 } else { self.fence.next(to) }
     }
 
@@ -196,26 +207,30 @@ impl Domain for Keys {
         if let Some((change, item)) = too_long(batch.changes) {
             return self.write_alone(batch.target(), change, item).await;
         }
+
         let mut operations = Vec::new();
-        let mut owners = vec![0];
+        // The first operation of the transaction is that of the fence.
+        let mut change_of_operation = vec![0];
         for (number, change) in batch.changes.iter().enumerate() {
             if change.locks && self.is_moved(batch, change.name).await? {
                 return Ok(Outcome::Aborted(vec![UnwrittenItem { name: change.name.into(), reason: None }]));
             }
             let of_change = self.operations(batch, change).await?;
-            owners.extend(of_change.iter().map(|_| number));
+            change_of_operation.extend(of_change.iter().map(|_| number));
             operations.extend(of_change);
         }
+
         let answer = self.fence.transact(batch.target(), batch.number, operations).await?;
         let errors = answer.errors.unwrap_or_default();
         if errors.is_empty() {
             return Ok(Outcome::Written(Vec::new()));
         }
+
         let refusals = errors.into_iter().map(|error| {
-            let change = owners.get(error.op_index).and_then(|number| batch.changes.get(*number));
-            let is_changed = error_phrases::is_conflict(&error.what);
+            let change = change_of_operation.get(error.op_index).and_then(|number| batch.changes.get(*number));
+            let is_conflict = error_phrases::is_conflict(&error.what);
             let name = change.context("invalid response from /v1/txn: an error without an operation")?.name.into();
-            Ok(UnwrittenItem { name, reason: (!is_changed).then_some(error.what) })
+            Ok(UnwrittenItem { name, reason: (!is_conflict).then_some(error.what) })
         });
         Ok(Outcome::Aborted(refusals.collect::<anyhow::Result<_>>()?))
     }
@@ -229,10 +244,6 @@ fn too_long<'a, 'b>(changes: &'a [Change<'b>]) -> Option<(&'a Change<'b>, &'b It
         }
         _ => None,
     }
-}
-
-fn guard<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock()
 }
 
 fn item(row: &Entry, own_sessions: &BTreeSet<String>) -> anyhow::Result<Item> {
@@ -249,7 +260,7 @@ fn item(row: &Entry, own_sessions: &BTreeSet<String>) -> anyhow::Result<Item> {
 }
 
 /// Replaces the intended writes to one side by their results: those up to the number `executed` were executed.
-fn settle(journal: &mut Journal, side: Side, executed: u64) {
+fn resolve_intents(journal: &mut Journal, side: Side, executed: u64) {
     let written = journal.items().filter_map(|(name, memory)| match memory {
         Memory::Writing(write) if write.to == side && write.number > 0 => {
             let before = memory.outdated().map_or(Memory::Agreed(write.agreed), Memory::Outdated);

@@ -51,10 +51,6 @@ impl MirrorCommand {
     }
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: MirrorCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command.command {
         None => run::run(command.flags).await,

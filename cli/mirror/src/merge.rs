@@ -131,14 +131,14 @@ pub enum Step {
     Remember,
     /// Write the content of the other side to this one, or delete the item there.
     Copy(Side),
-    /// The same, and lock it.
+    /// Write like [`Step::Copy`], and lock the item.
     Lock(Side),
 }
 
 /// Decides what to do with an item.
 pub fn decide(seen: &Pair<Content>, memory: &Memory, rule: Rule) -> Step {
     if let Some(outdated) = memory.outdated().filter(|outdated| seen[outdated.side] == outdated.content) {
-        return replace(seen, outdated, rule);
+        return decide_outdated(seen, outdated, rule);
     }
     match rule {
         Rule::Leave => return Step::Nothing,
@@ -146,13 +146,15 @@ pub fn decide(seen: &Pair<Content>, memory: &Memory, rule: Rule) -> Step {
         Rule::Lock(side) => return Step::Lock(side),
         Rule::BothWays | Rule::From(_) => {}
     }
+
     if seen.consul == seen.lictor {
         return if *memory == Memory::Agreed(seen.consul) { Step::Nothing } else { Step::Remember };
     }
     if let Rule::From(side) = rule {
-        let was_deleted = seen[side].is_some() || memory.knows_item();
-        return if was_deleted { Step::Copy(side.other()) } else { Step::Nothing };
+        let is_or_was_at_source = seen[side].is_some() || memory.knows_item();
+        return if is_or_was_at_source { Step::Copy(side.other()) } else { Step::Nothing };
     }
+
     let is_unchanged = Pair::each(|side| memory.is_unchanged(side, seen[side]));
     match (is_unchanged.consul, is_unchanged.lictor) {
         (false, true) => Step::Copy(Side::Lictor),
@@ -168,7 +170,7 @@ pub fn decide(seen: &Pair<Content>, memory: &Memory, rule: Rule) -> Step {
 }
 
 /// Decides what to do with an item whose content on one side is outdated. Only that side is written.
-fn replace(seen: &Pair<Content>, outdated: Outdated, rule: Rule) -> Step {
+fn decide_outdated(seen: &Pair<Content>, outdated: Outdated, rule: Rule) -> Step {
     let Outdated { side, leftover, .. } = outdated;
     match rule {
         Rule::Leave => Step::Nothing,

@@ -34,7 +34,7 @@ pub struct State {
     pub problems: Vec<String>,
     /// Whether the mirror has compared the registries.
     pub comparison: Comparison,
-    /// What depends on Consul although Lictor's registry does not show that.
+    /// The dependencies on Consul that Lictor's registry does not show.
     pub remaining: Vec<Remaining>,
 }
 
@@ -44,7 +44,7 @@ pub enum Comparison {
     /// Not yet, or not since a restore. Nothing is known about what Consul has.
     #[default]
     Unknown,
-    /// Its loops have compared them from these positions of Lictor on. There are none for 0.1.0.
+    /// Its loops have compared them from these positions of Lictor on. Empty for 0.1.0.
     Since(Vec<Position>),
 }
 
@@ -98,9 +98,11 @@ pub async fn check_view(registry: &Registry, name: &str) -> anyhow::Result<()> {
     let body = json!({"Node": NODE, "Address": "127.0.0.1", "SkipNodeUpdate": true, "Check": check});
     let failed = || format!("{}: cannot write the check {id} of the node {NODE}", registry.side);
     registry.put(Query::new("/v1/catalog/register"), &body).await.with_context(failed)?;
+
     let row = read(registry).await?;
     let body = json!({"Node": NODE, "CheckID": id});
     registry.put(Query::new("/v1/catalog/deregister"), &body).await.with_context(failed)?;
+
     if !row.is_some_and(|row| row.checks.iter().any(|check| check.output == output)) {
         bail!("{}: the agent at {} does not have the state of its servers yet", registry.side, registry.url());
     }
@@ -117,6 +119,7 @@ pub async fn publish(registry: &Registry, state: &State) -> anyhow::Result<()> {
         "problems": state.problems.len().to_string(),
         "comparison": serde_json::to_string(&state.comparison)?,
     });
+
     // Values of metadata are too short for this.
     let notes = if state.remaining.is_empty() { String::new() } else { serde_json::to_string(&state.remaining)? };
     let status = if state.problems.is_empty() { "passing" } else { "warning" };
@@ -154,6 +157,7 @@ pub async fn state(registry: &Registry) -> anyhow::Result<Option<State>> {
     let text = |name: &str| meta[name].as_str().unwrap_or_default();
     let number = |name: &str| text(name).parse::<u64>().unwrap_or_default();
     let Some(check) = checks.iter().find(|check| check.id == CHECK) else { return Ok(None) };
+
     let problems = if number("problems") == 0 { "" } else { &check.output };
     let comparison = match text("comparison") {
         "" => Comparison::Since(Vec::new()),

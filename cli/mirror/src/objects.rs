@@ -12,7 +12,7 @@ use super::{
 };
 
 /// The number of requests at the same time.
-pub const REQUESTS_AT_ONCE: usize = 8;
+pub const CONCURRENT_REQUESTS: usize = 8;
 /// The text that replaces a secret which the caller may not see.
 pub const HIDDEN: &str = "<hidden>";
 
@@ -34,7 +34,7 @@ impl Endpoint {
     pub async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
         let writes: Vec<_> = batch.changes.iter().map(|change| self.write_one(batch, change)).collect();
         let refused: Vec<Option<UnwrittenItem>> =
-            stream::iter(writes).buffer_unordered(REQUESTS_AT_ONCE).try_collect().await?;
+            stream::iter(writes).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
         Ok(Outcome::Written(refused.into_iter().flatten().collect()))
     }
 
@@ -50,6 +50,7 @@ impl Endpoint {
         if has_hidden(&body) {
             return refused(format!("{} does not return its token", batch.to.other()));
         }
+
         match batch.target().send(method, query, &body).await {
             Ok(_) => Ok(None),
             Err(error) => match refusal(&error) {

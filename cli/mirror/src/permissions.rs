@@ -57,6 +57,7 @@ pub async fn check(registry: &Registry, writes: bool) -> anyhow::Result<()> {
     let answers: Vec<Permission> = serde_json::from_slice(&body).with_context(|| {
         format!("{}: invalid response; is {} the HTTP address of an agent?", registry.side, registry.url())
     })?;
+
     let missing = answers.iter().filter(|answer| !answer.allow);
     let missing: Vec<String> = missing.map(|answer| format!("{}:{}", answer.resource, answer.access)).collect();
     if !missing.is_empty() {

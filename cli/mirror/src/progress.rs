@@ -7,7 +7,7 @@ use std::{
 
 use lictor_registry::lineage::Position;
 use lictor_terminal::warning::warn_line;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::{
     node::{Comparison, Remaining},
@@ -20,22 +20,11 @@ const MESSAGE_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum number of reported objects of one kind that depend on Consul.
 const REMAINING_MAX: usize = 100;
 
-impl Default for Progress {
-    fn default() -> Self {
-        Self { started: Instant::now(), kinds: Mutex::default(), announced: Mutex::default() }
-    }
-}
-
-/// Prints a line on standard error.
-pub fn say(line: &str) {
-    warn_line(line);
-}
-
 /// The progress of all kinds of objects.
 #[derive(Debug)]
 pub struct Progress {
     started: Instant,
-    kinds: Mutex<BTreeMap<&'static str, Kind>>,
+    domains: Mutex<BTreeMap<&'static str, DomainProgress>>,
     /// The last announced event of each registry.
     announced: Mutex<Pair<Option<Event>>>,
 }
@@ -45,21 +34,21 @@ pub type Event = (Servers, u64);
 
 /// The result of a pass.
 #[derive(Debug)]
-pub struct Copied {
+pub struct PassSummary {
     /// The number of items.
     pub items: usize,
     /// The items that a registry refuses, with the reasons.
     pub refused: Vec<String>,
-    /// What depends on Consul although Lictor's registry does not show that.
+    /// The dependencies on Consul that Lictor's registry does not show.
     pub remaining: Vec<Remaining>,
     /// The position of Lictor since which its lineage has had no election and no restore.
     pub since: Option<Position>,
 }
 
 #[derive(Debug, Default)]
-struct Kind {
+struct DomainProgress {
     /// The last pass; `None` until the first copy is complete.
-    copied: Option<Copied>,
+    copied: Option<PassSummary>,
     /// All changes from before this moment are copied.
     copied_until: Option<Instant>,
     /// Whether no change has been noticed since.
@@ -68,110 +57,112 @@ struct Kind {
     next_message: Option<Instant>,
 }
 
+impl Default for Progress {
+    fn default() -> Self {
+        Self { started: Instant::now(), domains: Mutex::default(), announced: Mutex::default() }
+    }
+}
+
 impl Progress {
-    /// The first copy of a kind of object begins, or that with a new journal.
-    pub fn begins(&self, name: &'static str) {
-        self.kinds().entry(name).or_default().copied = None;
+    /// Marks a kind of object as not copied: at the start, and after its journal is replaced.
+    pub fn start_first_copy(&self, name: &'static str) {
+        self.domains.lock().entry(name).or_default().copied = None;
     }
 
     /// Whether the first copy is complete.
     pub fn has_copied(&self, name: &'static str) -> bool {
-        self.kinds().get(name).is_some_and(|kind| kind.copied.is_some())
+        self.domains.lock().get(name).is_some_and(|domain| domain.copied.is_some())
     }
 
     /// Prints a line about an event of a registry, unless another loop has done so.
     pub fn announce(&self, side: Side, event: Event, line: &str) {
         if self.announced.lock()[side].replace(event.clone()) != Some(event) {
-            say(line);
+            warn_line(line);
         }
     }
 
-    fn kinds(&self) -> MutexGuard<'_, BTreeMap<&'static str, Kind>> {
-        self.kinds.lock()
-    }
-
     /// Some items were written. Prints a message from time to time.
-    pub fn writes(&self, name: &'static str, done: usize, all: usize) {
+    pub fn report_writes(&self, name: &'static str, done: usize, all: usize) {
         let now = Instant::now();
-        let mut kinds = self.kinds();
-        let kind = kinds.entry(name).or_default();
-        if kind.next_message.get_or_insert(now + MESSAGE_INTERVAL) <= &mut now.clone() {
-            kind.next_message = Some(now + MESSAGE_INTERVAL);
-            say(&format!("{name}: {done} of {all} changes written"));
+        let mut domains = self.domains.lock();
+        let domain = domains.entry(name).or_default();
+        if *domain.next_message.get_or_insert(now + MESSAGE_INTERVAL) <= now {
+            domain.next_message = Some(now + MESSAGE_INTERVAL);
+            warn_line(&format!("{name}: {done} of {all} changes written"));
         }
     }
 
     /// Everything that had changed before `until` is copied, except for the refused items.
-    pub fn copied(&self, name: &'static str, until: Instant, copied: Copied) {
-        let mut kinds = self.kinds();
-        let kind = kinds.entry(name).or_default();
-        if kind.copied.is_none() || kind.failure.take().is_some() {
-            say(&format!("{name}: in step ({})", copied.items));
+    pub fn copied(&self, name: &'static str, until: Instant, copied: PassSummary) {
+        let mut domains = self.domains.lock();
+        let domain = domains.entry(name).or_default();
+        if domain.copied.is_none() || domain.failure.take().is_some() {
+            warn_line(&format!("{name}: in step ({})", copied.items));
         }
-        for reason in copied.refused.iter().filter(|reason| !kind.refused().contains(reason)) {
-            say(reason);
+        for reason in copied.refused.iter().filter(|reason| !domain.refused().contains(reason)) {
+            warn_line(reason);
         }
-        *kind = Kind { copied_until: Some(until), copied: Some(copied), ..Kind::default() };
+        *domain = DomainProgress { copied_until: Some(until), copied: Some(copied), ..DomainProgress::default() };
     }
 
-    /// Nothing has changed since the last copy.
-    pub fn is_idle(&self, name: &'static str, is_idle: bool) {
-        let mut kinds = self.kinds();
-        let kind = kinds.entry(name).or_default();
-        if kind.is_idle && !is_idle {
-            kind.copied_until = Some(Instant::now());
+    /// Sets whether the loop waits for changes. An idle loop has no lag.
+    pub fn set_idle(&self, name: &'static str, is_idle: bool) {
+        let mut domains = self.domains.lock();
+        let domain = domains.entry(name).or_default();
+        if domain.is_idle && !is_idle {
+            domain.copied_until = Some(Instant::now());
         }
-        kind.is_idle = is_idle;
+        domain.is_idle = is_idle;
     }
 
     /// A pass has failed and is repeated.
     pub fn failed(&self, name: &'static str, failure: String) {
-        let mut kinds = self.kinds();
-        let kind = kinds.entry(name).or_default();
-        if kind.failure.as_ref() != Some(&failure) {
-            say(&format!("{name}: {failure}"));
+        let mut domains = self.domains.lock();
+        let domain = domains.entry(name).or_default();
+        if domain.failure.as_ref() != Some(&failure) {
+            warn_line(&format!("{name}: {failure}"));
         }
-        if kind.is_idle {
-            kind.copied_until = Some(Instant::now());
+        if domain.is_idle {
+            domain.copied_until = Some(Instant::now());
         }
-        kind.is_idle = false;
-        kind.failure = Some(failure);
+        domain.is_idle = false;
+        domain.failure = Some(failure);
     }
 
     /// Age of the oldest change that may not be copied yet.
     pub fn lag(&self) -> Duration {
-        let kinds = self.kinds();
-        let behind = kinds.values().filter(|kind| !kind.is_idle);
-        behind.map(|kind| kind.copied_until.unwrap_or(self.started).elapsed()).max().unwrap_or_default()
+        let domains = self.domains.lock();
+        let behind = domains.values().filter(|domain| !domain.is_idle);
+        behind.map(|domain| domain.copied_until.unwrap_or(self.started).elapsed()).max().unwrap_or_default()
     }
 
     /// What prevents the registries from becoming equal.
     pub fn problems(&self) -> Vec<String> {
-        let kinds = self.kinds();
-        let problems = kinds.iter().flat_map(|(name, kind)| {
-            let first_copy = kind.copied.is_none().then(|| format!("{name}: the first copy is not complete"));
-            let failure = kind.failure.as_ref().map(|failure| format!("{name}: {failure}"));
-            first_copy.into_iter().chain(failure).chain(kind.refused().iter().cloned())
+        let domains = self.domains.lock();
+        let problems = domains.iter().flat_map(|(name, domain)| {
+            let first_copy = domain.copied.is_none().then(|| format!("{name}: the first copy is not complete"));
+            let failure = domain.failure.as_ref().map(|failure| format!("{name}: {failure}"));
+            first_copy.into_iter().chain(failure).chain(domain.refused().iter().cloned())
         });
         problems.collect()
     }
 
     /// Whether all kinds of objects are compared.
     pub fn comparison(&self) -> Comparison {
-        let kinds = self.kinds();
-        let copied: Option<Vec<&Copied>> = kinds.values().map(|kind| kind.copied.as_ref()).collect();
+        let domains = self.domains.lock();
+        let copied: Option<Vec<&PassSummary>> = domains.values().map(|domain| domain.copied.as_ref()).collect();
         copied.map_or(Comparison::Unknown, |all| Comparison::Since(all.iter().filter_map(|it| it.since).collect()))
     }
 
-    /// What depends on Consul although Lictor's registry does not show that.
+    /// The dependencies on Consul that Lictor's registry does not show.
     pub fn remaining(&self) -> Vec<Remaining> {
-        let kinds = self.kinds();
-        let copied = kinds.values().filter_map(|kind| kind.copied.as_ref());
+        let domains = self.domains.lock();
+        let copied = domains.values().filter_map(|domain| domain.copied.as_ref());
         copied.flat_map(|copied| copied.remaining.iter().take(REMAINING_MAX).cloned()).collect()
     }
 }
 
-impl Kind {
+impl DomainProgress {
     fn refused(&self) -> &[String] {
         self.copied.as_ref().map_or(&[], |copied| &copied.refused)
     }

@@ -22,9 +22,8 @@ const OF_SESSION: &str = " (of a session)";
 /// The prepared queries.
 pub struct Queries;
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-#[derive(Default)]
 struct Row {
     #[serde(rename = "ID")]
     id: String,
@@ -49,8 +48,8 @@ impl Domain for Queries {
         Ok(rows.into_iter().map(|row| (name(&row), item(row))).collect())
     }
 
-    fn rules<'a>(&'a self, _seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
-        Box::new(move |name, _| if name.ends_with(OF_SESSION) { Rule::Leave } else { usual })
+    fn rules<'a>(&'a self, _seen: &'a Pair<Items>, default_rule: Rule) -> Rules<'a> {
+        Box::new(move |name, _| if name.ends_with(OF_SESSION) { Rule::Leave } else { default_rule })
     }
 
     fn remaining(&self, seen: &Pair<Items>) -> Vec<Remaining> {
@@ -77,8 +76,8 @@ fn name(row: &Row) -> String {
 
 fn item(row: Row) -> Item {
     // A registry returns tokens only to callers that may manage access control, or never.
-    let shown = if row.token.is_empty() { "" } else { HIDDEN };
-    let content = json!({"Template": row.template, "Service": row.service, "DNS": row.dns, "Token": shown});
+    let redacted = if row.token.is_empty() { "" } else { HIDDEN };
+    let content = json!({"Template": row.template, "Service": row.service, "DNS": row.dns, "Token": redacted});
     Item { handle: row.id, index: row.modify_index, uncompared: Some(row.token.into()), ..Item::new(&content) }
 }
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use hyper::StatusCode;
 use lictor_api_client::{
     client::{Agent, AgentResponse, ClientError},
+    keys::{self, Entry},
     query::Query,
 };
 use lictor_base::error_phrases;
@@ -20,10 +21,9 @@ const WAIT: &str = "50s";
 /// Maximum size of a response: a million keys with 1 KiB each.
 const BODY_MAX_BYTES: usize = 2 << 30;
 
-/// One of the two registries.
+/// A client of either registry.
 #[derive(Clone, Debug)]
 pub struct Registry {
-    /// Which one it is.
     pub side: Side,
     agent: Agent,
 }
@@ -53,10 +53,7 @@ impl Registry {
     }
 
     /// The lowest release of Consul that its servers report; `None` if the token may see none.
-    ///
-    /// # Errors
-    /// The request fails.
-    pub async fn release(&self) -> anyhow::Result<Option<(u32, u32)>> {
+    pub async fn oldest_server_release(&self) -> anyhow::Result<Option<(u32, u32)>> {
         let servers: Option<Vec<Value>> = self.read(Query::new("/v1/catalog/service/consul")).await?;
         let versions = servers.iter().flatten().filter_map(|server| server["ServiceMeta"]["version"].as_str());
         Ok(versions.filter_map(lictor_base::consul_version::release).min())
@@ -70,7 +67,7 @@ impl Registry {
         Ok(self.rows_at(query).await?.1)
     }
 
-    /// The same, with the index of the response; 0 if it has none.
+    /// Like [`Registry::rows`], and also returns the index of the response; 0 if the header is absent.
     ///
     /// # Errors
     /// As [`Registry::rows`].
@@ -89,6 +86,11 @@ impl Registry {
         let query = query.pair("consistent", "");
         let answer = self.find(query.as_str()).await?;
         if answer.found { self.decode(query.as_str(), &answer.body).map(Some) } else { Ok(None) }
+    }
+
+    /// Reads a key that may not exist.
+    pub async fn key(&self, key: &str) -> anyhow::Result<Option<Entry>> {
+        Ok(self.read::<Vec<Entry>>(keys::path(key)).await?.and_then(|mut rows| rows.pop()))
     }
 
     /// Waits until the index of a path differs from `index`, and returns it. An index of 0 returns the current one.
@@ -116,7 +118,7 @@ impl Registry {
 
     /// Sends a PUT request.
     pub async fn put(&self, query: Query, body: &Value) -> Result<Bytes, ClientError> {
-        self.agent.put(query.as_str(), if body.is_null() { String::new() } else { body.to_string() }).await
+        self.send(hyper::Method::PUT, query, body).await
     }
 
     /// Sends a PUT request with a body that is not JSON.
@@ -124,7 +126,7 @@ impl Registry {
         self.agent.put(query.as_str(), body).await
     }
 
-    /// Sends a request with another method.
+    /// Sends a request with a JSON body, or without a body for `null`.
     pub async fn send(&self, method: hyper::Method, query: Query, body: &Value) -> Result<Bytes, ClientError> {
         self.agent.send(method, query.as_str(), if body.is_null() { String::new() } else { body.to_string() }).await
     }
@@ -175,7 +177,7 @@ pub struct Transaction {
 pub struct OperationError {
     /// The number of the operation, from 0.
     pub op_index: usize,
-    /// The reason.
+    /// The reason for the failure.
     pub what: String,
 }
 

@@ -4,6 +4,7 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use lictor_base::time::Time;
+use lictor_terminal::warning::warn_line;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
@@ -19,30 +20,30 @@ use super::{
     fence::{Fence, Replaced},
     follow::{Follower, Shared},
     node::{self, State},
-    progress::{Progress, say},
+    progress::Progress,
     registry::Registry,
     side::{Pair, Side},
 };
 use crate::memory::{directory::Directory, lineage};
 
 /// How often the state is compared with the reported one.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How often the state is reported if it stays the same.
 pub const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// Time limit for the last report.
-const STOP_LIMIT: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts a loop for each kind of object.
-struct Start<'a> {
+struct Spawner<'a> {
     directory: &'a Directory,
     shared: Shared,
     tasks: JoinSet<anyhow::Result<std::convert::Infallible>>,
 }
 
-impl Visitor for Start<'_> {
+impl Visitor for Spawner<'_> {
     fn visit<D: Domain>(&mut self, domain: D) -> anyhow::Result<()> {
         let journal = self.directory.journal(D::NAME)?;
-        self.shared.progress.begins(D::NAME);
+        self.shared.progress.start_first_copy(D::NAME);
         self.tasks.spawn(Follower::new(domain, self.shared.clone(), journal).run());
         Ok(())
     }
@@ -57,12 +58,14 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
     let targets = if flags.both { &Side::BOTH[..] } else { &[Side::Lictor] };
     let directory = Directory::open(flags.state_dir.as_deref())?;
     connect(&registries, targets).await?;
+
     let fence = Arc::new(Fence::new(directory.id.clone()));
     let has_foreign_fence = !fence.is_own(&registries.lictor).await?;
     if has_foreign_fence {
-        // Another mirror has written since, or this cluster is new or restored. What is remembered is outdated.
+        // Another mirror has written since, or this cluster is new or restored. The journals are outdated.
         directory.forget()?;
     }
+
     let progress = Arc::new(Progress::default());
     let interruptions = watch::Sender::new(());
     let shared = Shared {
@@ -73,41 +76,43 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
         progress: progress.clone(),
         interruptions: interruptions.subscribe(),
     };
-    let mut ends = signal(SignalKind::interrupt())?;
+    let mut interrupted = signal(SignalKind::interrupt())?;
     let mut terminated = signal(SignalKind::terminate())?;
-    let mut start = Start { directory: &directory, shared, tasks: JoinSet::new() };
-    domains::each(&registries, fence.clone(), targets, &mut start).await?;
+    let mut spawner = Spawner { directory: &directory, shared, tasks: JoinSet::new() };
+    domains::each(&registries, fence.clone(), targets, &mut spawner).await?;
+
     let state = || State {
         from: registries.consul.url(),
         both_ways: flags.both,
         lag: progress.lag(),
         reported_ms: Time::now().0,
-        // This comes first: what is read afterwards is at least as complete.
+        // This comes first: the fields read afterwards are at least as complete.
         comparison: progress.comparison(),
         problems: progress.problems(),
         remaining: progress.remaining(),
     };
     tokio::select! {
-        Some(ended) = start.tasks.join_next() => match ended.context("a loop of the mirror has failed")? {
+        Some(joined) = spawner.tasks.join_next() => match joined.context("a loop of the mirror has failed")? {
             Err(error) => return Err(error),
             Ok(never) => match never {},
         },
         replaced = report(&registries, &fence, &state) => return Err(replaced.into()),
         never = lineage::watch(&registries, &interruptions) => match never {},
-        _ = ends.recv() => {}
+        _ = interrupted.recv() => {}
         _ = terminated.recv() => {}
     }
-    start.tasks.shutdown().await;
+
+    spawner.tasks.shutdown().await;
     let stopped = State { problems: vec!["the mirror was stopped".into()], ..state() };
-    if !matches!(timeout(STOP_LIMIT, node::publish(&registries.lictor, &stopped)).await, Ok(Ok(()))) {
-        say("the end of the mirror could not be reported");
+    if !matches!(timeout(STOP_TIMEOUT, node::publish(&registries.lictor, &stopped)).await, Ok(Ok(()))) {
+        warn_line("the end of the mirror could not be reported");
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Reports the state when it changes, and from time to time. Ends if another mirror has replaced this one.
 async fn report(registries: &Pair<Registry>, fence: &Fence, state: &impl Fn() -> State) -> Replaced {
-    let mut ticks = interval(LOOK_EVERY);
+    let mut ticks = interval(POLL_EVERY);
     let mut reported: Option<(Instant, State)> = None;
     loop {
         ticks.tick().await;
@@ -115,6 +120,7 @@ async fn report(registries: &Pair<Registry>, fence: &Fence, state: &impl Fn() ->
         let is_due = reported
             .as_ref()
             .is_none_or(|(at, reported)| at.elapsed() >= REPORT_EVERY || !reported.has_findings_of(&state));
+
         // The loops report the failures of the registry.
         if is_due
             && fence.is_claimed(&registries.lictor)

@@ -7,7 +7,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-/// One of the two registries.
+/// Identifies a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Side {
     /// The registry that `-from` names.
@@ -40,9 +40,7 @@ impl fmt::Display for Side {
 /// A value for each side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pair<T> {
-    /// The value for Consul.
     pub consul: T,
-    /// The value for Lictor.
     pub lictor: T,
 }
 

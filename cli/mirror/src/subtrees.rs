@@ -12,7 +12,7 @@ use lictor_api_client::{keys::Entry, query::Query};
 use super::{
     fence::OWN_KEYS,
     item::{Item, Items},
-    objects::REQUESTS_AT_ONCE,
+    objects::CONCURRENT_REQUESTS,
     registry::Registry,
 };
 
@@ -35,7 +35,7 @@ struct Subtree<'a> {
     names: &'a [String],
 }
 
-/// Reads all keys. `former` are the items that were read together with `indexes`, or none.
+/// Reads all keys. `former` has the items of the read that set `indexes`, or is empty.
 pub async fn read(
     registry: &Registry,
     mut former: Items,
@@ -49,13 +49,16 @@ pub async fn read(
         let rows = rows.into_iter().filter(|row| !row.key.starts_with(OWN_KEYS));
         return rows.map(|row| item(&row).map(|item| (row.key, item))).collect();
     }
+
     let mut names: Vec<String> = registry.rows(all.pair("keys", "")).await?;
     names.retain(|name| !name.starts_with(OWN_KEYS));
     let mut subtrees = Vec::new();
     divide(&names, 0, DIVIDED_MIN.max(names.len() / SUBTREES), &mut subtrees);
+
     let known = |subtree: &Subtree<'_>| indexes.get(subtree.prefix).filter(|_| subtree.has_names_of(&former)).copied();
     let reads: Vec<_> = subtrees.iter().map(|subtree| subtree.read(registry, known(subtree))).collect();
-    let reads: Vec<_> = stream::iter(reads).buffered(REQUESTS_AT_ONCE).try_collect().await?;
+    let reads: Vec<_> = stream::iter(reads).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+
     indexes.clear();
     for (subtree, (index, rows)) in subtrees.iter().zip(reads) {
         if !subtree.is_key {
@@ -68,6 +71,7 @@ pub async fn read(
             }
         }
     }
+
     // A subtree can also have keys from after the list of names. They are left to the next pass, which has all earlier
     // changes of the other subtrees, too.
     let mut names = names.iter().peekable();
@@ -111,6 +115,7 @@ fn divide<'a>(names: &'a [String], length: usize, max: usize, subtrees: &mut Vec
         let parts = names.chunk_by(|a, b| prefix_after(a, common) == prefix_after(b, common));
         parts.map(|part| (prefix_after(&part[0], common), part))
     };
+
     if names.len() <= max || !parts().all(|(prefix, _)| is_unambiguous(prefix)) {
         subtrees.push(Subtree { prefix: &first[..length], is_key: false, names });
         return;

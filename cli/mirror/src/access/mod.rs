@@ -54,10 +54,6 @@ fn with_links(mut fields: Map<String, Value>) -> Map<String, Value> {
     fields
 }
 
-fn text<'a>(row: &'a Map<String, Value>, name: &str) -> &'a str {
-    row.get(name).and_then(Value::as_str).unwrap_or_default()
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;

@@ -4,11 +4,10 @@ use hyper::Method;
 use lictor_api_client::query::Query;
 use serde_json::{Map, Value, json};
 
-use super::text;
 use crate::{
     details::Details,
     domain::{Batch, Domain, Outcome},
-    item::{Item, Items, index_of},
+    item::{Item, Items, index_of, text},
     memory::lineage::Lineages,
     objects::Endpoint,
     registry::Registry,

@@ -4,10 +4,10 @@ use hyper::Method;
 use lictor_api_client::query::Query;
 use serde_json::{Map, Value};
 
-use super::{grants, text, with_links};
+use super::{grants, with_links};
 use crate::{
     domain::{Batch, Domain, Outcome},
-    item::{Item, Items, index_of},
+    item::{Item, Items, index_of, text},
     objects::Endpoint,
     registry::Registry,
 };

@@ -1,8 +1,8 @@
 //! Tokens with their secrets, by accessor ID.
 //!
-//! Not mirrored: tokens of logins, which only the registry of the login can create, and tokens of the ACL system from before
-//! Consul 1.4. If both registries have a token with the same secret but another accessor ID, such as the one that their
-//! configuration files name, each keeps its own. A token from a backup of Lictor may have no readable secret. The
+//! Not mirrored: tokens of logins, which only the registry of the login can create, and tokens of the ACL system from
+//! before Consul 1.4. If both registries have a token with the same secret but another accessor ID, such as the token
+//! in their configuration files, each keeps its own. A token from a backup of Lictor may have no readable secret. The
 //! mirror then learns of the other token when the registry refuses to create it.
 
 use std::collections::{HashMap, HashSet};
@@ -10,14 +10,14 @@ use std::collections::{HashMap, HashSet};
 use hyper::Method;
 use lictor_api_client::query::Query;
 use lictor_base::error_phrases::SECRET_IN_USE;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
-use super::{grants, text, with_links};
+use super::{grants, with_links};
 use crate::{
     details::Details,
     domain::{Batch, Domain, Equivalence, Outcome, Rules},
-    item::{Item, Items, index_of},
+    item::{Item, Items, index_of, text},
     memory::lineage::Lineages,
     merge::Rule,
     objects::{Endpoint, HIDDEN},
@@ -33,17 +33,11 @@ pub struct Tokens {
     duplicates: Mutex<HashSet<String>>,
 }
 
-impl Tokens {
-    fn duplicates(&self) -> MutexGuard<'_, HashSet<String>> {
-        self.duplicates.lock()
-    }
-}
-
 const ENDPOINT: Endpoint = Endpoint { path: "/v1/acl/token", create: Method::PUT, body };
 
 impl Domain for Tokens {
     const NAME: &'static str = "tokens";
-    const HAS_OWN: bool = true;
+    const HAS_BUILT_IN_ITEMS: bool = true;
     const WATCHED: &'static str = "/v1/acl/tokens";
 
     async fn read(&self, registry: &Registry) -> anyhow::Result<Items> {
@@ -53,12 +47,12 @@ impl Domain for Tokens {
         Ok(rows.iter().map(|row| (text(row, "AccessorID").to_owned(), item(row))).collect())
     }
 
-    fn rules<'a>(&'a self, seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
+    fn rules<'a>(&'a self, seen: &'a Pair<Items>, default_rule: Rule) -> Rules<'a> {
         let accessors = Pair::each(|side| accessors(&seen[side]));
-        let duplicates = if has_unreadable_secret(seen) { self.duplicates().clone() } else { HashSet::new() };
+        let duplicates = if has_unreadable_secret(seen) { self.duplicates.lock().clone() } else { HashSet::new() };
         Box::new(move |name, _| {
             let is_duplicate = duplicates.contains(name) || has_other_accessor(&accessors, seen, name);
-            if is_duplicate { Rule::Leave } else { usual }
+            if is_duplicate { Rule::Leave } else { default_rule }
         })
     }
 
@@ -69,7 +63,7 @@ impl Domain for Tokens {
 
     async fn restart(&self, _registries: &Pair<Registry>, _lineages: &Lineages) -> anyhow::Result<()> {
         self.details.clear();
-        self.duplicates().clear();
+        self.duplicates.lock().clear();
         Ok(())
     }
 
@@ -77,7 +71,7 @@ impl Domain for Tokens {
         let outcome = ENDPOINT.write(batch).await?;
         if let (Side::Lictor, Outcome::Written(refusals)) = (batch.to, &outcome) {
             let in_use = refusals.iter().filter(|it| it.reason.as_ref().is_some_and(|text| SECRET_IN_USE.is_in(text)));
-            self.duplicates().extend(in_use.map(|refusal| refusal.name.clone()));
+            self.duplicates.lock().extend(in_use.map(|refusal| refusal.name.clone()));
         }
         Ok(outcome)
     }
@@ -106,7 +100,7 @@ fn has_other_accessor(accessors: &Pair<HashMap<&str, &str>>, seen: &Pair<Items>,
     owners.consul.zip(owners.lictor).is_some_and(|(consul, lictor)| consul != lictor)
 }
 
-/// Whether Lictor has a token of its own whose secret it does not return.
+/// Whether Lictor hides the secret of a token that Consul does not have.
 fn has_unreadable_secret(seen: &Pair<Items>) -> bool {
     seen.lictor.iter().any(|(name, item)| matches!(secret(item), "" | HIDDEN) && !seen.consul.contains_key(name))
 }

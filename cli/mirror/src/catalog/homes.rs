@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context;
 use lictor_api_client::{members::Member, query::Query};
+use lictor_terminal::warning::warn_line;
 use serde_json::{Value, json};
 
 use super::{MEMBER_CHECK, member_check, node_of};
 use crate::{
     item::Items,
     merge::Rule,
-    progress::say,
     registry::Registry,
     side::{Pair, Side},
 };
@@ -44,9 +44,9 @@ pub(super) fn members(seen: &Pair<Items>, node: &str) -> Pair<Membership> {
 }
 
 /// The rule for everything on a node.
-pub(super) fn rule(members: Pair<Membership>, usual: Rule, targets: &[Side]) -> Rule {
+pub(super) fn rule(members: Pair<Membership>, default_rule: Rule, targets: &[Side]) -> Rule {
     let home = match (members.consul, members.lictor) {
-        (Membership::Absent, Membership::Absent) => return usual,
+        (Membership::Absent, Membership::Absent) => return default_rule,
         (_, Membership::Absent) => Side::Consul,
         (Membership::Absent, _) => Side::Lictor,
         // Both agents run, or one registry has not removed its member yet.
@@ -60,14 +60,20 @@ pub(super) fn rule(members: Pair<Membership>, usual: Rule, targets: &[Side]) -> 
 ///
 /// # Errors
 /// A registry is unavailable.
-pub(super) async fn make_way(registries: &Pair<Registry>, seen: &Pair<Items>, targets: &[Side]) -> anyhow::Result<()> {
+pub(super) async fn remove_former_members(
+    registries: &Pair<Registry>,
+    seen: &Pair<Items>,
+    targets: &[Side],
+) -> anyhow::Result<()> {
     for target in targets.iter().map(|side| &registries[*side]) {
         let home = target.side.other();
         let nodes: BTreeSet<&str> = seen[home].keys().map(|name| node_of(name)).collect();
-        let moved: Vec<&str> = nodes.into_iter().filter(|node| is_in_the_way(seen, node, target.side)).collect();
+        let moved: Vec<&str> =
+            nodes.into_iter().filter(|node| may_have_stale_member(seen, node, target.side)).collect();
         if moved.is_empty() {
             continue;
         }
+
         let members = target.read::<Vec<Member>>(Query::new("/v1/agent/members")).await?.unwrap_or_default();
         let members: BTreeMap<&str, &Member> = members.iter().map(|member| (member.name.as_str(), member)).collect();
         for node in moved {
@@ -83,7 +89,7 @@ pub(super) async fn make_way(registries: &Pair<Registry>, seen: &Pair<Items>, ta
                 None => continue,
             };
             if let Err(error) = removed.with_context(|| format!("{}: cannot remove the member {name}", target.side)) {
-                say(&format!("{error:#}"));
+                warn_line(&format!("{error:#}"));
             }
         }
     }
@@ -91,7 +97,7 @@ pub(super) async fn make_way(registries: &Pair<Registry>, seen: &Pair<Items>, ta
 }
 
 /// Whether the agent of a node is alive at home, and the other registry has it as a failed member, or not at all.
-fn is_in_the_way(seen: &Pair<Items>, node: &str, other: Side) -> bool {
+fn may_have_stale_member(seen: &Pair<Items>, node: &str, other: Side) -> bool {
     let members = members(seen, node);
     let is_new = members[other] == Membership::Absent && !seen[other].contains_key(node);
     members[other.other()] == Membership::Alive && (is_new || members[other] == Membership::Failed)
@@ -104,11 +110,11 @@ mod tests {
     #[test]
     fn a_node_is_copied_from_its_home() {
         use Membership::{Absent, Alive, Failed};
-        let usual = Rule::BothWays;
+        let default_rule = Rule::BothWays;
         let consul = Rule::From(Side::Consul);
         let lictor = Rule::From(Side::Lictor);
         for (in_consul, here, both, one_way) in [
-            (Absent, Absent, usual, usual),
+            (Absent, Absent, default_rule, default_rule),
             (Alive, Absent, consul, consul),
             (Failed, Absent, consul, consul),
             (Absent, Alive, lictor, Rule::Leave),
@@ -116,8 +122,8 @@ mod tests {
             (Failed, Alive, Rule::Leave, Rule::Leave),
         ] {
             let members = Pair { consul: in_consul, lictor: here };
-            assert_eq!(rule(members, usual, &Side::BOTH), both, "{members:?}");
-            assert_eq!(rule(members, usual, &[Side::Lictor]), one_way, "{members:?}");
+            assert_eq!(rule(members, default_rule, &Side::BOTH), both, "{members:?}");
+            assert_eq!(rule(members, default_rule, &[Side::Lictor]), one_way, "{members:?}");
         }
     }
 }

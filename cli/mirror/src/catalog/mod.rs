@@ -12,14 +12,14 @@ mod restored;
 
 use lictor_api_client::query::Query;
 use lictor_registry::model::Drain;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use self::{homes::Membership, restored::Unconfirmed};
 use super::{
-    domain::{Batch, Domain, Outcome, Rules, Standing},
-    item::{Item, Items, index_of},
+    domain::{Batch, Domain, Outcome, Ownership, Rules},
+    item::{Item, Items, index_of, text},
     merge::Rule,
     node::{self, NODE, Remaining},
     registry::Registry,
@@ -69,10 +69,6 @@ impl Catalog {
     pub fn new(targets: &'static [Side]) -> Self {
         Self { targets, unconfirmed: Mutex::default(), release: Mutex::default() }
     }
-
-    fn unconfirmed(&self) -> MutexGuard<'_, Unconfirmed> {
-        self.unconfirmed.lock()
-    }
 }
 
 /// A row of `/v1/internal/ui/nodes`.
@@ -93,8 +89,8 @@ impl Domain for Catalog {
     /// The filter matches no node: only the index matters.
     const WATCHED: &'static str = "/v1/internal/ui/nodes?filter=Node%3D%3D%22%22";
 
-    async fn adapt(&self, registries: &Pair<Registry>) -> anyhow::Result<()> {
-        let release = registries.consul.release().await?;
+    async fn detect_features(&self, registries: &Pair<Registry>) -> anyhow::Result<()> {
+        let release = registries.consul.oldest_server_release().await?;
         *self.release.lock() = release.unwrap_or_default();
         Ok(())
     }
@@ -105,22 +101,22 @@ impl Domain for Catalog {
         Ok(rows.into_iter().filter(|row| row.node != NODE).flat_map(|row| items(row, release)).collect())
     }
 
-    fn rules<'a>(&'a self, seen: &'a Pair<Items>, usual: Rule) -> Rules<'a> {
-        let unconfirmed = self.unconfirmed().nodes.clone();
+    fn rules<'a>(&'a self, seen: &'a Pair<Items>, default_rule: Rule) -> Rules<'a> {
+        let unconfirmed = self.unconfirmed.lock().nodes.clone();
         Box::new(move |name, _| match node_of(name) {
             node if unconfirmed.contains(node) => Rule::Leave,
-            node => homes::rule(homes::members(seen, node), usual, self.targets),
+            node => homes::rule(homes::members(seen, node), default_rule, self.targets),
         })
     }
 
-    fn standing(&self, seen: &Pair<Items>, side: Side, name: &str) -> Standing {
+    fn ownership(&self, seen: &Pair<Items>, side: Side, name: &str) -> Ownership {
         let members = homes::members(seen, node_of(name));
         let check = member_check(node_of(name));
         match (members[side], members[side.other()]) {
-            (Membership::Alive | Membership::Failed, _) if name == check => Standing::Maintained,
-            (Membership::Absent, _) if seen[side].contains_key(&check) => Standing::Copy,
-            (_, Membership::Alive) | (Membership::Absent, Membership::Failed) => Standing::Copy,
-            _ => Standing::Own,
+            (Membership::Alive | Membership::Failed, _) if name == check => Ownership::Maintained,
+            (Membership::Absent, _) if seen[side].contains_key(&check) => Ownership::Copy,
+            (_, Membership::Alive) | (Membership::Absent, Membership::Failed) => Ownership::Copy,
+            _ => Ownership::Own,
         }
     }
 
@@ -132,15 +128,15 @@ impl Domain for Catalog {
     }
 
     async fn restart(&self, registries: &Pair<Registry>, lineages: &Lineages) -> anyhow::Result<()> {
-        self.unconfirmed().below = lineages.lictor.as_ref().map_or(0, lineage::last_interruption);
+        self.unconfirmed.lock().last_interruption = lineages.lictor.as_ref().map_or(0, lineage::last_interruption);
         node::check_view(&registries.lictor, Self::NAME).await
     }
 
-    async fn arrange(&self, registries: &Pair<Registry>, seen: &Pair<Items>) -> anyhow::Result<()> {
-        let below = self.unconfirmed().below;
-        let nodes = restored::take_over(&registries.lictor, seen, below, self.targets).await?;
-        self.unconfirmed().nodes = nodes;
-        homes::make_way(registries, seen, self.targets).await
+    async fn prepare_writes(&self, registries: &Pair<Registry>, seen: &Pair<Items>) -> anyhow::Result<()> {
+        let last_interruption = self.unconfirmed.lock().last_interruption;
+        let nodes = restored::reconcile_members(&registries.lictor, seen, last_interruption, self.targets).await?;
+        self.unconfirmed.lock().nodes = nodes;
+        homes::remove_former_members(registries, seen, self.targets).await
     }
 
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
@@ -164,15 +160,18 @@ fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
     if is_server && services.len() == 1 {
         return Vec::new();
     }
+
     let name = escaped(&row.node);
     let has_member_check = checks.iter().any(|check| text(check, "CheckID") == MEMBER_CHECK);
     // The row has no index of the node itself.
     let index = services.iter().chain(&checks).map(index_of).max().unwrap_or_default();
+
     let services = services.iter().filter(|service| text(service, "ID") != SERVER_SERVICE);
     let services = services.map(|service| {
         let item = Item { index: index_of(service), ..service_item(service, release) };
         (format!("{name}/service/{}", text(service, "ID")), item)
     });
+
     let checks = checks.iter().filter(|check| text(check, "ServiceID") != SERVER_SERVICE);
     // A drain stays in Lictor, whose servers keep its check.
     let checks = checks.filter(|check| text(check, "CheckID") != Drain::check_id(text(check, "ServiceID")).as_str());
@@ -189,13 +188,14 @@ fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
             Item { handle: handle.into(), index: index_of(check), ..check_item(check) },
         ))
     });
+
     let locality = row.locality.filter(|_| release >= LOCALITY_SINCE);
     let node = json!({"Address": row.address, "TaggedAddresses": row.tagged_addresses, "Meta": row.meta, "Locality": locality});
     std::iter::once((name.clone(), Item { index, ..Item::new(&node) })).chain(services).chain(checks).collect()
 }
 
 fn service_item(service: &Map<String, Value>, release: (u32, u32)) -> Item {
-    let mut content = only(service, &SERVICE_FIELDS);
+    let mut content = select_fields(service, &SERVICE_FIELDS);
     if let Some(weights) = service.get("RegisteredWeights") {
         content["Weights"] = weights.clone();
     }
@@ -211,9 +211,9 @@ fn service_item(service: &Map<String, Value>, release: (u32, u32)) -> Item {
 }
 
 fn check_item(check: &Map<String, Value>) -> Item {
-    let mut content = only(check, &CHECK_FIELDS);
+    let mut content = select_fields(check, &CHECK_FIELDS);
     if let Some(Value::Object(definition)) = check.get("Definition") {
-        let mut definition = only(definition, &DEFINITION_FIELDS);
+        let mut definition = select_fields(definition, &DEFINITION_FIELDS);
         if let Some(fields) = definition.as_object_mut() {
             fields.retain(|_, value| value != "0s");
         }
@@ -222,12 +222,8 @@ fn check_item(check: &Map<String, Value>) -> Item {
     Item::new(&content)
 }
 
-fn only(fields: &Map<String, Value>, names: &[&str]) -> Value {
+fn select_fields(fields: &Map<String, Value>, names: &[&str]) -> Value {
     names.iter().filter_map(|name| Some(((*name).to_owned(), fields.get(*name)?.clone()))).collect()
-}
-
-fn text<'a>(fields: &'a Map<String, Value>, name: &str) -> &'a str {
-    fields.get(name).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// A node's name as the first part of an item's name.
@@ -273,7 +269,10 @@ mod tests {
             let row = json!({"Node": "a/b", "Address": "10.0.0.1", "Services": services, "Checks": checks});
             assert_eq!(names(row.clone()), expected, "{row}");
         }
-        assert_eq!(Item::new(&only(web.as_object().unwrap(), &SERVICE_FIELDS)).content, r#"{"Service":"web"}"#);
+        assert_eq!(
+            Item::new(&select_fields(web.as_object().unwrap(), &SERVICE_FIELDS)).content,
+            r#"{"Service":"web"}"#
+        );
     }
 
     #[test]

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The number of nodes that are written at the same time.
-const NODES_AT_ONCE: usize = 64;
+const CONCURRENT_NODES: usize = 64;
 
 /// Writes the changes of a batch. Returns the refused ones.
 ///
@@ -27,7 +27,7 @@ pub(super) async fn write(batch: &Batch<'_>) -> anyhow::Result<Vec<UnwrittenItem
         by_node.entry(node_of(change.name)).or_default().push(*change);
     }
     let nodes: Vec<_> = by_node.into_iter().map(|(node, changes)| write_node(batch, node, changes)).collect();
-    let refused: Vec<Vec<UnwrittenItem>> = stream::iter(nodes).buffer_unordered(NODES_AT_ONCE).try_collect().await?;
+    let refused: Vec<Vec<UnwrittenItem>> = stream::iter(nodes).buffer_unordered(CONCURRENT_NODES).try_collect().await?;
     Ok(refused.into_iter().flatten().collect())
 }
 
@@ -35,7 +35,7 @@ async fn write_node(batch: &Batch<'_>, node: &str, changes: Vec<Change<'_>>) -> 
     let mut refused = Vec::new();
     for request in requests(batch, node, &changes) {
         let reason = match request.write {
-            Write::Later => None,
+            Write::Postponed => None,
             Write::RemoveNode => match remove_node(batch.target(), &unescaped(node)).await? {
                 None => continue,
                 reason => reason,
@@ -62,6 +62,7 @@ async fn remove_node(target: &Registry, name: &str) -> anyhow::Result<Option<Str
     if checks.iter().flatten().any(|check| check["CheckID"] == MEMBER_CHECK) {
         return Ok(Some("an agent has joined with the name of this node".into()));
     }
+
     let node = json!({"Node": name, "ModifyIndex": index});
     let removed = target.transact(&[json!({"Node": {"Verb": "delete-cas", "Node": node}})]).await?;
     Ok(removed.errors.and_then(|errors| errors.into_iter().next()).map(|error| error.what))
@@ -81,7 +82,7 @@ enum Write {
     /// Remove the node with everything on it.
     RemoveNode,
     /// The items cannot be written now.
-    Later,
+    Postponed,
 }
 
 const REGISTER: &str = "/v1/catalog/register";
@@ -89,8 +90,9 @@ const DEREGISTER: &str = "/v1/catalog/deregister";
 
 /// The requests for the changes of one node, in order.
 fn requests(batch: &Batch<'_>, node: &str, changes: &[Change<'_>]) -> Vec<Request> {
-    let (put, gone): (Vec<Change<'_>>, Vec<Change<'_>>) = changes.iter().partition(|change| change.wanted.is_some());
-    let mut requests = deregistrations(batch, node, &gone);
+    let (put, deleted): (Vec<Change<'_>>, Vec<Change<'_>>) = changes.iter().partition(|change| change.wanted.is_some());
+    let mut requests = deregistrations(batch, node, &deleted);
+
     let home = &batch.seen[batch.to.other()];
     let Some(row) = home.get(node) else { return requests };
     let mut fields = row.fields();
@@ -103,19 +105,21 @@ fn requests(batch: &Batch<'_>, node: &str, changes: &[Change<'_>]) -> Vec<Reques
     if let Some(locality) = fields.remove("Locality") {
         base["Locality"] = locality;
     }
+
     let (mut checks, others): (Vec<Change<'_>>, Vec<Change<'_>>) =
-        put.into_iter().partition(|change| kind_of(change.name).0 == "check");
+        put.into_iter().partition(|change| kind_and_id(change.name).0 == "check");
     for change in others {
-        let (kind, id) = kind_of(change.name);
-        let with: Vec<Change<'_>> = checks.extract_if(.., |check| service_of(check) == id).collect();
+        let (kind, id) = kind_and_id(change.name);
+        let own_checks: Vec<Change<'_>> = checks.extract_if(.., |check| service_of(check) == id).collect();
         let mut body = base.clone();
-        body["Checks"] = with.iter().map(|change| check(change, batch.to)).collect();
+        body["Checks"] = own_checks.iter().map(|change| check(change, batch.to)).collect();
         if kind == "service" {
             body["SkipNodeUpdate"] = true.into();
             body["Service"] = service(&change, id);
         }
-        requests.push(Request::new(Write::Put(REGISTER, body), std::iter::once(change).chain(with)));
+        requests.push(Request::new(Write::Put(REGISTER, body), std::iter::once(change).chain(own_checks)));
     }
+
     if !checks.is_empty() {
         let mut body = base;
         body["SkipNodeUpdate"] = true.into();
@@ -125,28 +129,29 @@ fn requests(batch: &Batch<'_>, node: &str, changes: &[Change<'_>]) -> Vec<Reques
     requests
 }
 
-fn deregistrations(batch: &Batch<'_>, node: &str, gone: &[Change<'_>]) -> Vec<Request> {
+fn deregistrations(batch: &Batch<'_>, node: &str, deleted: &[Change<'_>]) -> Vec<Request> {
     let name = unescaped(node);
-    let node_is_gone = gone.iter().any(|change| change.name == node);
-    if node_is_gone {
+    let deletes_node = deleted.iter().any(|change| change.name == node);
+    if deletes_node {
         let prefix = format!("{node}/");
         let present = batch.seen[batch.to].range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
-        let remaining = present.filter(|(name, _)| !gone.iter().any(|change| change.name == *name)).count();
+        let remaining = present.filter(|(name, _)| !deleted.iter().any(|change| change.name == *name)).count();
         if remaining == 0 {
-            return vec![Request::new(Write::RemoveNode, gone.iter().copied())];
+            return vec![Request::new(Write::RemoveNode, deleted.iter().copied())];
         }
     }
+
     let request = |change: &Change<'_>| {
-        let body = match kind_of(change.name) {
+        let body = match kind_and_id(change.name) {
             ("service", id) => json!({"Node": name, "ServiceID": id}),
             ("check", MEMBER_CHECK) => json!({"Node": name, "CheckID": MEMBER_COPY}),
             ("check", id) => json!({"Node": name, "CheckID": id}),
             // Other items are still registered on the node.
-            _ => return Request::new(Write::Later, [*change]),
+            _ => return Request::new(Write::Postponed, [*change]),
         };
         Request::new(Write::Put(DEREGISTER, body), [*change])
     };
-    gone.iter().map(request).collect()
+    deleted.iter().map(request).collect()
 }
 
 impl Request {
@@ -156,7 +161,7 @@ impl Request {
 }
 
 /// The kind and ID in an item's name; empty for a node.
-fn kind_of(name: &str) -> (&str, &str) {
+fn kind_and_id(name: &str) -> (&str, &str) {
     let rest = name.split_once('/').map_or("", |(_, rest)| rest);
     rest.split_once('/').unwrap_or_default()
 }
@@ -180,7 +185,7 @@ fn service(change: &Change<'_>, id: &str) -> Value {
 fn check(change: &Change<'_>, to: Side) -> Value {
     let mut fields = change.wanted.map(|item| item.fields()).unwrap_or_default();
     let is_copy = change.wanted.is_some_and(|item| item.handle.is_empty());
-    let id = match kind_of(change.name).1 {
+    let id = match kind_and_id(change.name).1 {
         // Consul has only a copy, so the host is a member that Lictor has lost with its data. The leader must watch it again:
         // otherwise a host that never returns would stay healthy in both registries.
         MEMBER_CHECK if is_copy && to == Side::Lictor => MEMBER_CHECK,

@@ -26,38 +26,41 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Unconfirmed {
     /// The index of Lictor's last election or restore. Later checks are the current leader's.
-    pub below: u64,
+    pub last_interruption: u64,
     /// The nodes according to the last pass.
     pub nodes: BTreeSet<String>,
 }
 
 /// Removes the restored checks of Consul's members. Returns the nodes that must not be copied in this pass.
-pub(super) async fn take_over(
+pub(super) async fn reconcile_members(
     lictor: &Registry,
     seen: &Pair<Items>,
-    below: u64,
+    last_interruption: u64,
     targets: &[Side],
 ) -> anyhow::Result<BTreeSet<String>> {
     let mut unconfirmed = BTreeSet::new();
-    let doubtful: Vec<&str> = nodes(&seen.lictor).filter(|node| is_doubtful(seen, node, targets)).collect();
-    if doubtful.is_empty() {
+    let candidates: Vec<&str> = nodes(&seen.lictor).filter(|node| needs_confirmation(seen, node, targets)).collect();
+    if candidates.is_empty() {
         return Ok(unconfirmed);
     }
+
     let pool = lictor.read::<Vec<Member>>(Query::new("/v1/agent/members")).await?.unwrap_or_default();
     let pool: HashMap<&str, bool> =
         pool.iter().map(|member| (member.name.as_str(), member.status() == "alive")).collect();
-    for node in doubtful {
+
+    for node in candidates {
         let name = unescaped(node);
         let members = members(seen, node);
-        let is_old = seen.lictor.get(&member_check(node)).is_some_and(|check| check.index < below);
+        let is_old = seen.lictor.get(&member_check(node)).is_some_and(|check| check.index < last_interruption);
         let is_alive = pool.get(name.as_str()).copied();
-        let is_wrong = is_old && is_alive.unwrap_or(false) != (members.lictor == Membership::Alive);
+        let contradicts_pool = is_old && is_alive.unwrap_or(false) != (members.lictor == Membership::Alive);
         // The leader marks a host as failed that has left Consul since the snapshot.
         let has_left = is_alive.is_none() && !seen.consul.contains_key(node);
-        if is_wrong || has_left {
+
+        if contradicts_pool || has_left {
             unconfirmed.insert(node.to_owned());
         }
-        if is_wrong && is_alive.is_none() && members.consul == Membership::Alive {
+        if contradicts_pool && is_alive.is_none() && members.consul == Membership::Alive {
             let check = json!({"Node": name, "CheckID": MEMBER_CHECK});
             let removed = lictor.put(Query::new("/v1/catalog/deregister"), &check).await;
             removed.with_context(|| format!("{}: cannot remove the restored member {name}", lictor.side))?;
@@ -67,7 +70,7 @@ pub(super) async fn take_over(
 }
 
 /// Whether the node is a member in Lictor's catalog, and that has an effect on what the mirror does next.
-fn is_doubtful(seen: &Pair<Items>, node: &str, targets: &[Side]) -> bool {
+fn needs_confirmation(seen: &Pair<Items>, node: &str, targets: &[Side]) -> bool {
     let members = members(seen, node);
     let check = member_check(node);
     let digests = Pair::each(|side| seen[side].get(&check).map(|check| check.digest));

@@ -45,9 +45,10 @@ impl Directory {
     /// # Errors
     /// It cannot be used, or another process uses it.
     pub fn open(flag: Option<&str>) -> anyhow::Result<Self> {
-        let path = place(flag, |name| env::var(name).ok())?;
+        let path = state_directory(flag, |name| env::var(name).ok())?;
         let failed = || format!("cannot use the directory {path:?} (-state-dir)");
         durable_files::open_directory(&path).with_context(failed)?;
+
         let lock = durable_files::create(&path.join(LOCK)).with_context(failed)?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -55,6 +56,7 @@ impl Directory {
             Err(TryLockError::Error(error)) => return Err(error).with_context(failed),
         }
         let lock = Lock(lock);
+
         let file = path.join(ID);
         let id = match fs::read_to_string(&file) {
             Ok(id) if !id.is_empty() => id,
@@ -89,7 +91,7 @@ impl Directory {
     }
 }
 
-fn place(flag: Option<&str>, environment: impl Fn(&str) -> Option<String>) -> anyhow::Result<PathBuf> {
+fn state_directory(flag: Option<&str>, environment: impl Fn(&str) -> Option<String>) -> anyhow::Result<PathBuf> {
     let variable = |name| environment(name).filter(|value| !value.is_empty());
     if let Some(path) = flag.map(str::to_owned).or_else(|| variable("STATE_DIRECTORY")) {
         return Ok(path.into());
@@ -114,9 +116,9 @@ mod tests {
         ] {
             let known = &variables[first..];
             let lookup = |name: &str| known.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
-            assert_eq!(place(flag, lookup).unwrap(), Path::new(expected));
+            assert_eq!(state_directory(flag, lookup).unwrap(), Path::new(expected));
         }
-        assert!(place(None, |_| None).is_err());
+        assert!(state_directory(None, |_| None).is_err());
     }
 
     #[test]

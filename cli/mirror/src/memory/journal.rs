@@ -2,7 +2,7 @@
 //!
 //! The file has one JSON value per line, and later lines replace earlier ones. Intended writes are synced before they
 //! are sent. Results are not: if they are lost, the intent remains, and [`crate::merge`] handles it. An incomplete last
-//! line is ignored. A position precedes the items that were observed up to it, so no part of the file describes a
+//! line is ignored. A position precedes the items observed up to it, so no part of the file describes a
 //! later state than its last position.
 
 use std::{
@@ -25,7 +25,7 @@ const SUPERFLUOUS_MAX: usize = 10_000;
 /// The IDs of a registry's servers. They identify the registry: a recreated one has other servers.
 pub type Servers = BTreeSet<String>;
 
-/// What is known about each item, by its name.
+/// The recorded state of each item, by its name.
 pub type Memories = HashMap<String, Memory>;
 
 /// Identifies the states of both registries that a journal describes.
@@ -34,7 +34,7 @@ pub struct Origins {
     /// The servers when they were last seen; empty before the first copy.
     #[serde(flatten)]
     pub servers: Pair<Servers>,
-    /// Journals of 0.1.0 have none.
+    /// Absent in journals of 0.1.0.
     #[serde(default)]
     pub positions: Positions,
 }
@@ -73,24 +73,31 @@ impl Journal {
         };
         let file = durable_files::options().append(true).create(true).open(path);
         let file = file.with_context(|| format!("cannot open {path:?}"))?;
-        let origins = Origins::default();
-        let items = Memories::new();
-        let mut journal =
-            Self { path: path.into(), file, origins, items, lines: 0, unwritten: Vec::new(), is_replaced: false };
-        let whole = text.rfind('\n').map_or(0, |end| end + 1);
-        for (number, line) in (1..).zip(text[..whole].lines()) {
+
+        let mut journal = Self {
+            path: path.into(),
+            file,
+            origins: Origins::default(),
+            items: Memories::new(),
+            lines: 0,
+            unwritten: Vec::new(),
+            is_replaced: false,
+        };
+
+        let complete_bytes = text.rfind('\n').map_or(0, |end| end + 1);
+        for (number, line) in (1..).zip(text[..complete_bytes].lines()) {
             match serde_json::from_str(line) {
-                Ok(line) => journal.take(line),
+                Ok(line) => journal.apply(line),
                 Err(error) => bail!("{path:?}, line {number}: {error}; remove the file to begin with a first copy"),
             }
         }
-        if whole < text.len() {
+        if complete_bytes < text.len() {
             journal.rewrite()?;
         }
         Ok(journal)
     }
 
-    fn take(&mut self, line: Line) {
+    fn apply(&mut self, line: Line) {
         self.lines += 1;
         match line {
             Line::Registries(origins) => {
@@ -108,7 +115,7 @@ impl Journal {
         if serde_json::to_writer(&mut self.unwritten, &line).is_ok() {
             self.unwritten.push(b'\n');
         }
-        self.take(line);
+        self.apply(line);
     }
 
     /// The states that the journal describes.
@@ -148,7 +155,7 @@ impl Journal {
         outdated.map(|(name, outdated)| (name.clone(), Memory::Outdated(outdated))).collect()
     }
 
-    /// What is known about an item.
+    /// The recorded state of an item. An unknown item counts as absent on both sides.
     pub fn memory(&self, name: &str) -> Memory {
         self.items.get(name).copied().unwrap_or_default()
     }
@@ -166,9 +173,6 @@ impl Journal {
     }
 
     /// Writes to the file. This survives the end of the process, but not a power loss.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn write(&mut self) -> anyhow::Result<()> {
         if self.is_replaced {
             self.unwritten.clear();
@@ -181,9 +185,6 @@ impl Journal {
     }
 
     /// Writes to the file, durably.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn sync(&mut self) -> anyhow::Result<()> {
         self.write()?;
         self.file.sync_data().with_context(|| format!("cannot sync {:?}", self.path))
@@ -200,6 +201,7 @@ impl Journal {
             }
             file.flush()
         };
+
         let failed = || format!("cannot rewrite {:?}", self.path);
         durable_files::replace_with(&self.path, write).with_context(failed)?;
         self.file = durable_files::options().append(true).open(&self.path).with_context(failed)?;

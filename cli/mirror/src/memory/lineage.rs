@@ -33,7 +33,7 @@ pub async fn read(registries: &Pair<Registry>) -> anyhow::Result<Lineages> {
     Ok(Pair { consul, lictor })
 }
 
-/// The current position. A server that was just upgraded has no epochs, and no lineage would continue its position.
+/// The current position. A newly upgraded server has no epochs, and no lineage would continue its position.
 pub fn position(lineage: &Lineage) -> Option<Position> {
     Some(lineage.position()).filter(|position| position.epoch.is_some())
 }
@@ -52,11 +52,16 @@ pub fn is_uninterrupted(earlier: Option<Position>, lineage: Option<&Lineage>) ->
     [earlier, extended].into_iter().all(|position| lineage.continuity(position) == Continuity::Continues)
 }
 
-/// How a lineage relates to a journal's position; `None` if nothing is known. A journal without a position is older than the
-/// upgrade that has begun the epochs, so it is older than every restore in them.
-pub fn continuity(known: Option<Position>, lineage: &Lineage) -> Option<Continuity> {
+/// How a lineage relates to a journal's position; `None` if nothing is known.
+///
+/// A journal without a position is older than the upgrade that has begun the epochs, so it is older than every restore
+/// in them. The exception is the journal of a first copy, which describes nothing that a restore could have changed.
+pub fn continuity(known: Option<Position>, lineage: &Lineage, is_first_copy: bool) -> Option<Continuity> {
+    if let Some(position) = known {
+        return Some(lineage.continuity(position));
+    }
     let is_restored = lineage.epochs.first().is_some_and(|first| first.start < lineage.restored);
-    known.map(|position| lineage.continuity(position)).or(is_restored.then_some(Continuity::Restored))
+    (is_restored && !is_first_copy).then_some(Continuity::Restored)
 }
 
 /// [`is_uninterrupted`] for both registries.
@@ -111,7 +116,7 @@ mod tests {
         for (later, expected, interruption) in [
             (lineage(&[1], 0, 20), true, 1),
             (lineage(&[1], 0, 90), true, 1),
-            // This continues the position, but may have lost what was read after it.
+            // This continues the position, but may have lost the rows read after it.
             (lineage(&[1, 30], 0, 90), false, 30),
             (lineage(&[1], 30, 90), false, 30),
             (lineage(&[1, 10], 5, 90), false, 10),
@@ -126,7 +131,8 @@ mod tests {
     #[test]
     fn a_restore_after_an_upgrade_is_noticed_without_a_position() {
         for (restored, expected) in [(0, None), (10, None), (30, Some(Continuity::Restored))] {
-            assert_eq!(continuity(None, &lineage(&[20], restored, 90)), expected, "{restored}");
+            assert_eq!(continuity(None, &lineage(&[20], restored, 90), false), expected, "{restored}");
+            assert_eq!(continuity(None, &lineage(&[20], restored, 90), true), None, "{restored}");
         }
     }
 

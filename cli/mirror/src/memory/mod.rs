@@ -1,4 +1,4 @@
-//! What both registries had last, and whether that still holds.
+//! Stores the last common content of both registries, and checks whether it is still valid.
 
 pub mod digest;
 pub mod directory;

@@ -14,14 +14,14 @@ use super::{
     lineage::{self, Lineages},
 };
 use crate::{
-    domain::{Domain, Standing},
+    domain::{Domain, Ownership},
     follow::Shared,
     item::{Items, Lock, join},
     merge::{Leftover, Memory, Outdated},
     side::{Pair, Side},
 };
 
-/// What a pass has read.
+/// The inputs for checking a journal against the reads of a pass.
 pub struct Review<'a, D> {
     /// The kind of object.
     pub domain: &'a D,
@@ -35,7 +35,7 @@ pub struct Review<'a, D> {
     pub is_start: bool,
 }
 
-/// How a registry relates to the one that the journal describes.
+/// How a registry relates to the registry in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Relation {
     /// It is the same, as far as the mirror can know.
@@ -47,7 +47,7 @@ enum Relation {
 }
 
 impl<D: Domain> Review<'_, D> {
-    /// Records the current positions. Returns true if the journal was begun anew.
+    /// Records the current positions. Returns true if the journal was replaced.
     ///
     /// `deletes` is whether the pass is about to delete items. The servers are compared only then, or if the positions
     /// give a reason.
@@ -56,20 +56,20 @@ impl<D: Domain> Review<'_, D> {
     /// A request fails, or the journal cannot be written.
     pub async fn run(&self, journal: &mut Journal, deletes: bool) -> anyhow::Result<bool> {
         let known = journal.origins().clone();
-        let is_first = known.servers.consul.is_empty() || (self.is_start && self.shared.has_foreign_fence);
-        let continuity = Pair::each(|side| {
-            // A new journal describes nothing that a restore could have changed.
-            let position = known.positions[side];
-            lineage::continuity(position, self.lineages[side].as_ref()?).filter(|_| position.is_some() || !is_first)
-        });
+        let is_first_copy = known.servers.consul.is_empty() || (self.is_start && self.shared.has_foreign_fence);
+        let continuity =
+            Pair::each(|side| lineage::continuity(known.positions[side], self.lineages[side].as_ref()?, is_first_copy));
         let current = lineage::positions(self.lineages);
-        let is_doubtful = |side| continuity[side].map_or(current[side].is_some(), |it| it != Continuity::Continues);
+
+        let may_be_recreated =
+            |side| continuity[side].map_or(current[side].is_some(), |it| it != Continuity::Continues);
         let mut servers = known.servers.clone();
-        if is_first || deletes || Side::BOTH.into_iter().any(is_doubtful) {
+        if is_first_copy || deletes || Side::BOTH.into_iter().any(may_be_recreated) {
             let registries = &self.shared.registries;
             (servers.consul, servers.lictor) =
                 tokio::try_join!(registries.consul.servers(), registries.lictor.servers())?;
         }
+
         let relations = Pair::each(|side| match continuity[side] {
             Some(Continuity::Continues) => Relation::Same,
             _ if !known.servers[side].is_empty() && known.servers[side].is_disjoint(&servers[side]) => {
@@ -78,38 +78,42 @@ impl<D: Domain> Review<'_, D> {
             Some(continuity) => Relation::Discontinued(continuity),
             None => Relation::Same,
         });
+
         // During an upgrade, only some agents report the lineage.
         let keeps_position = |side| self.lineages[side].is_none() && relations[side] == Relation::Same;
         let positions = Pair::each(|side| if keeps_position(side) { known.positions[side] } else { current[side] });
         let origins = Origins { servers, positions };
-        if !is_first && relations == Pair::each(|_| Relation::Same) {
+
+        if !is_first_copy && relations == Pair::each(|_| Relation::Same) {
             journal.set_origins(origins);
             return Ok(false);
         }
-        journal.replace(origins, self.memories(journal, relations, is_first))?;
-        self.shared.progress.begins(D::NAME);
+        journal.replace(origins, self.memories(journal, relations, is_first_copy))?;
+        self.shared.progress.start_first_copy(D::NAME);
         Side::BOTH.into_iter().for_each(|side| self.announce(side, relations[side], &journal.origins().servers[side]));
         Ok(true)
     }
 
     /// The content of a new journal.
-    fn memories(&self, former: &Journal, relations: Pair<Relation>, is_first: bool) -> Memories {
+    fn memories(&self, former: &Journal, relations: Pair<Relation>, is_first_copy: bool) -> Memories {
         let is_recreated = Side::BOTH.into_iter().any(|side| relations[side] == Relation::Recreated);
         let mut memories = if is_recreated { Memories::new() } else { former.outdated() };
         let is_restored = self.shared.restored && self.is_start;
-        if is_restored && is_first && !D::HAS_OWN {
+        if is_restored && is_first_copy && !D::HAS_BUILT_IN_ITEMS {
             let agreed = self.seen.lictor.iter().map(|(name, item)| (name.clone(), Memory::Agreed(Some(item.digest))));
             memories.extend(agreed);
         }
+
         let restored = self.lineages.lictor.as_ref().map_or(0, |lineage| lineage.restored.0);
         // Only one side is marked. A recreated registry has nothing newer than the other one.
-        let gone_back = [Side::Lictor, Side::Consul].into_iter().find_map(|side| {
+        let rolled_back = [Side::Lictor, Side::Consul].into_iter().find_map(|side| {
             let lineage = self.lineages[side].as_ref().filter(|_| relations[side.other()] != Relation::Recreated)?;
             Some((side, relations[side].current_from(lineage)?))
         });
-        let gone_back = gone_back.or((is_restored && restored > 0).then_some((Side::Lictor, restored)));
-        let Some((side, current_from)) = gone_back else { return memories };
-        let discards_below = if is_restored && side == Side::Lictor && !D::HAS_OWN { restored } else { 0 };
+        let rolled_back = rolled_back.or((is_restored && restored > 0).then_some((Side::Lictor, restored)));
+        let Some((side, current_from)) = rolled_back else { return memories };
+
+        let discards_below = if is_restored && side == Side::Lictor && !D::HAS_BUILT_IN_ITEMS { restored } else { 0 };
         for (name, items) in join(self.seen) {
             let content = items[side].map(|item| item.digest);
             let is_equal = content == items[side.other()].map(|item| item.digest);
@@ -119,11 +123,12 @@ impl<D: Domain> Review<'_, D> {
             if (is_equal && !is_lock) || index.is_some_and(|index| index >= current_from) {
                 continue;
             }
-            let leftover = match self.domain.standing(self.seen, side, name) {
-                Standing::Maintained => continue,
-                Standing::Copy => Leftover::Delete,
-                Standing::Own if index.is_some_and(|index| index < discards_below) => Leftover::Delete,
-                Standing::Own => Leftover::Keep,
+
+            let leftover = match self.domain.ownership(self.seen, side, name) {
+                Ownership::Maintained => continue,
+                Ownership::Copy => Leftover::Delete,
+                Ownership::Own if index.is_some_and(|index| index < discards_below) => Leftover::Delete,
+                Ownership::Own => Leftover::Keep,
             };
             memories.insert(name.into(), Memory::Outdated(Outdated { side, content, leftover }));
         }
@@ -145,6 +150,7 @@ impl<D: Domain> Review<'_, D> {
         } else {
             format!("nothing is deleted in {other}")
         };
+
         let index = lineage.map_or(0, lineage::last_interruption);
         self.shared.progress.announce(side, (servers.clone(), index), &format!("{side} {event}: {effect}"));
     }

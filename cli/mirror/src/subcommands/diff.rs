@@ -52,8 +52,8 @@ impl Visitor for Compare {
             let mut found = differences(&domain, &registries).await?;
             if !found.is_empty() {
                 tokio::time::sleep(CONFIRM_AFTER).await;
-                let still = differences(&domain, &registries).await?;
-                found.retain(|difference| still.contains(difference));
+                let confirmed = differences(&domain, &registries).await?;
+                found.retain(|difference| confirmed.contains(difference));
             }
             Ok(found)
         }));
@@ -62,17 +62,16 @@ impl Visitor for Compare {
 }
 
 /// Prints the differences.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(flags: DiffFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let registries = Arc::new(flags.consul.registries(&flags.http)?);
     for side in Side::BOTH {
         crate::permissions::check(&registries[side], false).await?;
     }
+
     let mut compare = Compare { registries: registries.clone(), found: Vec::new() };
     domains::each(&registries, Arc::new(Fence::new(String::new())), &Side::BOTH, &mut compare).await?;
     let found: Vec<Difference> = try_join_all(compare.found).await?.into_iter().flatten().collect();
+
     if flags.format.is_json() {
         write!(out, "{}", json(&found)?)?;
     } else if !found.is_empty() {
@@ -82,7 +81,7 @@ pub async fn run(flags: DiffFlags, out: &mut impl io::Write) -> anyhow::Result<E
 }
 
 async fn differences<D: Domain>(domain: &D, registries: &Pair<Registry>) -> anyhow::Result<Vec<Difference>> {
-    domain.adapt(registries).await?;
+    domain.detect_features(registries).await?;
     let (consul, lictor) = tokio::try_join!(domain.read(&registries.consul), domain.read(&registries.lictor))?;
     let seen = Pair { consul, lictor };
     let is_equivalent = domain.equivalence(&seen);
@@ -118,13 +117,13 @@ fn rows(difference: &Difference) -> Vec<Vec<String>> {
         Some(Side::Consul) => vec![row("exists".into(), "missing".into())],
         Some(Side::Lictor) => vec![row("missing".into(), "exists".into())],
         None => {
-            let shown = |name: &str, value: &Value| {
+            let cell = |name: &str, value: &Value| {
                 let text = format!("{name}: {value}");
                 let is_long = text.chars().count() > VALUE_MAX_CHARACTERS;
                 if is_long { text.chars().take(VALUE_MAX_CHARACTERS).chain("...".chars()).collect() } else { text }
             };
             let rows = difference.fields.iter();
-            rows.map(|(name, pair)| row(shown(name, &pair["Consul"]), shown(name, &pair["Lictor"]))).collect()
+            rows.map(|(name, pair)| row(cell(name, &pair["Consul"]), cell(name, &pair["Lictor"]))).collect()
         }
     }
 }
@@ -146,8 +145,8 @@ mod tests {
             (Some(&old), Some(&new), Some("Port: 80 Port: 81")),
         ] {
             let difference = difference("catalog", "a/service/web", &Pair { consul, lictor });
-            let shown = difference.map(|difference| rows(&difference)[0][2..].join(" "));
-            assert_eq!(shown.as_deref(), expected);
+            let cell = difference.map(|difference| rows(&difference)[0][2..].join(" "));
+            assert_eq!(cell.as_deref(), expected);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The commands that operators run beside the mirror.
+//! The subcommands with which operators inspect and complete a migration.
 
 pub mod diff;
 pub mod finish;

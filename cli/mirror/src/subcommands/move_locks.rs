@@ -4,25 +4,22 @@
 //! everything that the last holder wrote is copied, and only then release it here. If this is interrupted in between, no
 //! client can acquire the lock until the command runs again.
 
-use std::{io, process::ExitCode, sync::Arc, time::Duration};
+use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::{Context, bail};
 use futures_util::future::try_join_all;
 use lictor_api_client::keys::{Entry, path};
 use lictor_base::duration;
-use lictor_terminal::text::field;
+use lictor_terminal::{text::field, warning::warn_line};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::status;
 use crate::{
     arguments::MoveLocksFlags,
-    domain::Domain,
-    fence::Fence,
-    item::{Item, Lock},
+    item::Item,
     keys::Keys,
     locks, node, permissions,
-    progress::say,
     registry::Registry,
     side::{Pair, Side},
 };
@@ -44,22 +41,24 @@ pub async fn run(flags: MoveLocksFlags, out: &mut impl io::Write) -> anyhow::Res
     for side in Side::BOTH {
         permissions::check(&registries[side], true).await?;
     }
-    let keys = Keys::new(Arc::new(Fence::new(String::new())), &[]).read(&registries.lictor).await?;
-    let held = keys.into_iter().filter(|(key, item)| item.lock == Lock::Mirror && key.starts_with(&flags.prefix));
-    let held: Vec<(String, Item)> = held.collect();
+
+    let mut held = Keys::locked_by_mirror(&registries.lictor).await?;
+    held.retain(|key, _| key.starts_with(&flags.prefix));
     if held.is_empty() {
         bail!("the mirror holds no locks that begin with {:?}", flags.prefix);
     }
+
     status::check_report(&node::state(&registries.lictor).await?.unwrap_or_default())?;
     node::register(&registries.consul).await?;
     let session = match locks::sessions(&registries.consul).await?.pop_first() {
         Some(session) => session,
         None => locks::create_session(&registries.consul).await?,
     };
+
     let moves = try_join_all(held.iter().map(|(key, copy)| move_lock(&registries, &session, key, copy)));
     timeout(limit, moves).await.context("not all locks were free in time; run this again")??;
-    for (key, _) in held {
-        writeln!(out, "{}", field(&key))?;
+    for key in held.keys() {
+        writeln!(out, "{}", field(key))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -73,9 +72,10 @@ async fn move_lock(registries: &Pair<Registry>, session: &str, key: &str, copy: 
 
 /// Releases the lock, with the content that its last holder in Consul left.
 async fn release(registry: &Registry, key: &str, last: Option<Entry>) -> anyhow::Result<()> {
-    let held = read(registry, key).await?;
+    let held = registry.key(key).await?;
     // Some clients delete a lock that is in their way, as Patroni does with that of its member's former session.
     let Some(session) = locks::own_holder(registry, held.as_ref()).await? else { return Ok(()) };
+
     let release = match last {
         Some(row) => json!({"KV": {
             "Verb": "unlock", "Key": key, "Value": row.encoded(), "Flags": row.flags, "Session": session,
@@ -86,16 +86,13 @@ async fn release(registry: &Registry, key: &str, last: Option<Entry>) -> anyhow:
     let is_held = json!({"KV": {"Verb": "check-session", "Key": key, "Session": session}});
     let errors = registry.transact(&[is_held, release]).await?.errors.unwrap_or_default();
     let Some(error) = errors.first() else { return Ok(()) };
+
     // A client can have deleted the lock since it was read.
-    let row = read(registry, key).await?;
+    let row = registry.key(key).await?;
     if row.is_some_and(|row| row.session.as_deref() == Some(session)) {
         bail!("{key}: {}", error.what);
     }
     Ok(())
-}
-
-async fn read(registry: &Registry, key: &str) -> anyhow::Result<Option<Entry>> {
-    Ok(registry.read::<Vec<Entry>>(path(key)).await?.and_then(|mut rows| rows.pop()))
 }
 
 /// Waits until the mirror has copied all keys that are in Consul now.
@@ -127,7 +124,7 @@ async fn acquire(registry: &Registry, session: &str, key: &str, copy: &Item) -> 
     let mut is_announced = false;
     loop {
         let index = registry.changed(query.as_str(), 0).await?;
-        let row = read(registry, key).await?;
+        let row = registry.key(key).await?;
         if locks::own_holder(registry, row.as_ref()).await?.is_some() {
             return Ok(row.filter(|row| !row.encoded().is_empty()));
         }
@@ -135,8 +132,9 @@ async fn acquire(registry: &Registry, session: &str, key: &str, copy: &Item) -> 
         if is_free && try_to_acquire(registry, session, key, row.as_ref(), copy).await? {
             return Ok(row);
         }
+
         if !is_announced {
-            say(&format!("{key}: waits until it is free in Consul"));
+            warn_line(&format!("{key}: waits until it is free in Consul"));
             is_announced = true;
         }
         tokio::select! {

@@ -2,7 +2,7 @@
 //!
 //! Exit code 0: hosts and clients can change over, or with `-can-stop`, Consul can be stopped; 1: not now; 2: an error.
 
-use std::{io, process::ExitCode, sync::Arc, time::Duration};
+use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::bail;
 use lictor_base::time::Time;
@@ -12,9 +12,6 @@ use serde::{Serialize, Serializer};
 use crate::{
     arguments::{self, StatusFlags},
     catalog,
-    domain::Domain,
-    fence::Fence,
-    item::Lock,
     keys::Keys,
     memory::lineage,
     node::{self, Comparison, Remaining, State},
@@ -75,9 +72,6 @@ impl Serialize for Verdict {
 }
 
 /// Prints the state.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let registry = arguments::registry(Side::Lictor, &flags.http)?;
     let status = read(&registry).await?;
@@ -94,11 +88,13 @@ async fn read(registry: &Registry) -> anyhow::Result<Status> {
     let mut hosts = catalog::mirrored_members(registry).await?;
     let mut locks = locks(registry).await?;
     let lineage = registry.lineage().await?;
+
     let compared = match &state.comparison {
         Comparison::Unknown => false,
         Comparison::Since(all) => all.iter().all(|since| lineage::is_uninterrupted(Some(*since), lineage.as_ref())),
     };
     let problems = problems(&state, compared);
+
     let mut queries = Vec::new();
     for remaining in state.remaining {
         match remaining {
@@ -111,6 +107,7 @@ async fn read(registry: &Registry) -> anyhow::Result<Status> {
         names.sort_unstable();
         names.dedup();
     }
+
     let can_change_over = if compared { Verdict::Yes.and(problems.is_empty()) } else { Verdict::Unknown };
     Ok(Status {
         can_stop_consul: can_change_over.and(hosts.is_empty() && locks.is_empty() && queries.is_empty()),
@@ -158,8 +155,7 @@ pub fn check_report(state: &State) -> anyhow::Result<()> {
 
 /// The keys whose locks clients can acquire in Consul only.
 async fn locks(registry: &Registry) -> anyhow::Result<Vec<String>> {
-    let keys = Keys::new(Arc::new(Fence::new(String::new())), &[]).read(registry).await?;
-    Ok(keys.into_iter().filter(|(_, item)| item.lock == Lock::Mirror).map(|(name, _)| name).collect())
+    Ok(Keys::locked_by_mirror(registry).await?.into_keys().collect())
 }
 
 /// The hosts and locks that are still in Consul.
@@ -169,11 +165,12 @@ pub async fn remaining(registry: &Registry) -> anyhow::Result<Vec<String>> {
 }
 
 fn table(status: &Status) -> String {
-    let yes = |verdict: Verdict| if verdict.is_yes() { "yes" } else { "no" }.to_owned();
+    let yes_or_no = |verdict: Verdict| if verdict.is_yes() { "yes" } else { "no" }.to_owned();
     let list = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(", ") };
     let remaining =
         |names: &[String]| if names.is_empty() && !status.compared { "unknown".into() } else { list(names) };
     let direction = if status.both_ways { " and back" } else { "" };
+
     let mut rows = vec![
         ("Mirrors", format!("{}{direction}", status.from)),
         ("Lag", format!("{:.1} s", status.lag_seconds)),
@@ -184,8 +181,8 @@ fn table(status: &Status) -> String {
     if !status.queries_in_consul.is_empty() {
         rows.push(("Queries still in Consul", list(&status.queries_in_consul)));
     }
-    rows.push(("Hosts can change over", yes(status.can_change_over)));
-    rows.push(("Consul can be stopped", yes(status.can_stop_consul)));
+    rows.push(("Hosts can change over", yes_or_no(status.can_change_over)));
+    rows.push(("Consul can be stopped", yes_or_no(status.can_stop_consul)));
     let rows: Vec<_> = rows.into_iter().map(|(name, value)| vec![name.to_owned(), value]).collect();
     lines(&rows, "  ")
 }
