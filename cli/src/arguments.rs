@@ -192,25 +192,24 @@ pub fn pair(text: &str) -> Result<(String, String), &'static str> {
     }
 }
 
+/// The value of a flag does not have the expected syntax.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text:?} is not {syntax} (try {example})")]
+pub struct SyntaxError {
+    pub text: String,
+    pub syntax: &'static str,
+    pub example: &'static str,
+}
+
 /// Why no command runs.
 #[derive(Debug)]
 pub enum UsageError {
     /// The user requested help.
     Help(String),
     /// No command was named: prints the help as an error.
-    NoCommand {
-        /// The help.
-        help: String,
-        /// The exit code.
-        code: u8,
-    },
+    NoCommand { help: String, code: u8 },
     /// An error message of one line.
-    Wrong {
-        /// The line.
-        line: String,
-        /// The exit code.
-        code: u8,
-    },
+    Invalid { line: String, code: u8 },
 }
 
 impl UsageError {
@@ -220,7 +219,7 @@ impl UsageError {
         let (_, code) = match self {
             Self::Help(text) => (write!(io::stdout(), "{text}"), 0),
             Self::NoCommand { help, code } => (write!(io::stderr(), "{help}"), code),
-            Self::Wrong { line, code } => (writeln!(io::stderr(), "{line}"), code),
+            Self::Invalid { line, code } => (writeln!(io::stderr(), "{line}"), code),
         };
         ExitCode::from(code)
     }
@@ -233,7 +232,8 @@ impl UsageError {
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Command, UsageError> {
     let mut line = command_line();
     let words = consul_syntax::translated(words, &line);
-    let (called, no_such_command) = called(&words, &line);
+    let (invocation, no_such_command) = invocation(&words, &line);
+
     let matches = line.try_get_matches_from_mut(words);
     let read = matches.and_then(|matches| CommandLine::from_arg_matches(&matches));
     read.map(|line| line.command).map_err(|error| match error.kind() {
@@ -241,8 +241,10 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Command, Usage
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             UsageError::NoCommand { help: error.render().to_string(), code: no_such_command }
         }
-        ErrorKind::InvalidSubcommand => UsageError::Wrong { line: one_line(&error, &called), code: no_such_command },
-        _ => UsageError::Wrong { line: one_line(&error, &called), code: 1 },
+        ErrorKind::InvalidSubcommand => {
+            UsageError::Invalid { line: one_line(&error, &invocation), code: no_such_command }
+        }
+        _ => UsageError::Invalid { line: one_line(&error, &invocation), code: 1 },
     })
 }
 
@@ -261,28 +263,28 @@ fn one_line(error: &clap::Error, command: &str) -> String {
 }
 
 fn without_ids(text: &str) -> String {
-    let is_between = |character: char| !character.is_ascii_hexdigit() && character != '-';
-    let hidden = |piece: &str| {
-        let word = piece.trim_end_matches(is_between);
+    let is_separator = |character: char| !character.is_ascii_hexdigit() && character != '-';
+    let redact = |piece: &str| {
+        let word = piece.trim_end_matches(is_separator);
         if word.split('-').map(str::len).eq(ID_PARTS) { piece.replace(word, "<ID>") } else { piece.to_owned() }
     };
-    text.split_inclusive(is_between).map(hidden).collect()
+    text.split_inclusive(is_separator).map(redact).collect()
 }
 
 /// The command as the user wrote it, with its parents, and the exit code if a subcommand is missing or unknown.
-fn called(words: &[OsString], line: &clap::Command) -> (String, u8) {
+fn invocation(words: &[OsString], line: &clap::Command) -> (String, u8) {
     let program = words.first().and_then(|path| Path::new(path).file_name()).map(OsStr::to_string_lossy);
-    let mut called = program.unwrap_or("lictor".into()).into_owned();
+    let mut invocation = program.unwrap_or("lictor".into()).into_owned();
     let mut command = line;
     let mut code = NO_SUCH_COMMAND;
     for word in words.iter().skip(1) {
         let Some(found) = command.find_subcommand(word) else { break };
-        called.push(' ');
-        called.push_str(found.get_name());
+        invocation.push(' ');
+        invocation.push_str(found.get_name());
         command = found;
         code = 1;
     }
-    (called, code)
+    (invocation, code)
 }
 
 #[cfg(test)]
@@ -341,7 +343,7 @@ mod tests {
             ("lictor services register -meta=x", 1, "not KEY=VALUE (see lictor services register --help)"),
             ("lictor memmbers", NO_SUCH_COMMAND, "unrecognized subcommand 'memmbers' (see lictor --help)"),
         ] {
-            let Err(UsageError::Wrong { line: message, code: given }) = parse(words(line)) else { panic!("{line}") };
+            let Err(UsageError::Invalid { line: message, code: given }) = parse(words(line)) else { panic!("{line}") };
             assert_eq!((given, message.lines().count()), (code, 1), "{message}");
             assert!(message.contains(part), "{message}");
         }
@@ -367,7 +369,7 @@ mod tests {
             format!("lictor kv get -tokn={secret} a"),
             format!("lictor {secret}"),
         ] {
-            let Err(UsageError::Wrong { line: message, .. }) = parse(words(&line)) else { panic!("{line}") };
+            let Err(UsageError::Invalid { line: message, .. }) = parse(words(&line)) else { panic!("{line}") };
             assert!(!message.contains("5ec2e700"), "{message}");
         }
         for (text, expected) in [

@@ -19,9 +19,6 @@ pub struct ConfigDirectory {
 
 impl ConfigDirectory {
     /// Lists a directory.
-    ///
-    /// # Errors
-    /// The directory cannot be read.
     pub fn list(directory: &Path) -> io::Result<Self> {
         let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
         let mut paths: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).collect();

@@ -18,7 +18,7 @@ use lictor_config::go_style_args;
 /// Flags that take a name or an ID. Scripts pass unset variables to them (`-id="$ID"`),
 /// so an empty value means that the flag is not set, as with Go's flags. For other
 /// flags an empty value is a value: it clears a description, or is an error.
-const NAMES: [&str; 31] = [
+const NAME_FLAGS: [&str; 31] = [
     "accessor",
     "accessor-id",
     "address",
@@ -75,19 +75,20 @@ impl Deref for Selector {
 
 /// Translates a command line. The first word is the name under which the program was started.
 pub fn translated(words: impl IntoIterator<Item = OsString>, line: &Command) -> Vec<OsString> {
-    let mut words = with_other_names(words.into_iter().collect());
+    let mut words = expand_aliases(words.into_iter().collect());
     let mut command = line;
     let mut depth = 1;
     while let Some(found) = words.get(depth).and_then(|word| command.find_subcommand(word)) {
         command = found;
         depth += 1;
     }
+
     let arguments = words.split_off(depth.min(words.len()));
     words.extend(translated_arguments(&arguments, command));
     words
 }
 
-fn with_other_names(mut words: Vec<OsString>) -> Vec<OsString> {
+fn expand_aliases(mut words: Vec<OsString>) -> Vec<OsString> {
     let other = match words.get(1).and_then(|word| word.to_str()) {
         Some("-v" | "--version" | "-version") => &["version"][..],
         Some("-autocomplete-install" | "--autocomplete-install") => &["completion", "--install"],
@@ -115,16 +116,18 @@ fn translated_arguments(words: &[OsString], command: &Command) -> Vec<OsString> 
             translated.extend_from_slice(&words[next - 1..]);
             break;
         }
+
         if let Some((flag, name, value)) = known_flag(word, command) {
             let value = value.or_else(|| {
                 let following = words.get(next).filter(|following| takes_next_word(flag, following))?;
                 next += 1;
                 Some(following.clone())
             });
-            let names_nothing = value.as_ref().is_some_and(|value| value.is_empty()) && is_name(flag, name);
-            translated.extend((!names_nothing).then(|| written(name, value)));
+            let is_unset = value.as_ref().is_some_and(|value| value.is_empty()) && is_name(flag, name);
+            translated.extend((!is_unset).then(|| long_flag(name, value)));
             continue;
         }
+
         let may_begin_with_dash =
             || command.get_positionals().nth(positionals).is_some_and(Arg::is_allow_hyphen_values_set);
         if !is_flag(word) {
@@ -169,12 +172,12 @@ fn takes_next_word(flag: &Arg, following: &OsStr) -> bool {
 }
 
 fn is_name(flag: &Arg, name: &str) -> bool {
-    NAMES.contains(&name)
+    NAME_FLAGS.contains(&name)
         && flag.get_value_parser().type_id() == TypeId::of::<String>()
         && matches!(flag.get_action(), clap::ArgAction::Set)
 }
 
-fn written(name: &str, value: Option<OsString>) -> OsString {
+fn long_flag(name: &str, value: Option<OsString>) -> OsString {
     let mut word = OsString::from(format!("--{name}"));
     if let Some(value) = value {
         word.push("=");

@@ -45,6 +45,7 @@ pub fn enter() -> anyhow::Result<()> {
     if Path::new(&called).file_name() != Some(ENTRY_POINT.as_ref()) {
         return Ok(());
     }
+
     // Before the user changes: the new one may not be permitted to read the path.
     let program = env::current_exe().context("cannot determine the path of this program")?;
     let image = Image::new(|name| env::var(name).ok().filter(|value| !value.is_empty()));
@@ -52,6 +53,7 @@ pub fn enter() -> anyhow::Result<()> {
     if Uid::effective().is_root() && env::var_os("CONSUL_DISABLE_PERM_MGMT").is_none() {
         image.drop_privileges()?;
     }
+
     let error = Command::new(&program).arg0(NAME).args(image.arguments(words.collect())).exec();
     Err(error).with_context(|| program.display().to_string())
 }
@@ -112,12 +114,14 @@ impl Image {
         };
         let user = id("CONSUL_UID", self.user.as_deref())?;
         let group = id("CONSUL_GID", self.group.as_deref())?;
+
         for directory in [&self.data, &self.config] {
             if fs::metadata(directory).is_ok_and(|found| found.uid() != user) {
                 // Fails on a read-only mount, which can still be used. The agent reports a directory that cannot.
                 let _ = chown(directory, Some(user), Some(group));
             }
         }
+
         let changed =
             setgroups(&[]).and_then(|()| setgid(Gid::from_raw(group))).and_then(|()| setuid(Uid::from_raw(user)));
         changed.with_context(|| format!("cannot change to user {user} (set CONSUL_DISABLE_PERM_MGMT=1 to stay root)"))

@@ -57,12 +57,13 @@ pub fn grouped(line: Command) -> Command {
 
 fn commands(line: &Command) -> String {
     let named: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
-    let shown = || line.get_subcommands().filter(|command| !command.is_hide_set());
-    let others: Vec<&str> = shown().map(Command::get_name).filter(|name| !named.contains(name)).collect();
+    let visible = || line.get_subcommands().filter(|command| !command.is_hide_set());
+    let others: Vec<&str> = visible().map(Command::get_name).filter(|name| !named.contains(name)).collect();
     let groups = GROUPS.iter().copied().chain(std::iter::once(("Others", others.as_slice())));
+
     let mut text = String::new();
     for (title, names) in groups {
-        let found = names.iter().filter_map(|name| shown().find(|command| command.get_name() == *name));
+        let found = names.iter().filter_map(|name| visible().find(|command| command.get_name() == *name));
         let rows: Vec<Vec<String>> = found.map(row).collect();
         if !rows.is_empty() {
             text.push_str(&format!("{title}\n{}\n", table::lines(&rows, "  ")));

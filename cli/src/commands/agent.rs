@@ -17,15 +17,17 @@ pub async fn run(flags: AgentFlags) -> anyhow::Result<ExitCode> {
     let config = Config::load(&flags)?;
     let level = lictor_node::logging::start(&config.log)?;
     let exporter = config.traces.as_ref().map(|settings| Exporter::start(settings, &config)).transpose()?;
+
     let profiler = Some(cpu_profiler::take as lictor_node::TakeProfile);
-    let ended = if config.is_server() {
+    let result = if config.is_server() {
         lictor_node::run(flags, config, level, ServerRole::default(), profiler, sockets).await
     } else {
         lictor_node::run(flags, config, level, SidecarRole::default(), profiler, sockets).await
     };
+
     if let Some(exporter) = exporter {
         exporter.stop().await;
     }
-    ended.map_err(anyhow::Error::from_boxed)?;
+    result.map_err(anyhow::Error::from_boxed)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -80,21 +80,20 @@ impl ClientFlags {
 }
 
 /// Runs `lictor envoy`.
-///
-/// # Errors
-/// The output cannot be written.
 pub fn envoy(command: &EnvoyCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let EnvoyCommand::Bootstrap(flags) = command;
     let mut more = Map::from_iter([("port".to_owned(), json!(flags.port))]);
     if !flags.services.is_empty() {
         more.insert("services".to_owned(), json!(flags.services));
     }
+
     let options = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
     let http2 = json!({"http2_protocol_options": {}});
     let options = json!({options: {"@type": format!("type.googleapis.com/{options}"), "explicit_http_config": http2}});
     let address = &flags.client.grpc_addr;
     let address = json!({"socket_address": {"address": address.ip(), "port_value": address.port()}});
     let endpoints = json!([{"lb_endpoints": [{"endpoint": {"address": address}}]}]);
+
     // JSON is also YAML.
     writeln!(
         out,
@@ -118,9 +117,6 @@ static_resources:
 }
 
 /// Runs `lictor grpc`.
-///
-/// # Errors
-/// The output cannot be written.
 pub fn grpc(command: &GrpcCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let GrpcCommand::Bootstrap(GrpcFlags { client }) = command;
     let server = json!({"server_uri": client.grpc_addr.to_string(), "channel_creds": [{"type": "insecure"}],

@@ -58,8 +58,9 @@ pub fn run(flags: &CompletionFlags, out: &mut impl io::Write) -> anyhow::Result<
         out.write_all(&script(shell, &program))?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let shell = flags.shell.map_or_else(own_shell, Ok)?;
-    let path = place(shell, &program, |variable| env::var_os(variable).map(PathBuf::from))?;
+    let path = install_path(shell, &program, |variable| env::var_os(variable).map(PathBuf::from))?;
     if flags.install {
         let directory = path.parent().unwrap_or(Path::new("/"));
         fs::create_dir_all(directory)
@@ -102,7 +103,7 @@ fn own_shell() -> anyhow::Result<Shell> {
 }
 
 /// The directory that bash-completion and fish search by default. Zsh searches only configured directories.
-fn place(shell: Shell, program: &str, variable: impl Fn(&str) -> Option<PathBuf>) -> anyhow::Result<PathBuf> {
+fn install_path(shell: Shell, program: &str, variable: impl Fn(&str) -> Option<PathBuf>) -> anyhow::Result<PathBuf> {
     let base = |name: &str, default: &str| {
         let named = variable(name).filter(|path| path.is_absolute());
         let home = || variable("HOME").filter(|home| home.is_absolute()).map(|home| home.join(default));
@@ -135,10 +136,10 @@ mod tests {
     #[test]
     fn scripts_are_put_where_shells_look() {
         let variable = |name: &str| (name == "HOME").then(|| PathBuf::from("/home/a"));
-        let path = |shell| place(shell, "lictor", variable).map(|path| path.display().to_string());
+        let path = |shell| install_path(shell, "lictor", variable).map(|path| path.display().to_string());
         assert_eq!(path(Shell::Bash).unwrap(), "/home/a/.local/share/bash-completion/completions/lictor");
         assert_eq!(path(Shell::Fish).unwrap(), "/home/a/.config/fish/completions/lictor.fish");
         assert!(path(Shell::Zsh).unwrap_err().to_string().contains("fpath"));
-        assert!(place(Shell::Bash, "lictor", |_| None).is_err());
+        assert!(install_path(Shell::Bash, "lictor", |_| None).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! `lictor doctor`: says what is wrong with a cluster, and what to do.
+//! `lictor doctor`: reports the problems of a cluster, with their remedies.
 
 use std::{io, process::ExitCode, time::Duration};
 
@@ -27,14 +27,14 @@ Examples:
   Another one, for a script:
     lictor doctor -datacenter=dc2 -format=json";
 
-const WARNINGS: u8 = 2;
-const ERRORS: u8 = 3;
+const EXIT_WARNINGS: u8 = 2;
+const EXIT_ERRORS: u8 = 3;
 /// How long it waits for agents that have just started, or have a new leader.
-const PATIENCE: Duration = Duration::from_secs(6);
+const SETTLING_TIME: Duration = Duration::from_secs(6);
 /// The findings that end by themselves soon after that.
 const TRANSIENT: [SymptomKind; 5] =
     [SymptomKind::Silent, SymptomKind::Connection, SymptomKind::Write, SymptomKind::Lookup, SymptomKind::RemoteLookup];
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Flags of `doctor`.
 #[derive(Args, Debug)]
@@ -47,13 +47,11 @@ pub struct DoctorFlags {
 }
 
 /// Prints the findings.
-///
-/// # Errors
-/// The request fails.
 pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let end = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + SETTLING_TIME;
     let query = Query::new("/v1/lictor/doctor").maybe("dc", flags.http.datacenter.as_deref());
+
     let diagnosis = loop {
         let found: Diagnosis = match agent.get(query.as_str()).await {
             Ok(found) => found,
@@ -61,18 +59,19 @@ pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result
             Err(ClientError::Status { reason, .. }) if NO_LEADER.begins(&reason) => diagnose(&Cluster::default()),
             Err(error) => return Err(explain(error, "cannot examine the cluster")),
         };
-        if Instant::now() >= end || found.findings.iter().all(|finding| !TRANSIENT.contains(&finding.kind)) {
+        if Instant::now() >= deadline || found.findings.iter().all(|finding| !TRANSIENT.contains(&finding.kind)) {
             break found;
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     };
+
     let text = if flags.format.is_json() { format::json(&diagnosis)? } else { text(&diagnosis) };
     // A closed output must not change the exit code.
     let _ = write!(out, "{text}");
     Ok(match diagnosis.findings.iter().map(|finding| finding.severity).min() {
         None => ExitCode::SUCCESS,
-        Some(Severity::Warning) => WARNINGS.into(),
-        Some(Severity::Error) => ERRORS.into(),
+        Some(Severity::Warning) => EXIT_WARNINGS.into(),
+        Some(Severity::Error) => EXIT_ERRORS.into(),
     })
 }
 

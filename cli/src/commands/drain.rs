@@ -118,13 +118,14 @@ impl Selectors {
         Ok(query.maybe("id", self.id.as_deref()).in_datacenter(http))
     }
 
-    /// Compares the node and the ID of a drain. `fits_any` says whether a selector that is left out matches every value.
-    fn fit(&self, drain: &Drain, fits_any: bool) -> bool {
-        let fits = |wanted: &Option<Selector>, own: &str| match wanted {
-            Some(wanted) => wanted.to_lowercase() == own.to_lowercase(),
-            None => fits_any || own.is_empty(),
+    /// Compares the node and the ID of a drain. Without `unset_matches_any`, an unset selector matches only an
+    /// empty field.
+    fn select(&self, drain: &Drain, unset_matches_any: bool) -> bool {
+        let matches = |wanted: &Option<Selector>, actual: &str| match wanted {
+            Some(wanted) => wanted.to_lowercase() == actual.to_lowercase(),
+            None => unset_matches_any || actual.is_empty(),
         };
-        fits(&self.node, &drain.node) && fits(&self.id, &drain.id)
+        matches(&self.node, &drain.node) && matches(&self.id, &drain.id)
     }
 
     /// The drains of the service, or all, each with its JSON.
@@ -172,6 +173,7 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
             .maybe("force", flags.force.then_some(""));
         agent.put(query.as_str(), "").await.map_err(explain)?;
     }
+
     let mut drains = match selectors.drains(&agent, &flags.http).await {
         Err(error) if !flags.list => {
             warn(&format!("The drain has begun, but cannot be shown: {error:#}"));
@@ -179,7 +181,8 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
         }
         drains => drains?,
     };
-    drains.retain(|(drain, _)| selectors.fit(drain, flags.list));
+    drains.retain(|(drain, _)| selectors.select(drain, flags.list));
+
     if flags.format.is_json() {
         write!(out, "{}", format::json(&drains.iter().map(|(_, row)| row).collect::<Vec<_>>())?)?;
     } else if drains.is_empty() {

@@ -67,9 +67,11 @@ pub async fn run(flags: EventFlags, out: &mut impl io::Write) -> anyhow::Result<
     if flags.tag.is_some() && flags.service.is_none() {
         bail!("Cannot provide tag filter without service filter.");
     }
+
     let query = Query::of("/v1/event/fire", &flags.name).maybe("node", flags.node.as_deref());
     let query = query.maybe("service", flags.service.as_deref()).maybe("tag", flags.tag.as_deref());
     let query = query.in_datacenter(&flags.http);
+
     let agent = target::agent(&flags.http)?;
     let answer = agent.put(query.as_str(), flags.payload.unwrap_or_default()).await.context("Error firing event")?;
     let event: Event = agent.decode(query.as_str(), &answer).context("Error firing event")?;

@@ -86,12 +86,14 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
     let query = query.maybe("node", flags.node.as_deref()).each("kind", &flags.kind).read(&flags.http);
     let limit = flags.limit.unwrap_or(if flags.since.is_some() { 0 } else { 50 });
     let page = history::changes(&agent, &query.clone().maybe("since", flags.since.as_deref()), limit).await?;
+
     if is_json && !flags.follow {
         write!(out, "{}", format::json(&page)?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    page.omissions().chain([page.beginning()]).for_each(|sentence| warn(&sentence));
+    page.omissions().chain([page.beginning()]).for_each(|message| warn(&message));
     print(&page.entries, is_json, out)?;
+
     if flags.follow {
         tokio::select! {
             ended = follow(&agent, &query, page.index, is_json, out) => ended?,

@@ -29,9 +29,6 @@ struct AgentStats {
 }
 
 /// Prints the sections and their keys, sorted by name.
-///
-/// # Errors
-/// The request fails, or `out` cannot be written to.
 pub async fn run(flags: InfoFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let answer: AgentStats = target::agent(&flags.http)?.get("/v1/agent/self").await.context("Error querying agent")?;
     let text = if flags.format.is_json() { json(&answer.sections)? } else { text(&answer.sections) };

@@ -102,6 +102,7 @@ pub async fn run(flags: InviteFlags, out: &mut impl io::Write) -> anyhow::Result
         writeln!(out, "The invitation is revoked. Hosts that have joined with it stay.")?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let answer: Value = if flags.list {
         agent.get(Query::new(PATH).read(&flags.http).as_str()).await.map_err(explain)?
     } else {
@@ -109,6 +110,7 @@ pub async fn run(flags: InviteFlags, out: &mut impl io::Write) -> anyhow::Result
         let body = agent.put(query.in_datacenter(&flags.http).as_str(), "").await.map_err(explain)?;
         agent.decode(PATH, &body)?
     };
+
     if flags.format.is_json() {
         write!(out, "{}", format::json(&answer)?)?;
     } else if flags.list {

@@ -82,11 +82,19 @@ pub fn generate(out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
 /// No action or more than one is given, a key is invalid, or the request fails.
 pub async fn run(flags: KeyringFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let changes = [
-        (Method::POST, flags.install, "Installing new gossip encryption key..."),
-        (Method::PUT, flags.use_key, "Changing primary gossip encryption key..."),
-        (Method::DELETE, flags.remove, "Removing gossip encryption key..."),
+        flags.install.map(|key| KeyChange {
+            method: Method::POST,
+            key,
+            message: "Installing new gossip encryption key...",
+        }),
+        flags.use_key.map(|key| KeyChange {
+            method: Method::PUT,
+            key,
+            message: "Changing primary gossip encryption key...",
+        }),
+        flags.remove.map(|key| KeyChange { method: Method::DELETE, key, message: "Removing gossip encryption key..." }),
     ];
-    let changes: Vec<_> = changes.into_iter().filter_map(|(method, key, what)| Some((method, key?, what))).collect();
+    let changes: Vec<KeyChange> = changes.into_iter().flatten().collect();
     let lists = flags.list || flags.list_primary;
     if changes.len() + usize::from(lists) != 1 {
         bail!("Give one of -list, -list-primary, -install, -use and -remove (see lictor keyring --help)");
@@ -94,24 +102,33 @@ pub async fn run(flags: KeyringFlags, out: &mut impl io::Write) -> anyhow::Resul
     if flags.local_only && !lists {
         bail!("-local-only is valid only with -list and -list-primary");
     }
+
     let agent = target::agent(&flags.http)?;
-    if let Some((method, key, what)) = changes.into_iter().next() {
-        writeln!(out, "==> {what}")?;
+    if let Some(KeyChange { method, key, message }) = changes.into_iter().next() {
+        writeln!(out, "==> {message}")?;
         let key = GossipKey::parse(&key)?.reveal();
         let body = serde_json::json!({ "Key": key }).to_string();
         agent.send(method, PATH, body).await.context("error")?;
         return Ok(ExitCode::SUCCESS);
     }
-    let which = if flags.list { KeyFilter::Installed } else { KeyFilter::Primary };
+
+    let filter = if flags.list { KeyFilter::Installed } else { KeyFilter::Primary };
     writeln!(
         out,
         "==> Gathering installed {}encryption keys...",
-        if which == KeyFilter::Primary { "primary " } else { "" }
+        if filter == KeyFilter::Primary { "primary " } else { "" }
     )?;
     let query = Query::new(PATH).maybe("local-only", flags.local_only.then_some("true"));
     let pools: Vec<Pool> = agent.get(query.as_str()).await.context("error")?;
-    write!(out, "{}", listed(&pools, which))?;
+    write!(out, "{}", listed(&pools, filter))?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// A request that installs, uses or removes a key.
+struct KeyChange {
+    method: Method,
+    key: String,
+    message: &'static str,
 }
 
 /// The keys to list.
@@ -122,12 +139,12 @@ enum KeyFilter {
     Primary,
 }
 
-fn listed(pools: &[Pool], which: KeyFilter) -> String {
+fn listed(pools: &[Pool], filter: KeyFilter) -> String {
     let mut text = String::new();
     for pool in pools {
         let name = if pool.wan { "WAN".into() } else { format!("{} (LAN)", field(&pool.datacenter)) };
         text.push_str(&format!("\n{name}:\n"));
-        for (key, count) in if which == KeyFilter::Primary { &pool.primary_keys } else { &pool.keys } {
+        for (key, count) in if filter == KeyFilter::Primary { &pool.primary_keys } else { &pool.keys } {
             text.push_str(&format!("  {key} [{count}/{}]\n", pool.num_nodes));
         }
     }

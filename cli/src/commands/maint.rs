@@ -1,4 +1,4 @@
-//! `lictor maint`: enables or disables maintenance mode for this node or one of its services. Without flags, it lists
+//! `lictor maint`: enables or disables maintenance mode for this node or a service on it. Without flags, it lists
 //! the nodes and services in maintenance mode.
 
 use std::{collections::BTreeMap, io, process::ExitCode};
@@ -76,11 +76,13 @@ pub async fn run(flags: MaintFlags, out: &mut impl io::Write) -> anyhow::Result<
     }
     let agent = target::agent(&flags.http)?;
     if !flags.enable && !flags.disable {
-        let found = maintained(&agent).await?;
-        let text = if flags.format.is_json() { json(&found)? } else { found.iter().map(Maintained::text).collect() };
+        let found = list_maintenance(&agent).await?;
+        let text =
+            if flags.format.is_json() { json(&found)? } else { found.iter().map(MaintenanceEntry::text).collect() };
         write!(out, "{text}")?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let (verb, state) = if flags.enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
     let (query, kind) = match flags.service.as_str() {
         "" => (Query::new("/v1/agent/maintenance"), "node"),
@@ -93,9 +95,10 @@ pub async fn run(flags: MaintFlags, out: &mut impl io::Write) -> anyhow::Result<
         "" => writeln!(out, "Node maintenance is now {state}")?,
         id => writeln!(out, "Service maintenance is now {state} for {id:?}")?,
     }
-    let remaining = if flags.disable { maintained(&agent).await.unwrap_or_default() } else { Vec::new() };
-    let is_meant = |own: &&Maintained| flags.service.is_empty() || own.name == flags.service;
-    for drained in remaining.iter().filter(|own| own.kind == DRAIN).filter(is_meant) {
+
+    let remaining = if flags.disable { list_maintenance(&agent).await.unwrap_or_default() } else { Vec::new() };
+    let is_selected = |entry: &&MaintenanceEntry| flags.service.is_empty() || entry.name == flags.service;
+    for drained in remaining.iter().filter(|entry| entry.kind == DRAIN).filter(is_selected) {
         warn(&format!("A drain keeps {:?} out of traffic: see lictor drain -list", drained.name));
     }
     Ok(ExitCode::SUCCESS)
@@ -104,14 +107,14 @@ pub async fn run(flags: MaintFlags, out: &mut impl io::Write) -> anyhow::Result<
 /// A node or service in maintenance mode, or a drained service.
 #[derive(Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Maintained {
+struct MaintenanceEntry {
     kind: &'static str,
     /// The node's name or the service's ID.
     name: String,
     reason: String,
 }
 
-impl Maintained {
+impl MaintenanceEntry {
     fn text(&self) -> String {
         let label = if self.kind == "Node" { "Name:  " } else { "ID:    " };
         format!("{}:\n  {label} {}\n  Reason: {}\n\n", self.kind, field(&self.name), field(&self.reason))
@@ -127,19 +130,19 @@ struct Check {
     service_id: String,
 }
 
-async fn maintained(agent: &Agent) -> anyhow::Result<Vec<Maintained>> {
+async fn list_maintenance(agent: &Agent) -> anyhow::Result<Vec<MaintenanceEntry>> {
     let this: Value = agent.get("/v1/agent/self").await.context("Error querying Consul agent")?;
     let node = this["Config"]["NodeName"].as_str().unwrap_or_default();
     let checks: BTreeMap<String, Check> = agent.get("/v1/agent/checks").await.context("Error getting checks")?;
     Ok(of_checks(node, checks))
 }
 
-fn of_checks(node: &str, checks: BTreeMap<String, Check>) -> Vec<Maintained> {
+fn of_checks(node: &str, checks: BTreeMap<String, Check>) -> Vec<MaintenanceEntry> {
     let found = checks.into_iter().filter_map(|(id, check)| match id.as_str() {
-        NODE_MAINTENANCE => Some(Maintained { kind: "Node", name: node.into(), reason: check.notes }),
+        NODE_MAINTENANCE => Some(MaintenanceEntry { kind: "Node", name: node.into(), reason: check.notes }),
         id if id.starts_with(SERVICE_MAINTENANCE) => {
             let kind = if id == Drain::check_id(&check.service_id).as_str() { DRAIN } else { "Service" };
-            Some(Maintained { kind, name: check.service_id, reason: check.notes })
+            Some(MaintenanceEntry { kind, name: check.service_id, reason: check.notes })
         }
         _ => None,
     });
@@ -159,7 +162,7 @@ mod tests {
             "service:web-1": {"Notes": "", "ServiceID": "web-1"}
         }"#;
         let text: String =
-            of_checks("host-1", serde_json::from_str(checks).unwrap()).iter().map(Maintained::text).collect();
+            of_checks("host-1", serde_json::from_str(checks).unwrap()).iter().map(MaintenanceEntry::text).collect();
         let expected = "Node:\n  Name:   host-1\n  Reason: new disk\n\nService:\n  ID:     web-1\n  Reason: slow\n\n";
         assert_eq!(text, format!("{expected}Drain:\n  ID:     web-1\n  Reason: leak\n\n"));
     }

@@ -23,9 +23,6 @@ pub struct ManFlags {
 }
 
 /// Writes the manual pages.
-///
-/// # Errors
-/// The directory or a file cannot be written.
 pub fn run(flags: &ManFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let failed = || format!("cannot write {}", flags.output.display());
     fs::create_dir_all(&flags.output).with_context(failed)?;

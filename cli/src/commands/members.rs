@@ -56,6 +56,7 @@ pub struct MembersFlags {
 pub async fn run(flags: MembersFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let status = Regex::new(&flags.status)
         .map_err(|error| anyhow::anyhow!("Failed to compile status regexp: {}", last_line(&error.to_string())))?;
+
     let agent = target::agent(&flags.http)?;
     let query = Query::new("/v1/agent/members").pair("segment", &flags.segment);
     let query = query.maybe("wan", flags.wan.then_some("1")).maybe("filter", flags.filter.as_deref());
@@ -65,6 +66,7 @@ pub async fn run(flags: MembersFlags, out: &mut impl io::Write) -> anyhow::Resul
     if members.is_empty() {
         return Ok(ExitCode::from(NO_MATCH));
     }
+
     let text = match (flags.format.is_json(), flags.detailed) {
         (true, _) => json(&sorted(members))?,
         (false, true) => detailed_table(members),

@@ -61,6 +61,7 @@ pub async fn join(flags: JoinFlags, out: &mut impl io::Write) -> anyhow::Result<
             Err(error) => errors.push(format!("Error joining address '{address}': {error}")),
         }
     }
+
     if joined == 0 {
         errors.push("Failed to join any nodes.".into());
         anyhow::bail!(errors.join("\n"));

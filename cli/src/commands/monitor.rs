@@ -32,9 +32,6 @@ pub struct MonitorFlags {
 }
 
 /// Prints the log. The exit code is 0 after Ctrl-C, and 1 when the agent stops, as in Consul.
-///
-/// # Errors
-/// The request fails, or `out` cannot be written to.
 pub async fn run(flags: MonitorFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let query = Query::new("/v1/agent/monitor").pair("loglevel", &flags.log_level);
     let query = query.maybe("logjson", flags.log_json.then_some("true"));

@@ -84,6 +84,7 @@ pub async fn run(flags: RttFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
     if !(1..=2).contains(&flags.nodes.len()) {
         bail!("One or two node names must be specified (see lictor rtt --help)");
     }
+
     let agent = target::agent(&flags.http)?;
     let mut nodes = flags.nodes.clone();
     if nodes.len() == 1 {
@@ -97,6 +98,7 @@ pub async fn run(flags: RttFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
             (entries.unwrap_or_default(), "LAN")
         }
     };
+
     let milliseconds = between(&entries, &nodes[0], &nodes[1])? * 1000.0;
     writeln!(
         out,
@@ -139,6 +141,7 @@ fn between(entries: &[Entry], one: &str, two: &str) -> anyhow::Result<f64> {
             bail!("Could not find a coordinate for node {name:?}");
         }
     }
+
     let pairs = first.iter().flat_map(|first| second.iter().map(move |second| (first, second)));
     let shared = pairs.filter(|(first, second)| first.segment == second.segment);
     let distance = shared.filter_map(|(first, second)| first.coord.distance(&second.coord)).next();

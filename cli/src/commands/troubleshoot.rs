@@ -19,7 +19,7 @@ const PORTS: [(u16, &str); 8] = [
     (8600, "DNS"),
 ];
 /// Time limit of a connection.
-const LIMIT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -41,19 +41,16 @@ pub struct PortsFlags {
 }
 
 /// Prints a line for each port.
-///
-/// # Errors
-/// `out` cannot be written to.
 pub async fn run(
     TroubleshootCommand::Ports(flags): TroubleshootCommand,
     out: &mut impl io::Write,
 ) -> anyhow::Result<ExitCode> {
     let ports = if flags.ports.is_empty() { PORTS.map(|(port, _)| port).to_vec() } else { flags.ports };
     let row = async |port: u16| {
-        let state = match timeout(LIMIT, TcpStream::connect((flags.host.as_str(), port))).await {
+        let state = match timeout(CONNECT_TIMEOUT, TcpStream::connect((flags.host.as_str(), port))).await {
             Ok(Ok(_)) => "open".to_owned(),
             Ok(Err(error)) => format!("closed: {error}"),
-            Err(_) => format!("no answer within {} s", LIMIT.as_secs()),
+            Err(_) => format!("no answer within {} s", CONNECT_TIMEOUT.as_secs()),
         };
         let usual = PORTS.iter().find(|(usual, _)| *usual == port).map_or("", |(_, purpose)| purpose);
         vec![port.to_string(), usual.to_owned(), state]

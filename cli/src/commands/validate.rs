@@ -39,9 +39,11 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
     if agent.present_files().is_empty() {
         writeln!(warnings, "No file was read: those in a directory must end in .json or .hcl")?;
     }
+
     Tls::open(&config.tls).context(failed)?;
     LoadedSettings::read(config.dns.clone()).context(failed)?;
     lictor_agent::validate_files(&config.services, &config.checks, config.script_checks).context(failed)?;
+
     if !flags.quiet {
         if !config.ignored.is_empty() {
             writeln!(warnings, "No effect: {}", config.ignored.join(", "))?;

@@ -25,9 +25,6 @@ pub struct VersionFlags {
 }
 
 /// Prints the version.
-///
-/// # Errors
-/// `out` cannot be written to.
 pub fn run(flags: &VersionFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let called = env::args_os().next().unwrap_or_default();
     let as_consul = Path::new(&called).file_stem().is_some_and(|name| name == "consul");

@@ -20,7 +20,7 @@ use lictor_watch::{
 use serde_json::Value;
 
 /// Timeout of a query: the wait time, a sixteenth of it (which agents add at random), and time for the response.
-const ANSWER_LIMIT: Duration = Duration::from_secs(WAIT_MINUTES * 60 + 60);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(WAIT_MINUTES * 60 + 60);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -98,38 +98,40 @@ impl Source for WatchSource {
 /// # Errors
 /// Invalid flags, an agent that cannot be reached at the start, or a failed program.
 pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let subject = Subject::of(&wanted(&flags)).map_err(|problem| anyhow!("-type={}: {problem}", flags.kind))?;
+    let subject = Subject::of(&parameters(&flags)).map_err(|problem| anyhow!("-type={}: {problem}", flags.kind))?;
     let handler = handler(&flags)?;
     let agent = target::agent(&flags.http)?;
     // Checks the address first: the watch itself would retry forever.
     agent.get::<Value>("/v1/agent/self").await.context("Error querying Consul agent")?;
-    let mut changes = Changes::new(WatchSource(agent.with_limit(ANSWER_LIMIT)), subject);
+
+    let mut changes = Changes::new(WatchSource(agent.with_limit(QUERY_TIMEOUT)), subject);
     let outbound = Outbound::default();
     let watching = async {
         loop {
-            let change = changes.next(complain).await;
+            let change = changes.next(warn_of_failure).await;
             let handled = match &handler {
                 None => return Ok(write!(out, "{}", indented(&change.document)?)?),
                 Some(handler) => handler.handle_in_terminal(&change, &outbound).await,
             };
             match handled {
                 // The failure is not fatal: the server receives the next change.
-                Err(error @ HandlerError::Server { .. }) => complain(error.to_string()),
+                Err(error @ HandlerError::Server { .. }) => warn_of_failure(error.to_string()),
                 other => other?,
             }
         }
     };
+
     tokio::select! {
-        ended = watching => ended.map(|()| ExitCode::SUCCESS),
+        result = watching => result.map(|()| ExitCode::SUCCESS),
         stopped = tokio::signal::ctrl_c() => Ok(stopped.map(|()| ExitCode::SUCCESS)?),
     }
 }
 
-fn complain(sentence: String) {
-    warn(&sentence);
+fn warn_of_failure(message: String) {
+    warn(&message);
 }
 
-fn wanted(flags: &WatchFlags) -> WatchParameters {
+fn parameters(flags: &WatchFlags) -> WatchParameters {
     WatchParameters {
         kind: flags.kind.clone(),
         service: flags.service.clone(),

@@ -45,9 +45,6 @@ pub struct WhyFlags {
 }
 
 /// Prints the explanation.
-///
-/// # Errors
-/// The request fails, or `out` cannot be written to.
 pub async fn run(flags: WhyFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     if let Some(datacenter) = &flags.http.datacenter {
         bail!("-datacenter: name it as DNS clients do, such as NAME.service.{datacenter}.consul");
@@ -75,6 +72,7 @@ fn text(why: &WhyRow) -> String {
         false => "no answer",
     };
     let mut lines = vec![format!("{} has {verdict} at {}{code}{count}", why.name, why.agent)];
+
     for finding in &why.findings {
         lines.push(String::new());
         lines.extend(describe(finding, ""));
@@ -82,11 +80,12 @@ fn text(why: &WhyRow) -> String {
     if !why.similar.is_empty() {
         lines.push(format!("Similar names: {}", why.similar.join(", ")));
     }
+
     let mut instances: Vec<_> = why.instances.iter().collect();
     // The last lines of a long list are those that stay on the screen.
     instances.sort_by_key(|instance| (!instance.served, !instance.reasons.is_empty()));
-    for (place, instance) in instances.into_iter().enumerate() {
-        lines.extend((place == 0 || !instance.reasons.is_empty()).then(String::new));
+    for (position, instance) in instances.into_iter().enumerate() {
+        lines.extend((position == 0 || !instance.reasons.is_empty()).then(String::new));
         let state = if instance.served { "served    " } else { "NOT SERVED" };
         let address = &instance.address;
         let host = if address.contains(':') { format!("[{address}]") } else { address.clone() };

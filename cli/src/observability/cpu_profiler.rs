@@ -1,6 +1,6 @@
 //! A CPU profiler for this process.
 //!
-//! A kernel timer (`ITIMER_PROF`) interrupts a running thread [`FREQUENCY_HZ`] times per second of processor time. The
+//! A kernel timer (`ITIMER_PROF`) interrupts a running thread [`FREQUENCY_HZ`] times per second of CPU time. The
 //! signal handler (crate `pprof`) walks that thread's stack with copies of the program's unwind tables (`framehop`): it
 //! allocates no memory and reads no unmapped address. To find the start of a function it calls libgcc, which takes the
 //! loader's lock with glibc before 2.35; that lock is reentrant. The handler counts stacks in a table of 18 MB, which
@@ -31,30 +31,29 @@ use pprof::{ProfilerGuard, UnresolvedReport};
 
 use super::pprof_format::{Builder, SourceLocation};
 
-/// Samples per second of processor time. Not 100, to avoid sampling in step with periodic work.
+/// Samples per second of CPU time. Not 100, to avoid sampling in step with periodic work.
 const FREQUENCY_HZ: i32 = 99;
 /// A frequency so high that the interval rounds to 0, which disables the timer.
 const WITHOUT_TIMER_HZ: i32 = 2_000_000;
 
-/// Samples this process for `span`, or until stopped, and returns the profile: an implementation of
+/// Samples this process for `duration`, or until stopped, and returns the profile: an implementation of
 /// [`TakeProfile`](lictor_node::TakeProfile).
-///
-/// # Errors
-/// The reason why no profile was taken.
-pub fn take(span: Duration, end: &Receiver<()>) -> io::Result<Vec<u8>> {
-    profile(span, end).map_err(|error| io::Error::other(format!("{error:#}")))
+pub fn take(duration: Duration, end: &Receiver<()>) -> io::Result<Vec<u8>> {
+    profile(duration, end).map_err(|error| io::Error::other(format!("{error:#}")))
 }
 
-fn profile(span: Duration, end: &Receiver<()>) -> anyhow::Result<Vec<u8>> {
-    let _workplace = ProfilerDirectory::make().context("cannot create a directory for samples")?;
+fn profile(duration: Duration, end: &Receiver<()>) -> anyhow::Result<Vec<u8>> {
+    let _directory = ProfilerDirectory::create().context("cannot create a directory for samples")?;
     prepare().context("cannot prepare the signal handler")?;
+
     let sampling = ProfilerGuard::new(FREQUENCY_HZ)?;
-    if end.recv_timeout(span) == Err(RecvTimeoutError::Disconnected) {
+    if end.recv_timeout(duration) == Err(RecvTimeoutError::Disconnected) {
         bail!("the request was cancelled");
     }
     let report = sampling.report().build_unresolved()?;
     drop(sampling);
-    let profile = named(&report)?;
+
+    let profile = symbolize(&report)?;
     backtrace::clear_symbol_cache();
     Ok(profile)
 }
@@ -68,7 +67,7 @@ fn prepare() -> anyhow::Result<()> {
 }
 
 /// Resolves all addresses and builds the profile.
-fn named(report: &UnresolvedReport) -> io::Result<Vec<u8>> {
+fn symbolize(report: &UnresolvedReport) -> io::Result<Vec<u8>> {
     let program = env::current_exe().unwrap_or_default();
     let timing = &report.timing;
     let mut builder =
@@ -81,22 +80,29 @@ fn named(report: &UnresolvedReport) -> io::Result<Vec<u8>> {
             .enumerate()
             .map(|(depth, frame)| (frame.ip as u64).saturating_sub(u64::from(depth > 0)));
         let thread = &stack.thread_name[..stack.thread_name_length];
-        builder.add(addresses, &String::from_utf8_lossy(thread), i64::try_from(*count).unwrap_or(0), places);
+        builder.add(addresses, &String::from_utf8_lossy(thread), i64::try_from(*count).unwrap_or(0), source_locations);
     }
     builder.finish()
 }
 
 /// The source locations of an address. If unknown, the address itself is the name.
-fn places(address: u64) -> Vec<SourceLocation> {
-    let mut places = Vec::new();
+fn source_locations(address: u64) -> Vec<SourceLocation> {
+    let mut source_locations = Vec::new();
     // `resolve` expects a return address, so it subtracts 1.
     let returned_to = usize::try_from(address).unwrap_or(0).saturating_add(1);
-    backtrace::resolve(ptr::without_provenance_mut(returned_to), |symbol| places.extend(source_location(symbol)));
-    if places.is_empty() {
+    backtrace::resolve(ptr::without_provenance_mut(returned_to), |symbol| {
+        source_locations.extend(source_location(symbol))
+    });
+    if source_locations.is_empty() {
         let address = format!("{address:#x}");
-        places.push(SourceLocation { function: address.clone(), symbol: address, file: String::new(), line: 0 });
+        source_locations.push(SourceLocation {
+            function: address.clone(),
+            symbol: address,
+            file: String::new(),
+            line: 0,
+        });
     }
-    places
+    source_locations
 }
 
 fn source_location(symbol: &Symbol) -> Option<SourceLocation> {
@@ -116,9 +122,9 @@ struct ProfilerDirectory(&'static Path);
 
 impl ProfilerDirectory {
     /// Always returns the same directory, because the directory for temporary files can be overridden only once.
-    fn make() -> io::Result<Self> {
-        static PLACE: OnceLock<PathBuf> = OnceLock::new();
-        if let Some(path) = PLACE.get() {
+    fn create() -> io::Result<Self> {
+        static PATH: OnceLock<PathBuf> = OnceLock::new();
+        if let Some(path) = PATH.get() {
             // An existing directory is reused only if it belongs to this user and is private.
             let is_own = || {
                 fs::symlink_metadata(path).is_ok_and(|found| {
@@ -130,11 +136,12 @@ impl ProfilerDirectory {
                 _ => Ok(Self(path)),
             };
         }
+
         let prefix = "lictor-profile-";
-        let make = |parent: &Path| tempfile::Builder::new().prefix(prefix).tempdir_in(parent);
+        let create = |parent: &Path| tempfile::Builder::new().prefix(prefix).tempdir_in(parent);
         // A container may have no directory for temporary files.
-        let made = make(&env::temp_dir()).or_else(|_| make(Path::new("/dev/shm")))?;
-        let path = PLACE.get_or_init(|| made.keep());
+        let created = create(&env::temp_dir()).or_else(|_| create(Path::new("/dev/shm")))?;
+        let path = PATH.get_or_init(|| created.keep());
         tempfile::env::override_temp_dir(path)
             .map_err(|other| io::Error::other(format!("it is in {}", other.display())))?;
         Ok(Self(path))

@@ -29,7 +29,7 @@ pub struct SourceLocation {
 /// Builds a profile.
 pub struct Builder {
     profile: Profile,
-    texts: HashMap<String, i64>,
+    strings: HashMap<String, i64>,
     /// IDs by symbol and file.
     functions: HashMap<(i64, i64), u64>,
     /// IDs by address.
@@ -38,61 +38,63 @@ pub struct Builder {
 
 impl Builder {
     /// Creates an empty profile of this program file.
-    pub fn new(program: &str, frequency_hz: u32, began: SystemTime, took: Duration) -> Self {
+    pub fn new(program: &str, frequency_hz: u32, start: SystemTime, duration: Duration) -> Self {
         let mut builder = Self {
             profile: Profile::default(),
-            texts: HashMap::new(),
+            strings: HashMap::new(),
             functions: HashMap::new(),
             locations: HashMap::new(),
         };
+
         // The first string must be empty.
-        builder.text("");
-        let count = ValueType { kind: builder.text("samples"), unit: builder.text("count") };
-        let time = ValueType { kind: builder.text("cpu"), unit: builder.text("nanoseconds") };
+        builder.intern("");
+        let count = ValueType { kind: builder.intern("samples"), unit: builder.intern("count") };
+        let time = ValueType { kind: builder.intern("cpu"), unit: builder.intern("nanoseconds") };
         let program = Mapping {
             id: 1,
-            filename: builder.text(program),
+            filename: builder.intern(program),
             has_functions: true,
             has_filenames: true,
             has_line_numbers: true,
             has_inline_frames: true,
         };
+
         builder.profile.sample_type = vec![count, time];
         builder.profile.mapping = vec![program];
-        builder.profile.time_nanos = nanoseconds(began.duration_since(UNIX_EPOCH).unwrap_or_default());
-        builder.profile.duration_nanos = nanoseconds(took);
+        builder.profile.time_nanos = nanoseconds(start.duration_since(UNIX_EPOCH).unwrap_or_default());
+        builder.profile.duration_nanos = nanoseconds(duration);
         builder.profile.period_type = Some(time);
         builder.profile.period = SECOND_NS / i64::from(frequency_hz);
         builder
     }
 
-    /// Adds `count` samples of a stack in this thread, innermost address first. Calls `places` once for each address.
-    /// It returns several places if functions were inlined, innermost first.
+    /// Adds `count` samples of a stack in this thread, innermost address first. Calls `resolve` once for each address.
+    /// It returns several locations if functions were inlined, innermost first.
     pub fn add(
         &mut self,
         stack: impl IntoIterator<Item = u64>,
         thread: &str,
         count: i64,
-        mut places: impl FnMut(u64) -> Vec<SourceLocation>,
+        mut resolve: impl FnMut(u64) -> Vec<SourceLocation>,
     ) {
-        let location_id = stack.into_iter().map(|address| self.location(address, &mut places)).collect();
-        let label = vec![Label { key: self.text("thread"), text: self.text(thread) }];
+        let location_id = stack.into_iter().map(|address| self.location(address, &mut resolve)).collect();
+        let label = vec![Label { key: self.intern("thread"), text: self.intern(thread) }];
         let value = vec![count, count.saturating_mul(self.profile.period)];
         self.profile.sample.push(Sample { location_id, value, label });
     }
 
     /// Encodes and compresses the profile.
     pub fn finish(self) -> io::Result<Vec<u8>> {
-        let mut packed = GzEncoder::new(Vec::new(), Compression::default());
-        packed.write_all(&self.profile.encode_to_vec())?;
-        packed.finish()
+        let mut compressed = GzEncoder::new(Vec::new(), Compression::default());
+        compressed.write_all(&self.profile.encode_to_vec())?;
+        compressed.finish()
     }
 
-    fn location(&mut self, address: u64, places: &mut impl FnMut(u64) -> Vec<SourceLocation>) -> u64 {
+    fn location(&mut self, address: u64, resolve: &mut impl FnMut(u64) -> Vec<SourceLocation>) -> u64 {
         if let Some(id) = self.locations.get(&address) {
             return *id;
         }
-        let line = places(address).iter().map(|source_location| self.line(source_location)).collect();
+        let line = resolve(address).iter().map(|source_location| self.line(source_location)).collect();
         let id = number(self.locations.len() + 1);
         self.locations.insert(address, id);
         self.profile.location.push(Location { id, mapping_id: 1, address, line });
@@ -100,24 +102,24 @@ impl Builder {
     }
 
     fn line(&mut self, source_location: &SourceLocation) -> Line {
-        let system_name = self.text(&source_location.symbol);
-        let filename = self.text(&source_location.file);
+        let system_name = self.intern(&source_location.symbol);
+        let filename = self.intern(&source_location.file);
         let next = number(self.functions.len() + 1);
         let function_id = *self.functions.entry((system_name, filename)).or_insert(next);
         if function_id == next {
-            let name = self.text(&source_location.function);
+            let name = self.intern(&source_location.function);
             self.profile.function.push(Function { id: next, name, system_name, filename });
         }
         Line { function_id, line: i64::from(source_location.line) }
     }
 
     /// The index of a string in the table.
-    fn text(&mut self, text: &str) -> i64 {
-        if let Some(number) = self.texts.get(text) {
+    fn intern(&mut self, text: &str) -> i64 {
+        if let Some(number) = self.strings.get(text) {
             return *number;
         }
-        let next = i64::try_from(self.texts.len()).unwrap_or(i64::MAX);
-        self.texts.insert(text.into(), next);
+        let next = i64::try_from(self.strings.len()).unwrap_or(i64::MAX);
+        self.strings.insert(text.into(), next);
         self.profile.string_table.push(text.into());
         next
     }
@@ -260,10 +262,10 @@ mod tests {
 
     #[test]
     fn profile_round_trip() {
-        let began = UNIX_EPOCH + Duration::from_secs(7);
-        let mut builder = Builder::new("/bin/lictor", 100, began, Duration::from_secs(2));
+        let start = UNIX_EPOCH + Duration::from_secs(7);
+        let mut builder = Builder::new("/bin/lictor", 100, start, Duration::from_secs(2));
         let mut asked = Vec::new();
-        let mut places = |address| {
+        let mut resolve = |address| {
             asked.push(address);
             match address {
                 16 => vec![source_location("inner", 3), source_location("outer", 9)],
@@ -271,8 +273,8 @@ mod tests {
                 _ => Vec::new(),
             }
         };
-        builder.add([16, 32, 48], "worker", 2, &mut places);
-        builder.add([32], "main", 1, &mut places);
+        builder.add([16, 32, 48], "worker", 2, &mut resolve);
+        builder.add([32], "main", 1, &mut resolve);
         assert_eq!(asked, [16, 32, 48]);
 
         let profile = decoded(builder);

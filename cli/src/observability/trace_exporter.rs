@@ -1,6 +1,6 @@
 //! Exports trace spans to a collector: OTLP over gRPC, in batches.
 //!
-//! The agent never waits for the collector. Up to [`KEPT`] finished spans are
+//! The agent never waits for the collector. Up to [`QUEUE_CAPACITY`] finished spans are
 //! queued for a background task. Further spans, and those that the collector does
 //! not accept after several tries, are dropped and counted (`lictor_spans_total`).
 
@@ -39,18 +39,18 @@ use tonic::{
 };
 
 /// Maximum number of queued spans, in addition to those of the current request.
-const KEPT: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 /// Maximum number of spans in a request.
-const BATCH: usize = 512;
+const BATCH_SIZE: usize = 512;
 /// Longest time that a span waits for a batch to fill.
-const GATHER: Duration = Duration::from_secs(1);
+const BATCH_DELAY: Duration = Duration::from_secs(1);
 /// Timeouts for connecting to the collector and for its response.
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pauses between the tries of one request.
-const PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+const RETRY_PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 /// Longest time to send the remaining spans when the agent stops.
-const LAST_LIMIT: Duration = Duration::from_secs(3);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Flags of a span (OTLP's `SpanFlags`): the trace is sampled;
 /// the next flag is valid; the parent span is in another process.
 const SAMPLED: u32 = 0x1;
@@ -59,7 +59,7 @@ const IS_REMOTE: u32 = 0x200;
 
 /// The running exporter.
 pub struct Exporter {
-    sending: JoinHandle<()>,
+    task: JoinHandle<()>,
     stopping: CancellationToken,
 }
 
@@ -80,24 +80,25 @@ impl Exporter {
     /// # Errors
     /// The collector's address is invalid.
     pub fn start(settings: &Traces, config: &Config) -> anyhow::Result<Self> {
-        let (queue, spans) = mpsc::channel(KEPT);
+        let (queue, spans) = mpsc::channel(QUEUE_CAPACITY);
         let stopping = CancellationToken::new();
         let collector = Collector {
             client: TraceServiceClient::new(channel(settings)?),
             headers: headers(settings),
             resource: resource(config),
-            lost: false,
+            is_failing: false,
         };
-        let sending = tokio::spawn(collector.run(spans, stopping.clone()));
+
+        let task = tokio::spawn(collector.run(spans, stopping.clone()));
         traces::start(Queue(queue), settings.ratio);
         tracing::info!(collector = %settings.host, port = settings.port, ratio = settings.ratio, "exporting traces");
-        Ok(Self { sending, stopping })
+        Ok(Self { task, stopping })
     }
 
     /// Sends the remaining spans, for up to three seconds.
     pub async fn stop(self) {
         self.stopping.cancel();
-        if timeout(LAST_LIMIT, self.sending).await.is_err() {
+        if timeout(SHUTDOWN_TIMEOUT, self.task).await.is_err() {
             tracing::debug!("timed out exporting the last traces");
         }
     }
@@ -108,19 +109,20 @@ struct Collector {
     headers: MetadataMap,
     resource: Resource,
     /// Whether the last request failed.
-    lost: bool,
+    is_failing: bool,
 }
 
 impl Collector {
     async fn run(mut self, mut spans: mpsc::Receiver<FinishedSpan>, stopping: CancellationToken) {
-        let mut batch = Vec::with_capacity(BATCH);
-        while let Some(1..) = stopping.run_until_cancelled(spans.recv_many(&mut batch, BATCH)).await {
+        let mut batch = Vec::with_capacity(BATCH_SIZE);
+        while let Some(1..) = stopping.run_until_cancelled(spans.recv_many(&mut batch, BATCH_SIZE)).await {
             // After the timeout a partial batch is sent.
-            let _ = stopping.run_until_cancelled(timeout(GATHER, fill(&mut spans, &mut batch))).await;
+            let _ = stopping.run_until_cancelled(timeout(BATCH_DELAY, fill(&mut spans, &mut batch))).await;
             self.send(mem::take(&mut batch)).await;
         }
+
         spans.close();
-        while spans.recv_many(&mut batch, BATCH).await > 0 {
+        while spans.recv_many(&mut batch, BATCH_SIZE).await > 0 {
             self.send(mem::take(&mut batch)).await;
         }
     }
@@ -128,23 +130,24 @@ impl Collector {
     async fn send(&mut self, batch: Vec<FinishedSpan>) {
         let count = batch.len() as u64;
         let request = self.request(batch);
-        let mut pauses = PAUSES.iter();
+        let mut pauses = RETRY_PAUSES.iter();
         let outcome = loop {
             let mut request = Request::new(request.clone());
             *request.metadata_mut() = self.headers.clone();
-            request.set_timeout(ANSWER_LIMIT);
+            request.set_timeout(RESPONSE_TIMEOUT);
             match (self.client.export(request).await, pauses.next()) {
-                (Err(status), Some(pause)) if is_passing(status.code()) => sleep(*pause).await,
+                (Err(status), Some(pause)) if is_retryable(status.code()) => sleep(*pause).await,
                 (outcome, _) => break outcome,
             }
         };
+
         match outcome {
             Ok(answer) => {
                 let refused = answer.into_inner().partial_success.unwrap_or_default();
                 let refused_count = u64::try_from(refused.rejected_spans).unwrap_or(0).min(count);
                 SpanExport::Sent.count_many(count - refused_count);
                 SpanExport::Lost.count_many(refused_count);
-                if mem::take(&mut self.lost) {
+                if mem::take(&mut self.is_failing) {
                     tracing::info!("trace export works again");
                 }
                 if !refused.error_message.is_empty() {
@@ -153,7 +156,7 @@ impl Collector {
             }
             Err(status) => {
                 SpanExport::Lost.count_many(count);
-                if !mem::replace(&mut self.lost, true) {
+                if !mem::replace(&mut self.is_failing, true) {
                     let code = status.code();
                     let reason = status.message();
                     tracing::warn!(
@@ -182,11 +185,11 @@ impl Collector {
 
 /// Receives spans until the batch is full.
 async fn fill(spans: &mut mpsc::Receiver<FinishedSpan>, batch: &mut Vec<FinishedSpan>) {
-    while batch.len() < BATCH && spans.recv_many(batch, BATCH - batch.len()).await > 0 {}
+    while batch.len() < BATCH_SIZE && spans.recv_many(batch, BATCH_SIZE - batch.len()).await > 0 {}
 }
 
 /// Whether a retry may succeed (OTLP's list of retryable codes).
-fn is_passing(code: Code) -> bool {
+fn is_retryable(code: Code) -> bool {
     matches!(
         code,
         Code::Cancelled
@@ -224,8 +227,8 @@ fn attribute(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..KeyValue::default() }
 }
 
-fn encode(ended: FinishedSpan) -> Span {
-    let kind = match ended.kind {
+fn encode(finished: FinishedSpan) -> Span {
+    let kind = match finished.kind {
         Kind::Server => span::SpanKind::Server,
         Kind::Client => span::SpanKind::Client,
         Kind::Internal => span::SpanKind::Internal,
@@ -241,17 +244,17 @@ fn encode(ended: FinishedSpan) -> Span {
         message: reason.into_owned(),
     };
     Span {
-        trace_id: ended.span_context.trace.to_be_bytes().into(),
-        span_id: ended.span_context.span.to_be_bytes().into(),
-        parent_span_id: ended.parent.map(|parent| parent.to_be_bytes().into()).unwrap_or_default(),
-        flags: SAMPLED | HAS_IS_REMOTE | if ended.has_remote_parent { IS_REMOTE } else { 0 },
-        name: ended.name.into_owned(),
+        trace_id: finished.span_context.trace.to_be_bytes().into(),
+        span_id: finished.span_context.span.to_be_bytes().into(),
+        parent_span_id: finished.parent.map(|parent| parent.to_be_bytes().into()).unwrap_or_default(),
+        flags: SAMPLED | HAS_IS_REMOTE | if finished.has_remote_parent { IS_REMOTE } else { 0 },
+        name: finished.name.into_owned(),
         kind: kind.into(),
-        start_time_unix_nano: unix_ns(ended.began),
-        end_time_unix_nano: unix_ns(ended.ended),
-        attributes: ended.attributes.into_iter().map(|(key, value)| attribute(key, value)).collect(),
-        links: ended.links.into_iter().map(link).collect(),
-        status: Some(ended.failure.map(failed).unwrap_or_default()),
+        start_time_unix_nano: unix_ns(finished.began),
+        end_time_unix_nano: unix_ns(finished.ended),
+        attributes: finished.attributes.into_iter().map(|(key, value)| attribute(key, value)).collect(),
+        links: finished.links.into_iter().map(link).collect(),
+        status: Some(finished.failure.map(failed).unwrap_or_default()),
         ..Span::default()
     }
 }
@@ -275,8 +278,8 @@ fn channel(settings: &Traces) -> anyhow::Result<Channel> {
     // The connector handles TLS, so the endpoint is plain HTTP.
     let endpoint = Endpoint::from_shared(format!("http://{host}:{port}"))?
         .origin(format!("{scheme}://{host}:{port}").parse()?)
-        .connect_timeout(CONNECT_LIMIT)
-        .timeout(ANSWER_LIMIT);
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(RESPONSE_TIMEOUT);
     let connector = Connector { outbound: Arc::default(), host: host.as_str().into(), port: *port, secured: *secured };
     Ok(endpoint.connect_with_connector_lazy(connector))
 }

@@ -80,8 +80,8 @@ pub async fn run(flags: SetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         bail!("{} contains no secret (to remove the token, give \"\")", flags.secret);
     }
     let name = flags.purpose.name();
-    let asked = AclClient::new(&flags.http)?;
-    let set = asked.put(Query::of("/v1/agent/token", name), json!({ "Token": secret })).await;
+    let client = AclClient::new(&flags.http)?;
+    let set = client.put(Query::of("/v1/agent/token", name), json!({ "Token": secret })).await;
     set.with_context(|| format!("Failed to set ACL token {name:?}"))?;
     writeln!(out, "ACL token {name:?} set successfully")?;
     Ok(ExitCode::SUCCESS)

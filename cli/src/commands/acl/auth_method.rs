@@ -15,8 +15,8 @@ use super::{
     show::{self, ShowFlags},
 };
 
-const LIST: &str = "/v1/acl/auth-methods";
-const ONE: &str = "/v1/acl/auth-method";
+const LIST_PATH: &str = "/v1/acl/auth-methods";
+const ITEM_PATH: &str = "/v1/acl/auth-method";
 
 const CREATE_EXAMPLES: &str = "\
 Examples:
@@ -137,10 +137,6 @@ pub struct ListFlags {
     http: HttpFlags,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags or configuration, or a failed request.
 pub async fn run(command: AuthMethodCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         AuthMethodCommand::Create(flags) => create(&flags, out).await?,
@@ -153,50 +149,56 @@ pub async fn run(command: AuthMethodCommand, out: &mut impl io::Write) -> anyhow
 }
 
 async fn create(flags: &CreateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let name = named(flags.name.as_deref())?;
+    let name = required_name(flags.name.as_deref())?;
     let kind = required(flags.kind.as_deref(), "-type")?;
     let mut method = Row::from_iter([("Name".into(), name.into()), ("Type".into(), kind.into())]);
     write_content(&mut method, &flags.content)?;
-    let asked = AclClient::new(&flags.http)?;
-    let answer = asked.put(Query::new(ONE), method).await.context("Failed to create new auth method")?;
-    flags.show.one(out, &answer, show::auth_method)
+    let client = AclClient::new(&flags.http)?;
+    let answer = client.put(Query::new(ITEM_PATH), method).await.context("Failed to create new auth method")?;
+    flags.show.print(out, &answer, show::auth_method)
 }
 
 async fn read(flags: &ReadFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let name = named(flags.name.as_deref())?;
-    let answer = AclClient::new(&flags.http)?.read(Query::of(ONE, name)).await;
+    let name = required_name(flags.name.as_deref())?;
+    let answer = AclClient::new(&flags.http)?.read(Query::of(ITEM_PATH, name)).await;
     let answer = answer.with_context(|| format!("Error reading auth method {name:?}"))?;
-    flags.show.one(out, &answer, show::auth_method)
+    flags.show.print(out, &answer, show::auth_method)
 }
 
 async fn update(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let name = named(flags.name.as_deref())?;
-    let asked = AclClient::new(&flags.http)?;
-    let read = asked.row(Query::of(ONE, name)).await;
+    let name = required_name(flags.name.as_deref())?;
+    let client = AclClient::new(&flags.http)?;
+    let read = client.row(Query::of(ITEM_PATH, name)).await;
     let mut method = read.with_context(|| format!("Error reading auth method {name:?}"))?;
     if flags.no_merge {
-        row::only(&mut method, &["Name", "Type"]);
+        row::retain_fields(&mut method, &["Name", "Type"]);
     }
-    row::forget(&mut method);
+    row::remove_server_fields(&mut method);
     write_content(&mut method, &flags.content)?;
-    let answer = asked.put(Query::of(ONE, name), method).await;
+
+    let answer = client.put(Query::of(ITEM_PATH, name), method).await;
     let answer = answer.with_context(|| format!("Error updating auth method {name:?}"))?;
-    flags.show.one(out, &answer, show::auth_method)
+    flags.show.print(out, &answer, show::auth_method)
 }
 
 async fn delete(flags: &DeleteFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let name = named(flags.name.as_deref())?;
-    let deleted = AclClient::new(&flags.http)?.delete(Query::of(ONE, name)).await;
+    let name = required_name(flags.name.as_deref())?;
+    let deleted = AclClient::new(&flags.http)?.delete(Query::of(ITEM_PATH, name)).await;
     deleted.with_context(|| format!("Error deleting auth method {name:?}"))?;
     Ok(writeln!(out, "Auth-method {name:?} deleted successfully")?)
 }
 
 async fn list(flags: &ListFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let answer = AclClient::new(&flags.http)?.read(Query::new(LIST)).await;
-    flags.show.list(out, &answer.context("Failed to retrieve the auth method list")?, "", show::auth_method_in_list)
+    let answer = AclClient::new(&flags.http)?.read(Query::new(LIST_PATH)).await;
+    flags.show.print_list(
+        out,
+        &answer.context("Failed to retrieve the auth method list")?,
+        "",
+        show::auth_method_in_list,
+    )
 }
 
-fn named(name: Option<&str>) -> anyhow::Result<&str> {
+fn required_name(name: Option<&str>) -> anyhow::Result<&str> {
     match name {
         Some(name) if !name.is_empty() => Ok(name),
         _ => bail!("Must specify the -name parameter"),

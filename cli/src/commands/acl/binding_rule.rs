@@ -137,10 +137,6 @@ pub struct ListFlags {
     http: HttpFlags,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: BindingRuleCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         BindingRuleCommand::Create(flags) => create(&flags, out).await?,
@@ -157,45 +153,45 @@ async fn create(flags: &CreateFlags, out: &mut impl io::Write) -> anyhow::Result
     required(flags.content.bind_name.as_deref(), "-bind-name")?;
     let mut rule = Row::from_iter([("AuthMethod".into(), method.into()), ("BindType".into(), "service".into())]);
     write_content(&mut rule, &flags.content)?;
-    let asked = AclClient::new(&flags.http)?;
-    let answer = lookup::create(&asked, &RULE, rule).await?;
-    flags.show.one(out, &answer, show::binding_rule)
+    let client = AclClient::new(&flags.http)?;
+    let answer = lookup::create(&client, &RULE, rule).await?;
+    flags.show.print(out, &answer, show::binding_rule)
 }
 
 async fn read(flags: &ReadFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
-    let id = lookup::id(&asked, &RULE, required(flags.id.as_deref(), "-id")?).await?;
-    let answer = asked.read(Query::of(RULE.one, &id)).await;
+    let client = AclClient::new(&flags.http)?;
+    let id = lookup::id(&client, &RULE, required(flags.id.as_deref(), "-id")?).await?;
+    let answer = client.read(Query::of(RULE.item_path, &id)).await;
     let answer = answer.with_context(|| format!("Error reading binding rule {id:?}"))?;
-    flags.show.one(out, &answer, show::binding_rule)
+    flags.show.print(out, &answer, show::binding_rule)
 }
 
 async fn update(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
+    let client = AclClient::new(&flags.http)?;
     let id = required(flags.id.as_deref(), "-id")?;
-    let mut rule = lookup::row(&asked, &RULE, Some(id), None).await?;
+    let mut rule = lookup::row(&client, &RULE, Some(id), None).await?;
     let id = lookup::id_of(&RULE, &rule)?.to_owned();
     if flags.no_merge {
         required(flags.content.bind_type.as_deref(), "-bind-type")?;
         required(flags.content.bind_name.as_deref(), "-bind-name")?;
-        row::only(&mut rule, &["ID", "AuthMethod"]);
+        row::retain_fields(&mut rule, &["ID", "AuthMethod"]);
     }
-    row::forget(&mut rule);
+    row::remove_server_fields(&mut rule);
     write_content(&mut rule, &flags.content)?;
-    let answer = lookup::update(&asked, &RULE, &id, rule).await?;
-    flags.show.one(out, &answer, show::binding_rule)
+    let answer = lookup::update(&client, &RULE, &id, rule).await?;
+    flags.show.print(out, &answer, show::binding_rule)
 }
 
 async fn delete(flags: &DeleteFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
-    let id = lookup::delete(&asked, &RULE, Some(required(flags.id.as_deref(), "-id")?), None).await?;
+    let client = AclClient::new(&flags.http)?;
+    let id = lookup::delete(&client, &RULE, Some(required(flags.id.as_deref(), "-id")?), None).await?;
     Ok(writeln!(out, "Binding rule {id:?} deleted successfully")?)
 }
 
 async fn list(flags: &ListFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let query = Query::new(RULE.list).maybe("authmethod", flags.method.as_deref());
+    let query = Query::new(RULE.list_path).maybe("authmethod", flags.method.as_deref());
     let answer = lookup::list(&AclClient::new(&flags.http)?, &RULE, query).await?;
-    flags.show.list(out, &answer, "", show::binding_rule_in_list)
+    flags.show.print_list(out, &answer, "", show::binding_rule_in_list)
 }
 
 fn write_content(rule: &mut Row, content: &Content) -> anyhow::Result<()> {

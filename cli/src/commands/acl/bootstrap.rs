@@ -48,14 +48,15 @@ pub struct BootstrapFlags {
 /// A first token exists already, the file contains no secret, or the request fails.
 pub async fn run(flags: BootstrapFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let secret = flags.secret_file.as_deref().map(secret).transpose()?;
-    let asked = AclClient::new(&flags.http)?;
+    let client = AclClient::new(&flags.http)?;
     let query = Query::new("/v1/acl/bootstrap");
-    let made = match secret {
-        None => asked.put_empty(query).await,
-        Some(secret) => asked.put(query, json!({ "BootstrapSecret": secret })).await,
+    let created = match secret {
+        None => client.put_empty(query).await,
+        Some(secret) => client.put(query, json!({ "BootstrapSecret": secret })).await,
     };
-    let answer = made.context("Failed ACL bootstrapping")?;
-    flags.show.one(out, &answer, show::token)?;
+    let answer = created.context("Failed ACL bootstrapping")?;
+
+    flags.show.print(out, &answer, show::token)?;
     if !flags.show.is_json() {
         out.flush()?;
         warn(WARNING);

@@ -28,7 +28,7 @@ impl AclClient {
     }
 
     /// The agent's `consul_version`; the default if it is too old to report one.
-    pub async fn version(&self) -> Result<ConsulVersion, ClientError> {
+    pub async fn consul_version(&self) -> Result<ConsulVersion, ClientError> {
         const PATH: &str = "/v1/agent/version";
         let answer = self.agent.find(PATH).await?;
         let report = if answer.found { self.agent.decode(PATH, &answer.body)? } else { Value::Null };
@@ -81,7 +81,7 @@ impl AclClient {
     }
 
     /// Whether requests include a token.
-    pub fn shows_token(&self) -> bool {
+    pub fn has_token(&self) -> bool {
         self.agent.token_origin().is_some()
     }
 

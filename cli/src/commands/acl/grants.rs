@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 
 use super::{
     client::AclClient,
-    lookup::{self, Kind, POLICY, ROLE},
+    lookup::{self, ObjectKind, POLICY, ROLE},
     row::Row,
 };
+use crate::arguments::SyntaxError;
 
 /// Policies to give.
 #[derive(Args, Debug, Default)]
@@ -45,14 +46,17 @@ pub struct IdentityFlags {
 }
 
 /// Parses `NAME` or `NAME:DC,DC`.
-pub fn service_identity(text: &str) -> Result<Value, String> {
-    let wrong = || format!("{text:?} is not NAME or NAME:DATACENTER,DATACENTER (try web:dc1)");
+pub fn service_identity(text: &str) -> Result<Value, SyntaxError> {
     let (name, datacenters) = match text.split_once(':') {
         Some((name, datacenters)) => (name, datacenters.split(',').collect()),
         None => (text, Vec::new()),
     };
     if name.is_empty() || datacenters.iter().any(|datacenter: &&str| datacenter.is_empty()) {
-        return Err(wrong());
+        return Err(SyntaxError {
+            text: text.into(),
+            syntax: "NAME or NAME:DATACENTER,DATACENTER",
+            example: "web:dc1",
+        });
     }
     let mut identity = json!({ "ServiceName": name });
     if !datacenters.is_empty() {
@@ -62,57 +66,57 @@ pub fn service_identity(text: &str) -> Result<Value, String> {
 }
 
 /// Parses `NAME:DC`.
-pub fn node_identity(text: &str) -> Result<Value, String> {
+pub fn node_identity(text: &str) -> Result<Value, SyntaxError> {
     match text.split_once(':') {
         Some((name, datacenter)) if !name.is_empty() && !datacenter.is_empty() && !datacenter.contains(':') => {
             Ok(json!({ "NodeName": name, "Datacenter": datacenter }))
         }
-        _ => Err(format!("{text:?} is not NAME:DATACENTER (try host-1:dc1)")),
+        _ => Err(SyntaxError { text: text.into(), syntax: "NAME:DATACENTER", example: "host-1:dc1" }),
     }
 }
 
 /// Permissions of one kind, with their JSON field.
 pub struct GrantList {
     key: &'static str,
-    things: Vec<Value>,
+    grants: Vec<Value>,
 }
 
 /// Links to policies. IDs may be abbreviated; the servers resolve names.
 ///
 /// # Errors
 /// No policy or more than one has an ID with this beginning.
-pub async fn policies(asked: &AclClient, ids: &[String], names: &[String]) -> anyhow::Result<GrantList> {
-    Ok(GrantList { key: "Policies", things: links(asked, &POLICY, ids, names).await? })
+pub async fn policies(client: &AclClient, ids: &[String], names: &[String]) -> anyhow::Result<GrantList> {
+    Ok(GrantList { key: "Policies", grants: links(client, &POLICY, ids, names).await? })
 }
 
 /// Links to roles.
 ///
 /// # Errors
 /// As [`policies`].
-pub async fn roles(asked: &AclClient, ids: &[String], names: &[String]) -> anyhow::Result<GrantList> {
-    Ok(GrantList { key: "Roles", things: links(asked, &ROLE, ids, names).await? })
+pub async fn roles(client: &AclClient, ids: &[String], names: &[String]) -> anyhow::Result<GrantList> {
+    Ok(GrantList { key: "Roles", grants: links(client, &ROLE, ids, names).await? })
 }
 
 /// Service identities.
 pub fn services(identities: &[Value]) -> GrantList {
-    GrantList { key: "ServiceIdentities", things: identities.to_vec() }
+    GrantList { key: "ServiceIdentities", grants: identities.to_vec() }
 }
 
 /// Node identities.
 pub fn nodes(identities: &[Value]) -> GrantList {
-    GrantList { key: "NodeIdentities", things: identities.to_vec() }
+    GrantList { key: "NodeIdentities", grants: identities.to_vec() }
 }
 
 /// Templated policies.
-pub fn templated(things: Vec<Value>) -> GrantList {
-    GrantList { key: "TemplatedPolicies", things }
+pub fn templated(grants: Vec<Value>) -> GrantList {
+    GrantList { key: "TemplatedPolicies", grants }
 }
 
-async fn links(asked: &AclClient, kind: &Kind, ids: &[String], names: &[String]) -> anyhow::Result<Vec<Value>> {
+async fn links(client: &AclClient, kind: &ObjectKind, ids: &[String], names: &[String]) -> anyhow::Result<Vec<Value>> {
     let mut links: Vec<Value> = names.iter().map(|name| json!({ "Name": name })).collect();
-    for beginning in ids {
-        let id = lookup::id(asked, kind, beginning).await;
-        let id = id.with_context(|| format!("Error resolving {} ID {}", kind.noun, lookup::beginning(beginning)))?;
+    for id_prefix in ids {
+        let id = lookup::id(client, kind, id_prefix).await;
+        let id = id.with_context(|| format!("Error resolving {} ID {}", kind.noun, lookup::truncated(id_prefix)))?;
         links.push(json!({ "ID": id }));
     }
     Ok(links)
@@ -123,8 +127,8 @@ impl PolicyFlags {
     ///
     /// # Errors
     /// As [`policies`].
-    pub async fn given(&self, asked: &AclClient) -> anyhow::Result<GrantList> {
-        policies(asked, &self.policy_id, &self.policy_name).await
+    pub async fn given(&self, client: &AclClient) -> anyhow::Result<GrantList> {
+        policies(client, &self.policy_id, &self.policy_name).await
     }
 }
 
@@ -133,8 +137,8 @@ impl RoleFlags {
     ///
     /// # Errors
     /// As [`roles`].
-    pub async fn given(&self, asked: &AclClient) -> anyhow::Result<GrantList> {
-        roles(asked, &self.role_id, &self.role_name).await
+    pub async fn given(&self, client: &AclClient) -> anyhow::Result<GrantList> {
+        roles(client, &self.role_id, &self.role_name).await
     }
 }
 
@@ -148,17 +152,17 @@ impl IdentityFlags {
 impl GrantList {
     /// Whether there are no permissions.
     pub fn is_empty(&self) -> bool {
-        self.things.is_empty()
+        self.grants.is_empty()
     }
 
     /// The permissions as they are sent.
-    pub fn into_things(self) -> Vec<Value> {
-        self.things
+    pub fn into_values(self) -> Vec<Value> {
+        self.grants
     }
 
     /// Replaces the object's permissions of this kind.
     pub fn replace(self, row: &mut Row) {
-        row.insert(self.key.into(), Value::Array(self.things));
+        row.insert(self.key.into(), Value::Array(self.grants));
     }
 
     /// Adds to the object's permissions of this kind, without duplicates.
@@ -167,18 +171,18 @@ impl GrantList {
         if self.is_empty() {
             return;
         }
-        let mut things = match row.remove(self.key) {
-            Some(Value::Array(things)) => things,
+        let mut grants = match row.remove(self.key) {
+            Some(Value::Array(grants)) => grants,
             _ => Vec::new(),
         };
-        for new in self.things {
-            match things.iter_mut().find(|thing| is_same(thing, &new)) {
-                Some(thing) if new["ServiceName"].is_string() => *thing = new,
+        for new in self.grants {
+            match grants.iter_mut().find(|grant| is_same(grant, &new)) {
+                Some(grant) if new["ServiceName"].is_string() => *grant = new,
                 Some(_) => {}
-                None => things.push(new),
+                None => grants.push(new),
             }
         }
-        row.insert(self.key.into(), Value::Array(things));
+        row.insert(self.key.into(), Value::Array(grants));
     }
 }
 
@@ -207,11 +211,11 @@ mod tests {
             assert_eq!(service_identity(text).unwrap(), expected);
         }
         for wrong in ["", ":dc1", "web:", "web:dc1,"] {
-            assert!(service_identity(wrong).unwrap_err().contains("try web:dc1"), "{wrong}");
+            assert!(service_identity(wrong).unwrap_err().to_string().contains("try web:dc1"), "{wrong}");
         }
         assert_eq!(node_identity("a:dc1").unwrap(), json!({"NodeName": "a", "Datacenter": "dc1"}));
         for wrong in ["", "a", ":dc1", "a:", "a:b:c"] {
-            assert!(node_identity(wrong).unwrap_err().contains("try host-1:dc1"), "{wrong}");
+            assert!(node_identity(wrong).unwrap_err().to_string().contains("try host-1:dc1"), "{wrong}");
         }
     }
 
@@ -236,7 +240,7 @@ mod tests {
             ),
         ] {
             let mut row = Row::from_iter([(key.to_string(), has)]);
-            GrantList { key, things: new.as_array().unwrap().clone() }.add(&mut row);
+            GrantList { key, grants: new.as_array().unwrap().clone() }.add(&mut row);
             assert_eq!(row[key], expected);
         }
     }

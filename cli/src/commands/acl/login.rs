@@ -63,31 +63,33 @@ pub async fn login(flags: LoginFlags) -> anyhow::Result<ExitCode> {
     let Some(sink) = &flags.token_sink_file else { bail!("Missing required '-token-sink-file' flag") };
     let Some(bearer) = &flags.bearer_token_file else { bail!("Missing required '-bearer-token-file' flag") };
     let text = fs::read_to_string(bearer).with_context(|| format!("-bearer-token-file: cannot read {bearer:?}"))?;
-    let shown = text.trim();
-    if shown.is_empty() {
+    let bearer_token = text.trim();
+    if bearer_token.is_empty() {
         bail!("-bearer-token-file: {bearer:?} is empty");
     }
+
     // The client has no valid token yet, so send none. This also skips reading a token file.
-    let asked = AclClient::new(&HttpFlags { token: Some(String::new()), ..flags.http.clone() })?;
+    let client = AclClient::new(&HttpFlags { token: Some(String::new()), ..flags.http.clone() })?;
     // Open the file before logging in: a token that cannot be saved would be lost.
     let sink = TokenOutput::open(sink).with_context(|| format!("-token-sink-file: cannot write {sink:?}"))?;
 
     let meta: BTreeMap<&str, &str> = flags.meta.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
-    let body = json!({ "AuthMethod": method, "BearerToken": shown, "Meta": meta });
-    let token = asked.post(Query::new("/v1/acl/login"), body).await.map_err(|error| refused(error, method))?;
+    let body = json!({ "AuthMethod": method, "BearerToken": bearer_token, "Meta": meta });
+    let token = client.post(Query::new("/v1/acl/login"), body).await.map_err(|error| login_error(error, method))?;
     let Some(secret) = token.get("SecretID").and_then(|secret| secret.as_str()) else {
         bail!("Error logging in: the agent's response has no SecretID");
     };
+
     if let Err(error) = sink.write(secret) {
         // Ignored: the token expires anyway, and the user needs the first error.
-        let _ = asked.with_token(secret)?.post_empty(Query::new("/v1/acl/logout")).await;
+        let _ = client.with_token(secret)?.post_empty(Query::new("/v1/acl/logout")).await;
         return Err(error).context("-token-sink-file: cannot write the token; it was deleted");
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// A refused login is not a missing permission: the bearer token is not accepted.
-fn refused(error: ClientError, method: &str) -> anyhow::Error {
+fn login_error(error: ClientError, method: &str) -> anyhow::Error {
     match error {
         ClientError::Status { status: StatusCode::FORBIDDEN, reason, .. } => anyhow!(
             "Error logging in: {reason}. The auth method {method:?} does not exist, or it rejects the token in \
@@ -103,10 +105,10 @@ fn refused(error: ClientError, method: &str) -> anyhow::Error {
 /// # Errors
 /// No token is given, or it does not come from a login, or the request fails.
 pub async fn logout(flags: &LogoutFlags) -> anyhow::Result<ExitCode> {
-    let asked = AclClient::new(&flags.http)?;
-    if !asked.shows_token() {
+    let client = AclClient::new(&flags.http)?;
+    if !client.has_token() {
         bail!("Logout deletes the token of a login: give it with -token-file, -token or CONSUL_HTTP_TOKEN");
     }
-    asked.post_empty(Query::new("/v1/acl/logout")).await.context("Error destroying token")?;
+    client.post_empty(Query::new("/v1/acl/logout")).await.context("Error destroying token")?;
     Ok(ExitCode::SUCCESS)
 }

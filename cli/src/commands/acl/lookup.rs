@@ -8,57 +8,64 @@ use lictor_registry::model::{ANONYMOUS, MANAGEMENT_POLICY};
 use super::{client::AclClient, row::Row};
 
 /// Length of a complete ID.
-const WHOLE: usize = 36;
+const ID_LENGTH: usize = 36;
 
 /// Number of characters of an ID that error messages show.
-const SHOWN: usize = 8;
+const TRUNCATED_LENGTH: usize = 8;
 
 /// A kind of ACL object.
-pub struct Kind {
+pub struct ObjectKind {
     /// The name of the kind in messages.
     pub noun: &'static str,
     /// The path of the list.
-    pub list: &'static str,
+    pub list_path: &'static str,
     /// The path of a single object: followed by its ID, or by `name/` and its name.
-    pub one: &'static str,
+    pub item_path: &'static str,
     /// The JSON field of the ID.
-    pub id: &'static str,
+    pub id_field: &'static str,
 }
 
-/// Policies.
-pub const POLICY: Kind = Kind { noun: "policy", list: "/v1/acl/policies", one: "/v1/acl/policy", id: "ID" };
-pub const ROLE: Kind = Kind { noun: "role", list: "/v1/acl/roles", one: "/v1/acl/role", id: "ID" };
+pub const POLICY: ObjectKind =
+    ObjectKind { noun: "policy", list_path: "/v1/acl/policies", item_path: "/v1/acl/policy", id_field: "ID" };
+pub const ROLE: ObjectKind =
+    ObjectKind { noun: "role", list_path: "/v1/acl/roles", item_path: "/v1/acl/role", id_field: "ID" };
 /// Tokens, identified by their accessor ID.
-pub const TOKEN: Kind = Kind { noun: "token", list: "/v1/acl/tokens", one: "/v1/acl/token", id: "AccessorID" };
-/// Binding rules.
-pub const RULE: Kind =
-    Kind { noun: "binding rule", list: "/v1/acl/binding-rules", one: "/v1/acl/binding-rule", id: "ID" };
+pub const TOKEN: ObjectKind =
+    ObjectKind { noun: "token", list_path: "/v1/acl/tokens", item_path: "/v1/acl/token", id_field: "AccessorID" };
+pub const RULE: ObjectKind = ObjectKind {
+    noun: "binding rule",
+    list_path: "/v1/acl/binding-rules",
+    item_path: "/v1/acl/binding-rule",
+    id_field: "ID",
+};
 
 /// Completes an ID from its beginning. Complete IDs, and the aliases that Consul's command accepts, need no request.
 ///
 /// # Errors
 /// No ID or more than one has this beginning, or the list cannot be read.
-pub async fn id(asked: &AclClient, kind: &Kind, beginning: &str) -> anyhow::Result<String> {
-    if beginning.len() >= WHOLE {
-        return Ok(beginning.into());
+pub async fn id(client: &AclClient, kind: &ObjectKind, id_prefix: &str) -> anyhow::Result<String> {
+    if id_prefix.len() >= ID_LENGTH {
+        return Ok(id_prefix.into());
     }
-    match (kind.noun, beginning) {
+    match (kind.noun, id_prefix) {
         ("token", "anonymous") => return Ok(ANONYMOUS.to_string()),
         ("policy", "global-management") => return Ok(MANAGEMENT_POLICY.to_string()),
         _ => {}
     }
+
     let noun = kind.noun;
-    let shown = self::beginning(beginning);
-    if beginning.is_empty() {
+    let short_id = truncated(id_prefix);
+    if id_prefix.is_empty() {
         bail!("the ID of the {noun} is empty");
     }
-    let rows = asked.rows(Query::new(kind.list)).await.with_context(|| format!("Error looking up the {noun}"))?;
-    let ids = rows.iter().filter_map(|row| row[kind.id].as_str());
-    let found: Vec<&str> = ids.filter(|id| id.to_lowercase().starts_with(&beginning.to_lowercase())).collect();
+
+    let rows = client.rows(Query::new(kind.list_path)).await.with_context(|| format!("Error looking up the {noun}"))?;
+    let ids = rows.iter().filter_map(|row| row[kind.id_field].as_str());
+    let found: Vec<&str> = ids.filter(|id| id.to_lowercase().starts_with(&id_prefix.to_lowercase())).collect();
     match found.as_slice() {
         [id] => Ok((*id).into()),
-        [] => bail!("No {noun} has an ID that starts with {shown}"),
-        several => bail!("{} have IDs that start with {shown}: give a longer prefix", count(several.len(), noun)),
+        [] => bail!("No {noun} has an ID that starts with {short_id}"),
+        several => bail!("{} have IDs that start with {short_id}: give a longer prefix", count(several.len(), noun)),
     }
 }
 
@@ -73,10 +80,15 @@ fn count(number: usize, noun: &str) -> String {
 ///
 /// # Errors
 /// Neither is given, or no such object is found.
-pub async fn query(asked: &AclClient, kind: &Kind, id: Option<&str>, name: Option<&str>) -> anyhow::Result<Query> {
+pub async fn query(
+    client: &AclClient,
+    kind: &ObjectKind,
+    id: Option<&str>,
+    name: Option<&str>,
+) -> anyhow::Result<Query> {
     match (id, name) {
-        (Some(beginning), _) => Ok(Query::of(kind.one, &self::id(asked, kind, beginning).await?)),
-        (None, Some(name)) if !name.is_empty() => Ok(Query::of(&format!("{}/name", kind.one), name)),
+        (Some(id_prefix), _) => Ok(Query::of(kind.item_path, &self::id(client, kind, id_prefix).await?)),
+        (None, Some(name)) if !name.is_empty() => Ok(Query::of(&format!("{}/name", kind.item_path), name)),
         _ => bail!("Must specify either the -id or -name parameters"),
     }
 }
@@ -85,33 +97,38 @@ pub async fn query(asked: &AclClient, kind: &Kind, id: Option<&str>, name: Optio
 ///
 /// # Errors
 /// As [`query`], and if the object cannot be read.
-pub async fn row(asked: &AclClient, kind: &Kind, id: Option<&str>, name: Option<&str>) -> anyhow::Result<Row> {
-    let query = query(asked, kind, id, name).await?;
-    asked.row(query).await.with_context(|| format!("Error reading {} {}", kind.noun, called(id, name)))
+pub async fn row(client: &AclClient, kind: &ObjectKind, id: Option<&str>, name: Option<&str>) -> anyhow::Result<Row> {
+    let query = query(client, kind, id, name).await?;
+    client.row(query).await.with_context(|| format!("Error reading {} {}", kind.noun, display_name(id, name)))
 }
 
 /// Reads the object with this ID or name, and returns the response body unchanged.
 ///
 /// # Errors
 /// As [`row`].
-pub async fn read(asked: &AclClient, kind: &Kind, id: Option<&str>, name: Option<&str>) -> anyhow::Result<Bytes> {
-    let query = query(asked, kind, id, name).await?;
-    asked.read(query).await.with_context(|| format!("Error reading {} {}", kind.noun, called(id, name)))
+pub async fn read(
+    client: &AclClient,
+    kind: &ObjectKind,
+    id: Option<&str>,
+    name: Option<&str>,
+) -> anyhow::Result<Bytes> {
+    let query = query(client, kind, id, name).await?;
+    client.read(query).await.with_context(|| format!("Error reading {} {}", kind.noun, display_name(id, name)))
 }
 
 /// Reads a list and returns the response body unchanged.
-pub async fn list(asked: &AclClient, kind: &Kind, query: Query) -> anyhow::Result<Bytes> {
-    asked.read(query).await.with_context(|| format!("Failed to retrieve the {} list", kind.noun))
+pub async fn list(client: &AclClient, kind: &ObjectKind, query: Query) -> anyhow::Result<Bytes> {
+    client.read(query).await.with_context(|| format!("Failed to retrieve the {} list", kind.noun))
 }
 
 /// Creates an object and returns the response body unchanged.
-pub async fn create(asked: &AclClient, kind: &Kind, row: Row) -> anyhow::Result<Bytes> {
-    asked.put(Query::new(kind.one), row).await.with_context(|| format!("Failed to create new {}", kind.noun))
+pub async fn create(client: &AclClient, kind: &ObjectKind, row: Row) -> anyhow::Result<Bytes> {
+    client.put(Query::new(kind.item_path), row).await.with_context(|| format!("Failed to create new {}", kind.noun))
 }
 
 /// Replaces the object with this ID and returns the response body unchanged.
-pub async fn update(asked: &AclClient, kind: &Kind, id: &str, row: Row) -> anyhow::Result<Bytes> {
-    let answer = asked.put(Query::of(kind.one, id), row).await;
+pub async fn update(client: &AclClient, kind: &ObjectKind, id: &str, row: Row) -> anyhow::Result<Bytes> {
+    let answer = client.put(Query::of(kind.item_path, id), row).await;
     answer.with_context(|| format!("Error updating {} {id:?}", kind.noun))
 }
 
@@ -119,13 +136,18 @@ pub async fn update(asked: &AclClient, kind: &Kind, id: &str, row: Row) -> anyho
 ///
 /// # Errors
 /// As [`row`], and if the agent refuses.
-pub async fn delete(asked: &AclClient, kind: &Kind, id: Option<&str>, name: Option<&str>) -> anyhow::Result<String> {
+pub async fn delete(
+    client: &AclClient,
+    kind: &ObjectKind,
+    id: Option<&str>,
+    name: Option<&str>,
+) -> anyhow::Result<String> {
     let id = match (id, name) {
-        (Some(beginning), _) => self::id(asked, kind, beginning).await?,
-        (None, _) => id_of(kind, &row(asked, kind, None, name).await?)?.to_owned(),
+        (Some(id_prefix), _) => self::id(client, kind, id_prefix).await?,
+        (None, _) => id_of(kind, &row(client, kind, None, name).await?)?.to_owned(),
     };
-    let deleted = asked.delete(Query::of(kind.one, &id)).await;
-    deleted.with_context(|| format!("Error deleting {} {}", kind.noun, self::beginning(&id)))?;
+    let deleted = client.delete(Query::of(kind.item_path, &id)).await;
+    deleted.with_context(|| format!("Error deleting {} {}", kind.noun, truncated(&id)))?;
     Ok(id)
 }
 
@@ -133,22 +155,22 @@ pub async fn delete(asked: &AclClient, kind: &Kind, id: Option<&str>, name: Opti
 ///
 /// # Errors
 /// The object has no ID, which no agent should send.
-pub fn id_of<'a>(kind: &Kind, row: &'a Row) -> anyhow::Result<&'a str> {
-    row.get(kind.id)
+pub fn id_of<'a>(kind: &ObjectKind, row: &'a Row) -> anyhow::Result<&'a str> {
+    row.get(kind.id_field)
         .and_then(|id| id.as_str())
-        .with_context(|| format!("invalid response of the agent: {} without {}", kind.noun, kind.id))
+        .with_context(|| format!("invalid response of the agent: {} without {}", kind.noun, kind.id_field))
 }
 
 /// How error messages name the object. IDs are truncated, because a user may pass a secret instead of an accessor ID.
-pub fn called(id: Option<&str>, name: Option<&str>) -> String {
+pub fn display_name(id: Option<&str>, name: Option<&str>) -> String {
     match (id, name) {
-        (Some(id), _) => beginning(id),
+        (Some(id), _) => truncated(id),
         (None, name) => format!("{:?}", name.unwrap_or_default()),
     }
 }
 
 /// Truncates an ID. The rest is enough to find the object again.
-pub fn beginning(id: &str) -> String {
-    let shown: String = id.chars().take(SHOWN).collect();
-    if shown.len() < id.len() { format!("{shown:?}...") } else { format!("{shown:?}") }
+pub fn truncated(id: &str) -> String {
+    let short_id: String = id.chars().take(TRUNCATED_LENGTH).collect();
+    if short_id.len() < id.len() { format!("{short_id:?}...") } else { format!("{short_id:?}") }
 }

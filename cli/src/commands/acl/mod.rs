@@ -57,10 +57,6 @@ pub enum AclCommand {
     BindingRule(binding_rule::BindingRuleCommand),
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags or data, or a failed request.
 pub async fn run(command: AclCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         AclCommand::Bootstrap(flags) => bootstrap::run(flags, out).await,

@@ -7,9 +7,9 @@ use lictor_api_client::{query::Query, target::HttpFlags};
 
 use super::{
     client::AclClient,
-    lookup::{self, Kind},
+    lookup::{self, ObjectKind},
     row::{self, Row},
-    show::{ShowFlags, Text},
+    show::{ShowFlags, TextFormatter},
 };
 
 /// Which object.
@@ -76,7 +76,7 @@ pub struct Edit {
     pub client: AclClient,
     /// The fields to write.
     pub row: Row,
-    kind: &'static Kind,
+    kind: &'static ObjectKind,
     id: String,
 }
 
@@ -85,10 +85,10 @@ impl ReadFlags {
     ///
     /// # Errors
     /// There is no such object, or the request fails.
-    pub async fn run(&self, kind: &Kind, text: Text, out: &mut impl io::Write) -> anyhow::Result<()> {
+    pub async fn run(&self, kind: &ObjectKind, text: TextFormatter, out: &mut impl io::Write) -> anyhow::Result<()> {
         let client = AclClient::new(&self.http)?;
         let answer = lookup::read(&client, kind, self.which.id.as_deref(), self.which.name.as_deref()).await?;
-        self.show.one(out, &answer, text)
+        self.show.print(out, &answer, text)
     }
 }
 
@@ -97,7 +97,7 @@ impl DeleteFlags {
     ///
     /// # Errors
     /// As [`ReadFlags::run`].
-    pub async fn run(&self, kind: &Kind) -> anyhow::Result<String> {
+    pub async fn run(&self, kind: &ObjectKind) -> anyhow::Result<String> {
         let client = AclClient::new(&self.http)?;
         lookup::delete(&client, kind, self.which.id.as_deref(), self.which.name.as_deref()).await
     }
@@ -105,10 +105,10 @@ impl DeleteFlags {
 
 impl ListFlags {
     /// Prints all objects of this kind.
-    pub async fn run(&self, kind: &Kind, text: Text, out: &mut impl io::Write) -> anyhow::Result<()> {
+    pub async fn run(&self, kind: &ObjectKind, text: TextFormatter, out: &mut impl io::Write) -> anyhow::Result<()> {
         let client = AclClient::new(&self.http)?;
-        let answer = lookup::list(&client, kind, Query::new(kind.list)).await?;
-        self.show.list(out, &answer, "", text)
+        let answer = lookup::list(&client, kind, Query::new(kind.list_path)).await?;
+        self.show.print_list(out, &answer, "", text)
     }
 }
 
@@ -117,21 +117,21 @@ impl EditFlags {
     ///
     /// # Errors
     /// As [`ReadFlags::run`].
-    pub async fn begin(&self, kind: &'static Kind) -> anyhow::Result<Edit> {
+    pub async fn begin(&self, kind: &'static ObjectKind) -> anyhow::Result<Edit> {
         let client = AclClient::new(&self.http)?;
         let mut row = lookup::row(&client, kind, self.id.as_deref(), self.name.as_deref()).await?;
         let id = lookup::id_of(kind, &row)?.to_owned();
         if self.no_merge {
-            row::only(&mut row, &["ID", "Name"]);
+            row::retain_fields(&mut row, &["ID", "Name"]);
         }
-        row::forget(&mut row);
+        row::remove_server_fields(&mut row);
         row::set(&mut row, "Name", self.name.as_deref());
         Ok(Edit { client, row, kind, id })
     }
 
     /// Writes the object back and prints it.
-    pub async fn end(&self, edit: Edit, text: Text, out: &mut impl io::Write) -> anyhow::Result<()> {
+    pub async fn end(&self, edit: Edit, text: TextFormatter, out: &mut impl io::Write) -> anyhow::Result<()> {
         let answer = lookup::update(&edit.client, edit.kind, &edit.id, edit.row).await?;
-        self.show.one(out, &answer, text)
+        self.show.print(out, &answer, text)
     }
 }

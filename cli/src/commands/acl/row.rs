@@ -6,16 +6,16 @@ use serde_json::{Map, Value};
 pub type Row = Map<String, Value>;
 
 /// Fields that only the servers set.
-const KEPT_BY_OTHERS: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];
+const SERVER_FIELDS: [&str; 3] = ["Hash", "CreateIndex", "ModifyIndex"];
 
 /// Removes all fields except these.
-pub fn only(row: &mut Row, kept: &[&str]) {
-    row.retain(|key, _| kept.contains(&key.as_str()));
+pub fn retain_fields(row: &mut Row, fields: &[&str]) {
+    row.retain(|key, _| fields.contains(&key.as_str()));
 }
 
 /// Removes the fields that only the servers set.
-pub fn forget(row: &mut Row) {
-    row.retain(|key, _| !KEPT_BY_OTHERS.contains(&key.as_str()));
+pub fn remove_server_fields(row: &mut Row) {
+    row.retain(|key, _| !SERVER_FIELDS.contains(&key.as_str()));
 }
 
 /// Sets a field if `text` is given.

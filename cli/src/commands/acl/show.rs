@@ -24,10 +24,9 @@ pub struct ShowFlags {
 }
 
 /// Formats an object as text. The flag adds its hash and indexes.
-pub type Text = fn(&Value, bool) -> String;
+pub type TextFormatter = fn(&Value, bool) -> String;
 
 impl ShowFlags {
-    /// Whether the output format is JSON.
     pub fn is_json(&self) -> bool {
         self.format.is_json()
     }
@@ -36,7 +35,7 @@ impl ShowFlags {
     ///
     /// # Errors
     /// The document is not JSON, or `out` cannot be written to.
-    pub fn one(&self, out: &mut impl io::Write, document: &[u8], text: Text) -> anyhow::Result<()> {
+    pub fn print(&self, out: &mut impl io::Write, document: &[u8], text: TextFormatter) -> anyhow::Result<()> {
         if self.format.is_json() {
             return Ok(write!(out, "{}", indented(document)?)?);
         }
@@ -46,14 +45,20 @@ impl ShowFlags {
     /// Prints a list of objects.
     ///
     /// # Errors
-    /// As [`ShowFlags::one`].
-    pub fn list(&self, out: &mut impl io::Write, document: &[u8], between: &str, text: Text) -> anyhow::Result<()> {
+    /// As [`ShowFlags::print`].
+    pub fn print_list(
+        &self,
+        out: &mut impl io::Write,
+        document: &[u8],
+        separator: &str,
+        text: TextFormatter,
+    ) -> anyhow::Result<()> {
         if self.format.is_json() {
             return Ok(write!(out, "{}", indented(document)?)?);
         }
         let rows: Option<Vec<Value>> = serde_json::from_slice(document)?;
         let texts: Vec<String> = rows.unwrap_or_default().iter().map(|row| text(row, self.meta)).collect();
-        Ok(write!(out, "{}", texts.join(between))?)
+        Ok(write!(out, "{}", texts.join(separator))?)
     }
 }
 
@@ -117,22 +122,23 @@ impl Lines {
             let datacenters = if datacenters.is_empty() { "all".into() } else { datacenters };
             format!("{} ({name}Datacenters: {datacenters})", plain(&policy["TemplateName"]))
         };
-        self.things("Policies", &row["Policies"], link);
-        self.things("Roles", &row["Roles"], link);
-        self.things("Service Identities", &row["ServiceIdentities"], service);
-        self.things("Node Identities", &row["NodeIdentities"], node);
-        self.things("Templated Policies", &row["TemplatedPolicies"], templated);
+
+        self.section("Policies", &row["Policies"], link);
+        self.section("Roles", &row["Roles"], link);
+        self.section("Service Identities", &row["ServiceIdentities"], service);
+        self.section("Node Identities", &row["NodeIdentities"], node);
+        self.section("Templated Policies", &row["TemplatedPolicies"], templated);
         self
     }
 
-    fn things(&mut self, title: &str, things: &Value, text: impl Fn(&Value) -> String) {
-        let things = list(things);
-        if things.is_empty() {
+    fn section(&mut self, title: &str, items: &Value, text: impl Fn(&Value) -> String) {
+        let items = list(items);
+        if items.is_empty() {
             return;
         }
         let _ = writeln!(self.text, "{}{title}:", self.indent);
-        for thing in things {
-            let _ = writeln!(self.text, "{}   {}", self.indent, field(&text(thing)));
+        for item in items {
+            let _ = writeln!(self.text, "{}   {}", self.indent, field(&text(item)));
         }
     }
 
@@ -161,25 +167,21 @@ pub fn template(row: &Value, meta: bool) -> String {
     lines.block("Rules", &plain(&row["Template"])).text
 }
 
-/// A policy in a list.
 pub fn policy_in_list(row: &Value, meta: bool) -> String {
     let lines = Lines::new("   ", 14).of("ID", row, "ID").of("Description", row, "Description");
     entry(row, lines.of("Datacenters", row, "Datacenters").meta(row, meta))
 }
 
-/// A role.
 pub fn role(row: &Value, meta: bool) -> String {
     let lines = Lines::new("", 14).of("ID", row, "ID").of("Name", row, "Name").of("Description", row, "Description");
     lines.meta(row, meta).grants(row).text
 }
 
-/// A role in a list.
 pub fn role_in_list(row: &Value, meta: bool) -> String {
     let lines = Lines::new("   ", 14).of("ID", row, "ID").of("Description", row, "Description");
     entry(row, lines.meta(row, meta).grants(row))
 }
 
-/// A token.
 pub fn token(row: &Value, meta: bool) -> String {
     let lines = Lines::new("", 18).of("AccessorID", row, "AccessorID").maybe("SecretID", row, "SecretID");
     let lines = lines.of("Description", row, "Description").of("Local", row, "Local");
@@ -204,7 +206,6 @@ pub fn expanded_token(row: &Value, meta: bool) -> String {
     text + &lines.text
 }
 
-/// An auth method.
 pub fn auth_method(row: &Value, meta: bool) -> String {
     let lines = Lines::new("", 18).of("Name", row, "Name").of("Type", row, "Type");
     let lines = lines.maybe("Display Name", row, "DisplayName").of("Description", row, "Description");
@@ -213,18 +214,15 @@ pub fn auth_method(row: &Value, meta: bool) -> String {
     lines.meta(row, meta).block("Config", &configuration).text
 }
 
-/// An auth method in a list.
 pub fn auth_method_in_list(row: &Value, meta: bool) -> String {
     let lines = Lines::new("   ", 16).of("Type", row, "Type").maybe("Display Name", row, "DisplayName");
     entry(row, lines.of("Description", row, "Description").meta(row, meta))
 }
 
-/// A binding rule.
 pub fn binding_rule(row: &Value, meta: bool) -> String {
     rule_lines(Lines::new("", 14).of("ID", row, "ID"), row, meta).text
 }
 
-/// A binding rule in a list.
 pub fn binding_rule_in_list(row: &Value, meta: bool) -> String {
     format!("{}:\n{}", plain(&row["ID"]), rule_lines(Lines::new("   ", 14), row, meta).text)
 }

@@ -14,8 +14,10 @@ use super::{
     client::AclClient,
     grants::{self, GrantList},
     required,
+    row::Row,
     show::{self, ShowFlags},
 };
+use crate::arguments::SyntaxError;
 
 /// Templated policies to give.
 #[derive(Args, Debug, Default)]
@@ -52,10 +54,10 @@ pub struct ChangeFlags {
 }
 
 /// Parses `name:VALUE`. Templates have no other variable.
-fn variable(text: &str) -> Result<String, String> {
+fn variable(text: &str) -> Result<String, SyntaxError> {
     match text.split_once(':') {
         Some((name, value)) if name.eq_ignore_ascii_case("name") => Ok(value.into()),
-        _ => Err(format!("{text:?} is not name:VALUE (try name:web)")),
+        _ => Err(SyntaxError { text: text.into(), syntax: "name:VALUE", example: "name:web" }),
     }
 }
 
@@ -69,18 +71,31 @@ impl TemplateFlags {
     }
 }
 
+/// The change of an object's templated policies.
+pub struct TemplateChange {
+    pub policies: GrantList,
+    /// Whether they replace the present ones, instead of being added.
+    replaces: bool,
+}
+
+impl TemplateChange {
+    pub fn apply(self, row: &mut Row) {
+        if self.replaces { self.policies.replace(row) } else { self.policies.add(row) }
+    }
+}
+
 impl ChangeFlags {
     /// The templated policies that the flags name, and whether they replace the present ones.
     ///
     /// # Errors
     /// As [`TemplateFlags::given`].
-    pub fn given(&self) -> anyhow::Result<(GrantList, bool)> {
+    pub fn given(&self) -> anyhow::Result<TemplateChange> {
         let template = self.replace_templated_policy.as_deref();
         let file = self.replace_templated_policy_file.as_ref();
         let replaces = template.is_some() || file.is_some();
         let template = template.or(self.append_templated_policy.as_deref());
         let file = file.or(self.append_templated_policy_file.as_ref());
-        Ok((given(template, self.var.as_deref(), file)?, replaces))
+        Ok(TemplateChange { policies: given(template, self.var.as_deref(), file)?, replaces })
     }
 }
 
@@ -166,10 +181,6 @@ pub struct PreviewFlags {
     file: Option<PathBuf>,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: TemplateCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         TemplateCommand::List(flags) => {
@@ -177,21 +188,21 @@ pub async fn run(command: TemplateCommand, out: &mut impl io::Write) -> anyhow::
             let names = |row: &Value, _| {
                 row.as_object().into_iter().flat_map(Map::keys).map(|name| name.clone() + "\n").collect()
             };
-            flags.show.one(out, &answer.context("Failed to retrieve the templated policies")?, names)?;
+            flags.show.print(out, &answer.context("Failed to retrieve the templated policies")?, names)?;
         }
         TemplateCommand::Read(ReadFlags { name, common }) => {
             let query = Query::of("/v1/acl/templated-policy/name", required(name.as_deref(), "-name")?);
             let answer = AclClient::new(&common.http)?.read(query).await;
-            common.show.one(out, &answer.context("Error reading the templated policy")?, show::template)?;
+            common.show.print(out, &answer.context("Error reading the templated policy")?, show::template)?;
         }
         TemplateCommand::Preview(PreviewFlags { template: ReadFlags { name, common }, var, file }) => {
-            let policies = given(name.as_deref(), var.as_deref(), file.as_ref())?.into_things();
+            let policies = given(name.as_deref(), var.as_deref(), file.as_ref())?.into_values();
             let [policy] = &policies[..] else { bail!("Give -name, or -file with exactly one templated policy") };
             let query =
                 Query::of("/v1/acl/templated-policy/preview", policy["TemplateName"].as_str().unwrap_or_default());
             let answer = AclClient::new(&common.http)?.post(query, policy["TemplateVariables"].clone()).await;
             let answer = serde_json::to_vec(&answer.context("Error previewing the templated policy")?)?;
-            common.show.one(out, &answer, show::policy)?;
+            common.show.print(out, &answer, show::policy)?;
         }
     }
     Ok(ExitCode::SUCCESS)

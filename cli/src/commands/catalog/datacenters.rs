@@ -23,9 +23,6 @@ pub struct DatacentersFlags {
 }
 
 /// Prints the names.
-///
-/// # Errors
-/// The request fails, or `out` cannot be written to.
 pub async fn run(flags: DatacentersFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let query = Query::new("/v1/catalog/datacenters").read(&flags.http);
     let names: Vec<String> =

@@ -22,10 +22,6 @@ pub enum CatalogCommand {
     Services(services::ServicesFlags),
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// The request fails, or `out` cannot be written to.
 pub async fn run(command: CatalogCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         CatalogCommand::Datacenters(flags) => datacenters::run(flags, out).await,
@@ -35,7 +31,7 @@ pub async fn run(command: CatalogCommand, out: &mut impl io::Write) -> anyhow::R
 }
 
 /// Reports an empty result. It is not an error: the exit code is 0, as in Consul.
-fn nothing(of: &str) -> anyhow::Result<ExitCode> {
+fn report_no_match(of: &str) -> anyhow::Result<ExitCode> {
     writeln!(io::stderr(), "No {of} match the given query - try expanding your search.")?;
     Ok(ExitCode::SUCCESS)
 }

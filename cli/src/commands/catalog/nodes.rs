@@ -14,7 +14,7 @@ use lictor_terminal::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::nothing;
+use super::report_no_match;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -101,9 +101,10 @@ pub async fn run(flags: NodesFlags, out: &mut impl io::Write) -> anyhow::Result<
     let query = query.maybe("filter", flags.filter.as_deref()).read(&flags.http);
     let nodes: Option<Vec<Node>> = target::agent(&flags.http)?.get(query.as_str()).await.context(failure)?;
     let nodes = nodes.unwrap_or_default();
+
     let text = match (flags.format.is_json(), flags.detailed) {
         (true, _) => json(&nodes)?,
-        (false, _) if nodes.is_empty() => return nothing("nodes"),
+        (false, _) if nodes.is_empty() => return report_no_match("nodes"),
         (false, true) => {
             let header = ["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"];
             aligned(&header, nodes.iter().map(Node::detailed_row))

@@ -15,7 +15,7 @@ use lictor_terminal::{
 };
 use serde::Deserialize;
 
-use super::{nodes::meta_pair, nothing};
+use super::{nodes::meta_pair, report_no_match};
 
 /// The gap between a name and its tags.
 const TAGS_GAP: &str = "      ";
@@ -63,14 +63,11 @@ struct NodeService {
 }
 
 /// Prints the names.
-///
-/// # Errors
-/// The request fails, or `out` cannot be written to.
 pub async fn run(flags: ServicesFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let services = find(&flags).await?;
     let text = match (flags.format.is_json(), flags.tags) {
         (true, _) => json(&services)?,
-        (false, _) if services.is_empty() => return nothing("services"),
+        (false, _) if services.is_empty() => return report_no_match("services"),
         (false, true) => {
             let rows: Vec<Vec<String>> = services.into_iter().map(|(name, tags)| vec![name, tags.join(",")]).collect();
             table::lines(&rows, TAGS_GAP)
@@ -89,6 +86,7 @@ async fn find(flags: &ServicesFlags) -> anyhow::Result<BTreeMap<String, Vec<Stri
         None => Query::new("/v1/catalog/services"),
     };
     let query = query.each("node-meta", &flags.node_meta).read(&flags.http);
+
     let mut services: BTreeMap<String, Vec<String>> = BTreeMap::new();
     if flags.node.is_some() {
         let node: Option<NodeServices> = agent.get(query.as_str()).await.context("Error listing services for node")?;
@@ -98,6 +96,7 @@ async fn find(flags: &ServicesFlags) -> anyhow::Result<BTreeMap<String, Vec<Stri
     } else {
         services = agent.get(query.as_str()).await.context("Error listing services")?;
     }
+
     for tags in services.values_mut() {
         tags.sort_unstable();
         tags.dedup();

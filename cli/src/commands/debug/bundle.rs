@@ -39,7 +39,6 @@ pub struct Head {
     pub targets: Vec<&'static str>,
     /// The address of the agent.
     pub agent: String,
-    /// The start time.
     pub begun: String,
     /// Whether the capture was interrupted.
     pub interrupted: bool,
@@ -53,7 +52,7 @@ struct Index<'a> {
     head: &'a Head,
     ended: String,
     captured: &'a [Entry],
-    refused: Vec<Refused<'a>>,
+    refused: Vec<RefusedEntry<'a>>,
 }
 
 /// A file of the bundle.
@@ -69,7 +68,7 @@ struct Entry {
 }
 
 #[derive(Serialize)]
-struct Refused<'a> {
+struct RefusedEntry<'a> {
     capture: &'static str,
     path: &'a str,
     reason: String,
@@ -80,7 +79,15 @@ struct Refused<'a> {
 pub struct Bundle {
     directory: PathBuf,
     captured: Vec<Entry>,
-    refused: Vec<(Capture, String, Error)>,
+    refused: Vec<FailedRequest>,
+}
+
+/// A request that has left no file in the bundle.
+#[derive(Debug)]
+struct FailedRequest {
+    capture: Capture,
+    path: String,
+    reason: Error,
 }
 
 /// A file that is being written.
@@ -90,7 +97,7 @@ pub struct Recording {
     path: String,
     file: &'static str,
     output: File,
-    is_begun: bool,
+    is_accepted: bool,
     bytes: u64,
     problem: Option<Error>,
 }
@@ -102,23 +109,20 @@ impl Recording {
     }
 
     /// Marks the request as accepted: the file belongs to the bundle, even if it stays empty.
-    pub fn begun(&mut self) {
-        self.is_begun = true;
+    pub fn mark_accepted(&mut self) {
+        self.is_accepted = true;
     }
 
     /// Appends data.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        self.begun();
+        self.mark_accepted();
         self.output.write_all(bytes).with_context(|| format!("cannot write {}", self.file))?;
         self.bytes += bytes.len() as u64;
         Ok(())
     }
 
     /// Marks the file as incomplete.
-    pub fn lacks(&mut self, problem: impl Into<Error>) {
+    pub fn mark_incomplete(&mut self, problem: impl Into<Error>) {
         self.problem = Some(problem.into());
     }
 }
@@ -138,22 +142,16 @@ impl Bundle {
     }
 
     /// Creates a file in the directory.
-    ///
-    /// # Errors
-    /// The file cannot be created.
     pub fn begin(&self, capture: Capture, path: String, file: &'static str) -> anyhow::Result<Recording> {
         let output =
             durable_files::create(&self.directory.join(file)).with_context(|| format!("cannot create {file}"))?;
-        Ok(Recording { capture, path, file, output, is_begun: false, bytes: 0, problem: None })
+        Ok(Recording { capture, path, file, output, is_accepted: false, bytes: 0, problem: None })
     }
 
     /// Adds a file to the index. Removes it instead if its request was refused or never completed.
-    ///
-    /// # Errors
-    /// The file cannot be removed.
     pub fn add(&mut self, recording: Recording) -> anyhow::Result<()> {
-        let Recording { capture, path, file, is_begun, bytes, problem, .. } = recording;
-        if is_begun {
+        let Recording { capture, path, file, is_accepted, bytes, problem, .. } = recording;
+        if is_accepted {
             let problem = problem.map(|problem| format!("{problem:#}"));
             self.captured.push(Entry { capture: capture.name(), path, file, bytes, problem });
             return Ok(());
@@ -167,7 +165,7 @@ impl Bundle {
 
     /// Records a refused capture.
     pub fn refuse(&mut self, capture: Capture, path: String, reason: impl Into<Error>) {
-        self.refused.push((capture, path, reason.into()));
+        self.refused.push(FailedRequest { capture, path, reason: reason.into() });
     }
 
     /// Whether no file has been added yet.
@@ -176,7 +174,7 @@ impl Bundle {
     }
 
     /// The number of refused captures and incomplete files.
-    pub fn lacking(&self) -> usize {
+    pub fn failure_count(&self) -> usize {
         self.refused.len() + self.captured.iter().filter(|entry| entry.problem.is_some()).count()
     }
 
@@ -189,7 +187,7 @@ impl Bundle {
         }
         // Ignored: `reason` is more useful to the user.
         let _ = fs::remove_dir_all(&self.directory);
-        let refusal = if self.refused.is_empty() { None } else { Some(self.refused.swap_remove(0).2) };
+        let refusal = if self.refused.is_empty() { None } else { Some(self.refused.swap_remove(0).reason) };
         reason.or(refusal).unwrap_or_else(|| anyhow!("it ended without data"))
     }
 
@@ -199,7 +197,7 @@ impl Bundle {
     /// A file cannot be written. The directory remains.
     pub fn finish(self, head: &Head, archived: bool) -> anyhow::Result<PathBuf> {
         let refused = self.refused.iter();
-        let refused = refused.map(|(capture, path, reason)| Refused {
+        let refused = refused.map(|FailedRequest { capture, path, reason }| RefusedEntry {
             capture: capture.name(),
             path,
             reason: format!("{reason:#}"),
@@ -210,9 +208,10 @@ impl Bundle {
         if !archived {
             return Ok(self.directory);
         }
+
         let path = archive_name(&self.directory);
-        let made = self.archive(&path).with_context(|| format!("cannot write {}", path.display()));
-        if let Err(error) = made {
+        let written = self.archive(&path).with_context(|| format!("cannot write {}", path.display()));
+        if let Err(error) = written {
             // Remove the incomplete archive. The directory still contains the data.
             let _ = fs::remove_file(&path);
             return Err(error.context(format!("the captured data is in {}", self.directory.display())));
@@ -226,6 +225,7 @@ impl Bundle {
         let time = u64::try_from(OffsetDateTime::now_utc().unix_timestamp()).unwrap_or_default();
         let output = durable_files::options().write(true).create_new(true).open(path)?;
         let mut archive = Builder::new(GzEncoder::new(io::BufWriter::new(output), Compression::default()));
+
         for file in std::iter::once(INDEX).chain(self.captured.iter().map(|entry| entry.file)) {
             let input = File::open(self.directory.join(file))?;
             let bytes = input.metadata()?.len();
@@ -237,6 +237,7 @@ impl Bundle {
             header.set_mtime(time);
             archive.append_data(&mut header, format!("{name}/{file}"), io::Read::take(input, bytes))?;
         }
+
         let output = archive.into_inner()?.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
         Ok(output.sync_all()?)
     }
@@ -287,7 +288,7 @@ mod tests {
                 recording.write(text.as_bytes()).unwrap();
             }
             if let Some(problem) = problem {
-                recording.lacks(Error::msg(problem));
+                recording.mark_incomplete(Error::msg(problem));
             }
             bundle.add(recording).unwrap();
         }
@@ -298,7 +299,7 @@ mod tests {
     fn bundle_index_lists_files_and_refusals() {
         let place = tempfile::tempdir().unwrap();
         let bundle = filled(&place.path().join("a"));
-        assert_eq!((bundle.is_empty(), bundle.lacking()), (false, 2));
+        assert_eq!((bundle.is_empty(), bundle.failure_count()), (false, 2));
         let directory = bundle.finish(&head(), false).unwrap();
         assert_eq!(fs::metadata(&directory).unwrap().permissions().mode() & 0o777, 0o700);
         assert!(!directory.join("metrics.json").exists() && !directory.join("host.json").exists());

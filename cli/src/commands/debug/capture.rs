@@ -25,7 +25,7 @@ pub struct CapturedRequest {
     pub file: &'static str,
     path: &'static str,
     /// Whether the request is for the datacenter, not only for the agent.
-    is_read: bool,
+    is_for_datacenter: bool,
 }
 
 /// The agent's log during the capture.
@@ -46,18 +46,18 @@ const RAFT: &[CapturedRequest] = &[
 const GOSSIP: &[CapturedRequest] = &[of_datacenter("coordinates.json", "/v1/coordinate/nodes")];
 
 const fn of_agent(file: &'static str, path: &'static str) -> CapturedRequest {
-    CapturedRequest { file, path, is_read: false }
+    CapturedRequest { file, path, is_for_datacenter: false }
 }
 
 const fn of_datacenter(file: &'static str, path: &'static str) -> CapturedRequest {
-    CapturedRequest { file, path, is_read: true }
+    CapturedRequest { file, path, is_for_datacenter: true }
 }
 
 impl CapturedRequest {
     /// The path with its parameters.
     pub fn path(&self, flags: &HttpFlags) -> String {
         let query = Query::new(self.path);
-        let query = if self.is_read { query.read(flags) } else { query };
+        let query = if self.is_for_datacenter { query.read(flags) } else { query };
         query.as_str().into()
     }
 }
@@ -71,11 +71,11 @@ impl Capture {
 
     /// The name on the command line.
     pub fn name(self) -> &'static str {
-        self.words().0
+        self.name_and_help().0
     }
 
     /// The requests to send at the start.
-    pub fn questions(self) -> &'static [CapturedRequest] {
+    pub fn initial_requests(self) -> &'static [CapturedRequest] {
         match self {
             Self::Agent => AGENT,
             Self::Host => HOST,
@@ -86,7 +86,7 @@ impl Capture {
         }
     }
 
-    fn words(self) -> (&'static str, &'static str) {
+    fn name_and_help(self) -> (&'static str, &'static str) {
         match self {
             Self::Agent => ("agent", "The agent's description of itself, without secrets"),
             Self::Host => ("host", "Its host: memory, processors, disk, system"),
@@ -107,7 +107,7 @@ impl ValueEnum for Capture {
     }
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
-        let (name, help) = self.words();
+        let (name, help) = self.name_and_help();
         let value = PossibleValue::new(name).help(help);
         // The name in Consul before 1.10.
         Some(if *self == Self::Members { value.alias("cluster") } else { value })

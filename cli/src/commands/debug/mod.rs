@@ -39,12 +39,12 @@ use self::{
 };
 
 /// Timeout for a response. An agent that is slower has a problem that the capture then shows.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum duration of a profile, in seconds.
 const PROFILE_MAX_SECONDS: u64 = 300;
 /// Additional time for a profile: the agent resolves symbols after sampling.
-const PROFILE_PATIENCE: Duration = Duration::from_secs(60);
+const SYMBOLIZATION_TIME: Duration = Duration::from_secs(60);
 
 const EXAMPLES: &str = "\
 profile.prof covers the whole capture, but at most five minutes; open it with `go tool pprof` or speedscope. Profiles
@@ -65,13 +65,13 @@ Examples:
 #[command(after_long_help = EXAMPLES)]
 pub struct DebugFlags {
     /// Duration of the capture
-    #[arg(long, value_name = "TIME", value_parser = span, default_value = "2m")]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration, default_value = "2m")]
     duration: Duration,
     /// Capture only the present state, because agents keep no log or metrics of the past
-    #[arg(long, value_name = "TIME", value_parser = span)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     since: Option<Duration>,
     /// Interval between readings of the metrics
-    #[arg(long, value_name = "TIME", value_parser = span, default_value = "30s")]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration, default_value = "30s")]
     interval: Duration,
     /// What to capture; may be repeated [default: all]
     #[arg(long, value_enum, value_name = "WHAT", value_delimiter = ',')]
@@ -87,7 +87,7 @@ pub struct DebugFlags {
 }
 
 /// Parses a duration greater than zero.
-fn span(text: &str) -> Result<Duration, String> {
+fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration::parse(text) {
         Ok(Duration::ZERO) => Err("must be greater than 0".into()),
         Ok(span) => Ok(span),
@@ -104,7 +104,8 @@ pub async fn run(mut flags: DebugFlags, out: &mut impl io::Write) -> anyhow::Res
         writeln!(out, "Agents keep no log or metrics of the past; capturing the present state.")?;
         flags.duration = Duration::from_secs(1);
     }
-    let agent = target::agent(&flags.http)?.with_limit(ANSWER_LIMIT);
+
+    let agent = target::agent(&flags.http)?.with_limit(RESPONSE_TIMEOUT);
     let captures = Capture::chosen(&flags.capture);
     let mut head = Head {
         version: env!("CARGO_PKG_VERSION"),
@@ -118,32 +119,38 @@ pub async fn run(mut flags: DebugFlags, out: &mut impl io::Write) -> anyhow::Res
     let mut bundle = Bundle::create(&output(flags.output.as_deref())?)?;
     let targets = head.targets.join(", ");
     writeln!(out, "Capturing from {} for {}, metrics every {}: {targets}", head.agent, head.duration, head.interval)?;
-    let begin = |question: CapturedRequest, ending: &str, capture| -> anyhow::Result<Option<Recording>> {
-        let path = question.path(&flags.http) + ending;
-        captures.contains(&capture).then(|| bundle.begin(capture, path, question.file)).transpose()
+
+    let begin = |request: CapturedRequest, parameters: &str, capture| -> anyhow::Result<Option<Recording>> {
+        let path = request.path(&flags.http) + parameters;
+        captures.contains(&capture).then(|| bundle.begin(capture, path, request.file)).transpose()
     };
     let mut logs = begin(LOGS, "", Capture::Logs)?;
     let mut metrics = begin(METRICS, "", Capture::Metrics)?;
     // Agents accept whole seconds, up to a maximum.
     let span = Duration::from_secs(flags.duration.as_secs().clamp(1, PROFILE_MAX_SECONDS));
     let mut profile = begin(PROFILE, &format!("?seconds={}", span.as_secs()), Capture::Pprof)?;
+
     let capture = async {
-        ask(&agent, &flags, &captures, &mut bundle, out).await?;
+        capture_state(&agent, &flags, &captures, &mut bundle, out).await?;
         let follow = async {
-            tokio::try_join!(follow_log(&agent, logs.as_mut()), look(&agent, metrics.as_mut(), flags.interval, out))
+            tokio::try_join!(
+                follow_log(&agent, logs.as_mut()),
+                sample_metrics(&agent, metrics.as_mut(), flags.interval, out)
+            )
         };
-        let follow = async { timeout(flags.duration, follow).await.map_or(Ok(()), |ended| ended.map(|_| ())) };
+        let follow = async { timeout(flags.duration, follow).await.map_or(Ok(()), |result| result.map(|_| ())) };
         let ((), line) = tokio::try_join!(follow, take_profile(&agent, profile.as_mut(), span))?;
         line.map_or(Ok(()), |line| Ok(writeln!(out, "  {}", field(&line))?))
     };
-    let ended = tokio::select! {
-        ended = capture => ended.map(|()| false),
+    let result = tokio::select! {
+        result = capture => result.map(|()| false),
         stopped = tokio::signal::ctrl_c() => stopped.map(|()| true).map_err(anyhow::Error::from),
     };
+
     for recording in [metrics, logs, profile].into_iter().flatten() {
         bundle.add(recording)?;
     }
-    match ended {
+    match result {
         Ok(interrupted) => head.interrupted = interrupted,
         Err(error) => return Err(bundle.abandon(Some(error)).context("Error capturing")),
     }
@@ -157,10 +164,10 @@ fn finish(bundle: Bundle, head: &Head, archived: bool, out: &mut impl io::Write)
     if head.interrupted {
         writeln!(out, "Interrupted. The data captured so far is kept.")?;
     }
-    let lacking = bundle.lacking();
+    let failure_count = bundle.failure_count();
     let saved = bundle.finish(head, archived)?;
-    if lacking > 0 {
-        writeln!(out, "{lacking} captures were denied or are incomplete; see index.json.")?;
+    if failure_count > 0 {
+        writeln!(out, "{failure_count} captures were denied or are incomplete; see index.json.")?;
     }
     writeln!(out, "Saved {}", saved.display())?;
     Ok(ExitCode::SUCCESS)
@@ -181,7 +188,7 @@ fn output(named: Option<&str>) -> anyhow::Result<PathBuf> {
 }
 
 /// Sends the requests for data that is captured once. Stops if the agent does not respond at all.
-async fn ask(
+async fn capture_state(
     agent: &Agent,
     flags: &DebugFlags,
     captures: &[Capture],
@@ -189,14 +196,14 @@ async fn ask(
     out: &mut impl io::Write,
 ) -> anyhow::Result<()> {
     for capture in captures {
-        for question in capture.questions() {
-            let path = question.path(&flags.http);
+        for request in capture.initial_requests() {
+            let path = request.path(&flags.http);
             let error = match agent.ask(&path).await {
                 Ok(answer) => {
-                    let mut recording = bundle.begin(*capture, path, question.file)?;
+                    let mut recording = bundle.begin(*capture, path, request.file)?;
                     recording.write(&secrets::redact(&answer.body))?;
                     bundle.add(recording)?;
-                    writeln!(out, "  {}", question.file)?;
+                    writeln!(out, "  {}", request.file)?;
                     continue;
                 }
                 Err(error) => error,
@@ -204,7 +211,7 @@ async fn ask(
             if matches!(error, ClientError::NoAnswer { .. }) && bundle.is_empty() {
                 return Err(error.into());
             }
-            writeln!(out, "  {}: {}", question.file, field(&error.to_string()))?;
+            writeln!(out, "  {}: {}", request.file, field(&error.to_string()))?;
             bundle.refuse(*capture, path, error);
         }
     }
@@ -212,25 +219,25 @@ async fn ask(
 }
 
 /// Writes the log to its file until the log ends.
-async fn follow_log(agent: &Agent, into: Option<&mut Recording>) -> anyhow::Result<()> {
-    let Some(into) = into else { return Ok(()) };
-    let mut log = match agent.stream(into.path()).await {
+async fn follow_log(agent: &Agent, recording: Option<&mut Recording>) -> anyhow::Result<()> {
+    let Some(recording) = recording else { return Ok(()) };
+    let mut log = match agent.stream(recording.path()).await {
         Ok(log) => log,
         Err(error) => {
-            into.lacks(error);
+            recording.mark_incomplete(error);
             return Ok(());
         }
     };
-    into.begun();
+    recording.mark_accepted();
     loop {
         match log.next().await {
-            Ok(Some(lines)) => into.write(&lines)?,
+            Ok(Some(lines)) => recording.write(&lines)?,
             Ok(None) => {
-                into.lacks(anyhow!("the agent closed the connection"));
+                recording.mark_incomplete(anyhow!("the agent closed the connection"));
                 return Ok(());
             }
             Err(reason) => {
-                into.lacks(anyhow!("interrupted: {reason}"));
+                recording.mark_incomplete(anyhow!("interrupted: {reason}"));
                 return Ok(());
             }
         }
@@ -238,42 +245,47 @@ async fn follow_log(agent: &Agent, into: Option<&mut Recording>) -> anyhow::Resu
 }
 
 /// Requests a profile over `span`. Returns a line that reports the result.
-async fn take_profile(agent: &Agent, into: Option<&mut Recording>, span: Duration) -> anyhow::Result<Option<String>> {
-    let Some(into) = into else { return Ok(None) };
-    Ok(Some(match agent.clone().with_limit(span + PROFILE_PATIENCE).ask(into.path()).await {
+async fn take_profile(
+    agent: &Agent,
+    recording: Option<&mut Recording>,
+    span: Duration,
+) -> anyhow::Result<Option<String>> {
+    let Some(recording) = recording else { return Ok(None) };
+    Ok(Some(match agent.clone().with_limit(span + SYMBOLIZATION_TIME).ask(recording.path()).await {
         Ok(answer) => {
-            into.write(&answer.body)?;
+            recording.write(&answer.body)?;
             PROFILE.file.into()
         }
         Err(error) => {
             let line = format!("{}: {error}", PROFILE.file);
-            into.lacks(error);
+            recording.mark_incomplete(error);
             line
         }
     }))
 }
 
 /// Captures the metrics once per interval, one line each, until the agent refuses.
-async fn look(
+async fn sample_metrics(
     agent: &Agent,
-    into: Option<&mut Recording>,
+    recording: Option<&mut Recording>,
     every: Duration,
     out: &mut impl io::Write,
 ) -> anyhow::Result<()> {
-    let Some(into) = into else { return Ok(()) };
+    let Some(recording) = recording else { return Ok(()) };
     let mut ticks = interval(every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     for time in 1.. {
         ticks.tick().await;
-        match agent.ask(into.path()).await {
+        match agent.ask(recording.path()).await {
             Ok(answer) => {
-                into.write(&[answer.body.trim_ascii(), b"\n"].concat())?;
+                recording.write(&[answer.body.trim_ascii(), b"\n"].concat())?;
                 writeln!(out, "  {}: {time}", METRICS.file)?;
             }
             Err(error) => {
                 let is_refused = matches!(error, ClientError::Status { .. });
                 writeln!(out, "  {}: {}", METRICS.file, field(&error.to_string()))?;
-                into.lacks(error);
+                recording.mark_incomplete(error);
                 if is_refused {
                     break;
                 }
@@ -299,9 +311,9 @@ mod tests {
 
     #[test]
     fn times_are_more_than_nothing() {
-        assert_eq!(span("1m"), Ok(Duration::from_secs(60)));
+        assert_eq!(positive_duration("1m"), Ok(Duration::from_secs(60)));
         for (text, part) in [("0s", "greater than 0"), ("10", "try \"10s\"")] {
-            assert!(span(text).unwrap_err().contains(part), "{text}");
+            assert!(positive_duration(text).unwrap_err().contains(part), "{text}");
         }
     }
 }

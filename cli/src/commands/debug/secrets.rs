@@ -40,14 +40,14 @@ fn hide(value: &mut Value, is_secret: bool) {
         Value::Array(values) => values.iter_mut().for_each(|value| hide(value, is_secret)),
         Value::Object(fields) => {
             for (name, value) in fields {
-                hide(value, is_secret || is_secrets_name(name));
+                hide(value, is_secret || is_secret_name(name));
             }
         }
         _ => {}
     }
 }
 
-fn is_secrets_name(name: &str) -> bool {
+fn is_secret_name(name: &str) -> bool {
     let name = name.to_lowercase();
     NAMES.iter().any(|part| name.contains(part))
 }

@@ -9,7 +9,7 @@ use regex::Regex;
 
 use super::{
     contents::SERVER_FILE,
-    existing::Existing,
+    existing::ExistingDatacenter,
     output::Entry,
     servers::{Address, LAN_PORT, join_list},
 };
@@ -20,7 +20,7 @@ pub fn join_file(server: &Address) -> String {
 }
 
 /// Creates the server's folder, and the files for the other folders.
-pub fn files(existing: &Existing, server: &Address) -> anyhow::Result<Vec<Entry>> {
+pub fn files(existing: &ExistingDatacenter, server: &Address) -> anyhow::Result<Vec<Entry>> {
     ensure!(
         !existing.has_folder(server),
         "-add-server: the folder {server} already exists (start a new host or disk at this address with it, and with \
@@ -28,10 +28,11 @@ pub fn files(existing: &Existing, server: &Address) -> anyhow::Result<Vec<Entry>
     );
     existing.check_reachable(server)?;
 
-    let model = existing.model();
-    let settings = configuration(existing, server)
-        .with_context(|| format!("{}: cannot be adapted for another server", model.path.join(SERVER_FILE).display()))?;
-    let mut own = existing.authority()?.server_files(server, model.require("datacenter")?)?;
+    let template = existing.template();
+    let settings = configuration(existing, server).with_context(|| {
+        format!("{}: cannot be adapted for another server", template.path.join(SERVER_FILE).display())
+    })?;
+    let mut own = existing.authority()?.server_files(server, template.require("datacenter")?)?;
     own.push(Entry::File(SERVER_FILE.into(), settings));
 
     let mut entries = vec![Entry::Folder(server.to_string(), own)];
@@ -46,13 +47,13 @@ pub fn files(existing: &Existing, server: &Address) -> anyhow::Result<Vec<Entry>
     Ok(entries)
 }
 
-fn configuration(existing: &Existing, server: &Address) -> anyhow::Result<String> {
+fn configuration(existing: &ExistingDatacenter, server: &Address) -> anyhow::Result<String> {
     let number = existing.next_number();
     let others = existing.addresses();
     let join = join_list(others.iter().filter(|other| *other != server), LAN_PORT);
 
     let not_inherited = r"(?m)^[ \t]*(bootstrap|bootstrap_expect|node_id|advertise_addr\w*)\s*=.*\n?";
-    let text = Regex::new(not_inherited)?.replace_all(&existing.model().text, "");
+    let text = Regex::new(not_inherited)?.replace_all(&existing.template().text, "");
     let mut text = Regex::new(r"^# Server [^.\n]*")?.replace(&text, format!("# Server {number}")).into_owned();
     for (key, value) in [
         ("node_name", format!("\"server-{number}\"")),

@@ -30,7 +30,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn generate() -> anyhow::Result<Self> {
-        let parameters = authority::base(None, CA_DAYS)?;
+        let parameters = authority::base_parameters(None, CA_DAYS)?;
         let key = KeyPair::generate()?;
         let certificate = parameters.self_signed(&key)?.pem();
         Ok(Self { issuer: Issuer::new(parameters, key), trusted: certificate.clone(), certificate })
@@ -74,7 +74,7 @@ impl Authority {
     pub fn server_files(&self, server: &Address, datacenter: &str) -> anyhow::Result<Vec<Entry>> {
         let name = format!("server.{datacenter}.consul");
         let mut parameters =
-            certificate::base(Purpose::Server, &name, &[name.clone(), "localhost".into()], SERVER_DAYS)?;
+            certificate::base_parameters(Purpose::Server, &name, &[name.clone(), "localhost".into()], SERVER_DAYS)?;
         let own = match server {
             Address::Ip(ip) => SanType::IpAddress(*ip),
             Address::Name(name) => SanType::DnsName(name.as_str().try_into()?),

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{
     authority::{Authority, CA_FILE},
-    existing::Existing,
+    existing::ExistingDatacenter,
     output::Entry,
     servers::{Address, LAN_PORT, WAN_PORT, join_list},
 };
@@ -51,10 +51,10 @@ impl<'a> Datacenter<'a> {
     }
 
     /// A further datacenter, with the keys and secrets of the `primary` one.
-    pub fn secondary(name: &'a str, servers: &'a [Address], primary: &Existing) -> anyhow::Result<Self> {
-        let model = primary.model();
-        let primary_name = model.require("datacenter")?;
-        if let Some(other) = model.get("primary_datacenter").filter(|other| *other != primary_name) {
+    pub fn secondary(name: &'a str, servers: &'a [Address], primary: &ExistingDatacenter) -> anyhow::Result<Self> {
+        let template = primary.template();
+        let primary_name = template.require("datacenter")?;
+        if let Some(other) = template.get("primary_datacenter").filter(|other| *other != primary_name) {
             bail!("-primary: {primary_name} is not the primary datacenter (give the directory of {other})");
         }
         ensure!(name != primary_name, "-datacenter: {name} is the name of the primary datacenter (give another)");
@@ -70,7 +70,7 @@ impl<'a> Datacenter<'a> {
         let access = format!(
             include_str!("secondary.hcl.in"),
             management_token = management_token,
-            dns_token = model.require("acl.tokens.dns").or_else(|_| model.require("acl.tokens.initial_dns"))?,
+            dns_token = template.require("acl.tokens.dns").or_else(|_| template.require("acl.tokens.initial_dns"))?,
             primary = primary_name,
             join = join_list(&primary.addresses(), WAN_PORT),
         );
@@ -78,8 +78,8 @@ impl<'a> Datacenter<'a> {
             name,
             servers,
             authority: primary.authority()?,
-            version: model.get("consul_version").unwrap_or(ConsulVersion::CURRENT.name()).into(),
-            gossip_key: model.require("encrypt")?.into(),
+            version: template.get("consul_version").unwrap_or(ConsulVersion::CURRENT.name()).into(),
+            gossip_key: template.require("encrypt")?.into(),
             management_token,
             access,
         })

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// The directory of a datacenter.
-pub struct Existing {
+pub struct ExistingDatacenter {
     directory: PathBuf,
     /// At least one, in the order of their numbers.
     pub folders: Vec<ServerFolder>,
@@ -33,7 +33,7 @@ pub struct ServerFolder {
     pub joins: Vec<Address>,
 }
 
-impl Existing {
+impl ExistingDatacenter {
     pub fn load(directory: &Path) -> anyhow::Result<Self> {
         let mut folders = Vec::new();
         for path in list(directory)?.into_iter().filter(|path| path.join(SERVER_FILE).exists()) {
@@ -64,12 +64,12 @@ impl Existing {
     }
 
     /// The folder whose settings new servers get.
-    pub fn model(&self) -> &ServerFolder {
+    pub fn template(&self) -> &ServerFolder {
         &self.folders[0]
     }
 
     pub fn authority(&self) -> anyhow::Result<Authority> {
-        Authority::load(&self.directory, &self.model().path)
+        Authority::load(&self.directory, &self.template().path)
     }
 
     pub fn has_folder(&self, server: &Address) -> bool {
@@ -85,13 +85,13 @@ impl Existing {
         addresses
     }
 
-    /// A number that no server has in its name.
+    /// An unused number for the name of a server.
     pub fn next_number(&self) -> usize {
         self.folders.iter().filter_map(ServerFolder::number).fold(self.addresses().len(), usize::max).saturating_add(1)
     }
 
     pub fn check_reachable(&self, server: &Address) -> anyhow::Result<()> {
-        let other = &self.model().address;
+        let other = &self.template().address;
         ensure!(
             server.is_loopback() == other.is_loopback(),
             "{server} and the server {other} cannot reach each other (use only loopback addresses, or none)"

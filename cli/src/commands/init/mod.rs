@@ -26,7 +26,7 @@ use lictor_terminal::warning::warn;
 use self::{
     authority::CA_KEY_FILE,
     contents::{ADMIN_FILE, Datacenter},
-    existing::Existing,
+    existing::ExistingDatacenter,
     servers::Address,
 };
 
@@ -87,7 +87,9 @@ fn create_datacenter(flags: &InitFlags, out: &mut impl io::Write) -> anyhow::Res
     );
 
     let contents = match &flags.primary {
-        Some(primary) => Datacenter::secondary(&datacenter, &servers, &Existing::load(primary).context("-primary")?)?,
+        Some(primary) => {
+            Datacenter::secondary(&datacenter, &servers, &ExistingDatacenter::load(primary).context("-primary")?)?
+        }
         None => Datacenter::primary(&datacenter, &servers)?,
     };
     let directory = std::path::absolute(&flags.out).context("-out")?;
@@ -98,12 +100,13 @@ fn create_datacenter(flags: &InitFlags, out: &mut impl io::Write) -> anyhow::Res
         count if count % 2 == 0 => warn(&format!("{count} servers tolerate no more failures than {}", count - 1)),
         _ => {}
     }
+
     writeln!(out, "Wrote the files of a protected cluster to {}\n", flags.out.display())?;
     writeln!(out, "1. Copy each folder to its server, and start the agent there:")?;
     for server in &servers {
         writeln!(out, "     {}", start_command(&flags.out, server))?;
     }
-    writeln!(out, "2. Give this shell full access:\n     . {}", shown(&flags.out, ADMIN_FILE))?;
+    writeln!(out, "2. Give this shell full access:\n     . {}", shell_path(&flags.out, ADMIN_FILE))?;
     writeln!(out, "3. Add further hosts:\n     lictor invite\n")?;
     writeln!(
         out,
@@ -119,7 +122,7 @@ fn create_datacenter(flags: &InitFlags, out: &mut impl io::Write) -> anyhow::Res
 }
 
 fn add_server(server: &Address, directory: &Path, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let existing = Existing::load(directory).context("-out")?;
+    let existing = ExistingDatacenter::load(directory).context("-out")?;
     let entries = added_server::files(&existing, server)?;
     output::write(directory, &entries)?;
 
@@ -138,11 +141,11 @@ fn add_server(server: &Address, directory: &Path, out: &mut impl io::Write) -> a
 
 fn start_command(directory: &Path, server: &Address) -> String {
     let data =
-        if server.is_loopback() { shown(directory, &format!("data-{server}")) } else { "/var/lib/lictor".into() };
-    format!("lictor agent -config-dir={} -data-dir={data}", shown(directory, &server.to_string()))
+        if server.is_loopback() { shell_path(directory, &format!("data-{server}")) } else { "/var/lib/lictor".into() };
+    format!("lictor agent -config-dir={} -data-dir={data}", shell_path(directory, &server.to_string()))
 }
 
 /// A path for a command line. A shell searches `PATH` for a file without a slash, and an argument must not look like a flag.
-fn shown(directory: &Path, name: &str) -> String {
+fn shell_path(directory: &Path, name: &str) -> String {
     shell_word(&Path::new(".").join(directory).join(name).to_string_lossy())
 }

@@ -29,6 +29,7 @@ pub fn write(directory: &Path, entries: &[Entry]) -> anyhow::Result<()> {
         let problem = "already exists, and a cluster may depend on it (choose another directory with -out)";
         ensure!(path.symlink_metadata().is_err(), "{}: {problem}", path.display());
     }
+
     let mut created = Vec::new();
     let written = durable_files::create_directory(directory).and_then(|()| write_all(directory, entries, &mut created));
     if written.is_err() {

@@ -72,6 +72,7 @@ pub fn parse(text: &str) -> anyhow::Result<Vec<Address>> {
         ensure!(!servers.contains(&server), "-servers: {word:?} is given twice (each server needs its own address)");
         servers.push(server);
     }
+
     let count = servers.len();
     ensure!(
         (1..=MAX_SERVERS).contains(&count),
@@ -95,6 +96,7 @@ pub fn address(word: &str) -> anyhow::Result<Address> {
     // A name that ends with a number is a mistyped IP address.
     let is_name =
         name.split('.').all(is_label) && name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_err());
+
     match word.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
         Ok(ip) if ip.is_unspecified() || ip.is_multicast() => {
             bail!("{word} is not the address of one host (give the one at which other hosts reach it)")

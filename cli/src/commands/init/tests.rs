@@ -29,14 +29,14 @@ fn edit(file: &Path, old: &str, new: &str) {
 fn an_added_server_has_the_operators_settings_and_an_identity_of_its_own() {
     let home = TempDir::new().unwrap();
     init(&home, "--servers=10.0.0.1,2001:db8::2,c.example --out=~").unwrap();
-    let model = home.path().join("10.0.0.1/server.hcl");
-    edit(&model, "\"1h\"", "\"2h\"");
-    edit(&model, "ui_config", "advertise_addr = \"192.0.2.1\"\nui_config");
+    let template = home.path().join("10.0.0.1/server.hcl");
+    edit(&template, "\"1h\"", "\"2h\"");
+    edit(&template, "ui_config", "advertise_addr = \"192.0.2.1\"\nui_config");
     init(&home, "--add-server=10.0.0.4 --out=~").unwrap();
     fs::remove_dir_all(home.path().join("10.0.0.4")).unwrap();
     init(&home, "--add-server=10.0.0.5 --out=~").unwrap();
 
-    let existing = Existing::load(home.path()).unwrap();
+    let existing = ExistingDatacenter::load(home.path()).unwrap();
     let added = existing.folders.last().unwrap();
     for (key, expected) in [
         ("node_name", Some("server-5")),

@@ -11,7 +11,7 @@ use lictor_api_client::{
 };
 use lictor_terminal::warning::warn;
 
-use super::{named, recursion_hint};
+use super::{recursion_hint, required_key};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -60,10 +60,12 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
         (false, 1..) => bail!("Cannot specify -modify-index without -cas!"),
         _ => {}
     }
-    let key = if flags.recurse { flags.key.as_str() } else { named(&flags.key)? };
+
+    let key = if flags.recurse { flags.key.as_str() } else { required_key(&flags.key)? };
     if flags.purge {
         return purge(&flags, key, out).await;
     }
+
     let query = if flags.recurse { path(key).pair("recurse", "") } else { path(key) };
     let query = if flags.cas { query.pair("cas", &flags.modify_index.to_string()) } else { query };
     let query = query.in_datacenter(&flags.http);
@@ -72,6 +74,7 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
     if !agent.decode::<bool>(query.as_str(), &answer)? {
         bail!("Error! Did not delete key {key}: CAS failed");
     }
+
     let what = if flags.recurse { "Deleted keys with prefix" } else { "Deleted key" };
     writeln!(out, "Success! {what}: {key}")?;
     Ok(ExitCode::SUCCESS)
@@ -80,10 +83,12 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
 async fn purge(flags: &DeleteFlags, key: &str, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
     let query = key_path("keys", key, flags.recurse).in_datacenter(&flags.http);
+
     // A mistyped name must not pass for a removed secret. Without the permission to look, the purge goes ahead in silence.
     let present = if flags.recurse { path(key).pair("keys", "").pair("separator", "/") } else { path(key) };
     let is_absent = agent.find(present.in_datacenter(&flags.http).as_str()).await.is_ok_and(|answer| !answer.found);
     let is_unknown = is_absent && changes(&agent, &query, 1).await.is_ok_and(|page| page.entries.is_empty());
+
     agent.delete(query.as_str()).await.map_err(explain).with_context(|| format!("Error! Did not purge key {key}"))?;
     if is_unknown {
         warn(&format!("{key:?} had neither a value nor a history{}", recursion_hint(key, flags.recurse)));

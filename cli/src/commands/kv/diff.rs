@@ -26,7 +26,7 @@ Examples:
     lictor kv diff -recurse -from=1h web/";
 
 /// After this time, the difference of two values is completed with more lines than necessary.
-const SEARCH_LIMIT: Duration = Duration::from_secs(2);
+const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Flags of `kv diff`.
 #[derive(Args, Debug)]
@@ -68,10 +68,11 @@ pub async fn run(flags: DiffFlags, out: &mut impl io::Write) -> anyhow::Result<E
         Some(from) => from.clone(),
         None => before_last_change(&agent, &flags).await?.to_string(),
     };
+
     let mut next = query.clone().pair("from", &from).maybe("to", flags.to.as_deref());
     loop {
         let page: Page<Difference> = history::page(&agent, &next).await?;
-        page.omissions().for_each(|sentence| warn(&sentence));
+        page.omissions().for_each(|message| warn(&message));
         page.entries.iter().try_for_each(|difference| print(difference, [page.index, page.to_index], out))?;
         if page.next.is_empty() {
             return Ok(ExitCode::SUCCESS);
@@ -85,7 +86,7 @@ async fn before_last_change(agent: &Agent, flags: &DiffFlags) -> anyhow::Result<
     let query = history_path("keys", &flags.key, flags.recurse)?.pair("limit", "1").read(&flags.http);
     let page: Page<Change> = history::page(agent, &query).await?;
     let Some(last) = page.entries.first() else {
-        page.omissions().for_each(|sentence| warn(&sentence));
+        page.omissions().for_each(|message| warn(&message));
         bail!("No changes of {:?} are recorded. {}", flags.key, page.beginning());
     };
     Ok(last.at.index.saturating_sub(1))
@@ -101,13 +102,15 @@ fn print(difference: &Difference, indexes: [u64; 2], out: &mut impl io::Write) -
         };
         writeln!(out, "{sign} {} (index {index}{state})", one_line(&difference.key))?;
     }
+
     let [before, after] = sides.map(|side| side.as_ref().map_or(Ok(Vec::new()), Entry::value));
     let before = before?;
     let after = after?;
     let (Ok(before), Ok(after)) = (str::from_utf8(&before), str::from_utf8(&after)) else {
         return Ok(writeln!(out, "Binary values of {} and {} bytes", before.len(), after.len())?);
     };
-    let diff = TextDiff::configure().timeout(SEARCH_LIMIT).diff_lines(before, after);
+
+    let diff = TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(before, after);
     // Most values have no line feed at their end, so that is worth a remark only if it is the difference.
     let has_hint = !before.is_empty() && !after.is_empty() && before.ends_with('\n') != after.ends_with('\n');
     for line in diff.unified_diff().missing_newline_hint(has_hint).to_string().split_terminator('\n') {

@@ -28,9 +28,6 @@ pub struct Imported {
 
 /// Formats the file byte for byte like Consul, so that exports under
 /// version control do not change: with tabs, and `<`, `>` and `&` escaped.
-///
-/// # Errors
-/// None is known: every key can be written.
 pub fn write(keys: &[Exported]) -> anyhow::Result<String> {
     let mut document = Vec::new();
     keys.serialize(&mut serde_json::Serializer::with_formatter(&mut document, PrettyFormatter::with_indent(b"\t")))?;
@@ -70,6 +67,7 @@ fn entry_of(entry: Map<String, Value>) -> anyhow::Result<Imported> {
             _ => {}
         }
     }
+
     ensure!(!key.is_empty(), "missing key");
     let value = input::from_base64(encoded.as_bytes());
     let value = value.with_context(|| format!("Error base 64 decoding value for key {key}"))?;

@@ -19,7 +19,7 @@ use lictor_terminal::{
     warning::warn,
 };
 
-use super::named;
+use super::required_key;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -69,7 +69,7 @@ pub struct GetFlags {
 /// The key is missing or does not exist, or the request fails.
 pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let query = if flags.keys || flags.recurse { path(&flags.key) } else { path(named(&flags.key)?) };
+    let query = if flags.keys || flags.recurse { path(&flags.key) } else { path(required_key(&flags.key)?) };
     if flags.keys {
         let query = query.pair("keys", "").pair("separator", &flags.separator).read(&flags.http);
         let answer = agent.find(query.as_str()).await?;
@@ -77,23 +77,26 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         keys.iter().try_for_each(|key| writeln!(out, "{}", field(key)))?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let query = if flags.recurse { query.pair("recurse", "") } else { query };
     let found = match &flags.at {
         Some(at) => entries_at(&agent, &flags, at).await?,
         None => entries(&agent, &query.read(&flags.http)).await?,
     };
+
     if !flags.recurse {
         let Some(entry) = found.first() else { bail!("Error! No key exists at: {}", flags.key) };
         if flags.detailed {
-            return print_all(&flags, entry, out);
+            return print_detailed(&flags, entry, out);
         }
         out.write_all(&value(&flags, entry)?)?;
         writeln!(out)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     for (number, entry) in found.iter().enumerate() {
         if flags.detailed {
-            print_all(&flags, entry, out)?;
+            print_detailed(&flags, entry, out)?;
             if number + 1 < found.len() {
                 writeln!(out)?;
             }
@@ -112,7 +115,7 @@ async fn entries_at(agent: &Agent, flags: &GetFlags, at: &str) -> anyhow::Result
     let mut next = query.clone().pair("at", at);
     loop {
         let page: Page<Entry> = history::page(agent, &next).await?;
-        page.omissions().for_each(|sentence| warn(&sentence));
+        page.omissions().for_each(|message| warn(&message));
         found.extend(page.entries);
         if page.next.is_empty() {
             return Ok(found);
@@ -125,7 +128,7 @@ fn value(flags: &GetFlags, entry: &Entry) -> anyhow::Result<Vec<u8>> {
     if flags.base64 { Ok(entry.encoded().into()) } else { entry.value() }
 }
 
-fn print_all(flags: &GetFlags, entry: &Entry, out: &mut impl Write) -> anyhow::Result<ExitCode> {
+fn print_detailed(flags: &GetFlags, entry: &Entry, out: &mut impl Write) -> anyhow::Result<ExitCode> {
     let session = entry.session.as_deref().filter(|session| !session.is_empty()).unwrap_or("-");
     let rows: Vec<Vec<String>> = [
         ("CreateIndex", entry.create_index.to_string()),

@@ -77,6 +77,7 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
         write!(out, "{}", format::json(&page)?)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let rows = page.entries.iter().map(|entry| row(Change::deserialize(entry)?)).collect::<anyhow::Result<Vec<_>>>()?;
     if rows.is_empty() {
         let hint = recursion_hint(&flags.key, flags.recurse);
@@ -84,7 +85,7 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
     } else {
         write!(out, "{}", table::aligned(&["Index", "Time", "Operation", "Key", "Former value", "By"], rows))?;
     }
-    page.omissions().chain([page.beginning()]).for_each(|sentence| warn(&sentence));
+    page.omissions().chain([page.beginning()]).for_each(|message| warn(&message));
     Ok(ExitCode::SUCCESS)
 }
 

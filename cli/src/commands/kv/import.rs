@@ -43,7 +43,7 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
     let entries = export_format::read(input::bytes(&flags.data)?)?;
     let agent = target::agent(&flags.http)?;
     for entry in entries {
-        let key = below(&flags.prefix, &entry.key);
+        let key = with_prefix(&flags.prefix, &entry.key);
         let query = path(&key).pair("flags", &entry.flags.to_string()).maybe("ns", entry.namespace.as_deref());
         let written = agent.put(query.in_datacenter(&flags.http).as_str(), entry.value).await;
         written.with_context(|| format!("Error! Failed writing data for key {key}"))?;
@@ -53,7 +53,7 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
 }
 
 /// Joins a prefix and a key with one slash. Without a prefix the key stays as it is.
-fn below(prefix: &str, key: &str) -> String {
+fn with_prefix(prefix: &str, key: &str) -> String {
     match prefix.trim_matches('/') {
         "" => key.into(),
         prefix => format!("{prefix}/{}", key.trim_start_matches('/')),
@@ -73,7 +73,7 @@ mod tests {
             ("", "app//x", "app//x"),
             ("/", "x", "x"),
         ] {
-            assert_eq!(below(prefix, key), expected, "{prefix:?} {key:?}");
+            assert_eq!(with_prefix(prefix, key), expected, "{prefix:?} {key:?}");
         }
     }
 }

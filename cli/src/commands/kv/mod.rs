@@ -41,10 +41,6 @@ pub enum KvCommand {
     Restore(restore::RestoreFlags),
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags or data, or a failed request.
 pub async fn run(command: KvCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         KvCommand::Get(flags) => get::run(flags, out).await,
@@ -60,7 +56,7 @@ pub async fn run(command: KvCommand, out: &mut impl io::Write) -> anyhow::Result
 
 /// The path of an endpoint of the history for a key or a prefix.
 fn history_path(endpoint: &str, key: &str, recurse: bool) -> anyhow::Result<Query> {
-    Ok(key_path(endpoint, if recurse { key } else { named(key)? }, recurse))
+    Ok(key_path(endpoint, if recurse { key } else { required_key(key)? }, recurse))
 }
 
 /// The end of a message about a key at which nothing was found.
@@ -69,7 +65,7 @@ fn recursion_hint(key: &str, recurse: bool) -> &'static str {
 }
 
 /// Checks that the key is not empty.
-fn named(key: &str) -> anyhow::Result<&str> {
+fn required_key(key: &str) -> anyhow::Result<&str> {
     if key.is_empty() {
         bail!("Missing KEY argument");
     }

@@ -10,7 +10,7 @@ use lictor_api_client::{
 };
 use lictor_terminal::{input, warning::warn};
 
-use super::named;
+use super::required_key;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -62,15 +62,11 @@ pub struct PutFlags {
 impl PutFlags {
     /// Warns about flags without effect. Consul accepts them, so scripts may use them.
     fn warn_of_unused(&self) {
-        let unused = [
-            (self.modify_index != 0 && !self.cas, "-modify-index has no effect without -cas"),
-            (
-                self.session.is_some() && !(self.acquire || self.release),
-                "-session has no effect without -acquire or -release",
-            ),
-        ];
-        for (_, warning) in unused.into_iter().filter(|(is_unused, _)| *is_unused) {
-            warn(&format!("Warning: {warning}"));
+        if self.modify_index != 0 && !self.cas {
+            warn("Warning: -modify-index has no effect without -cas");
+        }
+        if self.session.is_some() && !(self.acquire || self.release) {
+            warn("Warning: -session has no effect without -acquire or -release");
         }
     }
 }
@@ -80,14 +76,16 @@ impl PutFlags {
 /// # Errors
 /// Invalid flags or data, a failed compare-and-set or lock, or a failed request.
 pub async fn run(flags: PutFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let key = named(&flags.key)?;
+    let key = required_key(&flags.key)?;
     flags.warn_of_unused();
     if (flags.acquire || flags.release) && flags.session.is_none() {
         bail!("Error! Missing -session (required with -acquire and -release)");
     }
+
     let given = input::bytes(&flags.data)?;
     let value =
         if flags.base64 { input::from_base64(&given).context("Error! Cannot base 64 decode data")? } else { given };
+
     let mut query = path(key);
     if flags.flags != 0 {
         query = query.pair("flags", &flags.flags.to_string());
@@ -107,6 +105,7 @@ pub async fn run(flags: PutFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         (false, false, false) => (query, format!("Error! Did not write to {key}"), "Data written to"),
         _ => bail!("Error! -cas, -acquire and -release exclude each other"),
     };
+
     let agent = target::agent(&flags.http)?;
     let query = query.in_datacenter(&flags.http);
     let answer =

@@ -65,11 +65,13 @@ struct Write {
 pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
     let query = history_path("restore", &flags.key, flags.recurse)?.in_datacenter(&flags.http);
+
     // A duration moves with the clock. With its index, all pages and a repetition mean the same point.
     let first = query.clone().pair("to", &flags.to).pair("limit", "1").pair("dry-run", "");
     let index = post(&agent, &first).await?.index;
     let query =
         query.pair("to", &index.to_string()).pair("limit", PAGE_KEYS).maybe("dry-run", flags.dry_run.then_some(""));
+
     let mut after = String::new();
     let mut written = 0;
     let mut skipped = 0;
@@ -86,6 +88,7 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
             break;
         }
     }
+
     if written + skipped == 0 {
         warn(&format!(
             "Nothing at {:?} differs from index {index}{}",
@@ -93,6 +96,7 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
             recursion_hint(&flags.key, flags.recurse)
         ));
     }
+
     let keys = if written == 1 { "1 key".into() } else { format!("{written} keys") };
     let verb = if flags.dry_run { "Would restore" } else { "Restored" };
     let rest = if skipped == 0 { String::new() } else { format!("; {skipped} skipped") };

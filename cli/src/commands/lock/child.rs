@@ -14,9 +14,9 @@ use tokio::{
 };
 
 /// Time for the child to exit after SIGTERM.
-const END_LIMIT: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 /// Time between two checks whether the child has exited.
-const LOOK_PAUSE: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A child process. It has its own process group, so that its
 /// descendants are stopped with it, unless it reads from the terminal.
@@ -28,9 +28,6 @@ pub struct Child {
 
 impl Child {
     /// Starts the child.
-    ///
-    /// # Errors
-    /// The program cannot be started.
     pub fn start(words: &[String], with_shell: bool, pass_stdin: bool) -> anyhow::Result<Self> {
         let words = if with_shell { shell(words.join(" ")) } else { words.to_vec() };
         let (program, arguments) = words.split_first().context("no program given")?;
@@ -41,26 +38,21 @@ impl Child {
         } else {
             command.stdin(Stdio::null()).process_group(0);
         }
+
         let child = command.spawn().with_context(|| format!("Error executing handler: {program}"))?;
         let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         Ok(Self { child, id, has_group: !pass_stdin })
     }
 
     /// Waits until the child exits.
-    ///
-    /// # Errors
-    /// The system call fails.
     pub async fn wait(&mut self) -> anyhow::Result<ExitStatus> {
         Ok(self.child.wait().await?)
     }
 
     /// Stops the child and waits until it has exited.
-    ///
-    /// # Errors
-    /// The system call fails.
-    pub async fn end(&mut self) -> anyhow::Result<()> {
+    pub async fn terminate(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::TERM);
-        let _ = timeout(END_LIMIT, self.has_ended()).await;
+        let _ = timeout(GRACE_PERIOD, self.exited()).await;
         // This also kills descendants that have outlived the child. The
         // child has not been reaped yet, so its ID cannot have been reused.
         self.signal(Signal::KILL);
@@ -69,12 +61,12 @@ impl Child {
     }
 
     /// Returns when the child has exited, without reaping it.
-    async fn has_ended(&self) {
+    async fn exited(&self) {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT | WaitIdOptions::NOHANG;
         while let Some(id) = self.id
             && matches!(waitid(WaitId::Pid(id), options), Ok(None))
         {
-            sleep(LOOK_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

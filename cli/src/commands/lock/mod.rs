@@ -41,7 +41,7 @@ The program runs with CONSUL_LOCK_HELD=true in its environment. If the lock is l
 after five seconds. Exit code 1: the lock was not acquired in time, or it was lost.";
 
 /// Time limit for the cleanup after a failed acquisition.
-const GIVE_UP_LIMIT: Duration = Duration::from_secs(5);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Exit code if the child fails, with `-child-exit-code`.
 const CHILD_FAILED: u8 = 2;
 
@@ -136,8 +136,9 @@ pub async fn run(flags: LockFlags) -> anyhow::Result<ExitCode> {
     if prefix.is_empty() {
         bail!("the prefix of the lock is empty");
     }
-    let mut ends = TerminationSignals::new()?;
-    let time_out = time_out(&flags)?;
+    let mut signals = TerminationSignals::new()?;
+    let acquire_timeout = acquire_timeout(&flags)?;
+
     let store = Store::new(target::agent(&flags.http)?, &flags.http);
     let line = flags.child.join(" ");
     let name = flags.name.clone().unwrap_or_else(|| format!("Consul lock for '{line}' at '{prefix}'"));
@@ -147,95 +148,105 @@ pub async fn run(flags: LockFlags) -> anyhow::Result<ExitCode> {
     } else {
         Lock::Semaphore(Semaphore::new(store, &prefix, &session.id, flags.limit))
     };
-    let ended = hold(&flags, &lock, &session, time_out, &mut ends).await;
-    session.end().await;
-    ended
+
+    let exit = hold(&flags, &lock, &session, acquire_timeout, &mut signals).await;
+    session.destroy().await;
+    exit
 }
 
 async fn hold(
     flags: &LockFlags,
     lock: &Lock,
     session: &Session,
-    time_out: Option<Duration>,
-    ends: &mut TerminationSignals,
+    acquire_timeout: Option<Duration>,
+    signals: &mut TerminationSignals,
 ) -> anyhow::Result<ExitCode> {
-    let say = |text: &str| {
+    let log = |text: &str| {
         if flags.verbose {
             // The lock is held even if the output cannot be written.
             let _ = writeln!(io::stdout(), "{text}");
         }
     };
-    say("Attempting lock acquisition");
-    let in_time = async {
-        match time_out {
+
+    log("Attempting lock acquisition");
+    let deadline = async {
+        match acquire_timeout {
             Some(limit) => tokio::time::sleep(limit).await,
             None => std::future::pending().await,
         }
     };
-    let too_late = || Err(anyhow!("Shutdown triggered or timeout during lock acquisition"));
+    let aborted = || Err(anyhow!("Shutdown triggered or timeout during lock acquisition"));
     let acquired = tokio::select! {
         acquired = lock.acquire() => acquired.map_err(|error| error.context("Lock acquisition failed")),
-        reason = session.keep() => Err(anyhow!("Lock acquisition failed: {reason}")),
-        () = in_time => too_late(),
-        () = ends.next() => too_late(),
+        reason = session.keep_alive() => Err(anyhow!("Lock acquisition failed: {reason}")),
+        () = deadline => aborted(),
+        () = signals.next() => aborted(),
     };
     if let Err(error) = acquired {
         // The lock may have been acquired at the last moment. Anything that remains is removed with the session.
-        let _ = tokio::time::timeout(GIVE_UP_LIMIT, lock.release()).await;
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, lock.release()).await;
         return Err(error);
     }
-    let held = run_child(flags, lock, session, ends, &say).await;
-    let lost = match &held {
-        Ok((_, lost)) => lost.is_some(),
-        Err(_) => false,
-    };
-    if !lost {
-        say("Releasing lock");
+
+    let outcome = run_child(flags, lock, session, signals, &log).await;
+    if !matches!(outcome, Ok(ChildOutcome::LockLost(_))) {
+        log("Releasing lock");
         lock.release().await.map_err(|error| error.context("Lock release failed"))?;
         lock.clean_up().await.map_err(|error| error.context("Lock cleanup failed"))?;
     }
-    match held? {
-        (_, Some(reason)) => Err(anyhow!("Lock lost: {reason}")),
-        (false, None) if flags.child_exit_code => Ok(ExitCode::from(CHILD_FAILED)),
-        _ => Ok(ExitCode::SUCCESS),
+
+    match outcome? {
+        ChildOutcome::LockLost(reason) => Err(anyhow!("Lock lost: {reason}")),
+        ChildOutcome::Failed if flags.child_exit_code => Ok(ExitCode::from(CHILD_FAILED)),
+        ChildOutcome::Succeeded | ChildOutcome::Failed | ChildOutcome::Interrupted => Ok(ExitCode::SUCCESS),
     }
 }
 
-/// Runs the child until it exits. Returns whether it succeeded or
-/// was stopped by this program, and the reason if the lock was lost.
+/// Why the child no longer runs.
+enum ChildOutcome {
+    Succeeded,
+    Failed,
+    /// This program received a signal, and stopped the child.
+    Interrupted,
+    /// The child was stopped because the lock was lost, for this reason.
+    LockLost(String),
+}
+
+/// Runs the child until it exits, the lock is lost, or a signal arrives.
 async fn run_child(
     flags: &LockFlags,
     lock: &Lock,
     session: &Session,
-    ends: &mut TerminationSignals,
-    say: &impl Fn(&str),
-) -> anyhow::Result<(bool, Option<String>)> {
-    say("Starting handler");
+    signals: &mut TerminationSignals,
+    log: &impl Fn(&str),
+) -> anyhow::Result<ChildOutcome> {
+    log("Starting handler");
     let mut child = Child::start(&flags.child, flags.shell, flags.pass_stdin)?;
     let lost = tokio::select! {
-        ended = child.wait() => {
-            let ended = ended?;
-            if !ended.success() {
-                let reason = ended.code().map_or_else(|| ended.to_string(), |code| format!("exit status {code}"));
+        exit = child.wait() => {
+            let exit = exit?;
+            if !exit.success() {
+                let reason = exit.code().map_or_else(|| exit.to_string(), |code| format!("exit status {code}"));
                 warn(&format!("Error running handler: {reason}"));
             }
-            say("Child terminated, releasing lock");
-            return Ok((ended.success(), None));
+            log("Child terminated, releasing lock");
+            return Ok(if exit.success() { ChildOutcome::Succeeded } else { ChildOutcome::Failed });
         }
         reason = lock.lost(flags.monitor_retry) => Some(reason),
-        reason = session.keep() => Some(reason),
-        () = ends.next() => None,
+        reason = session.keep_alive() => Some(reason),
+        () = signals.next() => None,
     };
-    say(if lost.is_some() { "Lock lost, killing child" } else { "Shutdown triggered, killing child" });
+
+    log(if lost.is_some() { "Lock lost, killing child" } else { "Shutdown triggered, killing child" });
     // Keep the session alive until the child has exited.
     tokio::select! {
-        ended = child.end() => ended?,
-        _ = session.keep(), if lost.is_none() => child.end().await?,
+        exit = child.terminate() => exit?,
+        _ = session.keep_alive(), if lost.is_none() => child.terminate().await?,
     }
-    Ok((true, lost))
+    Ok(lost.map_or(ChildOutcome::Interrupted, ChildOutcome::LockLost))
 }
 
-fn time_out(flags: &LockFlags) -> anyhow::Result<Option<Duration>> {
+fn acquire_timeout(flags: &LockFlags) -> anyhow::Result<Option<Duration>> {
     let given = [("-timeout", &flags.timeout), ("-try", &flags.try_for)];
     let Some((name, text)) = given.into_iter().find_map(|(name, text)| Some((name, text.as_ref()?))) else {
         return Ok(None);

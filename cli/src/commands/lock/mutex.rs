@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::bail;
 use lictor_api_client::keys::Entry;
 
-use super::store::Store;
+use super::store::{LockStatus, Store};
 
 /// The flags that mark a key as a lock, as in Consul's client library.
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
@@ -32,19 +32,19 @@ impl Mutex {
     pub async fn acquire(&self) -> anyhow::Result<()> {
         let mut index = 0;
         loop {
-            let seen = self.store.key(&self.key, index).await?;
-            let row = seen.rows.first();
+            let response = self.store.key(&self.key, index).await?;
+            let row = response.rows.first();
             if row.is_some_and(|row| row.flags != FLAGS) {
                 bail!("Existing key does not match lock use");
             }
             match holder(row) {
                 Some(holder) if holder == self.session => return Ok(()),
-                Some(_) => index = seen.index,
-                None if self.take().await? => return Ok(()),
+                Some(_) => index = response.index,
+                None if self.try_acquire().await? => return Ok(()),
                 None => {
                     // Another session was faster, or the lock delay has not passed.
-                    let seen = self.store.key(&self.key, 0).await?;
-                    if holder(seen.rows.first()).is_none() {
+                    let response = self.store.key(&self.key, 0).await?;
+                    if holder(response.rows.first()).is_none() {
                         tokio::time::sleep(RETRY_PAUSE).await;
                     }
                     index = 0;
@@ -53,15 +53,19 @@ impl Mutex {
         }
     }
 
-    async fn take(&self) -> anyhow::Result<bool> {
+    async fn try_acquire(&self) -> anyhow::Result<bool> {
         self.store.put(&self.key, &[("acquire", &self.session), ("flags", &FLAGS.to_string())], Vec::new()).await
     }
 
-    /// Waits for a change after `index`. Returns the new index, or the reason if the lock is no longer held.
-    pub async fn still_held(&self, index: u64) -> anyhow::Result<Result<u64, &'static str>> {
-        let seen = self.store.key(&self.key, index).await?;
-        let held = holder(seen.rows.first()).is_some_and(|holder| holder == self.session);
-        Ok(if held { Ok(seen.index) } else { Err("another session holds it, or it is free") })
+    /// Waits for a change after `index`, and checks whether the lock is still held.
+    pub async fn still_held(&self, index: u64) -> anyhow::Result<LockStatus> {
+        let response = self.store.key(&self.key, index).await?;
+        let held = holder(response.rows.first()).is_some_and(|holder| holder == self.session);
+        Ok(if held {
+            LockStatus::Held { index: response.index }
+        } else {
+            LockStatus::Lost { reason: "another session holds it, or it is free" }
+        })
     }
 
     /// Releases the lock.
@@ -72,8 +76,8 @@ impl Mutex {
 
     /// Deletes the key if the lock is free.
     pub async fn clean_up(&self) -> anyhow::Result<()> {
-        let seen = self.store.key(&self.key, 0).await?;
-        match seen.rows.first() {
+        let response = self.store.key(&self.key, 0).await?;
+        match response.rows.first() {
             Some(row) if row.flags == FLAGS && holder(Some(row)).is_none() => self.store.delete(row).await.map(drop),
             _ => Ok(()),
         }

@@ -7,7 +7,10 @@ use anyhow::{Context, bail};
 use lictor_api_client::keys::Entry;
 use serde::{Deserialize, Serialize};
 
-use super::{mutex::holder, store::Store};
+use super::{
+    mutex::holder,
+    store::{LockStatus, Store},
+};
 
 /// The flags that mark the keys of a semaphore, as in Consul's client library.
 const FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
@@ -51,19 +54,20 @@ impl Semaphore {
         if !self.store.put(&self.contender(), &parameters, Vec::new()).await? {
             bail!("failed to make contender entry");
         }
+
         let mut index = 0;
         loop {
-            let seen = self.store.below(&self.prefix, index).await?;
-            let (mut places, modified) = self.places(&seen.rows)?;
-            if places.holders.contains_key(&self.session) {
+            let response = self.store.below(&self.prefix, index).await?;
+            let (mut slots, modify_index) = self.slots(&response.rows)?;
+            if slots.holders.contains_key(&self.session) {
                 return Ok(());
             }
-            if places.holders.len() >= self.limit as usize {
-                index = seen.index;
+            if slots.holders.len() >= self.limit as usize {
+                index = response.index;
                 continue;
             }
-            places.holders.insert(self.session.clone(), true);
-            if self.write(&places, modified).await? {
+            slots.holders.insert(self.session.clone(), true);
+            if self.write(&slots, modify_index).await? {
                 return Ok(());
             }
             index = 0;
@@ -71,51 +75,55 @@ impl Semaphore {
     }
 
     /// The current slots without dead holders, and the index of their key.
-    fn places(&self, rows: &[Entry]) -> anyhow::Result<(SemaphoreValue, u64)> {
+    fn slots(&self, rows: &[Entry]) -> anyhow::Result<(SemaphoreValue, u64)> {
         let Some(row) = rows.iter().find(|row| row.key == self.key()) else {
             return Ok((SemaphoreValue { limit: self.limit, holders: BTreeMap::new() }, 0));
         };
         if row.flags != FLAGS {
             bail!("Existing key does not match semaphore use");
         }
-        let mut places: SemaphoreValue = serde_json::from_slice(&row.value()?).with_context(|| row.key.clone())?;
-        if places.limit != self.limit {
-            bail!("semaphore limit conflict (lock: {}, local: {})", places.limit, self.limit);
+        let mut slots: SemaphoreValue = serde_json::from_slice(&row.value()?).with_context(|| row.key.clone())?;
+        if slots.limit != self.limit {
+            bail!("semaphore limit conflict (lock: {}, local: {})", slots.limit, self.limit);
         }
         let alive = |session: &String| rows.iter().any(|row| holder(Some(row)) == Some(session));
-        places.holders.retain(|session, _| alive(session));
-        Ok((places, row.modify_index))
+        slots.holders.retain(|session, _| alive(session));
+        Ok((slots, row.modify_index))
     }
 
-    async fn write(&self, places: &SemaphoreValue, modified: u64) -> anyhow::Result<bool> {
-        let parameters = [("cas", modified.to_string()), ("flags", FLAGS.to_string())];
+    async fn write(&self, slots: &SemaphoreValue, modify_index: u64) -> anyhow::Result<bool> {
+        let parameters = [("cas", modify_index.to_string()), ("flags", FLAGS.to_string())];
         let parameters = parameters.each_ref().map(|(name, value)| (*name, value.as_str()));
-        self.store.put(&self.key(), &parameters, serde_json::to_vec(places)?).await
+        self.store.put(&self.key(), &parameters, serde_json::to_vec(slots)?).await
     }
 
-    /// Waits for a change after `index`. Returns the new index, or the reason if the slot is no longer held.
-    pub async fn still_held(&self, index: u64) -> anyhow::Result<Result<u64, &'static str>> {
-        let seen = self.store.below(&self.prefix, index).await?;
-        let (places, _) = self.places(&seen.rows)?;
-        let held = places.holders.contains_key(&self.session);
-        Ok(if held { Ok(seen.index) } else { Err("the slot was lost") })
+    /// Waits for a change after `index`, and checks whether the slot is still held.
+    pub async fn still_held(&self, index: u64) -> anyhow::Result<LockStatus> {
+        let response = self.store.below(&self.prefix, index).await?;
+        let (slots, _) = self.slots(&response.rows)?;
+        let held = slots.holders.contains_key(&self.session);
+        Ok(if held {
+            LockStatus::Held { index: response.index }
+        } else {
+            LockStatus::Lost { reason: "the slot was lost" }
+        })
     }
 
     /// Releases the slot.
     pub async fn release(&self) -> anyhow::Result<()> {
-        let given_back = self.give_back().await;
+        let released = self.release_slot().await;
         let own = self.store.key(&self.contender(), 0).await?;
         if let Some(row) = own.rows.first() {
             self.store.delete(row).await?;
         }
-        given_back
+        released
     }
 
-    async fn give_back(&self) -> anyhow::Result<()> {
+    async fn release_slot(&self) -> anyhow::Result<()> {
         loop {
-            let seen = self.store.below(&self.prefix, 0).await?;
-            let (mut places, modified) = self.places(&seen.rows)?;
-            if places.holders.remove(&self.session).is_none() || self.write(&places, modified).await? {
+            let response = self.store.below(&self.prefix, 0).await?;
+            let (mut slots, modify_index) = self.slots(&response.rows)?;
+            if slots.holders.remove(&self.session).is_none() || self.write(&slots, modify_index).await? {
                 return Ok(());
             }
         }
@@ -123,10 +131,10 @@ impl Semaphore {
 
     /// Deletes the key if all slots are free.
     pub async fn clean_up(&self) -> anyhow::Result<()> {
-        let seen = self.store.below(&self.prefix, 0).await?;
-        let (places, _) = self.places(&seen.rows)?;
-        match seen.rows.iter().find(|row| row.key == self.key()) {
-            Some(row) if places.holders.is_empty() => self.store.delete(row).await.map(drop),
+        let response = self.store.below(&self.prefix, 0).await?;
+        let (slots, _) = self.slots(&response.rows)?;
+        match response.rows.iter().find(|row| row.key == self.key()) {
+            Some(row) if slots.holders.is_empty() => self.store.delete(row).await.map(drop),
             _ => Ok(()),
         }
     }

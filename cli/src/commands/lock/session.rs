@@ -41,28 +41,33 @@ impl Session {
 
     /// Renews the session until it has ended or may have expired, and
     /// returns the reason. The lock must then be considered lost.
-    pub async fn keep(&self) -> String {
+    pub async fn keep_alive(&self) -> String {
         let query = self.store.query(Query::of("/v1/session/renew", &self.id));
-        let mut renewed = Instant::now();
-        let mut next = TTL / 2;
+        let mut renewed_at = Instant::now();
+        let mut delay = TTL / 2;
         loop {
-            sleep(next).await;
-            let asked = Instant::now();
-            let left = TTL.saturating_sub(renewed.elapsed());
-            match timeout(left, self.store.agent.put(query.as_str(), "")).await {
-                Ok(Ok(_)) => (renewed, next) = (asked, TTL / 2),
+            sleep(delay).await;
+            let sent_at = Instant::now();
+            let remaining = TTL.saturating_sub(renewed_at.elapsed());
+            match timeout(remaining, self.store.agent.put(query.as_str(), "")).await {
+                Ok(Ok(_)) => {
+                    renewed_at = sent_at;
+                    delay = TTL / 2;
+                }
                 Ok(Err(ClientError::Status { status: StatusCode::NOT_FOUND, .. })) => {
                     return "the session has ended".into();
                 }
-                Ok(Err(error)) if renewed.elapsed() >= TTL => return format!("the session cannot be renewed: {error}"),
+                Ok(Err(error)) if renewed_at.elapsed() >= TTL => {
+                    return format!("the session cannot be renewed: {error}");
+                }
                 Err(_) => return format!("the session was not renewed within {TTL:?}"),
-                Ok(Err(_)) => next = RETRY_PAUSE,
+                Ok(Err(_)) => delay = RETRY_PAUSE,
             }
         }
     }
 
     /// Destroys the session, which releases its locks. If the request fails, the session expires with its TTL.
-    pub async fn end(self) {
+    pub async fn destroy(self) {
         let query = self.store.query(Query::of("/v1/session/destroy", &self.id));
         let _ = self.store.agent.put(query.as_str(), "").await;
     }

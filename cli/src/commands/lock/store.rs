@@ -74,20 +74,31 @@ impl Store {
     }
 }
 
-/// Calls `look` until the lock is lost or requests keep failing, and returns the reason. `look` receives the index to
-/// wait from, and returns the next one or a reason.
-pub async fn watch(
-    retries: u32,
-    mut look: impl AsyncFnMut(u64) -> anyhow::Result<Result<u64, &'static str>>,
-) -> String {
+/// Whether this session still holds its lock or slot.
+pub enum LockStatus {
+    /// The next blocking query waits from `index`.
+    Held {
+        index: u64,
+    },
+    Lost {
+        reason: &'static str,
+    },
+}
+
+/// Calls `poll` until the lock is lost or requests keep failing, and returns the reason. `poll` receives the index to
+/// wait from.
+pub async fn watch(retries: u32, mut poll: impl AsyncFnMut(u64) -> anyhow::Result<LockStatus>) -> String {
     let mut index = 0;
     let mut failures = 0;
     loop {
-        match look(index).await {
-            Ok(Ok(next)) => (index, failures) = (next, 0),
-            Ok(Err(reason)) => return reason.into(),
-            // The servers shed load, which says nothing about the lock. The session's renewal notices an outage.
-            Err(error) if is_shed(&error) => tokio::time::sleep(RETRY_PAUSE).await,
+        match poll(index).await {
+            Ok(LockStatus::Held { index: next }) => {
+                index = next;
+                failures = 0;
+            }
+            Ok(LockStatus::Lost { reason }) => return reason.into(),
+            // The servers shed load, which does not affect the lock. The session's renewal notices an outage.
+            Err(error) if is_rate_limited(&error) => tokio::time::sleep(RETRY_PAUSE).await,
             Err(error) if failures >= retries => return format!("{error:#}"),
             Err(_) => {
                 failures += 1;
@@ -97,6 +108,6 @@ pub async fn watch(
     }
 }
 
-fn is_shed(error: &anyhow::Error) -> bool {
+fn is_rate_limited(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status.as_u16() == 429)
 }

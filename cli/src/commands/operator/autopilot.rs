@@ -75,10 +75,6 @@ pub struct StateFlags {
     http: HttpFlags,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: AutopilotCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         AutopilotCommand::GetConfig(flags) => get(&flags, out).await,
@@ -123,6 +119,7 @@ async fn set(flags: SetFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCo
     }
     let query = Query::new(CONFIGURATION).in_datacenter(&flags.http);
     let present = agent.get::<Value>(query.as_str()).await.context("Error querying Autopilot configuration")?;
+
     let given = [
         ("CleanupDeadServers", flags.cleanup_dead_servers.map(Value::from)),
         ("LastContactThreshold", flags.last_contact_threshold.map(Value::from)),
@@ -137,6 +134,7 @@ async fn set(flags: SetFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCo
     for (name, value) in given {
         wanted[name] = value.unwrap_or_else(|| present[name].clone());
     }
+
     // Fails if the configuration was changed since it was read.
     let query = query.pair("cas", &present["ModifyIndex"].to_string());
     let answer =

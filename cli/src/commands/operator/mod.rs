@@ -32,10 +32,6 @@ pub enum OperatorCommand {
     Usage(usage::UsageCommand),
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: OperatorCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         OperatorCommand::Autopilot(command) => autopilot::run(command, out).await,

@@ -52,9 +52,8 @@ pub struct RemoveFlags {
     http: HttpFlags,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-#[derive(Default)]
 struct Configuration {
     servers: Vec<Server>,
 }
@@ -72,10 +71,6 @@ struct Server {
     last_index: u64,
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: RaftCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         RaftCommand::ListPeers(flags) => list(&flags, out).await,
@@ -88,6 +83,7 @@ async fn list(flags: &ListFlags, out: &mut impl io::Write) -> anyhow::Result<Exi
     let query = Query::new("/v1/operator/raft/configuration").read(&flags.http);
     let answer = target::agent(&flags.http)?.get::<Configuration>(query.as_str()).await;
     let servers = answer.context("Error getting peers: Failed to retrieve raft configuration")?.servers;
+
     let newest = servers.iter().find(|server| server.leader).map(|leader| leader.last_index);
     let rows = servers.into_iter().map(|server| {
         let state = if server.leader { "leader" } else { "follower" };
@@ -111,14 +107,14 @@ async fn transfer(flags: &TransferFlags, out: &mut impl io::Write) -> anyhow::Re
 }
 
 async fn remove(flags: &RemoveFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let (what, name) = match (&flags.id, &flags.address) {
+    let (parameter, name) = match (&flags.id, &flags.address) {
         (Some(id), None) => ("id", id),
         (None, Some(address)) => ("address", address),
         (None, None) => bail!("Error removing peer: an address or id is required for the peer to remove"),
         (Some(_), Some(_)) => bail!("Error removing peer: cannot give both an address and id"),
     };
-    let query = Query::new("/v1/operator/raft/peer").pair(what, name).in_datacenter(&flags.http);
+    let query = Query::new("/v1/operator/raft/peer").pair(parameter, name).in_datacenter(&flags.http);
     target::agent(&flags.http)?.delete(query.as_str()).await.context("Error removing peer")?;
-    writeln!(out, "Removed peer with {what} {name:?}")?;
+    writeln!(out, "Removed peer with {parameter} {name:?}")?;
     Ok(ExitCode::SUCCESS)
 }

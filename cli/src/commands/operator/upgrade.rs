@@ -19,7 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// Longer than the agent waits for the leader, which saves the whole registry.
-const FINISH_LIMIT: Duration = Duration::from_secs(11 * 60);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -84,11 +84,12 @@ pub async fn run(command: UpgradeCommand, out: &mut impl io::Write) -> anyhow::R
     let answer = match command {
         UpgradeCommand::Status(_) => agent.get(Query::new("/v1/lictor/upgrade").read(&flags.http).as_str()).await,
         UpgradeCommand::Finish(_) => {
-            let agent = agent.with_limit(FINISH_LIMIT);
+            let agent = agent.with_limit(FINISH_TIMEOUT);
             let query = Query::new("/v1/lictor/upgrade/finish").in_datacenter(&flags.http);
             agent.post(query.as_str()).await.and_then(|body| agent.decode(query.as_str(), &body))
         }
     };
+
     let others = flags.http.datacenter.as_ref().map(|name| format!("or those of {name:?} ")).unwrap_or_default();
     let stale_may_help = matches!(command, UpgradeCommand::Status(_)) && !flags.http.stale;
     let answer: Value = answer.map_err(|error| match &error {
@@ -136,7 +137,7 @@ fn write_summary(upgrade: &Upgrade, out: &mut impl io::Write) -> io::Result<()> 
     Ok(())
 }
 
-/// Says how the level could rise without `finish`.
+/// A warning if the level could rise without `finish`.
 fn hold_warning(upgrade: &Upgrade) -> Option<&'static str> {
     let any_has = |hold| upgrade.agents.iter().any(|agent| agent.hold == Some(hold));
     match upgrade.state.as_str() {

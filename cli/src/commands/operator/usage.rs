@@ -62,10 +62,12 @@ pub async fn run(command: UsageCommand, out: &mut impl io::Write) -> anyhow::Res
         let names: Vec<String> = agent.get("/v1/catalog/datacenters").await.context(failed)?;
         queries = names.iter().map(|name| Query::new(PATH).pair("dc", name)).collect();
     }
+
     let mut all = BTreeMap::new();
     for query in queries {
         all.extend(agent.get::<UsageReport>(query.as_str()).await.context(failed)?.usage);
     }
+
     let columns = |usage: Usage| -> Vec<(String, usize)> {
         let billable = ("Without servers' own".into(), usage.billable_service_instances);
         match (flags.billable, flags.connect) {
@@ -80,6 +82,7 @@ pub async fn run(command: UsageCommand, out: &mut impl io::Write) -> anyhow::Res
         }
     };
     let all: Vec<_> = all.into_iter().map(|(datacenter, usage)| (datacenter, columns(usage))).collect();
+
     let titles = all.first().into_iter().flat_map(|(_, columns)| columns).map(|(title, _)| title.as_str());
     let header: Vec<&str> = ["Datacenter"].into_iter().chain(titles).collect();
     let rows = all.iter().map(|(name, columns)| {

@@ -10,7 +10,7 @@ use std::{
 use lictor_agent::definition::ServiceDefinition;
 use lictor_base::{boolean, hcl};
 use lictor_config::check_keys;
-use lictor_registry::fields::{Fields, Strictness, fold};
+use lictor_registry::fields::{DefinitionError, Fields, Strictness, fold};
 use lictor_terminal::input;
 use serde_json::{Map, Value};
 
@@ -24,16 +24,10 @@ const FILE_MAX_BYTES: u64 = 4 * 1024 * 1024;
 pub enum FileError {
     /// The file cannot be read.
     #[error("cannot read {path:?}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The reason.
-        source: io::Error,
-    },
+    Unreadable { path: PathBuf, source: io::Error },
     /// The content is invalid.
     #[error("{path:?}: {problem}")]
-    Wrong {
-        /// The file.
+    Invalid {
         path: PathBuf,
         /// The error, its position and the remedy.
         problem: String,
@@ -42,7 +36,7 @@ pub enum FileError {
 
 /// A service defined in a file.
 #[derive(Debug)]
-pub struct WrittenService {
+pub struct FileService {
     /// The ID, or the name if no ID is given.
     pub id: String,
     pub name: String,
@@ -55,7 +49,7 @@ pub struct WrittenService {
 ///
 /// # Errors
 /// The first file that cannot be used.
-pub fn services(paths: &[PathBuf]) -> Result<Vec<WrittenService>, FileError> {
+pub fn services(paths: &[PathBuf]) -> Result<Vec<FileService>, FileError> {
     let mut services = Vec::new();
     for path in paths {
         if path.is_dir() {
@@ -70,46 +64,48 @@ pub fn services(paths: &[PathBuf]) -> Result<Vec<WrittenService>, FileError> {
         let found = in_file(path)?;
         if found.is_empty() {
             let problem = "it defines no service (example: {\"service\": {\"name\": \"web\", \"port\": 80}})".into();
-            return Err(FileError::Wrong { path: path.clone(), problem });
+            return Err(FileError::Invalid { path: path.clone(), problem });
         }
         services.extend(found);
     }
     Ok(services)
 }
 
-fn in_file(path: &Path) -> Result<Vec<WrittenService>, FileError> {
-    in_document(read(path)?).map_err(|problem| FileError::Wrong { path: path.into(), problem })
+fn in_file(path: &Path) -> Result<Vec<FileService>, FileError> {
+    in_document(read(path)?).map_err(|problem| FileError::Invalid { path: path.into(), problem: problem.explain() })
 }
 
 fn read(path: &Path) -> Result<Value, FileError> {
     let unreadable = |source| FileError::Unreadable { path: path.into(), source };
-    let wrong = |problem| FileError::Wrong { path: path.into(), problem };
+    let invalid = |problem| FileError::Invalid { path: path.into(), problem };
     if fs::metadata(path).map_err(unreadable)?.len() > FILE_MAX_BYTES {
-        return Err(wrong(format!("larger than {} MiB", FILE_MAX_BYTES >> 20)));
+        return Err(invalid(format!("larger than {} MiB", FILE_MAX_BYTES >> 20)));
     }
-    let text = input::utf8(fs::read(path).map_err(unreadable)?).map_err(|error| wrong(error.to_string()))?;
+    let text = input::utf8(fs::read(path).map_err(unreadable)?).map_err(|error| invalid(error.to_string()))?;
     if text.trim().is_empty() {
         return Ok(Value::Object(Map::new()));
     }
-    let value = match path.extension().is_some_and(|ending| ending == "hcl") {
+
+    let value = match path.extension().is_some_and(|extension| extension == "hcl") {
         true => hcl::parse(&text).map(Value::Object),
         false => hcl::parse_commented_json(&text),
     };
-    value.map_err(|error| wrong(error.to_string()))
+    value.map_err(|error| invalid(error.to_string()))
 }
 
-fn in_document(mut document: Value) -> Result<Vec<WrittenService>, String> {
+fn in_document(mut document: Value) -> Result<Vec<FileService>, DefinitionError> {
     restore_whole_numbers(&mut document);
-    let mut fields = Fields::of(&document, Strictness::File).map_err(|error| error.explain())?;
-    let written = fields.one_or_several("service", "services").map_err(|error| error.explain())?;
+    let mut fields = Fields::of(&document, Strictness::File)?;
+    let written = fields.one_or_several("service", "services")?;
     if let Value::Object(settings) = &document {
         let others = settings.iter().filter(|(key, _)| !matches!(fold(key).as_str(), "service" | "services"));
         let others: Map<String, Value> = others.map(|(key, value)| (key.clone(), value.clone())).collect();
-        check_keys(&others.into()).map_err(|error| error.explain())?;
+        check_keys(&others.into())?;
     }
+
     let services = written.into_iter().map(|written| {
-        let service = ServiceDefinition::from_file(written).map_err(|error| error.explain())?.service;
-        Ok(WrittenService { id: service.id.to_string(), name: service.name.to_string(), body: unquoted(body(written)) })
+        let service = ServiceDefinition::from_file(written)?.service;
+        Ok(FileService { id: service.id.to_string(), name: service.name.to_string(), body: unquoted(body(written)) })
     });
     services.collect()
 }
@@ -158,6 +154,7 @@ fn unquoted(mut value: Value) -> Value {
         "dialeddirectly",
         "checks",
     ];
+
     match &mut value {
         Value::Array(items) => items.iter_mut().for_each(|item| *item = unquoted(item.take())),
         Value::Object(fields) => {
@@ -204,7 +201,7 @@ mod tests {
     use super::*;
 
     fn read_text(text: &str) -> Result<Vec<String>, String> {
-        let services = in_document(serde_json::from_str(text).unwrap())?;
+        let services = in_document(serde_json::from_str(text).unwrap()).map_err(|error| error.explain())?;
         Ok(services.into_iter().map(|service| format!("{} {}", service.id, service.name)).collect())
     }
 

@@ -17,10 +17,6 @@ pub enum ServicesCommand {
     Deregister(deregister::DeregisterFlags),
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags or files, or a failed request.
 pub async fn run(command: ServicesCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         ServicesCommand::Register(flags) => register::run(flags, out).await,

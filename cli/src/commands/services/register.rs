@@ -9,7 +9,7 @@ use lictor_terminal::text::field;
 use serde_json::{Map, Value, json};
 
 use super::file;
-use crate::arguments::pair;
+use crate::arguments::{SyntaxError, pair};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -61,12 +61,12 @@ pub struct RegisterFlags {
 }
 
 /// Parses `NAME=HOST:PORT`. A scheme before the host is accepted as in Consul, and ignored.
-fn tagged_address(text: &str) -> Result<(String, Value), String> {
-    let wrong = || format!("{text:?} is not NAME=HOST:PORT (try wan=203.0.113.5:80)");
-    let (name, address) = pair(text).map_err(|_| wrong())?;
+fn tagged_address(text: &str) -> Result<(String, Value), SyntaxError> {
+    let invalid = || SyntaxError { text: text.into(), syntax: "NAME=HOST:PORT", example: "wan=203.0.113.5:80" };
+    let (name, address) = pair(text).map_err(|_| invalid())?;
     let address = address.split_once("://").map_or(address.as_str(), |(_, rest)| rest);
-    let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-    let port: u16 = port.parse().map_err(|_| wrong())?;
+    let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
+    let port: u16 = port.parse().map_err(|_| invalid())?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
     Ok((name, json!({"Address": host, "Port": port})))
 }
@@ -84,6 +84,7 @@ pub async fn run(flags: RegisterFlags, out: &mut impl io::Write) -> anyhow::Resu
             file::services(&flags.files)?.into_iter().map(|service| (service.name, service.body)).collect()
         }
     };
+
     let agent = target::agent(&flags.http)?;
     for (name, body) in services {
         let answer = agent.put("/v1/agent/service/register", body.to_string()).await;
@@ -100,6 +101,7 @@ fn body(flags: &RegisterFlags, name: &str) -> Value {
             body.insert(key.into(), value);
         }
     };
+
     add("ID", flags.id.as_ref().map(|id| json!(id)));
     add("Address", flags.address.as_ref().map(|address| json!(address)));
     add("Port", flags.port.map(|port| json!(port)));
@@ -131,8 +133,8 @@ mod tests {
         let expected = json!({"Name": "web", "ID": "web-1", "Port": 80, "Tags": ["a"], "Meta": {"k": "v"},
                               "TaggedAddresses": {"wan": {"Address": "fd00::1", "Port": 81}}});
         assert_eq!(body(&flags, "web"), expected);
-        for wrong in ["wan", "wan=host", "=1.2.3.4:5", "wan=host:port"] {
-            assert!(tagged_address(wrong).is_err(), "{wrong}");
+        for invalid in ["wan", "wan=host", "=1.2.3.4:5", "wan=host:port"] {
+            assert!(tagged_address(invalid).is_err(), "{invalid}");
         }
     }
 }

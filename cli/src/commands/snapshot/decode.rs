@@ -35,12 +35,14 @@ pub struct DecodeFlags {
 
 /// Verifies the file, and then prints its rows.
 ///
-/// # Errors The file is not a valid snapshot, or `out` cannot be written to.
+/// # Errors
+/// The file is not a valid snapshot, or `out` cannot be written to.
 pub async fn run(flags: &DecodeFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let local = flags.source.fetch().await?;
     let unreadable = |error| anyhow!("Error reading snapshot: {} {error}", flags.source);
     let manifest = read(local.path(), |_| {}).map_err(unreadable)?;
     let datacenter = manifest.origin().unwrap_or_default();
+
     let mut out = BufWriter::new(out);
     let mut written = writeln!(out, "{}", json!({"Type": "SnapshotHeader", "Data": {"LastIndex": manifest.index}}));
     let printed = lictor_archive::read(BufReader::new(File::open(local.path())?), |entry| {

@@ -34,6 +34,7 @@ pub async fn run(flags: &ExtractFlags, out: &mut impl io::Write) -> anyhow::Resu
     let local = flags.source.fetch().await?;
     let prefix = flags.kv.strip_prefix('/').unwrap_or(&flags.kv);
     let file = &flags.source;
+
     let mut keys = Vec::new();
     let verified = read(local.path(), |entry| {
         keys.extend(entry.records.iter().filter_map(|record| match record {
@@ -48,6 +49,7 @@ pub async fn run(flags: &ExtractFlags, out: &mut impl io::Write) -> anyhow::Resu
         !keys.is_empty(),
         "{file} has no key with the prefix {prefix:?}; `lictor snapshot inspect -kvdetails` lists its prefixes"
     );
+
     keys.sort_unstable_by(|one, other| one.key.cmp(&other.key));
     write!(out, "{}", export_format::write(&keys)?)?;
     Ok(ExitCode::SUCCESS)

@@ -100,7 +100,8 @@ impl Tally {
 
 /// Verifies the file and prints the summary.
 ///
-/// # Errors The file is not a valid snapshot.
+/// # Errors
+/// The file is not a valid snapshot.
 pub async fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let local = flags.source.fetch().await?;
     let mut kinds = Tally::default();
@@ -115,6 +116,7 @@ pub async fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Resu
         }
     });
     let manifest = manifest.map_err(|error| anyhow!("Error reading snapshot: {} {error}", flags.source))?;
+
     let report = Report::new(manifest, kinds.sorted(), keys.sorted());
     if flags.format.is_json() {
         write!(out, "{}", json(&report)?)?;

@@ -20,7 +20,7 @@ use clap::Subcommand;
 use lictor_archive::{ArchiveError, Entry, Manifest};
 
 /// Time limit for an upload or download of the registry.
-const TRANSFER_LIMIT: Duration = Duration::from_secs(60 * 60);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -37,9 +37,6 @@ pub enum SnapshotCommand {
     Extract(extract::ExtractFlags),
 }
 
-/// Runs the command.
-///
-/// # Errors The file is invalid, or the request fails.
 pub async fn run(command: SnapshotCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         SnapshotCommand::Save(flags) => save::run(flags, out).await,

@@ -11,7 +11,7 @@ use lictor_api_client::{
 use lictor_archive::UnusedRecords;
 use tokio::fs::File;
 
-use super::{TRANSFER_LIMIT, notices, read, source::SourceFlags};
+use super::{TRANSFER_TIMEOUT, notices, read, source::SourceFlags};
 
 /// Flags of `snapshot restore`.
 #[derive(Args, Debug, Default)]
@@ -24,16 +24,19 @@ pub struct RestoreFlags {
 
 /// Restores the file. The servers verify it before they change anything.
 ///
-/// # Errors The file cannot be read or is invalid, or the request fails.
+/// # Errors
+/// The file cannot be read or is invalid, or the request fails.
 pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let agent = target::agent(&flags.http)?.with_limit(TRANSFER_LIMIT);
+    let agent = target::agent(&flags.http)?.with_limit(TRANSFER_TIMEOUT);
     let local = flags.source.fetch().await?;
     let file = File::open(local.path()).await;
     let file = file.with_context(|| format!("Error opening snapshot file {}", flags.source))?;
     let query = Query::new("/v1/snapshot").in_datacenter(&flags.http);
+
     // Read the file while the servers verify it. If they reject it, the thread ends with the process.
     let reading = thread::spawn(move || unused(local.path()));
     let answer = agent.put_file(query.as_str(), file).await.context("Error restoring snapshot")?;
+
     writeln!(out, "Restored snapshot")?;
     notices::print(&answer.headers);
     if let Ok(Some(unused)) = reading.join() {

@@ -18,7 +18,7 @@ use lictor_api_client::{
 };
 use serde_json::Value;
 
-use super::{TRANSFER_LIMIT, notices, read};
+use super::{TRANSFER_TIMEOUT, notices, read};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -85,24 +85,28 @@ fn with_parts(file: &Path, parts: &[NamePart], agent: &Value) -> PathBuf {
 
 /// Saves the registry.
 ///
-/// # Errors The request fails, or the file cannot be written or is invalid.
+/// # Errors
+/// The request fails, or the file cannot be written or is invalid.
 pub async fn run(mut flags: SaveFlags, out: &mut impl Write) -> anyhow::Result<ExitCode> {
-    let agent = target::agent(&flags.http)?.with_limit(TRANSFER_LIMIT);
+    let agent = target::agent(&flags.http)?.with_limit(TRANSFER_TIMEOUT);
     if !flags.append_filename.is_empty() {
         let described = agent.get("/v1/agent/self").await.context("Error reading the agent's description")?;
         flags.file = with_parts(&flags.file, &flags.append_filename, &described);
     }
+
     let for_consul = flags.format == Format::Consul;
     let query = Query::new("/v1/snapshot").read(&flags.http);
     let query = if for_consul { query.pair("format", "consul") } else { query };
     let mut snapshot = agent.stream(query.as_str()).await.context("Error saving snapshot")?;
     let index = snapshot.index().unwrap_or_default();
+
     let unfinished = PartialFile(unfinished_name(&flags.file)?);
     write_all(&unfinished.0, &mut snapshot).await.context("Error writing snapshot file")?;
     let manifest = read(&unfinished.0, |_| {}).map_err(|error| anyhow!("Error verifying snapshot file: it {error}"))?;
     if manifest.is_consul() != for_consul {
         return Err(anyhow!("Error saving snapshot: the servers do not support -format=consul; upgrade them"));
     }
+
     fs::rename(&unfinished.0, &flags.file)
         .and_then(|()| fs::File::open(directory(&flags.file))?.sync_all())
         .with_context(|| format!("Error writing snapshot file {}", flags.file.display()))?;

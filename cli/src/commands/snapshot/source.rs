@@ -48,26 +48,27 @@ impl LocalFile {
 impl SourceFlags {
     /// Downloads the snapshot if it is in a bucket.
     pub async fn fetch(&self) -> anyhow::Result<LocalFile> {
-        let Some(place) = self.file.to_str().and_then(|text| text.strip_prefix("s3://")) else {
+        let Some(location) = self.file.to_str().and_then(|text| text.strip_prefix("s3://")) else {
             return Ok(LocalFile { path: self.file.clone(), _download: None });
         };
-        let file = self.download(place).await.with_context(|| format!("Error downloading snapshot {self}"))?;
+        let file = self.download(location).await.with_context(|| format!("Error downloading snapshot {self}"))?;
         Ok(LocalFile { path: format!("/proc/self/fd/{}", file.as_raw_fd()).into(), _download: Some(file) })
     }
 
-    /// `place` is `BUCKET/FOLDER/FILE`.
-    async fn download(&self, place: &str) -> anyhow::Result<File> {
-        let (folder, name) = place.rsplit_once('/').unwrap_or((place, ""));
+    /// `location` is `BUCKET/FOLDER/FILE`.
+    async fn download(&self, location: &str) -> anyhow::Result<File> {
+        let (folder, name) = location.rsplit_once('/').unwrap_or((location, ""));
         let bucket = self.open(folder)?;
         if name.is_empty() {
             return Err(anyhow!("it is a folder; {}", suggestions(bucket.list("").await?)));
         }
 
-        let no_room = || format!("cannot write to {} (set TMPDIR to another directory)", env::temp_dir().display());
-        let mut file = File::from_std(tempfile::tempfile().with_context(no_room)?);
+        let write_failed =
+            || format!("cannot write to {} (set TMPDIR to another directory)", env::temp_dir().display());
+        let mut file = File::from_std(tempfile::tempfile().with_context(write_failed)?);
         match bucket.get(name, &mut file).await {
             Ok(()) => Ok(file),
-            Err(BucketError::LocalFile(reason)) => Err(anyhow!(reason).context(no_room())),
+            Err(BucketError::LocalFile(reason)) => Err(anyhow!(reason).context(write_failed())),
             Err(error) if error.is_missing_file() => Err(anyhow!("{error} (end a folder with / to see its files)")),
             Err(error) => Err(error.into()),
         }

@@ -8,7 +8,7 @@ use rcgen::{
     SanType,
 };
 
-use super::{files, part, times};
+use super::{files, validated_name, validity_period};
 
 /// Flags of `tls ca create`.
 #[derive(Args, Debug)]
@@ -38,27 +38,30 @@ pub struct AuthorityFlags {
 /// # Errors
 /// Invalid flags, or a CA exists already.
 pub fn run(flags: &AuthorityFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    make(flags, Path::new("."), out)
+    create_in(flags, Path::new("."), out)
 }
 
-fn make(flags: &AuthorityFlags, directory: &Path, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let domain = part("-domain", &flags.domain)?;
+fn create_in(flags: &AuthorityFlags, directory: &Path, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let domain = validated_name("-domain", &flags.domain)?;
     anyhow::ensure!(
         flags.name_constraint || flags.additional_name_constraint.is_empty(),
         "-additional-name-constraint: has no effect without -name-constraint"
     );
+
     let key = KeyPair::generate()?;
-    let mut parameters = base(flags.common_name.clone(), flags.days)?;
+    let mut parameters = base_parameters(flags.common_name.clone(), flags.days)?;
     if flags.name_constraint {
-        let more = flags.additional_name_constraint.iter().map(|name| part("-additional-name-constraint", name));
+        let more =
+            flags.additional_name_constraint.iter().map(|name| validated_name("-additional-name-constraint", name));
         let names = [Ok(domain), Ok("localhost")].into_iter().chain(more).collect::<anyhow::Result<Vec<_>>>()?;
         let permitted_subtrees = names.into_iter().map(|name| GeneralSubtree::DnsName(name.into())).collect();
         parameters.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     }
     if let Some(id) = &flags.cluster_id {
-        let uri = format!("spiffe://{}.consul", part("-cluster-id", id)?);
+        let uri = format!("spiffe://{}.consul", validated_name("-cluster-id", id)?);
         parameters.subject_alt_names.push(SanType::URI(uri.try_into()?));
     }
+
     let certificate = parameters.self_signed(&key)?;
     let [certificate_path, key_path] = files::of_authority(directory, domain);
     files::write_pair([(&certificate_path, &certificate.pem()), (&key_path, &key.serialize_pem())])?;
@@ -67,9 +70,9 @@ fn make(flags: &AuthorityFlags, directory: &Path, out: &mut impl io::Write) -> a
 }
 
 /// A CA's certificate, valid for some days from now. Its name is random by default.
-pub fn base(common_name: Option<String>, days: i64) -> anyhow::Result<CertificateParams> {
+pub fn base_parameters(common_name: Option<String>, days: i64) -> anyhow::Result<CertificateParams> {
     let mut parameters = CertificateParams::default();
-    (parameters.not_before, parameters.not_after) = times(days)?;
+    (parameters.not_before, parameters.not_after) = validity_period(days)?;
     let common_name = common_name.unwrap_or_else(|| format!("Lictor Agent CA {:016x}", rand::random::<u64>()));
     parameters.distinguished_name.push(DnType::CommonName, common_name);
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -95,7 +98,7 @@ pub mod tests {
     pub fn made(arguments: &[&str], directory: &Path) -> Result<String, String> {
         let line = Line::try_parse_from([&["create"], arguments].concat()).map_err(|error| error.to_string())?;
         let mut out = Vec::new();
-        make(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
+        create_in(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
         Ok(String::from_utf8(out).unwrap())
     }
 

@@ -12,7 +12,7 @@ use clap::Args;
 use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
-use super::{files, part, times};
+use super::{files, validated_name, validity_period};
 
 /// Flags of `tls cert create`.
 #[derive(Args, Debug)]
@@ -81,10 +81,10 @@ impl Purpose {
 /// # Errors
 /// Invalid flags, or the CA's files are missing or invalid.
 pub fn run(flags: &CertificateFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    make(flags, Path::new("."), out)
+    create_in(flags, Path::new("."), out)
 }
 
-fn make(flags: &CertificateFlags, directory: &Path, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+fn create_in(flags: &CertificateFlags, directory: &Path, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let purpose = match (flags.server, flags.client, flags.cli) {
         (true, false, false) => Purpose::Server,
         (false, true, false) => Purpose::Client,
@@ -92,19 +92,27 @@ fn make(flags: &CertificateFlags, directory: &Path, out: &mut impl io::Write) ->
         (false, false, false) => bail!("give the purpose of the certificate: -server, -client or -cli"),
         _ => bail!("a certificate has one purpose: give only one of -server, -client and -cli"),
     };
-    let domain = part("-domain", &flags.domain)?;
-    let datacenter = part("-dc", &flags.dc)?;
+    let domain = validated_name("-domain", &flags.domain)?;
+    let datacenter = validated_name("-dc", &flags.dc)?;
     let parameters = parameters(flags, purpose, datacenter, domain)?;
-    let [usual_ca, usual_key] = files::of_authority(directory, domain);
-    let ca = flags.ca.clone().unwrap_or(usual_ca);
-    let ca_key = flags.key.clone().unwrap_or(usual_key);
+
+    let [default_ca, default_key] = files::of_authority(directory, domain);
+    let ca = flags.ca.clone().unwrap_or(default_ca);
+    let ca_key = flags.key.clone().unwrap_or(default_key);
     let issuer = issuer(&ca, &ca_key)?;
     let key = KeyPair::generate()?;
     let certificate = parameters.signed_by(&key, &issuer)?;
+
     if purpose == Purpose::Server {
         writeln!(out, "==> Anyone with this key can act as a server: keep it on that server only")?;
     }
-    writeln!(out, "==> Using {} and {}", files::shown(directory, &ca), files::shown(directory, &ca_key))?;
+    writeln!(
+        out,
+        "==> Using {} and {}",
+        files::relative_path(directory, &ca),
+        files::relative_path(directory, &ca_key)
+    )?;
+
     let stem = format!("{datacenter}-{}-{domain}", purpose.word());
     let [certificate_path, key_path] = files::next(directory, &stem)?;
     files::write_pair([(&certificate_path, &certificate.pem()), (&key_path, &key.serialize_pem())])?;
@@ -123,11 +131,12 @@ fn parameters(
     let mut names = Vec::new();
     if let Some(node) = &flags.node {
         anyhow::ensure!(purpose == Purpose::Server, "-node: valid only for server certificates (add -server)");
-        names.push(format!("{}.{name}", part("-node", node)?));
+        names.push(format!("{}.{name}", validated_name("-node", node)?));
     }
     names.extend([name.clone(), "localhost".into()]);
     names.extend(flags.additional_dnsname.iter().cloned());
-    let mut parameters = base(purpose, &name, &names, flags.days)?;
+
+    let mut parameters = base_parameters(purpose, &name, &names, flags.days)?;
     if purpose != Purpose::CommandLine {
         parameters.subject_alt_names.push(SanType::IpAddress(Ipv4Addr::LOCALHOST.into()));
     }
@@ -136,10 +145,15 @@ fn parameters(
 }
 
 /// A certificate for this purpose, with the subject `name` and these DNS names, valid for some days from now.
-pub fn base(purpose: Purpose, name: &str, dns_names: &[String], days: i64) -> anyhow::Result<CertificateParams> {
+pub fn base_parameters(
+    purpose: Purpose,
+    name: &str,
+    dns_names: &[String],
+    days: i64,
+) -> anyhow::Result<CertificateParams> {
     let mut parameters = CertificateParams::new(dns_names).context("-additional-dnsname")?;
     parameters.distinguished_name.push(DnType::CommonName, name);
-    (parameters.not_before, parameters.not_after) = times(days)?;
+    (parameters.not_before, parameters.not_after) = validity_period(days)?;
     parameters.use_authority_key_identifier_extension = true;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
     parameters.extended_key_usages = match purpose {
@@ -164,13 +178,15 @@ pub fn issuer(ca: &Path, key: &Path) -> anyhow::Result<Issuer<'static, KeyPair>>
     let public = key.public_key_raw().to_vec();
     let issuer =
         Issuer::from_ca_cert_pem(&ca_text, key).with_context(|| format!("{}: no certificate", ca.display()))?;
+
     let may_sign = issuer.key_usages().is_empty() || issuer.key_usages().contains(&KeyUsagePurpose::KeyCertSign);
     anyhow::ensure!(may_sign, "{}: not a CA certificate", ca.display());
+
     // The certificate contains its public key as raw bytes.
     let der = CertificateDer::from_pem_slice(ca_text.as_bytes())
         .with_context(|| format!("{}: no certificate", ca.display()))?;
-    let is_its = der.windows(public.len()).any(|window| window == public);
-    anyhow::ensure!(is_its, "{}: the certificate does not match the key", ca.display());
+    let matches_key = der.windows(public.len()).any(|window| window == public);
+    anyhow::ensure!(matches_key, "{}: the certificate does not match the key", ca.display());
     Ok(issuer)
 }
 
@@ -191,7 +207,7 @@ pub mod tests {
     pub fn made(arguments: &[&str], directory: &Path) -> Result<String, String> {
         let line = Line::try_parse_from([&["create"], arguments].concat()).map_err(|error| error.to_string())?;
         let mut out = Vec::new();
-        make(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
+        create_in(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
         Ok(String::from_utf8(out).unwrap())
     }
 

@@ -12,7 +12,7 @@ use anyhow::{Context, bail};
 const KEY_MODE: u32 = 0o600;
 const CERTIFICATE_MODE: u32 = 0o644;
 /// Maximum number of certificates of one kind in a directory. More would be a mistake.
-const MOST: usize = 100_000;
+const MAX_CERTIFICATES: usize = 100_000;
 
 /// The paths of a CA's certificate and key.
 pub fn of_authority(directory: &Path, domain: &str) -> [PathBuf; 2] {
@@ -25,7 +25,10 @@ pub fn next(directory: &Path, stem: &str) -> anyhow::Result<[PathBuf; 2]> {
         [directory.join(format!("{stem}-{number}.pem")), directory.join(format!("{stem}-{number}-key.pem"))]
     };
     let free = |paths: &[PathBuf; 2]| !paths.iter().any(|path| path.exists());
-    (0..MOST).map(numbered).find(free).with_context(|| format!("{stem}-0.pem to {stem}-{}.pem already exist", MOST - 1))
+    (0..MAX_CERTIFICATES)
+        .map(numbered)
+        .find(free)
+        .with_context(|| format!("{stem}-0.pem to {stem}-{}.pem already exist", MAX_CERTIFICATES - 1))
 }
 
 /// Writes a certificate and its key, or neither.
@@ -57,11 +60,11 @@ fn write((path, text): (&Path, &str), mode: u32) -> anyhow::Result<()> {
 }
 
 /// A path relative to the directory, for messages.
-pub fn shown(directory: &Path, path: &Path) -> String {
+pub fn relative_path(directory: &Path, path: &Path) -> String {
     path.strip_prefix(directory).unwrap_or(path).display().to_string()
 }
 
 /// Prints the written files.
 pub fn print_saved_files(out: &mut impl io::Write, directory: &Path, paths: [&Path; 2]) -> io::Result<()> {
-    paths.into_iter().try_for_each(|path| writeln!(out, "==> Saved {}", shown(directory, path)))
+    paths.into_iter().try_for_each(|path| writeln!(out, "==> Saved {}", relative_path(directory, path)))
 }

@@ -54,24 +54,24 @@ pub fn run(command: TlsCommand, out: &mut impl io::Write) -> anyhow::Result<Exit
 }
 
 /// Maximum validity of a certificate in days: a century.
-const MOST_DAYS: i64 = 36_525;
+const MAX_DAYS: i64 = 36_525;
 /// Certificates are valid from this long ago, because the clocks of other hosts may be slow.
-const BEFORE: Duration = Duration::minutes(5);
+const CLOCK_SKEW: Duration = Duration::minutes(5);
 
 /// The start and end of a validity of this many days.
-fn times(days: i64) -> anyhow::Result<(OffsetDateTime, OffsetDateTime)> {
-    anyhow::ensure!((1..=MOST_DAYS).contains(&days), "-days: {days} is not between 1 and {MOST_DAYS}");
+fn validity_period(days: i64) -> anyhow::Result<(OffsetDateTime, OffsetDateTime)> {
+    anyhow::ensure!((1..=MAX_DAYS).contains(&days), "-days: {days} is not between 1 and {MAX_DAYS}");
     let now = OffsetDateTime::now_utc();
-    Ok((now - BEFORE, now + Duration::days(days)))
+    Ok((now - CLOCK_SKEW, now + Duration::days(days)))
 }
 
 /// Checks a domain or datacenter that becomes a part of certificate names and file names.
-fn part<'t>(flag: &str, text: &'t str) -> anyhow::Result<&'t str> {
+fn validated_name<'t>(flag: &str, text: &'t str) -> anyhow::Result<&'t str> {
     let text = text.trim_end_matches('.');
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    let whole = !text.is_empty() && text.chars().all(allowed) && text.split('.').all(|label| !label.is_empty());
+    let is_valid = !text.is_empty() && text.chars().all(allowed) && text.split('.').all(|label| !label.is_empty());
     anyhow::ensure!(
-        whole,
+        is_valid,
         "{flag}: invalid name {text:?} (use letters, digits, dashes and underscores, separated by dots)"
     );
     Ok(text)

@@ -14,9 +14,9 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::{extensions::GeneralName, prelude::X509Certificate};
 
 use super::{
-    MOST_DAYS,
+    MAX_DAYS,
     certificate::{self, Purpose},
-    files, part,
+    files, validated_name,
 };
 
 /// Flags of `tls cert renew`.
@@ -50,10 +50,10 @@ pub struct RenewalFlags {
 /// # Errors
 /// The files are no certificate of `tls cert create` with its key, or the CA's files are missing or invalid.
 pub fn run(flags: &RenewalFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    make(flags, Path::new("."), out)
+    create_in(flags, Path::new("."), out)
 }
 
-fn make(flags: &RenewalFlags, directory: &Path, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+fn create_in(flags: &RenewalFlags, directory: &Path, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let path = flags.existingcert.display();
     let pem = fs::read(&flags.existingcert).with_context(|| format!("-existingcert: {path}: cannot be read"))?;
     let der = CertificateDer::from_pem_slice(&pem).with_context(|| format!("-existingcert: {path}: no certificate"))?;
@@ -65,19 +65,24 @@ fn make(flags: &RenewalFlags, directory: &Path, out: &mut impl io::Write) -> any
     let key = key_of(&old, &flags.existingkey)?;
 
     let validity = old.validity().not_after.to_datetime() - old.validity().not_before.to_datetime();
-    let days = flags.days.unwrap_or(validity.whole_days().clamp(365, MOST_DAYS));
-    let mut parameters = certificate::base(node.purpose, &node.text, &flags.additional_dnsname, days)?;
+    let days = flags.days.unwrap_or(validity.whole_days().clamp(365, MAX_DAYS));
+    let mut parameters = certificate::base_parameters(node.purpose, &node.text, &flags.additional_dnsname, days)?;
     parameters.subject_alt_names.splice(0..0, names(&old)?);
     parameters.subject_alt_names.extend(flags.additional_ipaddress.iter().copied().map(SanType::IpAddress));
 
-    let [usual_ca, usual_key] = files::of_authority(directory, &node.domain);
-    let ca = flags.ca.clone().unwrap_or(usual_ca);
-    let ca_key = flags.key.clone().unwrap_or(usual_key);
+    let [default_ca, default_key] = files::of_authority(directory, &node.domain);
+    let ca = flags.ca.clone().unwrap_or(default_ca);
+    let ca_key = flags.key.clone().unwrap_or(default_key);
     let renewed = parameters.signed_by(&key, &certificate::issuer(&ca, &ca_key)?)?;
-    writeln!(out, "==> Using {} and {}", files::shown(directory, &ca), files::shown(directory, &ca_key))?;
+    writeln!(
+        out,
+        "==> Using {} and {}",
+        files::relative_path(directory, &ca),
+        files::relative_path(directory, &ca_key)
+    )?;
     let [path, _] = files::next(directory, &node.file_stem())?;
     files::write_certificate(&path, &renewed.pem())?;
-    writeln!(out, "==> Saved {}", files::shown(directory, &path))?;
+    writeln!(out, "==> Saved {}", files::relative_path(directory, &path))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -95,7 +100,7 @@ impl NodeName {
         let (word, rest) = text.split_once('.')?;
         let (datacenter, domain) = rest.split_once('.')?;
         // The names become parts of file names.
-        let valid = part("", datacenter).is_ok() && part("", domain).is_ok();
+        let valid = validated_name("", datacenter).is_ok() && validated_name("", domain).is_ok();
         let purpose = Purpose::of_word(word).filter(|_| valid)?;
         Some(Self { text: text.into(), purpose, datacenter: datacenter.into(), domain: domain.into() })
     }
@@ -120,11 +125,11 @@ fn names(certificate: &X509Certificate<'_>) -> anyhow::Result<Vec<SanType>> {
 }
 
 fn key_of(certificate: &X509Certificate<'_>, path: &Path) -> anyhow::Result<KeyPair> {
-    let shown = path.display();
-    let text = fs::read_to_string(path).with_context(|| format!("-existingkey: {shown}: cannot be read"))?;
-    let key = KeyPair::from_pem(&text).with_context(|| format!("-existingkey: {shown}: contains no private key"))?;
-    let is_its = certificate.public_key().subject_public_key.data.as_ref() == key.public_key_raw();
-    anyhow::ensure!(is_its, "-existingkey: {shown}: does not match the certificate");
+    let name = path.display();
+    let text = fs::read_to_string(path).with_context(|| format!("-existingkey: {name}: cannot be read"))?;
+    let key = KeyPair::from_pem(&text).with_context(|| format!("-existingkey: {name}: contains no private key"))?;
+    let matches_key = certificate.public_key().subject_public_key.data.as_ref() == key.public_key_raw();
+    anyhow::ensure!(matches_key, "-existingkey: {name}: does not match the certificate");
     Ok(key)
 }
 
@@ -147,7 +152,7 @@ mod tests {
         let line =
             Line::try_parse_from([&["renew".to_owned()], arguments].concat()).map_err(|error| error.to_string())?;
         let mut out = Vec::new();
-        make(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
+        create_in(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
         Ok(String::from_utf8(out).unwrap())
     }
 

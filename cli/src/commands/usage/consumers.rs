@@ -20,7 +20,7 @@ use lictor_usage::{
 };
 use serde_json::Value;
 
-use super::{get, rate, silent_agents, some};
+use super::{abbreviated_list, get, rate, silent_agents};
 
 const EXAMPLES: &str = "\
 Agents report every few seconds. Lookups are remembered for a week, in memory only.
@@ -66,9 +66,6 @@ struct Listing {
 }
 
 /// Prints a table, and on standard error how complete it is.
-///
-/// # Errors
-/// The request fails, or `out` cannot be written to.
 pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let query = match &flags.service {
         Some(service) => Query::of("/v1/lictor/usage/consumers", service),
@@ -82,6 +79,7 @@ pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Res
         write!(out, "{}", format::json(&get::<Value>(&agent, &query).await?)?)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let Listing { header, rows, if_empty, remark, coverage } = match &flags.service {
         Some(service) => consumers(service, get(&agent, &query).await?),
         None if flags.missing => missing(get(&agent, &query).await?),
@@ -92,21 +90,32 @@ pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Res
     } else {
         write!(out, "{}", aligned(header, rows.iter().map(|row| row.iter().map(|field| one_line(field)).collect())))?;
     }
+
     let since = format!("Lookups are known since {} ({})", coverage.since, relative(&coverage.since));
-    [remark, Some(since), silent_agents(&coverage)]
-        .into_iter()
-        .flatten()
-        .for_each(|sentence| warn(&one_line(&sentence)));
+    [remark, Some(since), silent_agents(&coverage)].into_iter().flatten().for_each(|message| warn(&one_line(&message)));
     Ok(ExitCode::SUCCESS)
 }
 
 fn consumers(service: &str, Consumers { coverage, exists, consumers }: Consumers) -> Listing {
-    let row = |own: Consumer| {
-        let interface = format!("{}{}", own.interface.as_str(), if own.follows_all { " (all services)" } else { "" });
-        let token = own.accessor_id.map(|accessor| format!("{accessor} {}", own.description).trim_end().to_owned());
-        let services = if own.services.is_empty() { "-".into() } else { some(&own.services, own.services.len()) };
+    let row = |entry: Consumer| {
+        let interface =
+            format!("{}{}", entry.interface.as_str(), if entry.follows_all { " (all services)" } else { "" });
+        let token = entry.accessor_id.map(|accessor| format!("{accessor} {}", entry.description).trim_end().to_owned());
+        let services = if entry.services.is_empty() {
+            "-".into()
+        } else {
+            abbreviated_list(&entry.services, entry.services.len())
+        };
         let token = token.unwrap_or("-".into());
-        vec![own.node, services, interface, rate(own.rate), own.watches.to_string(), relative(&own.last_use), token]
+        vec![
+            entry.node,
+            services,
+            interface,
+            rate(entry.rate),
+            entry.watches.to_string(),
+            relative(&entry.last_use),
+            token,
+        ]
     };
     Listing {
         header: &["Node", "Services there", "Interface", "Per second", "Watches", "Last use", "Token"],
@@ -124,7 +133,7 @@ fn unused(Unused { coverage, services }: Unused) -> Listing {
         header: &["Service", "Instances", "Last use"],
         rows: services
             .into_iter()
-            .map(|own| vec![own.service, own.instances.to_string(), last(own.last_use)])
+            .map(|entry| vec![entry.service, entry.instances.to_string(), last(entry.last_use)])
             .collect(),
         if_empty: "All services are looked up".into(),
         remark: (proxies > 0)
@@ -135,11 +144,11 @@ fn unused(Unused { coverage, services }: Unused) -> Listing {
 
 fn missing(Missing { coverage, total, names }: Missing) -> Listing {
     let remark = (total > names.len()).then(|| format!("These are the busiest of {total} names"));
-    let rows = names.into_iter().map(|own| {
-        let interfaces: Vec<_> = own.interfaces.iter().map(|interface| interface.as_str()).collect();
-        let nodes = some(&own.nodes, own.hosts);
-        let similar = own.similar.unwrap_or("-".into());
-        vec![own.name, similar, interfaces.join(", "), rate(own.rate), relative(&own.last_use), nodes]
+    let rows = names.into_iter().map(|entry| {
+        let interfaces: Vec<_> = entry.interfaces.iter().map(|interface| interface.as_str()).collect();
+        let nodes = abbreviated_list(&entry.nodes, entry.hosts);
+        let similar = entry.similar.unwrap_or("-".into());
+        vec![entry.name, similar, interfaces.join(", "), rate(entry.rate), relative(&entry.last_use), nodes]
     });
     Listing {
         header: &["Name", "Similar", "Interfaces", "Per second", "Last use", "Asked by"],

@@ -22,15 +22,15 @@ fn rate(rate: f32) -> String {
 }
 
 /// The first few of these names, and how many of all are left out.
-fn some(names: &[String], all: usize) -> String {
-    let shown = &names[..names.len().min(5)];
-    let more = (all > shown.len()).then(|| format!(" and {} more", all - shown.len()));
-    shown.join(", ") + &more.unwrap_or_default()
+fn abbreviated_list(names: &[String], all: usize) -> String {
+    let listed = &names[..names.len().min(5)];
+    let more = (all > listed.len()).then(|| format!(" and {} more", all - listed.len()));
+    listed.join(", ") + &more.unwrap_or_default()
 }
 
 /// A sentence about the agents that do not report.
 fn silent_agents(Coverage { agents, reporting, silent, .. }: &Coverage) -> Option<String> {
-    let names = some(silent, agents - reporting);
+    let names = abbreviated_list(silent, agents - reporting);
     (reporting < agents).then(|| format!("Only {reporting} of {agents} agents have reported. Missing: {names}"))
 }
 

@@ -69,6 +69,7 @@ pub async fn run(flags: TopFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         write!(out, "{}", format::json(&get::<Value>(&agent, &query).await?)?)?;
         return Ok(ExitCode::SUCCESS);
     }
+
     let first = text(&get(&agent, &query).await?);
     if !is_live {
         write!(out, "{first}")?;
@@ -82,14 +83,17 @@ pub async fn run(flags: TopFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
 }
 
 /// Keeps the last lists on the screen while requests fail, as they may in an incident.
-async fn refresh(agent: &Agent, query: &Query, mut shown: String, out: &mut impl io::Write) -> io::Result<()> {
+async fn refresh(agent: &Agent, query: &Query, mut screen: String, out: &mut impl io::Write) -> io::Result<()> {
     let mut failure = String::new();
     loop {
-        write!(out, "{CLEAR}{failure}{shown}")?;
+        write!(out, "{CLEAR}{failure}{screen}")?;
         out.flush()?;
         tokio::time::sleep(REFRESH).await;
         match get(agent, query).await {
-            Ok(top) => (shown, failure) = (text(&top), String::new()),
+            Ok(top) => {
+                screen = text(&top);
+                failure.clear();
+            }
             Err(error) => failure = format!("Not current: {}\n", one_line(&format!("{error:#}"))),
         }
     }
@@ -99,7 +103,8 @@ fn text(top: &Top) -> String {
     let rates = |cost: Cost| [cost.reads, cost.writes, cost.bytes / 1000.0].map(rate);
     let [reads, writes, kilobytes] = rates(top.total);
     let mut text = format!("{}  {reads} reads, {writes} writes and {kilobytes} kB per second\n", moment(Time::now()));
-    text.extend(silent_agents(&top.coverage).map(|sentence| one_line(&sentence) + "\n"));
+    text.extend(silent_agents(&top.coverage).map(|message| one_line(&message) + "\n"));
+
     for (title, entries) in [("Host", &top.hosts), ("Token", &top.tokens), ("Key prefix", &top.prefixes)] {
         let columns = if title == "Host" { 5 } else { 6 };
         let row = |entry: &Entry| {

@@ -35,10 +35,6 @@ pub enum PolicyCommand {
     List(ListFlags),
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags or rules, or a failed request.
 pub async fn run(command: PolicyCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         PolicyCommand::Create(flags) => write::create(flags, out).await?,

@@ -91,9 +91,9 @@ pub async fn create(flags: CreateFlags, out: &mut impl io::Write) -> anyhow::Res
     }
     let mut policy = Row::from_iter([("Name".into(), name.into())]);
     write_content(&mut policy, &flags.content)?;
-    let asked = AclClient::new(&flags.http)?;
-    let answer = lookup::create(&asked, &POLICY, policy).await?;
-    flags.show.one(out, &answer, show::policy)
+    let client = AclClient::new(&flags.http)?;
+    let answer = lookup::create(&client, &POLICY, policy).await?;
+    flags.show.print(out, &answer, show::policy)
 }
 
 /// Updates a policy.

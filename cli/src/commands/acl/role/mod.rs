@@ -35,10 +35,6 @@ pub enum RoleCommand {
     List(ListFlags),
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: RoleCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         RoleCommand::Create(flags) => write::create(flags, out).await?,

@@ -78,8 +78,8 @@ pub struct UpdateFlags {
 /// The name or all permissions are missing, or the request fails.
 pub async fn create(flags: CreateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
     let name = required(flags.name.as_deref(), "-name")?;
-    let asked = AclClient::new(&flags.http)?;
-    let mut given = Vec::from(given(&asked, &flags.policies, &flags.identities).await?);
+    let client = AclClient::new(&flags.http)?;
+    let mut given = Vec::from(given(&client, &flags.policies, &flags.identities).await?);
     given.push(flags.templates.given()?);
     if given.iter().all(GrantList::is_empty) {
         bail!(
@@ -87,11 +87,12 @@ pub async fn create(flags: CreateFlags, out: &mut impl io::Write) -> anyhow::Res
              or -templated-policy"
         );
     }
+
     let mut role = Row::from_iter([("Name".into(), name.into())]);
     row::set(&mut role, "Description", flags.description.as_deref());
     given.into_iter().for_each(|given| given.add(&mut role));
-    let answer = lookup::create(&asked, &ROLE, role).await?;
-    flags.show.one(out, &answer, show::role)
+    let answer = lookup::create(&client, &ROLE, role).await?;
+    flags.show.print(out, &answer, show::role)
 }
 
 /// Updates a role.
@@ -104,18 +105,15 @@ pub async fn update(flags: UpdateFlags, out: &mut impl io::Write) -> anyhow::Res
     for given in given(&role.client, &flags.policies, &flags.identities).await? {
         given.add(&mut role.row);
     }
-    match flags.templates.given()? {
-        (templated, true) => templated.replace(&mut role.row),
-        (templated, false) => templated.add(&mut role.row),
-    }
+    flags.templates.given()?.apply(&mut role.row);
     flags.edit.end(role, show::role, out).await
 }
 
 async fn given(
-    asked: &AclClient,
+    client: &AclClient,
     policies: &PolicyFlags,
     identities: &IdentityFlags,
 ) -> anyhow::Result<[GrantList; 3]> {
     let [services, nodes] = identities.given();
-    Ok([policies.given(asked).await?, services, nodes])
+    Ok([policies.given(client).await?, services, nodes])
 }

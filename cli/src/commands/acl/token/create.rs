@@ -69,11 +69,11 @@ pub struct CreateFlags {
 /// Invalid flags, no permissions, or a failed request.
 pub async fn run(flags: &CreateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
     input::duration("expires-ttl", flags.expires_ttl.as_deref())?;
-    let asked = AclClient::new(&flags.http)?;
+    let client = AclClient::new(&flags.http)?;
     let [services, nodes] = flags.identities.given();
     let given = [
-        flags.policies.given(&asked).await?,
-        flags.roles.given(&asked).await?,
+        flags.policies.given(&client).await?,
+        flags.roles.given(&client).await?,
         services,
         nodes,
         flags.templates.given()?,
@@ -84,12 +84,14 @@ pub async fn run(flags: &CreateFlags, out: &mut impl io::Write) -> anyhow::Resul
              -service-identity, -node-identity or -templated-policy"
         );
     }
+
     let mut token = Row::from_iter([("Local".into(), flags.local.into())]);
     row::set(&mut token, "AccessorID", flags.accessor.as_deref());
     row::set(&mut token, "SecretID", flags.secret.as_deref());
     row::set(&mut token, "Description", flags.description.as_deref());
     row::set(&mut token, "ExpirationTTL", flags.expires_ttl.as_deref());
     given.into_iter().for_each(|given| given.add(&mut token));
-    let answer = lookup::create(&asked, &TOKEN, token).await?;
-    flags.show.one(out, &answer, show::token)
+
+    let answer = lookup::create(&client, &TOKEN, token).await?;
+    flags.show.print(out, &answer, show::token)
 }

@@ -107,21 +107,17 @@ struct WhichFlags {
 
 impl WhichFlags {
     /// The accessor ID, possibly abbreviated.
-    fn beginning(&self) -> anyhow::Result<&str> {
-        let beginning = self.accessor_id.as_deref().or(self.id.as_deref()).filter(|id| !id.is_empty());
-        beginning.context("Must specify the -accessor-id parameter")
+    fn id_prefix(&self) -> anyhow::Result<&str> {
+        let id_prefix = self.accessor_id.as_deref().or(self.id.as_deref()).filter(|id| !id.is_empty());
+        id_prefix.context("Must specify the -accessor-id parameter")
     }
 
     /// The complete accessor ID.
-    async fn accessor(&self, asked: &AclClient) -> anyhow::Result<String> {
-        lookup::id(asked, &TOKEN, self.beginning()?).await
+    async fn accessor(&self, client: &AclClient) -> anyhow::Result<String> {
+        lookup::id(client, &TOKEN, self.id_prefix()?).await
     }
 }
 
-/// Runs the command.
-///
-/// # Errors
-/// Invalid flags, or a failed request.
 pub async fn run(command: TokenCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         TokenCommand::Create(flags) => create::run(&flags, out).await?,
@@ -135,36 +131,36 @@ pub async fn run(command: TokenCommand, out: &mut impl io::Write) -> anyhow::Res
 }
 
 async fn read(flags: &ReadFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
-    let (query, whose) = if flags.own {
-        (Query::of(TOKEN.one, "self"), "the caller's token".into())
+    let client = AclClient::new(&flags.http)?;
+    let (query, subject) = if flags.own {
+        (Query::of(TOKEN.item_path, "self"), "the caller's token".into())
     } else {
-        let accessor = flags.which.accessor(&asked).await?;
-        (Query::of(TOKEN.one, &accessor), format!("token {}", lookup::beginning(&accessor)))
+        let accessor = flags.which.accessor(&client).await?;
+        (Query::of(TOKEN.item_path, &accessor), format!("token {}", lookup::truncated(&accessor)))
     };
     let query = if flags.expanded { query.pair("expanded", "true") } else { query };
-    let answer = asked.read(query).await.with_context(|| format!("Error reading {whose}"))?;
-    flags.show.one(out, &answer, if flags.expanded { show::expanded_token } else { show::token })
+    let answer = client.read(query).await.with_context(|| format!("Error reading {subject}"))?;
+    flags.show.print(out, &answer, if flags.expanded { show::expanded_token } else { show::token })
 }
 
 async fn delete(flags: &DeleteFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
-    let accessor = lookup::delete(&asked, &TOKEN, Some(flags.which.beginning()?), None).await?;
+    let client = AclClient::new(&flags.http)?;
+    let accessor = lookup::delete(&client, &TOKEN, Some(flags.which.id_prefix()?), None).await?;
     Ok(writeln!(out, "Token {accessor:?} deleted successfully")?)
 }
 
 async fn list(flags: &ListFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
-    let answer = lookup::list(&asked, &TOKEN, Query::new(TOKEN.list)).await?;
-    flags.show.list(out, &answer, "\n", show::token)
+    let client = AclClient::new(&flags.http)?;
+    let answer = lookup::list(&client, &TOKEN, Query::new(TOKEN.list_path)).await?;
+    flags.show.print_list(out, &answer, "\n", show::token)
 }
 
 async fn clone(flags: &CloneFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
-    let accessor = flags.which.accessor(&asked).await?;
+    let client = AclClient::new(&flags.http)?;
+    let accessor = flags.which.accessor(&client).await?;
     let mut body = Row::new();
     row::set(&mut body, "Description", flags.description.as_deref());
-    let answer = asked.put(Query::new(&format!("{}/{accessor}/clone", TOKEN.one)), body).await;
-    let answer = answer.with_context(|| format!("Error cloning token {}", lookup::beginning(&accessor)))?;
-    flags.show.one(out, &answer, show::token)
+    let answer = client.put(Query::new(&format!("{}/{accessor}/clone", TOKEN.item_path)), body).await;
+    let answer = answer.with_context(|| format!("Error cloning token {}", lookup::truncated(&accessor)))?;
+    flags.show.print(out, &answer, show::token)
 }

@@ -1,8 +1,8 @@
 //! `lictor acl token update`: replaces a token's permissions with those that the flags name, or adds to them.
 //!
-//! As in Consul 1.10, policies, roles and identities that are not named are removed, so that a token never keeps more than
-//! its update names. `-merge-KIND` keeps one kind. The `-append-...` flags, which Consul 1.10 does not have, add
-//! permissions: with one of them, kinds that are not named are kept. So they are at an agent with `consul_version = "1.21"`.
+//! As in Consul 1.10, policies, roles and identities that are not named are removed, so that a token never keeps more
+//! than its update names. `-merge-KIND` keeps one kind. The `-append-...` flags, which Consul 1.10 does not have, add
+//! permissions. With such a flag, or at an agent with `consul_version = "1.21"`, kinds that are not named are kept.
 
 use std::io;
 
@@ -15,9 +15,9 @@ use serde_json::Value;
 use super::{
     super::{
         client::AclClient,
-        grants::{self, IdentityFlags, PolicyFlags, RoleFlags},
+        grants::{self, GrantList, IdentityFlags, PolicyFlags, RoleFlags},
         lookup::{self, TOKEN},
-        row,
+        row::{self, Row},
         show::{self, ShowFlags},
         templates::ChangeFlags,
     },
@@ -118,49 +118,87 @@ struct MergeFlags {
 /// # Errors
 /// The token does not exist, the flags both replace and add to a kind, or the request fails.
 pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let asked = AclClient::new(&flags.http)?;
-    let accessor = flags.which.accessor(&asked).await?;
-    let mut token = lookup::row(&asked, &TOKEN, Some(&accessor), None).await?;
+    let client = AclClient::new(&flags.http)?;
+    let accessor = flags.which.accessor(&client).await?;
+    let mut token = lookup::row(&client, &TOKEN, Some(&accessor), None).await?;
     // Legacy tokens contain their own rules (Consul before 1.4). Lictor does not support them.
     ensure!(!flags.upgrade_legacy, "Can't use -upgrade-legacy on a non-legacy token");
-    row::forget(&mut token);
+    row::remove_server_fields(&mut token);
     token.retain(|key, _| !NOT_WRITTEN.contains(&key.as_str()));
     row::set(&mut token, "Description", flags.description.as_deref());
 
-    let added = &flags.added;
-    let merge = &flags.merge;
-    let [services, nodes] = flags.identities.given();
-    let policies = grants::policies(&asked, &added.append_policy_id, &added.append_policy_name).await?;
-    let roles = grants::roles(&asked, &added.append_role_id, &added.append_role_name).await?;
-    let kinds = [
-        ("policy", merge.merge_policies, flags.policies.given(&asked).await?, policies),
-        ("role", merge.merge_roles, flags.roles.given(&asked).await?, roles),
-        (
-            "service-identity",
-            merge.merge_service_identities,
-            services,
-            grants::services(&added.append_service_identity),
-        ),
-        ("node-identity", merge.merge_node_identities, nodes, grants::nodes(&added.append_node_identity)),
-    ];
-    let (templated, replaces) = flags.templates.given()?;
-    let appends = !templated.is_empty() || kinds.iter().any(|(.., appended)| !appended.is_empty());
-    let keeps_others = appends || asked.version().await?.has(Change::TokenUpdatesKeepKinds);
-    if replaces {
-        templated.replace(&mut token)
-    } else {
-        templated.add(&mut token)
+    let changes = grant_changes(flags, &client).await?;
+    let templates = flags.templates.given()?;
+    let appends = !templates.policies.is_empty() || changes.iter().any(|change| !change.appended.is_empty());
+    let keeps_others = appends || client.consul_version().await?.has(Change::TokenUpdatesKeepKinds);
+    templates.apply(&mut token);
+    for change in changes {
+        change.apply(&mut token, keeps_others)?;
     }
-    for (kind, merges, named, appended) in kinds {
+
+    let answer = client.put(Query::of(TOKEN.item_path, &accessor), token).await;
+    let answer = answer.with_context(|| format!("Failed to update token {}", lookup::truncated(&accessor)))?;
+    flags.show.print(out, &answer, show::token)
+}
+
+/// The change of one kind of permissions.
+struct GrantChange {
+    /// The kind as it appears in the names of flags.
+    kind: &'static str,
+    /// Whether its `-merge-...` flag is set.
+    merges: bool,
+    /// From its plain flags, such as `-policy-name`.
+    named: GrantList,
+    /// From its `-append-...` flags.
+    appended: GrantList,
+}
+
+impl GrantChange {
+    /// With `keeps_others`, the token keeps a kind that no flag names.
+    fn apply(self, token: &mut Row, keeps_others: bool) -> anyhow::Result<()> {
+        let Self { kind, merges, named, appended } = self;
         match (named.is_empty(), appended.is_empty()) {
             (false, false) => bail!("-{kind}... replaces and -append-{kind}... adds: give one of them"),
-            (_, false) => appended.add(&mut token),
-            _ if merges => named.add(&mut token),
+            (_, false) => appended.add(token),
+            _ if merges => named.add(token),
             (true, true) if keeps_others => {}
-            _ => named.replace(&mut token),
+            _ => named.replace(token),
         }
+        Ok(())
     }
-    let answer = asked.put(Query::of(TOKEN.one, &accessor), token).await;
-    let answer = answer.with_context(|| format!("Failed to update token {}", lookup::beginning(&accessor)))?;
-    flags.show.one(out, &answer, show::token)
+}
+
+/// Groups the flags by kind, and completes abbreviated IDs.
+async fn grant_changes(flags: &UpdateFlags, client: &AclClient) -> anyhow::Result<[GrantChange; 4]> {
+    let UpdateFlags { added, merge, .. } = flags;
+    let [services, nodes] = flags.identities.given();
+    let policies = grants::policies(client, &added.append_policy_id, &added.append_policy_name).await?;
+    let roles = grants::roles(client, &added.append_role_id, &added.append_role_name).await?;
+
+    Ok([
+        GrantChange {
+            kind: "policy",
+            merges: merge.merge_policies,
+            named: flags.policies.given(client).await?,
+            appended: policies,
+        },
+        GrantChange {
+            kind: "role",
+            merges: merge.merge_roles,
+            named: flags.roles.given(client).await?,
+            appended: roles,
+        },
+        GrantChange {
+            kind: "service-identity",
+            merges: merge.merge_service_identities,
+            named: services,
+            appended: grants::services(&added.append_service_identity),
+        },
+        GrantChange {
+            kind: "node-identity",
+            merges: merge.merge_node_identities,
+            named: nodes,
+            appended: grants::nodes(&added.append_node_identity),
+        },
+    ])
 }
