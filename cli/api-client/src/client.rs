@@ -44,7 +44,7 @@ const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-
 pub enum ClientError {
     /// No response was received.
     #[error("{verb} {url:?}: {reason}")]
-    NoAnswer {
+    NoResponse {
         /// The method in the spelling of Go's client: `Get`, `Put`.
         verb: &'static str,
         /// The requested URL.
@@ -113,8 +113,8 @@ impl Agent {
     }
 
     /// Connects with TLS and these settings.
-    pub fn by_tls(mut self, settings: ClientTlsSettings) -> Self {
-        self.endpoint = self.endpoint.by_tls(settings);
+    pub fn with_tls(mut self, settings: ClientTlsSettings) -> Self {
+        self.endpoint = self.endpoint.with_tls(settings);
         self
     }
 
@@ -151,7 +151,7 @@ impl Agent {
     }
 
     /// Sets the timeout of a request.
-    pub fn with_limit(mut self, timeout: Duration) -> Self {
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
@@ -177,12 +177,12 @@ impl Agent {
 
     /// Sends a GET request and parses the JSON response.
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        let answer = self.ask(path).await?;
+        let answer = self.get_response(path).await?;
         self.decode(path, &answer.body)
     }
 
     /// Sends a GET request and returns the response.
-    pub async fn ask(&self, path: &str) -> Result<AgentResponse, ClientError> {
+    pub async fn get_response(&self, path: &str) -> Result<AgentResponse, ClientError> {
         self.request(Method::GET, path, Bytes::new()).await
     }
 
@@ -233,7 +233,7 @@ impl Agent {
     }
 
     /// Sends a GET request and streams the response. The timeout applies until the response begins.
-    pub async fn stream(&self, path: &str) -> Result<Exchange, ClientError> {
+    pub async fn stream(&self, path: &str) -> Result<StreamingResponse, ClientError> {
         let exchange = self.within_timeout("Get", path, self.begin(Method::GET, path, Bytes::new())).await?;
         if exchange.status.is_success() {
             return Ok(exchange);
@@ -283,14 +283,14 @@ impl Agent {
         step: impl Future<Output = Result<T, TransportError>>,
     ) -> Result<T, ClientError> {
         let result = timeout(self.timeout, step).await.unwrap_or(Err(TransportError::Timeout(self.timeout)));
-        result.map_err(|reason| ClientError::NoAnswer { verb, url: self.url(path), reason })
+        result.map_err(|reason| ClientError::NoResponse { verb, url: self.url(path), reason })
     }
 
-    async fn begin(&self, method: Method, path: &str, body: Bytes) -> Result<Exchange, TransportError> {
+    async fn begin(&self, method: Method, path: &str, body: Bytes) -> Result<StreamingResponse, TransportError> {
         self.begin_with(method, path, Full::new(body)).await
     }
 
-    async fn begin_with<B>(&self, method: Method, path: &str, body: B) -> Result<Exchange, TransportError>
+    async fn begin_with<B>(&self, method: Method, path: &str, body: B) -> Result<StreamingResponse, TransportError>
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: std::error::Error + Send + Sync + 'static,
@@ -308,18 +308,18 @@ impl Agent {
         request.headers_mut().extend(self.headers.clone());
 
         let (head, body) = exchange(stream, request).await?.into_parts();
-        Ok(Exchange { status: head.status, headers: head.headers, body })
+        Ok(StreamingResponse { status: head.status, headers: head.headers, body })
     }
 }
 
 /// A response whose body is still being received.
-pub struct Exchange {
+pub struct StreamingResponse {
     status: StatusCode,
     headers: HeaderMap,
     body: Incoming,
 }
 
-impl Exchange {
+impl StreamingResponse {
     /// The index, if the response has one.
     pub fn index(&self) -> Option<u64> {
         self.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok())
@@ -428,7 +428,7 @@ mod tests {
     async fn an_agent_that_does_not_answer_is_given_up() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let agent = Agent::new(&listener.local_addr().unwrap().to_string()).unwrap();
-        let error = agent.with_limit(Duration::from_millis(50)).get::<u32>("/v1/x").await.unwrap_err();
+        let error = agent.with_timeout(Duration::from_millis(50)).get::<u32>("/v1/x").await.unwrap_err();
         assert!(error.to_string().ends_with("no response within 50ms"), "{error}");
     }
 }

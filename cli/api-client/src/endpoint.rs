@@ -72,7 +72,7 @@ impl Endpoint {
     }
 
     /// Uses TLS with these settings. Has no effect on a unix socket.
-    pub fn by_tls(self, settings: ClientTlsSettings) -> Self {
+    pub fn with_tls(self, settings: ClientTlsSettings) -> Self {
         match self {
             Self::Tcp(authority) | Self::Tls(authority, _) => Self::Tls(authority, Box::new(settings)),
             Self::Unix(path) => Self::Unix(path),

@@ -107,7 +107,7 @@ pub fn explain(error: ClientError) -> anyhow::Error {
 
 /// Reads one page.
 pub async fn page<T: DeserializeOwned>(agent: &Agent, query: &Query) -> anyhow::Result<Page<T>> {
-    let answer = agent.ask(query.as_str()).await.map_err(explain)?;
+    let answer = agent.get_response(query.as_str()).await.map_err(explain)?;
     Ok(Page { is_filtered: answer.is_filtered, ..agent.decode(query.as_str(), &answer.body)? })
 }
 
@@ -143,7 +143,7 @@ impl<T> Page<T> {
     }
 
     /// A message about how far back a list of changes reaches.
-    pub fn beginning(&self) -> String {
+    pub fn coverage_notice(&self) -> String {
         match self.next.is_empty() {
             true => {
                 let since = &self.complete_since;

@@ -94,6 +94,6 @@ async fn not_found(agent: &Agent) -> String {
 }
 
 async fn caller(agent: &Agent) -> Result<String, ClientError> {
-    let agent = agent.clone().with_limit(TIMEOUT);
+    let agent = agent.clone().with_timeout(TIMEOUT);
     Ok(agent.get::<Caller>("/v1/acl/token/self").await?.accessor)
 }

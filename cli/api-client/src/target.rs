@@ -63,41 +63,31 @@ pub struct TenancyFlags {
 pub struct TlsFlags {
     /// File with CA certificates to verify the agent [env: CONSUL_CACERT] [default: the system's]
     #[arg(long, value_name = "FILE")]
-    ca_file: Option<String>,
+    pub ca_file: Option<String>,
     /// Directory with CA certificates [env: CONSUL_CAPATH]
     #[arg(long, value_name = "DIR")]
-    ca_path: Option<String>,
+    pub ca_path: Option<String>,
     /// File with the client certificate, if the agent requires one [env: CONSUL_CLIENT_CERT]
     #[arg(long, value_name = "FILE")]
-    client_cert: Option<String>,
+    pub client_cert: Option<String>,
     /// File with the key of the client certificate [env: CONSUL_CLIENT_KEY]
     #[arg(long, value_name = "FILE")]
-    client_key: Option<String>,
+    pub client_key: Option<String>,
     /// Expected name in the agent's certificate [env: CONSUL_TLS_SERVER_NAME] [default: the host]
     #[arg(long, value_name = "NAME")]
-    tls_server_name: Option<String>,
+    pub tls_server_name: Option<String>,
 }
 
 impl TlsFlags {
-    /// Replaces the settings that are given.
-    pub fn with(
-        mut self,
-        ca_file: &Option<String>,
-        client_cert: &Option<String>,
-        client_key: &Option<String>,
-        tls_server_name: &Option<String>,
-    ) -> Self {
-        for (setting, given) in [
-            (&mut self.ca_file, ca_file),
-            (&mut self.client_cert, client_cert),
-            (&mut self.client_key, client_key),
-            (&mut self.tls_server_name, tls_server_name),
-        ] {
-            if given.is_some() {
-                setting.clone_from(given);
-            }
+    /// Takes the absent settings from `defaults`.
+    pub fn or(self, defaults: Self) -> Self {
+        Self {
+            ca_file: self.ca_file.or(defaults.ca_file),
+            ca_path: self.ca_path.or(defaults.ca_path),
+            client_cert: self.client_cert.or(defaults.client_cert),
+            client_key: self.client_key.or(defaults.client_key),
+            tls_server_name: self.tls_server_name.or(defaults.tls_server_name),
         }
-        self
     }
 }
 
@@ -118,7 +108,7 @@ pub enum TargetError {
     },
     /// A certificate without its key, or a key without its certificate.
     #[error("{0}: a client certificate needs its key, and vice versa (-client-cert and -client-key)")]
-    HalfPair(String),
+    IncompleteKeyPair(String),
     /// The token file cannot be read.
     #[error("cannot read the token file {path:?} (from {origin}): {reason}")]
     TokenFile {
@@ -152,7 +142,7 @@ fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -
     let mut agent = Agent::new(&address).map_err(|source| TargetError::Address { address, origin, source })?;
 
     if agent.is_https() || variable("CONSUL_HTTP_SSL").is_some_and(|(value, _)| !is_false(&value)) {
-        agent = agent.by_tls(tls_settings(&flags.tls, &environment)?);
+        agent = agent.with_tls(tls_settings(&flags.tls, &environment)?);
     }
     if let Some((login, _)) = variable("CONSUL_HTTP_AUTH") {
         agent = agent.with_header(header::AUTHORIZATION, basic_auth(&login));
@@ -219,7 +209,7 @@ fn tls_settings(
     let pair = match (certificate, key) {
         (Some(certificate), Some(key)) => Some(Pair { certificate, key }),
         (None, None) => None,
-        (Some(half), None) | (None, Some(half)) => return Err(TargetError::HalfPair(half.key)),
+        (Some(half), None) | (None, Some(half)) => return Err(TargetError::IncompleteKeyPair(half.key)),
     };
 
     let server_name = given(&flags.tls_server_name, "-tls-server-name", "CONSUL_TLS_SERVER_NAME");

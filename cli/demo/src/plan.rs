@@ -73,7 +73,7 @@ impl Plan {
             fs::create_dir_all(directory.join("config"))?;
             let http = Agent::new(&format!("127.0.0.1:{}", host_ports[HTTP]))
                 .map_err(|error: AddressError| io::Error::other(error))?;
-            let http = http.with_limit(REQUEST_TIMEOUT);
+            let http = http.with_timeout(REQUEST_TIMEOUT);
             hosts.push(Host { name, address, http, ports: host_ports, is_server, directory });
         }
 

@@ -1,7 +1,7 @@
 //! The flags of `lictor mirror` and its subcommands.
 
 use clap::{Args, Subcommand};
-use lictor_api_client::target::{self, HttpFlags};
+use lictor_api_client::target::{self, HttpFlags, TlsFlags};
 use lictor_terminal::format::FormatFlags;
 
 use super::{
@@ -141,27 +141,28 @@ pub struct ConsulFlags {
 
 impl ConsulFlags {
     /// The flags for Consul, completed by those for this cluster.
-    fn http(&self, here: &HttpFlags) -> HttpFlags {
+    fn http(&self, lictor: &HttpFlags) -> HttpFlags {
         let has_token = self.from_token.is_some() || self.from_token_file.is_some();
         let (token, token_file) = match has_token {
             true => (self.from_token.clone(), self.from_token_file.clone()),
-            false => (here.token.clone(), here.token_file.clone()),
+            false => (lictor.token.clone(), lictor.token_file.clone()),
         };
-        let tls = here.tls.clone().with(
-            &self.from_ca_file,
-            &self.from_client_cert,
-            &self.from_client_key,
-            &self.from_tls_server_name,
-        );
-        HttpFlags { http_addr: self.from.clone(), token, token_file, tls, ..here.clone() }
+        let tls = TlsFlags {
+            ca_file: self.from_ca_file.clone(),
+            ca_path: None,
+            client_cert: self.from_client_cert.clone(),
+            client_key: self.from_client_key.clone(),
+            tls_server_name: self.from_tls_server_name.clone(),
+        };
+        HttpFlags { http_addr: self.from.clone(), token, token_file, tls: tls.or(lictor.tls.clone()), ..lictor.clone() }
     }
 
     /// Both registries.
     ///
     /// # Errors
     /// An address, token or certificate is invalid.
-    pub fn registries(&self, here: &HttpFlags) -> anyhow::Result<Pair<Registry>> {
-        Ok(Pair { consul: registry(Side::Consul, &self.http(here))?, lictor: registry(Side::Lictor, here)? })
+    pub fn registries(&self, lictor: &HttpFlags) -> anyhow::Result<Pair<Registry>> {
+        Ok(Pair { consul: registry(Side::Consul, &self.http(lictor))?, lictor: registry(Side::Lictor, lictor)? })
     }
 }
 

@@ -194,7 +194,7 @@ fn is_temporary(status: StatusCode, reason: &str) -> bool {
 /// Whether the same request can succeed later, without a change of its address, token or certificate.
 pub fn is_outage(error: &anyhow::Error) -> bool {
     match error.downcast_ref::<ClientError>() {
-        Some(ClientError::NoAnswer { reason, .. }) => reason.is_temporary(),
+        Some(ClientError::NoResponse { reason, .. }) => reason.is_temporary(),
         Some(ClientError::Status { status, reason, .. }) => is_temporary(*status, reason),
         _ => false,
     }

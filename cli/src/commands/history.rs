@@ -91,7 +91,7 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
         write!(out, "{}", format::json(&page)?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    page.omissions().chain([page.beginning()]).for_each(|message| warn(&message));
+    page.omissions().chain([page.coverage_notice()]).for_each(|message| warn(&message));
     print(&page.entries, is_json, out)?;
 
     if flags.follow {
@@ -118,7 +118,7 @@ async fn follow(
         match history::changes(agent, &query, 0).await {
             Ok(page) => {
                 if page.complete_since.index > index {
-                    warn(&format!("Some events have expired unseen. {}", page.beginning()));
+                    warn(&format!("Some events have expired unseen. {}", page.coverage_notice()));
                 }
                 print(&page.entries, is_json, out)?;
                 index = page.index;
@@ -137,7 +137,7 @@ async fn follow(
 
 fn is_temporary(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
-        Some(ClientError::NoAnswer { .. }) => true,
+        Some(ClientError::NoResponse { .. }) => true,
         Some(ClientError::Status { status, .. }) => status.is_server_error() || status.as_u16() == 429,
         _ => false,
     }

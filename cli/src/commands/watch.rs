@@ -104,7 +104,7 @@ pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<
     // Checks the address first: the watch itself would retry forever.
     agent.get::<Value>("/v1/agent/self").await.context("Error querying Consul agent")?;
 
-    let mut changes = Changes::new(WatchSource(agent.with_limit(QUERY_TIMEOUT)), subject);
+    let mut changes = Changes::new(WatchSource(agent.with_timeout(QUERY_TIMEOUT)), subject);
     let outbound = Outbound::default();
     let watching = async {
         loop {

@@ -49,13 +49,13 @@ impl Agent {
         let process = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         let agent = Self { process, address: ports[0].address, directory };
         until("the agent's node is there", || {
-            agent.ask("GET", "/v1/health/node/one", "").filter(|it| it.contains("serfHealth"))
+            agent.get_response("GET", "/v1/health/node/one", "").filter(|it| it.contains("serfHealth"))
         });
         agent
     }
 
     /// The body of a response, or `None` if the status is not 200.
-    fn ask(&self, method: &str, path: &str, body: &str) -> Option<String> {
+    fn get_response(&self, method: &str, path: &str, body: &str) -> Option<String> {
         let mut stream = TcpStream::connect(self.address).ok()?;
         stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
         let length = body.len();
@@ -82,12 +82,12 @@ impl Agent {
 
     fn sessions(&self) -> Vec<String> {
         let sessions: serde_json::Value =
-            serde_json::from_str(&self.ask("GET", "/v1/session/list", "").unwrap()).unwrap();
+            serde_json::from_str(&self.get_response("GET", "/v1/session/list", "").unwrap()).unwrap();
         sessions.as_array().unwrap().iter().map(|session| session["ID"].as_str().unwrap().to_owned()).collect()
     }
 
     fn has(&self, key: &str) -> bool {
-        self.ask("GET", &format!("/v1/kv/{key}"), "").is_some()
+        self.get_response("GET", &format!("/v1/kv/{key}"), "").is_some()
     }
 }
 
@@ -178,7 +178,7 @@ fn a_lock_that_is_lost_ends_the_child_and_what_it_started() {
         until("the child runs", || lines(&agent.file("trace")).first().cloned());
         assert_eq!(agent.sessions().len(), 1);
         let begun = Instant::now();
-        agent.ask("PUT", &format!("/v1/session/destroy/{}", agent.sessions()[0]), "").unwrap();
+        agent.get_response("PUT", &format!("/v1/session/destroy/{}", agent.sessions()[0]), "").unwrap();
         let (status, printed) = lock.end();
         assert!(status.code() == Some(1) && printed.contains("Lock lost"), "{status} {printed}");
         assert!(begun.elapsed() < Duration::from_secs(12), "{:?}", begun.elapsed());
@@ -214,7 +214,7 @@ fn the_exit_code_says_what_happened() {
     let agent = Agent::start();
     let mut holding = agent.lock(&["held", "echo in >> trace; sleep 60"]);
     until("it is held", || lines(&agent.file("trace")).first().cloned());
-    agent.ask("PUT", "/v1/kv/foreign/.lock?flags=7", "mine").unwrap();
+    agent.get_response("PUT", "/v1/kv/foreign/.lock?flags=7", "mine").unwrap();
     for (arguments, code, part) in [
         (&["a", "exit 7"][..], 0, "standard error:\nError running handler: exit status 7\n"),
         (&["-child-exit-code", "a", "exit 7"], 2, "Error running handler: exit status 7\n"),
@@ -234,11 +234,11 @@ fn the_exit_code_says_what_happened() {
         assert!(status.code() == Some(code) && printed.contains(part), "{arguments:?}: {status} {printed}");
     }
     assert_eq!(
-        agent.ask("GET", "/v1/kv/foreign/?keys", "").unwrap(),
+        agent.get_response("GET", "/v1/kv/foreign/?keys", "").unwrap(),
         r#"["foreign/.lock"]"#,
         "nothing of ours is left"
     );
-    assert_eq!(agent.ask("GET", "/v1/kv/foreign/.lock?raw", "").unwrap(), "mine");
+    assert_eq!(agent.get_response("GET", "/v1/kv/foreign/.lock?raw", "").unwrap(), "mine");
     holding.signal("TERM");
     holding.end();
 }

@@ -35,7 +35,7 @@ const PROBE: &str = "lictor/probe-";
 /// # Errors
 /// Invalid flags, a failed request, or a lock that is not free in time.
 pub async fn run(flags: MoveLocksFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    lictor_terminal::input::duration("timeout", flags.timeout.as_deref())?;
+    lictor_terminal::input::check_duration("timeout", flags.timeout.as_deref())?;
     let limit = flags.timeout.as_deref().and_then(|text| duration::parse(text).ok()).unwrap_or(Duration::MAX);
     let registries = flags.consul.registries(&flags.http)?;
     for side in Side::BOTH {

@@ -206,7 +206,7 @@ fn required_name(name: Option<&str>) -> anyhow::Result<&str> {
 }
 
 fn write_content(method: &mut Row, content: &Content) -> anyhow::Result<()> {
-    input::duration("max-token-ttl", content.max_token_ttl.as_deref())?;
+    input::check_duration("max-token-ttl", content.max_token_ttl.as_deref())?;
     row::set(method, "DisplayName", content.display_name.as_deref());
     row::set(method, "Description", content.description.as_deref());
     row::set(method, "MaxTokenTTL", content.max_token_ttl.as_deref());

@@ -38,7 +38,7 @@ impl AclClient {
 
     /// Sends a GET request and returns the response body unchanged.
     pub async fn read(&self, query: Query) -> Result<Bytes, ClientError> {
-        Ok(self.agent.ask(query.read(&self.http).as_str()).await?.body)
+        Ok(self.agent.get_response(query.read(&self.http).as_str()).await?.body)
     }
 
     /// Reads an object.

@@ -105,7 +105,7 @@ pub async fn run(mut flags: DebugFlags, out: &mut impl io::Write) -> anyhow::Res
         flags.duration = Duration::from_secs(1);
     }
 
-    let agent = target::agent(&flags.http)?.with_limit(RESPONSE_TIMEOUT);
+    let agent = target::agent(&flags.http)?.with_timeout(RESPONSE_TIMEOUT);
     let captures = Capture::chosen(&flags.capture);
     let mut head = Head {
         version: env!("CARGO_PKG_VERSION"),
@@ -198,7 +198,7 @@ async fn capture_state(
     for capture in captures {
         for request in capture.initial_requests() {
             let path = request.path(&flags.http);
-            let error = match agent.ask(&path).await {
+            let error = match agent.get_response(&path).await {
                 Ok(answer) => {
                     let mut recording = bundle.begin(*capture, path, request.file)?;
                     recording.write(&secrets::redact(&answer.body))?;
@@ -208,7 +208,7 @@ async fn capture_state(
                 }
                 Err(error) => error,
             };
-            if matches!(error, ClientError::NoAnswer { .. }) && bundle.is_empty() {
+            if matches!(error, ClientError::NoResponse { .. }) && bundle.is_empty() {
                 return Err(error.into());
             }
             writeln!(out, "  {}: {}", request.file, field(&error.to_string()))?;
@@ -251,7 +251,7 @@ async fn take_profile(
     span: Duration,
 ) -> anyhow::Result<Option<String>> {
     let Some(recording) = recording else { return Ok(None) };
-    Ok(Some(match agent.clone().with_limit(span + SYMBOLIZATION_TIME).ask(recording.path()).await {
+    Ok(Some(match agent.clone().with_timeout(span + SYMBOLIZATION_TIME).get_response(recording.path()).await {
         Ok(answer) => {
             recording.write(&answer.body)?;
             PROFILE.file.into()
@@ -277,7 +277,7 @@ async fn sample_metrics(
 
     for time in 1.. {
         ticks.tick().await;
-        match agent.ask(recording.path()).await {
+        match agent.get_response(recording.path()).await {
             Ok(answer) => {
                 recording.write(&[answer.body.trim_ascii(), b"\n"].concat())?;
                 writeln!(out, "  {}: {time}", METRICS.file)?;

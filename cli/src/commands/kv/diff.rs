@@ -87,7 +87,7 @@ async fn before_last_change(agent: &Agent, flags: &DiffFlags) -> anyhow::Result<
     let page: Page<Change> = history::page(agent, &query).await?;
     let Some(last) = page.entries.first() else {
         page.omissions().for_each(|message| warn(&message));
-        bail!("No changes of {:?} are recorded. {}", flags.key, page.beginning());
+        bail!("No changes of {:?} are recorded. {}", flags.key, page.coverage_notice());
     };
     Ok(last.at.index.saturating_sub(1))
 }

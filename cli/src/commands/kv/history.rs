@@ -85,7 +85,7 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
     } else {
         write!(out, "{}", table::aligned(&["Index", "Time", "Operation", "Key", "Former value", "By"], rows))?;
     }
-    page.omissions().chain([page.beginning()]).for_each(|message| warn(&message));
+    page.omissions().chain([page.coverage_notice()]).for_each(|message| warn(&message));
     Ok(ExitCode::SUCCESS)
 }
 

@@ -115,7 +115,7 @@ async fn set(flags: SetFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCo
         ("last-contact-threshold", &flags.last_contact_threshold),
         ("server-stabilization-time", &flags.server_stabilization_time),
     ] {
-        input::duration(name, text.as_deref())?;
+        input::check_duration(name, text.as_deref())?;
     }
     let query = Query::new(CONFIGURATION).in_datacenter(&flags.http);
     let present = agent.get::<Value>(query.as_str()).await.context("Error querying Autopilot configuration")?;
@@ -177,7 +177,7 @@ struct Server {
 async fn state(flags: &StateFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let query = Query::new("/v1/operator/autopilot/state").read(&flags.http);
     let agent = target::agent(&flags.http)?;
-    let answer = agent.ask(query.as_str()).await.context("Error querying Autopilot state")?;
+    let answer = agent.get_response(query.as_str()).await.context("Error querying Autopilot state")?;
     if flags.format.is_json() {
         write!(out, "{}", indented(&answer.body)?)?;
     } else {

@@ -84,7 +84,7 @@ pub async fn run(command: UpgradeCommand, out: &mut impl io::Write) -> anyhow::R
     let answer = match command {
         UpgradeCommand::Status(_) => agent.get(Query::new("/v1/lictor/upgrade").read(&flags.http).as_str()).await,
         UpgradeCommand::Finish(_) => {
-            let agent = agent.with_limit(FINISH_TIMEOUT);
+            let agent = agent.with_timeout(FINISH_TIMEOUT);
             let query = Query::new("/v1/lictor/upgrade/finish").in_datacenter(&flags.http);
             agent.post(query.as_str()).await.and_then(|body| agent.decode(query.as_str(), &body))
         }

@@ -27,7 +27,7 @@ pub struct RestoreFlags {
 /// # Errors
 /// The file cannot be read or is invalid, or the request fails.
 pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let agent = target::agent(&flags.http)?.with_limit(TRANSFER_TIMEOUT);
+    let agent = target::agent(&flags.http)?.with_timeout(TRANSFER_TIMEOUT);
     let local = flags.source.fetch().await?;
     let file = File::open(local.path()).await;
     let file = file.with_context(|| format!("Error opening snapshot file {}", flags.source))?;

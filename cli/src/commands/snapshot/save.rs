@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, anyhow};
 use clap::{Args, ValueEnum};
 use lictor_api_client::{
-    client::Exchange,
+    client::StreamingResponse,
     query::Query,
     target::{self, HttpFlags},
 };
@@ -88,7 +88,7 @@ fn with_parts(file: &Path, parts: &[NamePart], agent: &Value) -> PathBuf {
 /// # Errors
 /// The request fails, or the file cannot be written or is invalid.
 pub async fn run(mut flags: SaveFlags, out: &mut impl Write) -> anyhow::Result<ExitCode> {
-    let agent = target::agent(&flags.http)?.with_limit(TRANSFER_TIMEOUT);
+    let agent = target::agent(&flags.http)?.with_timeout(TRANSFER_TIMEOUT);
     if !flags.append_filename.is_empty() {
         let described = agent.get("/v1/agent/self").await.context("Error reading the agent's description")?;
         flags.file = with_parts(&flags.file, &flags.append_filename, &described);
@@ -125,7 +125,7 @@ impl Drop for PartialFile {
     }
 }
 
-async fn write_all(path: &Path, snapshot: &mut Exchange) -> anyhow::Result<()> {
+async fn write_all(path: &Path, snapshot: &mut StreamingResponse) -> anyhow::Result<()> {
     let file = fs::File::options().write(true).create_new(true).mode(0o600).open(path);
     let mut file = file.with_context(|| path.display().to_string())?;
     while let Some(piece) = snapshot.next().await.map_err(|reason| anyhow!("interrupted: {reason}"))? {

@@ -68,7 +68,7 @@ pub struct CreateFlags {
 /// # Errors
 /// Invalid flags, no permissions, or a failed request.
 pub async fn run(flags: &CreateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    input::duration("expires-ttl", flags.expires_ttl.as_deref())?;
+    input::check_duration("expires-ttl", flags.expires_ttl.as_deref())?;
     let client = AclClient::new(&flags.http)?;
     let [services, nodes] = flags.identities.given();
     let given = [
