@@ -71,8 +71,12 @@ use super::{
 use crate::handlers::{
     acl,
     agent::{self, description, diagnostics, maintenance, profile},
-    catalog, changes, coordinate, doctor, drains, event, health, history, internal, keyring, kv, login, mesh, operator,
-    page, prepared, session, snapshot, status, txn, upgrade, usage, why,
+    catalog, coordinate, drains, event, health, history, kv, login, mesh,
+    operator::{self, keyring, snapshot, upgrade},
+    page::{self, changes, internal},
+    prepared,
+    reports::{doctor, usage},
+    session, status, txn, why,
 };
 
 /// Responds to a request.

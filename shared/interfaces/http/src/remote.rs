@@ -39,7 +39,7 @@ use super::{
 };
 use crate::{
     cache::remote_copies,
-    handlers::{failover, foreign_tokens},
+    handlers::{acl::foreign_tokens, prepared::failover},
 };
 
 /// Timeout of a response, in addition to the duration of a blocking query.

@@ -11,7 +11,7 @@ use lictor_config::http::Limits;
 use lictor_net::limits::{Buckets, Capacity, Claimant, Exhausted, Lease, Port, client, share};
 use lictor_telemetry::metrics::{ExceededLimit, HTTP_WATCHING_CLIENTS};
 
-use super::Caller;
+use super::caller::Caller;
 use crate::{Failure, cache::large_responses::LargeResponses};
 
 /// Limit on concurrent rejections with a response. Above it, connections are just closed.

@@ -6,6 +6,8 @@
 //! (blocking queries return immediately), and connections that are still open after [`DRAIN_LIMIT`] are closed.
 
 pub mod access;
+mod body;
+mod caller;
 pub mod connection_limits;
 pub mod cross_site;
 mod http2;
@@ -27,31 +29,26 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::stream;
-use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, header, request::Parts, uri::PathAndQuery,
-};
-use http_body_util::BodyExt;
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode, request::Parts, uri::PathAndQuery};
 use hyper::{
     body::{Body as _, Incoming},
     server::conn::http1,
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use lictor_acl::{Authority, Credential};
-use lictor_backend::{BackendError, ByteStream};
+use lictor_acl::Credential;
 use lictor_base::{
     query::{Query, decode_path},
     tasks::{GRACE, Tasks},
 };
-use lictor_net::limits::{Claimant, Lease};
+use lictor_net::limits::Claimant;
 use lictor_telemetry::metrics::{ExceededLimit, HTTP_CONNECTIONS, HTTP_DENIED, HTTP_SECONDS};
 use parking_lot::Mutex;
 use tokio_util::{either::Either, sync::CancellationToken};
 use tracing::Instrument;
-use uuid::Uuid;
 
 use self::{
+    caller::{Audited, Caller},
     socket::{Listener, Stream},
     timeout_stream::{RequestPhase, ResponseBody, TimeoutStream, Timeouts},
 };
@@ -62,7 +59,6 @@ use super::{
     route::{self, Found, Origin, Request, Router},
 };
 use crate::{
-    audit::{Audit, Entry},
     cache::{shared_body::accepts_gzip, shared_reads::SharedRead},
     handlers::{agent::profile, page},
     memory,
@@ -73,16 +69,10 @@ use crate::{
 const HEAD_BYTES: usize = 64 * 1024;
 /// Limit on the path and query string of a request, in bytes. It leaves room for long keys.
 const TARGET_BYTES: usize = 16 * 1024;
-/// Limit on the body of a request in bytes, unless values or transactions may be larger.
-const BODY_BYTES: usize = 1024 * 1024;
 /// How long a connection may at least be idle between two requests. Common clients keep theirs for 90 seconds.
 const IDLE_LIMIT: Duration = Duration::from_secs(120);
 /// Timeout for the rest of a request's head after its first byte.
 const HEAD_LIMIT: Duration = Duration::from_secs(10);
-/// Timeout for receiving a body. For a body of unlimited length, it applies to each part.
-const BODY_LIMIT: Duration = Duration::from_secs(30);
-/// Minimum average rate for a body of unlimited length, in bytes per second.
-const BODY_BYTES_PER_SECOND: u64 = 4096;
 /// Timeout for the client to read data of a response.
 const WRITE_LIMIT: Duration = Duration::from_secs(30);
 const TIMEOUTS: Timeouts = Timeouts { write: WRITE_LIMIT, head: HEAD_LIMIT, idle: IDLE_LIMIT };
@@ -91,8 +81,6 @@ const DRAIN_LIMIT: Duration = Duration::from_secs(2);
 /// Pause after accepting a connection has failed for lack of system resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
-const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 
 /// Serves requests until the group of `tasks` stops, then completes those in flight. Must run
@@ -222,7 +210,7 @@ impl Server {
         let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context));
         let answer = match self.check_limits(&head, peer) {
             Err(failure) => {
-                route::count_unknown(failure.status());
+                route::metrics::count_unknown(failure.status());
                 failure.into()
             }
             Ok(()) => {
@@ -287,7 +275,7 @@ impl Server {
             (self.context.answers.target(&[], text)?, None)
         };
         let answer = cached_response(&self.context, &target.repeat)?;
-        route::count(target.endpoint, &answer, began);
+        route::metrics::count(target.endpoint, &answer, began);
         target.repeat.counted.count_cached(&self.context, token, &answer);
         Some(answer)
     }
@@ -313,7 +301,7 @@ impl Server {
             return failure.into();
         }
         if let Some(redirect) = path_redirect::redirect(path, head.uri.query()) {
-            route::count_unknown(redirect.status());
+            route::metrics::count_unknown(redirect.status());
             return redirect;
         }
         if head.method == Method::OPTIONS
@@ -338,7 +326,7 @@ impl Server {
                     }
                     failure => self.context.reworded(failure, || None).into(),
                 };
-                route::count_unknown(answer.status());
+                route::metrics::count_unknown(answer.status());
                 return answer;
             }
         };
@@ -369,9 +357,9 @@ impl Server {
         let mut lease = self.context.memory.handler(claimant, &target, waits)?;
         let (body, pieces) = if route::takes_pieces(found.place) {
             memory::count_body(&mut lease, http2::STREAM_WINDOW_BYTES as usize)?;
-            (Bytes::new(), Some(stream_body(body)))
+            (Bytes::new(), Some(body::stream(body)))
         } else {
-            (self.receive(body, &mut lease).await?, None)
+            (body::receive(body, &self.context.settings.limits, &mut lease).await?, None)
         };
 
         let stopping = self.stopping.clone();
@@ -409,16 +397,6 @@ impl Server {
         }
         answer
     }
-
-    async fn receive(&self, body: Incoming, lease: &mut Lease) -> Result<Bytes, Failure> {
-        if body.is_end_stream() {
-            return Ok(Bytes::new());
-        }
-        let limits = &self.context.settings.limits;
-        let receiving =
-            memory::receive(body, BODY_BYTES.max(limits.kv_value_bytes).max(limits.transaction_bytes), lease);
-        tokio::time::timeout(BODY_LIMIT, receiving).await.map_err(|_| Failure::TooSlow)?
-    }
 }
 
 /// The path and query string of a GET request without a body.
@@ -445,7 +423,7 @@ fn conclude(
     let answer = answered
         .inspect_err(|failure| log_failure(context, method, target, peer, failure))
         .unwrap_or_else(Answer::from);
-    route::count(endpoint, &answer, began);
+    route::metrics::count(endpoint, &answer, began);
     answer
 }
 
@@ -457,90 +435,4 @@ fn log_failure(context: &Context, method: &Method, target: &str, from: Option<Ip
         let error = redaction::text(&failure.to_string(), &context.reader);
         tracing::warn!(%method, url, from, %error, "Request error");
     }
-}
-
-/// The data for the audit log, collected before the request is executed.
-struct Audited {
-    accessor: Option<Uuid>,
-    address: Option<IpAddr>,
-    forwarded_for: Option<IpAddr>,
-    method: Method,
-    path: String,
-}
-
-impl Audited {
-    fn new(head: &Parts, peer: Option<IpAddr>, context: &Context) -> Self {
-        let query = Query::parse(head.uri.query().unwrap_or_default());
-        let Caller { forwarded_for, token, .. } = Caller::new(&head.headers, &query, peer, &context.authority);
-        let accessor = context.authority.recall(&token).and_then(|known| known.accessor);
-        let path = redaction::path(head.uri.path(), &context.reader);
-        Self { accessor, address: peer, forwarded_for, method: head.method.clone(), path }
-    }
-
-    fn record(self, audit: &Audit, status: StatusCode) {
-        audit.record(Entry {
-            accessor: self.accessor,
-            address: self.address,
-            forwarded_for: self.forwarded_for,
-            interface: "http",
-            method: self.method.as_str(),
-            path: &self.path,
-            status: status.as_u16(),
-            allowed: !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN),
-        });
-    }
-}
-
-/// The client of a request.
-pub(super) struct Caller {
-    /// The address of the connection.
-    peer: Option<IpAddr>,
-    /// The first address in `X-Forwarded-For`. Any client can set it.
-    forwarded_for: Option<IpAddr>,
-    /// The client's credential or, if it is missing, the node's default token.
-    token: Credential,
-}
-
-impl Caller {
-    fn new(headers: &HeaderMap, query: &Query, peer: Option<IpAddr>, authority: &Authority) -> Self {
-        let proxied = headers.get(FORWARDED_FOR).and_then(|value| value.to_str().ok());
-        let forwarded_for = proxied.and_then(|value| value.split(',').next()?.trim().parse().ok());
-        let shown = Self::token_in(headers);
-        let shown = if shown.is_empty() { query.filled("token").unwrap_or_default() } else { shown };
-        let token = Credential::new(shown).or(&authority.own().default);
-        Self { peer, forwarded_for, token }
-    }
-
-    /// The token in the headers; empty if it is missing.
-    pub fn token_in(headers: &HeaderMap) -> &str {
-        let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-        let bearer = || {
-            let (scheme, token) = text(header::AUTHORIZATION)?.split_once(' ')?;
-            scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
-        };
-        text(TOKEN).filter(|token| !token.is_empty()).or_else(bearer).unwrap_or_default()
-    }
-}
-
-/// Streams a body of unlimited length, with a timeout for each part.
-fn stream_body(body: Incoming) -> ByteStream {
-    let began = Instant::now();
-    let came = 0;
-    let pieces = stream::unfold((Some(body), came), move |(body, came)| async move {
-        let mut body = body?;
-        let failed = |reason| Some((Err(BackendError::Refused(reason)), (None, came)));
-        let whole_limit = BODY_LIMIT + Duration::from_secs(came / BODY_BYTES_PER_SECOND);
-        let limit = BODY_LIMIT.min(whole_limit.saturating_sub(began.elapsed()));
-        match tokio::time::timeout(limit, body.frame()).await {
-            Err(_) => failed(Failure::TooSlow.to_string()),
-            Ok(None) => None,
-            Ok(Some(Err(error))) => failed(format!("The request body was not received completely: {error}")),
-            Ok(Some(Ok(frame))) => {
-                let piece = frame.into_data().unwrap_or_default();
-                let came = came + piece.len() as u64;
-                Some((Ok(piece), (Some(body), came)))
-            }
-        }
-    });
-    ByteStream::new(pieces)
 }

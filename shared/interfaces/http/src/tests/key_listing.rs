@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     answer::encode,
-    handlers::key_listing::{MAX_WHOLE_BYTES, PIECE_LIMIT},
+    handlers::kv::listing::{MAX_WHOLE_BYTES, PIECE_LIMIT},
     scans::pause,
 };
 

@@ -7,6 +7,7 @@
 
 mod authorize;
 mod builtin;
+pub(crate) mod foreign_tokens;
 pub(crate) mod invitations;
 mod spellings;
 mod templates;

@@ -35,10 +35,10 @@ impl ConsulMetrics {
             ("catalog.service.not-found", "/v1/catalog/service/*"),
             ("health.service.not-found", "/v1/health/service/*"),
         ] {
-            let count = as_f64(route::empty_lists(path));
+            let count = as_f64(route::metrics::empty_lists(path));
             computed.push(Series::counter(name, "Lookups of services that returned no instance.", count));
         }
-        for (method, path, durations) in route::durations() {
+        for (method, path, durations) in route::metrics::durations() {
             let series = |name: String| Series {
                 name: name.into(),
                 help: "Time to answer a request, by method and path.",

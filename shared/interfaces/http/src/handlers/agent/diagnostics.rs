@@ -226,7 +226,7 @@ impl Sources {
 
     fn read(&self) -> Vec<Series> {
         let mut all = metrics::read();
-        all.extend(route::requests());
+        all.extend(route::metrics::requests());
         all.extend(self.pool());
         all.extend(self.view());
         let build = Series::gauge(metrics::BUILD, "Version and role of this program; always 1.", 1.0);

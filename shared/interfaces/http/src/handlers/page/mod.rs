@@ -1,10 +1,12 @@
-//! The web page at `/ui/`: its files and its security headers.
+//! The web page at `/ui/`: its files and its security headers. `internal` and `changes` serve its data.
 //!
-//! Every path below it that is not a file returns the page itself, which handles the path, so that
+//! Every path below `/ui/` that is not a file returns the page itself, which handles the path, so that
 //! links to its views work. The page can only load its own scripts and styles, only connect to this
 //! agent, and cannot be embedded in a frame.
 
+pub mod changes;
 mod consul_links;
+pub mod internal;
 
 use std::{borrow::Cow, collections::BTreeMap, sync::OnceLock};
 

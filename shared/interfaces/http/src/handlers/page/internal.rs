@@ -6,13 +6,13 @@ use lictor_filter::schema;
 use lictor_registry::{model::Key, state::Topic};
 use serde_json::json;
 
-use super::{
-    catalog::{named, seen},
-    health::SINCE,
-};
 use crate::{
     Context, Failure,
     answer::Answer,
+    handlers::{
+        catalog::{named, seen},
+        health::SINCE,
+    },
     json::ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
     read::{Read, Rows, read},
     route::Request,

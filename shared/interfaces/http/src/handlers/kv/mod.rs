@@ -4,6 +4,8 @@
 //! but never with staler data than requested, because clients base locks on it. A sidecar has no keys and forwards
 //! reads to a server (`key_copies`); its writes are regular commands.
 
+pub mod listing;
+
 use std::fmt::Display;
 
 use bytes::Bytes;
@@ -18,7 +20,7 @@ use lictor_registry::{
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::key_listing::{self, Form};
+use self::listing::Form;
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -61,9 +63,8 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         }
         if below {
             let form = if lists_keys { Form::Names { separator: separator.into() } } else { Form::Rows };
-            let listing = rows
-                .sees(sees_any(rows.rights()))
-                .then(|| key_listing::answer(state, rows, key, form, request.claimant));
+            let listing =
+                rows.sees(sees_any(rows.rights())).then(|| listing::answer(state, rows, key, form, request.claimant));
             return match listing.flatten() {
                 Some(answer) => answer,
                 None if lists_keys && key.is_empty() => rows.value(&[(); 0]).into(),

@@ -7,14 +7,12 @@ use lictor_base::time::Time;
 use lictor_doctor::{Checkup, Cluster, Member, Receipt};
 use lictor_gossip::{MemberStatus, tags};
 
-use super::{
-    acl::unparsable_policies,
-    leader_memory::{self, leads},
-};
+use super::{admit, ask as ask_leader, decode, leads};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
     context::datacenter_asked,
+    handlers::acl::unparsable_policies,
     json::{operator::HealthRow, upgrade},
     route::Request,
     scans,
@@ -23,7 +21,7 @@ use crate::{
 pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     if context.backend.leader().is_some() {
-        match leader_memory::ask(context, request).await {
+        match ask_leader(context, request).await {
             Ok(Some(answer)) => return Ok(answer),
             Ok(None) | Err(Failure::Backend(_)) => {}
             Err(failure) => return Err(failure),
@@ -61,11 +59,11 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
 
 /// Takes the checkup of an agent.
 pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    if let Some(answer) = leader_memory::ask(context, request).await? {
+    if let Some(answer) = ask_leader(context, request).await? {
         return Ok(answer);
     }
-    let checkup: Checkup = leader_memory::decode(request)?;
-    leader_memory::admit(context, request, &checkup.node).await?;
+    let checkup: Checkup = decode(request)?;
+    admit(context, request, &checkup.node).await?;
     if !leads(context) {
         return Err(BackendError::NoLeader.into());
     }

@@ -1,5 +1,8 @@
 //! Requests about what agents report to the leader, which keeps it in memory and outside Raft.
 
+pub mod doctor;
+pub mod usage;
+
 use lictor_backend::BackendError;
 use serde::de::DeserializeOwned;
 
@@ -9,7 +12,7 @@ use crate::{Context, Failure, answer::Answer, context::datacenter_asked, remote,
 const PASSED_ON: &str = "passed-on";
 
 /// The leader's response; `None` if this server leads, or knows no leader that responds.
-pub(super) async fn ask(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
+async fn ask(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
     context.refuse_other_datacenter(datacenter_asked(&request.query))?;
     if !context.holds_keys() {
         return remote::fetch(context, request).await.map(Some);
@@ -29,18 +32,18 @@ pub(super) async fn ask(context: &Context, request: &Request) -> Result<Option<A
 }
 
 /// Whether this agent is the leader.
-pub(super) fn leads(context: &Context) -> bool {
+fn leads(context: &Context) -> bool {
     context.holds_keys() && context.backend.leader() == context.settings.identity.server_address
 }
 
 /// Reads a report. Unknown fields are ignored, because a later release may add some.
-pub(super) fn decode<T: DeserializeOwned>(request: &Request) -> Result<T, Failure> {
+fn decode<T: DeserializeOwned>(request: &Request) -> Result<T, Failure> {
     serde_json::from_slice(&request.body)
         .map_err(|error| Failure::BadRequest(format!("Request decode failed: {error}")))
 }
 
 /// Checks that the caller may report for a node. Servers present their own secret, which no guard of an endpoint accepts.
-pub(super) async fn admit(context: &Context, request: &Request, node: &str) -> Result<(), Failure> {
+async fn admit(context: &Context, request: &Request, node: &str) -> Result<(), Failure> {
     context.authority.authorize_node(&request.token, node).await?;
     match context.reader.load().node(node) {
         Some(_) => Ok(()),

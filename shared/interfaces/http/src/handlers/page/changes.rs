@@ -35,11 +35,11 @@ use serde::Serialize;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::agent::diagnostics::until_revoked;
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
     context::datacenter_asked,
+    handlers::agent::diagnostics::until_revoked,
     route::Request,
 };
 

@@ -1,4 +1,8 @@
-//! `/v1/operator/...`: the set of servers, for operators.
+//! `/v1/operator/...`: the set of servers, for operators. The submodules have their other tasks.
+
+pub mod keyring;
+pub mod snapshot;
+pub mod upgrade;
 
 use http::StatusCode;
 use lictor_acl::new_servers_secret;

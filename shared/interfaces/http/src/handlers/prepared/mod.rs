@@ -4,6 +4,9 @@
 //! the operation: `/execute` runs the query, `/explain` returns the query that a name resolves to, and without
 //! a suffix the definition is returned.
 
+pub mod failover;
+mod query_tokens;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,7 +25,7 @@ use lictor_registry::{
 };
 use uuid::Uuid;
 
-use super::{failover::failover, query_tokens};
+use self::failover::failover;
 use crate::{
     Context, Failure,
     answer::{Answer, encode},

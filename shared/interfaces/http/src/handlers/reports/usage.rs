@@ -10,10 +10,11 @@ use lictor_base::{duration, time::Time};
 use lictor_usage::{Report, Reports};
 use serde::Serialize;
 
-use super::{catalog::named, history::limit, leader_memory};
+use super::{admit, ask as ask_leader, decode};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
+    handlers::{catalog::named, history::limit},
     route::Request,
     scans,
 };
@@ -23,7 +24,7 @@ const MISSING_PERIOD: Duration = Duration::from_secs(3600);
 
 /// The response of the server that has the reports; `None` if that is this one.
 async fn from_leader(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
-    if let Some(answer) = leader_memory::ask(context, request).await? {
+    if let Some(answer) = ask_leader(context, request).await? {
         return Ok(Some(answer));
     }
     let off = "Usage is not collected: the leader has usage.enabled = false";
@@ -82,8 +83,8 @@ pub(crate) async fn report(context: &Context, request: &Request) -> Result<Answe
     if let Some(answer) = from_leader(context, request).await? {
         return Ok(answer);
     }
-    let report: Report = leader_memory::decode(request)?;
-    leader_memory::admit(context, request, &report.node).await?;
+    let report: Report = decode(request)?;
+    admit(context, request, &report.node).await?;
     let state = context.reader.load_full();
     Ok(Answer::json(encode(&context.ledger.take(report, &state, Time::now()), false)))
 }

@@ -1,0 +1,53 @@
+//! Receives the body of a request, with limits on its size and time.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::stream;
+use http_body_util::BodyExt;
+use hyper::body::{Body as _, Incoming};
+use lictor_backend::{BackendError, ByteStream};
+use lictor_config::http::Limits;
+use lictor_net::limits::Lease;
+
+use crate::{Failure, memory};
+
+/// Limit on the body of a request in bytes, unless values or transactions may be larger.
+const BODY_BYTES: usize = 1024 * 1024;
+/// Timeout for receiving a body. For a body of unlimited length, it applies to each part.
+const BODY_LIMIT: Duration = Duration::from_secs(30);
+/// Minimum average rate for a body of unlimited length, in bytes per second.
+const BODY_BYTES_PER_SECOND: u64 = 4096;
+
+/// Receives a complete body, and adds its size to the lease.
+pub(super) async fn receive(body: Incoming, limits: &Limits, lease: &mut Lease) -> Result<Bytes, Failure> {
+    if body.is_end_stream() {
+        return Ok(Bytes::new());
+    }
+
+    let receiving = memory::receive(body, BODY_BYTES.max(limits.kv_value_bytes).max(limits.transaction_bytes), lease);
+    tokio::time::timeout(BODY_LIMIT, receiving).await.map_err(|_| Failure::TooSlow)?
+}
+
+/// Streams a body of unlimited length, with a timeout for each part.
+pub(super) fn stream(body: Incoming) -> ByteStream {
+    let began = Instant::now();
+    let came = 0;
+    let pieces = stream::unfold((Some(body), came), move |(body, came)| async move {
+        let mut body = body?;
+        let failed = |reason| Some((Err(BackendError::Refused(reason)), (None, came)));
+        let whole_limit = BODY_LIMIT + Duration::from_secs(came / BODY_BYTES_PER_SECOND);
+        let limit = BODY_LIMIT.min(whole_limit.saturating_sub(began.elapsed()));
+        match tokio::time::timeout(limit, body.frame()).await {
+            Err(_) => failed(Failure::TooSlow.to_string()),
+            Ok(None) => None,
+            Ok(Some(Err(error))) => failed(format!("The request body was not received completely: {error}")),
+            Ok(Some(Ok(frame))) => {
+                let piece = frame.into_data().unwrap_or_default();
+                let came = came + piece.len() as u64;
+                Some((Ok(piece), (Some(body), came)))
+            }
+        }
+    });
+    ByteStream::new(pieces)
+}
