@@ -18,7 +18,7 @@ use lictor_registry::{
         Key, SERF_HEALTH, Status,
         timeline::{Author, Cause, Sender},
     },
-    state::Topic,
+    state::{State, Topic},
     view::Reader,
 };
 use lictor_telemetry::monitor::Monitor;
@@ -234,7 +234,12 @@ impl Context {
         name.eq_ignore_ascii_case(self.datacenter())
     }
 
-    /// Fails for a request to another datacenter, which causes the request to be forwarded.
+    /// Fails if `?dc` names another datacenter. The router then forwards the request there.
+    pub(super) fn require_local_datacenter(&self, request: &Request) -> Result<(), Failure> {
+        self.refuse_other_datacenter(datacenter_asked(&request.query))
+    }
+
+    /// Fails if this is the name of another datacenter. The router then forwards the request there.
     pub(super) fn refuse_other_datacenter(&self, name: &str) -> Result<(), Failure> {
         if name.is_empty() || self.is_own_datacenter(name) {
             Ok(())
@@ -272,7 +277,7 @@ impl Context {
     ) -> Result<Written, Failure> {
         command.check_sizes()?;
         let node = &self.settings.identity.node_name;
-        if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader, node) {
+        if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader.load(), node) {
             self.wait_for_registration().await;
         }
         let written_keys = match command {
@@ -281,7 +286,9 @@ impl Context {
             _ => None,
         };
         let written = self.backend.write(command.by(self.author(request, cause)), &request.token).await;
-        written_keys.into_iter().for_each(|key| self.key_copies.restart(key));
+        if let Some(prefix) = written_keys {
+            self.key_copies.restart(prefix);
+        }
         Ok(written?)
     }
 
@@ -294,17 +301,23 @@ impl Context {
     /// [`REGISTRATION_WAIT`], the registry refuses the command with the reason.
     async fn wait_for_registration(&self) {
         let node = &self.settings.identity.node_name;
-        let changes = self.reader.wait_for(&Topic::Node(Key::new(node)));
-        let alive = async {
+        self.wait_until(Topic::Node(Key::new(node)), REGISTRATION_WAIT, |state| is_alive(state, node)).await;
+    }
+
+    /// Waits until the view meets a condition, which is checked at each change of `topic`. Returns false on timeout.
+    pub(super) async fn wait_until(&self, topic: Topic, limit: Duration, condition: impl Fn(&State) -> bool) -> bool {
+        let changes = self.reader.wait_for(&topic);
+        let met = async {
             loop {
+                // Subscribe before reading the state, so that no change is missed.
                 let next = changes.next();
-                if is_alive(&self.reader, node) {
+                if condition(&self.reader.load()) {
                     return;
                 }
                 next.await;
             }
         };
-        let _ = tokio::time::timeout(REGISTRATION_WAIT, alive).await;
+        tokio::time::timeout(limit, met).await.is_ok()
     }
 
     /// Proposes a command with the caller's credential. The response states whether it succeeded.
@@ -316,8 +329,8 @@ impl Context {
     }
 }
 
-fn is_alive(reader: &Reader, node: &str) -> bool {
-    reader.load().node_check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing)
+fn is_alive(state: &State, node: &str) -> bool {
+    state.node_check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing)
 }
 
 /// The requested datacenter; empty if none is specified.

@@ -65,17 +65,11 @@ impl Control {
     }
 
     /// Empties the cache of the recursors' responses.
-    ///
-    /// # Errors
-    /// The agent is busy or stopping.
     pub async fn flush_dns(&self) -> Result<(), ControlError> {
         self.ask(Request::FlushDns).await
     }
 
     /// Leaves the cluster. Returns when the other members are notified, shortly before the process stops.
-    ///
-    /// # Errors
-    /// The reason why the node could not leave.
     pub async fn leave(&self) -> Result<(), ControlError> {
         self.ask(Request::Leave).await
     }

@@ -10,7 +10,7 @@ use super::{
     Context,
     answer::Answer,
     context::datacenter_asked,
-    endpoints::ENDPOINTS,
+    endpoints::{ENDPOINTS, Endpoint},
     route::{Origin, Request},
 };
 
@@ -28,7 +28,7 @@ pub(crate) struct Counted {
 
 impl Counted {
     pub fn of(context: &Context, request: &Request) -> Self {
-        let (method, path, ..) = &ENDPOINTS[request.endpoint];
+        let Endpoint { method, path, .. } = &ENDPOINTS[request.endpoint];
         let name = request.parameter.as_str();
         let service = match *path {
             _ if method != Method::GET || !context.reads.usage.is_enabled() => None,
@@ -54,9 +54,10 @@ impl Counted {
 
 /// Counts a request if it looks up a service of this datacenter. A blocking query is a watch until the result is dropped.
 pub(super) fn count_lookup(context: &Context, request: &Request) -> Option<Watching> {
-    let (interface, usage) = match request.origin {
-        Origin::Client => (Interface::Http, &context.reads.usage),
-        Origin::OtherDatacenter => (Interface::Wan, &context.reads.usage),
+    let usage = &context.reads.usage;
+    let interface = match request.origin {
+        Origin::Client => Interface::Http,
+        Origin::OtherDatacenter => Interface::Wan,
         // That node has counted it.
         Origin::OtherNode => return None,
     };

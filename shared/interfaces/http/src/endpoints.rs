@@ -7,12 +7,12 @@
 //!
 //! - `PARAMETER`, if any, is the rest of the request's path. It is decoded, may be empty, and may contain slashes.
 //! - `GUARD` is the required permission ([`Guard`]).
-//! - `KIND` determines the common parameters and statuses ([`Kind`]).
+//! - `KIND` names who answers, which determines the common parameters and statuses ([`openapi::EndpointKind`]).
 //! - `right`: the required permission, if the guard does not determine it.
 //! - `query`: the parameters (`openapi::parameters`) in addition to those of its kind.
 //! - `body`: the type of the request body, followed by `optional` if it may be missing.
 //! - Each response has a status and the type of its JSON, or a type of `openapi::media`. Without a type, a status above
-//!   399 has an error message as its body, and another one has none. Statuses that are common to the kind are not repeated.
+//!   399 has an error message as its body, and any other has no body. The common statuses of the kind are omitted.
 //!
 //! An endpoint that treats some parameters specially (`{query}/execute`) describes these too, after a comma. They are
 //! documentation only (`/v1/openapi.json`).
@@ -20,7 +20,7 @@
 use futures_util::future::BoxFuture;
 use http::Method;
 use lictor_acl::{
-    Level::{Read as Reads, Write as Writes},
+    Level::{Read, Write},
     Resource::{Acl, Event, Keyring, Operator, Service},
 };
 use lictor_consul_json::{
@@ -61,7 +61,7 @@ use super::{
     },
     openapi::{
         self, Body,
-        Kind::{Local, Past, Plain, Read, Write},
+        EndpointKind::{Local, Plain, Server, ServerRead, View},
         Operation,
         media::{Css, Empty, Gzip, Html, Octets, Script, Svg, Text},
         objects::{self, Map, True},
@@ -82,9 +82,19 @@ use crate::handlers::{
 /// Responds to a request.
 pub(super) type Handler = for<'a> fn(&'a Context, &'a Request) -> BoxFuture<'a, Result<Answer, Failure>>;
 
-/// The guard of endpoints that return tokens and policies.
-pub(super) const READS_ACL: Guard = Needs(Acl, Reads);
+/// An entry of the table. Requests, metrics and caches refer to it by its index in [`ENDPOINTS`].
+pub(super) struct Endpoint {
+    pub method: Method,
+    /// A final `*` stands for the parameter.
+    pub path: &'static str,
+    pub guard: Guard,
+    pub handler: Handler,
+}
 
+/// The guard of endpoints that return tokens and policies.
+pub(super) const READS_ACL: Guard = Needs(Acl, Read);
+
+/// Expands the table into [`ENDPOINTS`] for routing and [`OPERATIONS`] for the OpenAPI description.
 macro_rules! endpoints {
     ($($method:ident $path:literal $($parameter:literal)? => $handler:path, $guard:expr,
         $kind:ident $summary:literal
@@ -92,25 +102,35 @@ macro_rules! endpoints {
         $(, $special:literal $special_kind:ident $special_summary:literal
             $(right $special_right:literal)? $(query $special_query:literal)? $(body $special_body:tt)?
             => $special_responses:tt)*;)*) => {
-        /// The method, path (`*` stands for the parameter), guard and handler of each endpoint.
         // As a constant, it would be compiled with all handlers in every crate whose code refers to it.
-        pub(super) static ENDPOINTS: &[(Method, &str, Guard, Handler)] = &[$((
-            Method::$method,
-            concat!($path $(, any!($parameter))?),
-            $guard,
-            |context, request| Box::pin($handler(context, request)),
-        )),*];
+        pub(super) static ENDPOINTS: &[Endpoint] = &[$(Endpoint {
+            method: Method::$method,
+            path: concat!($path $(, wildcard!($parameter))?),
+            guard: $guard,
+            handler: |context, request| Box::pin($handler(context, request)),
+        }),*];
+
         /// The descriptions of all endpoints.
         pub(super) static OPERATIONS: &[Operation] = &[$(
             Operation {
-                method: stringify!($method), path: concat!($path $(, $parameter)?), kind: $kind, summary: $summary,
-                right: concat!($($right)?), query: concat!($($query)?),
-                body: body!($($body)?), responses: responses!$responses,
+                method: stringify!($method),
+                path: concat!($path $(, $parameter)?),
+                kind: $kind,
+                summary: $summary,
+                right: concat!($($right)?),
+                query: concat!($($query)?),
+                body: body!($($body)?),
+                responses: responses!$responses,
             },
             $(Operation {
-                method: stringify!($method), path: concat!($path, $special), kind: $special_kind, summary: $special_summary,
-                right: concat!($($special_right)?), query: concat!($($special_query)?),
-                body: body!($($special_body)?), responses: responses!$special_responses,
+                method: stringify!($method),
+                path: concat!($path, $special),
+                kind: $special_kind,
+                summary: $special_summary,
+                right: concat!($($special_right)?),
+                query: concat!($($special_query)?),
+                body: body!($($special_body)?),
+                responses: responses!$special_responses,
             },)*
         )*];
     };
@@ -132,54 +152,60 @@ macro_rules! responses {
     ($($status:literal $(: $type:ty)?),*) => { &[$(($status, &[$(SchemaGenerator::subschema_for::<$type>)?])),*] };
 }
 
-macro_rules! any {
+macro_rules! wildcard {
     ($parameter:literal) => {
         "*"
     };
 }
 
 endpoints! {
+    // Catalog
     PUT "/v1/catalog/register" => catalog::register, Written,
-        Write "Registers a node, optionally with a service and checks, without an agent."
+        Server "Registers a node, optionally with a service and checks, without an agent."
         right "node:write service:write" body(objects::Registration) => [200: True];
     PUT "/v1/catalog/deregister" => catalog::deregister, Written,
-        Write "Removes a check, a service with its checks, or a node with its services and checks."
+        Server "Removes a check, a service with its checks, or a node with its services and checks."
         right "node:write service:write" body(objects::Deregistration) => [200: True];
     GET "/v1/catalog/datacenters" => catalog::datacenters, Open,
-        Write "The known datacenters, nearest first." => [200: Vec<String>];
+        Server "The known datacenters, nearest first." => [200: Vec<String>];
     GET "/v1/catalog/nodes" => catalog::nodes, Filtered,
-        Read "All nodes." right "node:read" query "filter near node-meta" => [200: Vec<NodeRow>];
+        View "All nodes." right "node:read" query "filter near node-meta" => [200: Vec<NodeRow>];
     GET "/v1/catalog/services" => catalog::services, Filtered,
-        Read "The names of all services, with their tags."
+        View "The names of all services, with their tags."
         right "node:read service:read" query "filter node-meta" => [200: Map<Vec<String>>];
     GET "/v1/catalog/service/" "{service}" => catalog::service, Filtered,
-        Read "The instances of a service."
+        View "The instances of a service."
         right "node:read service:read" query "filter near node-meta tag uncounted" => [200: Vec<ServiceOnNodeRow>];
     GET "/v1/catalog/connect/" "{service}" => catalog::connect, Filtered,
-        Read "The mesh proxies of a service, and its instances that need no proxy."
+        View "The mesh proxies of a service, and its instances that need no proxy."
         right "node:read service:read" => [200: Vec<ServiceOnNodeRow>];
     GET "/v1/catalog/node/" "{node}" => catalog::node, Filtered,
-        Read "A node with its services by ID; null if the node does not exist."
+        View "A node with its services by ID; null if the node does not exist."
         right "node:read service:read" query "filter" => [200: Option<NodeServicesRow>];
     GET "/v1/catalog/node-services/" "{node}" => catalog::node_services, Filtered,
-        Read "A node with a list of its services."
+        View "A node with a list of its services."
         right "node:read service:read" query "filter" => [200: NodeServiceListRow];
+
+    // Health
     GET "/v1/health/node/" "{node}" => health::node, Filtered,
-        Read "The checks of a node and its services."
+        View "The checks of a node and its services."
         right "node:read service:read" query "filter since" => [200: Vec<CheckRow>];
     GET "/v1/health/checks/" "{service}" => health::checks, Filtered,
-        Read "The checks of a service's instances."
+        View "The checks of a service's instances."
         right "node:read service:read" query "filter near node-meta since" => [200: Vec<CheckRow>];
     GET "/v1/health/service/" "{service}" => health::service, Filtered,
-        Read "The instances of a service with their nodes and checks."
-        right "node:read service:read" query "filter near node-meta tag passing since uncounted" => [200: Vec<InstanceRow>];
+        View "The instances of a service with their nodes and checks."
+        right "node:read service:read" query "filter near node-meta tag passing since uncounted"
+        => [200: Vec<InstanceRow>];
     GET "/v1/health/connect/" "{service}" => health::connect, Filtered,
-        Read "The mesh proxies of a service, and its instances that need no proxy, with their nodes and checks."
+        View "The mesh proxies of a service, and its instances that need no proxy, with their nodes and checks."
         right "node:read service:read" => [200: Vec<InstanceRow>];
     GET "/v1/health/state/" "{state}" => health::state, Filtered,
-        Read "All checks with a status."
+        View "All checks with a status."
         right "node:read service:read" query "filter near node-meta since" => [200: Vec<CheckRow>];
-    GET "/v1/agent/self" => description::this, OwnAgent(Reads),
+
+    // This agent
+    GET "/v1/agent/self" => description::describe_self, OwnAgent(Read),
         Local "This agent: its configuration, gossip member and statistics." => [200: objects::Agent];
     GET "/v1/agent/members" => agent::members, Filtered,
         Local "The members of the gossip pool, as seen by this agent."
@@ -193,7 +219,7 @@ endpoints! {
     GET "/v1/agent/checks" => agent::checks, Filtered,
         Local "The checks registered at this agent, by ID."
         right "node:read service:read" query "filter" => [200: Map<CheckRow>, 500];
-    GET "/v1/agent/health/service/name/" "{service}" => agent::health::by_name, Parameter(Service, Reads),
+    GET "/v1/agent/health/service/name/" "{service}" => agent::health::by_name, Parameter(Service, Read),
         Local "The health of this agent's instances of a service: 200 passing, 429 warning, 503 critical."
         query "format"
         => [200: Vec<AgentHealthRow>, 200: Text, 404: Vec<AgentHealthRow>, 404,
@@ -202,20 +228,20 @@ endpoints! {
         Local "The health of a service of this agent: 200 passing, 429 warning, 503 critical."
         right "service:read" query "format"
         => [200: AgentHealthRow, 200: Text, 404: AgentHealthRow, 404, 429: AgentHealthRow, 503: AgentHealthRow, 503];
-    GET "/v1/agent/host" => diagnostics::host, Needs(Operator, Reads),
+    GET "/v1/agent/host" => diagnostics::host, Needs(Operator, Read),
         Local "The host: its memory, CPUs, operating system and disk." => [200: objects::Host, 500];
     GET "/v1/agent/version" => diagnostics::version, Member,
         Local "The version of Consul whose interface the agent implements, and Lictor's version."
         => [200: objects::Version];
-    GET "/v1/agent/metrics" => diagnostics::metrics, OwnAgent(Reads),
+    GET "/v1/agent/metrics" => diagnostics::metrics, OwnAgent(Read),
         Local "All metrics, as JSON or in the Prometheus format." query "format" => [200: objects::Metrics, 200: Text];
-    GET "/v1/agent/metrics/stream" => diagnostics::metrics_stream, OwnAgent(Reads),
+    GET "/v1/agent/metrics/stream" => diagnostics::metrics_stream, OwnAgent(Read),
         Plain "Streams the metrics as a JSON object every ten seconds until the client disconnects."
         => [200: Text];
-    GET "/v1/agent/monitor" => diagnostics::monitor, Needs(Operator, Reads),
+    GET "/v1/agent/monitor" => diagnostics::monitor, Needs(Operator, Read),
         Plain "Streams new lines of the log until the client disconnects."
         query "loglevel logjson" => [200: Text];
-    PUT "/v1/agent/token/" "{token-kind}" => diagnostics::token, OwnAgent(Writes),
+    PUT "/v1/agent/token/" "{token-kind}" => diagnostics::token, OwnAgent(Write),
         Local "Changes one of the tokens that this agent uses." body(objects::OwnToken) => [200, 401, 404, 500];
     PUT "/v1/agent/service/register" => agent::register_service, CheckedByHandler,
         Local "Registers a service at this agent, which runs its checks and keeps the registry up to date."
@@ -225,8 +251,9 @@ endpoints! {
     PUT "/v1/agent/service/maintenance/" "{service-id}" => maintenance::service, CheckedByHandler,
         Local "Enables or disables maintenance mode for a service of this agent, which excludes it from lookups."
         right "service:write" query "enable reason" => [200, 404, 500, 503];
-    PUT "/v1/agent/maintenance" => maintenance::node, OwnNode(Writes),
-        Local "Enables or disables maintenance mode for this agent's node, which excludes all its services from lookups."
+    PUT "/v1/agent/maintenance" => maintenance::node, OwnNode(Write),
+        Local "Enables or disables maintenance mode for this agent's node, which excludes all its \
+            services from lookups."
         query "enable reason" => [200, 500, 503];
     PUT "/v1/agent/check/register" => agent::register_check, CheckedByHandler,
         Local "Registers a check for this agent's node or one of its services."
@@ -244,16 +271,18 @@ endpoints! {
     PUT "/v1/agent/check/update/" "{check-id}" => agent::update, CheckedByHandler,
         Local "Sets a TTL check to the status in the body until its TTL expires."
         right "node:write service:write" body(objects::CheckReport) => [200, 404, 500];
-    PUT "/v1/agent/join/" "{address}" => agent::join, OwnAgent(Writes),
+    PUT "/v1/agent/join/" "{address}" => agent::join, OwnAgent(Write),
         Local "Joins the gossip pool of the member at this address." query "wan" => [200, 500];
-    PUT "/v1/agent/leave" => agent::leave, OwnAgent(Writes),
+    PUT "/v1/agent/leave" => agent::leave, OwnAgent(Write),
         Local "Leaves the gossip pool and stops the agent." => [200, 500];
-    PUT "/v1/agent/force-leave/" "{node}" => agent::force_leave, Needs(Operator, Writes),
+    PUT "/v1/agent/force-leave/" "{node}" => agent::force_leave, Needs(Operator, Write),
         Local "Changes the status of a failed member to left." query "wan prune" => [200, 500];
-    PUT "/v1/agent/reload" => agent::reload, OwnAgent(Writes),
+    PUT "/v1/agent/reload" => agent::reload, OwnAgent(Write),
         Local "Reloads the configuration and applies the settings that do not require a restart." => [200, 500];
-    PUT "/v1/lictor/dns/flush" => agent::flush_dns, OwnAgent(Writes),
+    PUT "/v1/lictor/dns/flush" => agent::flush_dns, OwnAgent(Write),
         Local "Empties the agent's cache of the recursors' responses." => [200, 500];
+
+    // The web page and the OpenAPI description
     GET "/" => page::root, Open,
         Plain "Redirects to the web page, or reports that it is disabled." => [200: Text, 301];
     GET "/ui" => page::root, Open,
@@ -268,255 +297,288 @@ endpoints! {
         Plain "Streams a line of JSON for each change until the client disconnects."
         right "node:read service:read" query "dc" => [200: Text];
     GET "/v1/internal/ui/overview" => internal::overview, Filtered,
-        Read "The number of services, instances, nodes and checks with each status."
+        View "The number of services, instances, nodes and checks with each status."
         right "node:read service:read" => [200: Overview];
     GET "/v1/internal/ui/nodes" => internal::nodes, Filtered,
-        Read "All nodes with their services and checks, or only the number of these (`summary`)."
+        View "All nodes with their services and checks, or only the number of these (`summary`)."
         right "node:read service:read" query "filter summary since"
         => [200: Vec<NodeDumpRow>, 200: Vec<NodeSummaryRow>];
     GET "/v1/internal/ui/node/" "{node}" => internal::node, Filtered,
-        Read "A node with its services and checks."
+        View "A node with its services and checks."
         right "node:read service:read" query "since" => [200: NodeDumpRow, 404: Empty];
     GET "/v1/internal/ui/services" => internal::services, Filtered,
-        Read "A summary of each service." right "node:read service:read" query "filter"
+        View "A summary of each service." right "node:read service:read" query "filter"
         => [200: Vec<ServiceSummaryRow>];
+
+    // Keys
     GET "/v1/kv/" "{key}" => kv::get, CheckedByHandler,
-        Read "A key, all keys with this prefix (`recurse`), or only their names (`keys`). The empty prefix matches all keys."
+        View "A key, all keys with this prefix (`recurse`), or only their names (`keys`). The empty \
+            prefix matches all keys."
         right "key:read" query "recurse keys separator raw"
         => [200: Vec<KeyRow>, 200: Vec<String>, 200: Text, 404: Empty];
     PUT "/v1/kv/" "{key}" => kv::put, Written,
-        Write "Writes a key. Returns false if a condition (`cas`, `acquire`, `release`) is not met."
+        Server "Writes a key. Returns false if a condition (`cas`, `acquire`, `release`) is not met."
         right "key:write" query "flags cas acquire release" body(Octets) => [200: bool];
     DELETE "/v1/kv/" "{key}" => kv::delete, Written,
-        Write "Removes a key, or all keys with this prefix (`recurse`). Returns false if the condition (`cas`) is not met."
+        Server "Removes a key, or all keys with this prefix (`recurse`). Returns false if the condition \
+            (`cas`) is not met."
         right "key:write" query "recurse cas" => [200: bool];
+
+    // History
     GET "/v1/lictor/history/keys/" "{key}" => history::keys::changes, CheckedByHandler,
-        Past "The changes of a key, or of all keys with this prefix (`recurse`), the newest first."
+        ServerRead "The changes of a key, or of all keys with this prefix (`recurse`), the newest first."
         right "key:read; key:write for former values" query "history.recurse history.since before limit"
         => [200: Changes<KeyChangeRow>, 409: Text];
     DELETE "/v1/lictor/history/keys/" "{key}" => history::keys::purge, Written,
-        Write "Removes a key, or all keys with this prefix (`recurse`), together with all former values."
+        Server "Removes a key, or all keys with this prefix (`recurse`), together with all former values."
         right "key:write" query "history.recurse" => [200: True, 409: Text];
     GET "/v1/lictor/history/values/" "{key}" => history::keys::values, CheckedByHandler,
-        Past "A key, or all keys with this prefix (`recurse`), at an earlier point."
+        ServerRead "A key, or all keys with this prefix (`recurse`), at an earlier point."
         right "key:write" query "history.recurse at after limit" => [200: Keys<KeyRow>, 409: Text];
     GET "/v1/lictor/history/diff/" "{key}" => history::keys::differences, CheckedByHandler,
-        Past "The keys whose value or flags differ between two points."
+        ServerRead "The keys whose value or flags differ between two points."
         right "key:write" query "history.recurse from diff.to after limit"
         => [200: Keys<DifferenceRow>, 409: Text];
     POST "/v1/lictor/history/restore/" "{key}" => history::restore::restore, CheckedByHandler,
-        Write "Brings a key, or a page of the keys with this prefix (`recurse`), back to an earlier point."
+        Server "Brings a key, or a page of the keys with this prefix (`recurse`), back to an earlier point."
         right "key:write" query "history.recurse restore.to dry-run after limit" => [200: Keys<RestoredRow>, 409: Text];
     GET "/v1/lictor/history/events" => history::events::events, Filtered,
-        Read "The timeline of the catalog, of access control and of the cluster, the newest event first."
+        View "The timeline of the catalog, of access control and of the cluster, the newest event first."
         right "that to read the subject of each event"
         query "history.service history.node history.kind history.since before limit"
         => [200: Changes<TimelineRow>, 409: Text];
     GET "/v1/lictor/history/health/" "{service}" => history::events::health, Filtered,
-        Past "The health of a service's instances over time."
+        ServerRead "The health of a service's instances over time."
         right "node:read service:read" query "health.since" => [200: HealthHistory, 409: Text];
+
+    // Diagnosis and upgrades
     GET "/v1/lictor/why/" "{name}" => why::explain, CheckedByHandler,
         Local "Why this agent's DNS serves each instance of a service, or not."
         right "service:read, or that to read the node or the query" => [200: WhyRow, 404, 500];
-    GET "/v1/lictor/doctor" => doctor::diagnose, Needs(Operator, Reads),
-        Write "What is wrong with the datacenter, and what to do." => [200: lictor_doctor::Diagnosis];
+    GET "/v1/lictor/doctor" => doctor::diagnose, Needs(Operator, Read),
+        Server "What is wrong with the datacenter, and what to do." => [200: lictor_doctor::Diagnosis];
     POST "/v1/lictor/doctor/checkup" => doctor::checkup, Open,
-        Write "Takes what an agent has found about itself. Only agents call it, with a token that may write their node."
+        Server "Takes what an agent has found about itself. Only agents call it, with a token that may \
+            write their node."
         body(Value) => [200: lictor_doctor::Receipt, 403, 409: Text];
-    GET "/v1/lictor/upgrade" => upgrade::status, Needs(Operator, Reads),
-        Write "The cluster's level, the agents' versions, and whether servers can return to the previous release."
+    GET "/v1/lictor/upgrade" => upgrade::status, Needs(Operator, Read),
+        Server "The cluster's level, the agents' versions, and whether servers can return to the previous release."
         query "stale" => [200: UpgradeRow];
-    POST "/v1/lictor/upgrade/finish" => upgrade::finish, Needs(Operator, Writes),
-        Write "Raises the cluster's level despite `upgrade.hold`. Servers can then no longer return to the previous release."
+    POST "/v1/lictor/upgrade/finish" => upgrade::finish, Needs(Operator, Write),
+        Server "Raises the cluster's level despite `upgrade.hold`. Servers can then no longer return to \
+            the previous release."
         => [200: UpgradeRow, 409: Text];
+
+    // Drains
     GET "/v1/lictor/drains/" "{service}" => drains::list, Filtered,
-        Past "The drains of a service, or of all services." right "service:read" => [200: Vec<drains::DrainRow>];
+        ServerRead "The drains of a service, or of all services." right "service:read" => [200: Vec<drains::DrainRow>];
     PUT "/v1/lictor/drains/" "{service}" => drains::begin, Written,
-        Write "Takes instances of a service out of traffic for some time, or changes their weight."
+        Server "Takes instances of a service out of traffic for some time, or changes their weight."
         right "service:write" query "drain.node drain.id for reason weight force" => [200: True, 409: Text];
     DELETE "/v1/lictor/drains/" "{service}" => drains::end, Written,
-        Write "Ends the drains within these selectors." right "service:write" query "drain.node drain.id"
+        Server "Ends the drains within these selectors." right "service:write" query "drain.node drain.id"
         => [200: True, 409: Text];
+
+    // Invitations
     GET "/v1/lictor/invitations" => acl::invitations::list, READS_ACL,
-        Read "The invitations that have not expired." => [200: Vec<acl::invitations::InvitationRow>, 401];
-    PUT "/v1/lictor/invitations" => acl::invitations::create, Needs(Acl, Writes),
-        Write "Creates an invitation, with which new hosts join." query "invitation.node invitation.ttl"
+        View "The invitations that have not expired." => [200: Vec<acl::invitations::InvitationRow>, 401];
+    PUT "/v1/lictor/invitations" => acl::invitations::create, Needs(Acl, Write),
+        Server "Creates an invitation, with which new hosts join." query "invitation.node invitation.ttl"
         => [200: acl::invitations::InvitationRow, 401, 409: Text];
-    DELETE "/v1/lictor/invitations/" "{accessor}" => acl::invitations::revoke, Needs(Acl, Writes),
-        Write "Revokes an invitation. Hosts that have joined with it stay." => [200: True, 401, 409: Text];
-    GET "/v1/lictor/usage/consumers/" "{service}" => usage::consumers, Needs(Operator, Reads),
-        Write "Who looks up a service." => [200: Consumers, 409: Text];
-    GET "/v1/lictor/usage/unused" => usage::unused, Needs(Operator, Reads),
-        Write "The services that nobody looks up." query "usage.since" => [200: Unused, 409: Text];
-    GET "/v1/lictor/usage/missing" => usage::missing, Needs(Operator, Reads),
-        Write "The names that are looked up and do not exist." query "usage.since" => [200: Missing, 409: Text];
-    GET "/v1/lictor/usage/map" => usage::map, Needs(Operator, Reads),
-        Write "Who looks up whom." query "map.service limit" => [200: UsageMap, 409: Text];
-    GET "/v1/lictor/usage/top" => usage::top, Needs(Operator, Reads),
-        Write "The hosts, tokens and key prefixes that cost the servers most." query "limit" => [200: Top, 409: Text];
+    DELETE "/v1/lictor/invitations/" "{accessor}" => acl::invitations::revoke, Needs(Acl, Write),
+        Server "Revokes an invitation. Hosts that have joined with it stay." => [200: True, 401, 409: Text];
+
+    // Usage
+    GET "/v1/lictor/usage/consumers/" "{service}" => usage::consumers, Needs(Operator, Read),
+        Server "Who looks up a service." => [200: Consumers, 409: Text];
+    GET "/v1/lictor/usage/unused" => usage::unused, Needs(Operator, Read),
+        Server "The services that nobody looks up." query "usage.since" => [200: Unused, 409: Text];
+    GET "/v1/lictor/usage/missing" => usage::missing, Needs(Operator, Read),
+        Server "The names that are looked up and do not exist." query "usage.since" => [200: Missing, 409: Text];
+    GET "/v1/lictor/usage/map" => usage::map, Needs(Operator, Read),
+        Server "Who looks up whom." query "map.service limit" => [200: UsageMap, 409: Text];
+    GET "/v1/lictor/usage/top" => usage::top, Needs(Operator, Read),
+        Server "The hosts, tokens and key prefixes that cost the servers most." query "limit" => [200: Top, 409: Text];
     POST "/v1/lictor/usage/report" => usage::report, Open,
-        Write "Takes an agent's counters. Only agents call it, with a token that may write their node." body(Value)
+        Server "Takes an agent's counters. Only agents call it, with a token that may write their node." body(Value)
         => [200: Receipt, 403, 409: Text];
+
+    // Transactions and sessions
     PUT "/v1/txn" => txn::transact, CheckedByHandler,
-        Write "Executes several operations atomically. Transactions that only read support the consistency modes."
+        Server "Executes several operations atomically. Transactions that only read support the consistency modes."
         right "that of each operation" query "stale consistent cached max_stale"
         body(Vec<objects::TransactionOperation>)
         => [200: TransactionRow, 200: ReadTransactionRow, 409: TransactionRow, 409: ReadTransactionRow];
     PUT "/v1/session/create" => session::create, Written,
-        Write "Creates a session, which can hold locks."
+        Server "Creates a session, which can hold locks."
         right "session:write" body(objects::SessionDefinition, optional) => [200: Created];
     PUT "/v1/session/destroy/" "{session}" => session::destroy, Written,
-        Write "Ends a session." right "session:write" => [200: True];
+        Server "Ends a session." right "session:write" => [200: True];
     PUT "/v1/session/renew/" "{session}" => session::renew, CheckedByHandler,
-        Write "Renews the TTL of a session." right "session:write" => [200: Vec<SessionRow>, 404];
+        Server "Renews the TTL of a session." right "session:write" => [200: Vec<SessionRow>, 404];
     GET "/v1/session/info/" "{session}" => session::info, Filtered,
-        Read "A list with the session, or an empty list if it does not exist."
+        View "A list with the session, or an empty list if it does not exist."
         right "session:read" => [200: Vec<SessionRow>];
     GET "/v1/session/node/" "{node}" => session::node, Filtered,
-        Read "The sessions of a node." right "session:read" => [200: Vec<SessionRow>];
+        View "The sessions of a node." right "session:read" => [200: Vec<SessionRow>];
     GET "/v1/session/list" => session::all, Filtered,
-        Read "All sessions." right "session:read" => [200: Vec<SessionRow>];
+        View "All sessions." right "session:read" => [200: Vec<SessionRow>];
+
+    // Prepared queries
     GET "/v1/query" => prepared::all, Filtered,
-        Read "All prepared queries." right "query:read" => [200: Vec<QueryRow>];
+        View "All prepared queries." right "query:read" => [200: Vec<QueryRow>];
     POST "/v1/query" => prepared::create, Written,
-        Write "Creates a prepared query." right "query:write" body(objects::QueryDefinition) => [200: Created];
+        Server "Creates a prepared query." right "query:write" body(objects::QueryDefinition) => [200: Created];
     GET "/v1/query/" "{query}" => prepared::get, CheckedByHandler,
-        Read "A list with the prepared query." right "query:read" => [200: Vec<QueryRow>, 404],
-        "{query-name}/execute" Read "The result of a prepared query: instances of a service."
+        View "A list with the prepared query." right "query:read" => [200: Vec<QueryRow>, 404],
+        "{query-name}/execute" View "The result of a prepared query: instances of a service."
         right "node:read service:read" query "near limit passing connect" => [200: ExecutionRow, 404],
-        "{query-name}/explain" Read "The prepared query that matches a name, with its template filled in."
+        "{query-name}/explain" View "The prepared query that matches a name, with its template filled in."
         right "query:read" => [200: ExplanationRow, 404];
     PUT "/v1/query/" "{query}" => prepared::update, Written,
-        Write "Changes a prepared query." right "query:write" body(objects::QueryDefinition) => [200];
+        Server "Changes a prepared query." right "query:write" body(objects::QueryDefinition) => [200];
     DELETE "/v1/query/" "{query}" => prepared::delete, Written,
-        Write "Removes a prepared query." right "query:write" => [200];
-    PUT "/v1/event/fire/" "{event}" => event::fire, Parameter(Event, Writes),
+        Server "Removes a prepared query." right "query:write" => [200];
+
+    // User events and network coordinates
+    PUT "/v1/event/fire/" "{event}" => event::fire, Parameter(Event, Write),
         Local "Sends a user event to the nodes, with the body as its payload."
         query "dc event.node event.service event.tag" body(Octets, optional) => [200: EventRow, 500];
     GET "/v1/event/list" => event::list, Filtered,
         Local "The last user events that this agent has received."
         right "event:read" query "event.name index wait" => [200: Vec<EventRow>];
     GET "/v1/coordinate/datacenters" => coordinate::datacenters, Open,
-        Write "The servers of each datacenter with their network coordinates." => [200: Vec<DatacenterRow>];
+        Server "The servers of each datacenter with their network coordinates." => [200: Vec<DatacenterRow>];
     GET "/v1/coordinate/nodes" => coordinate::nodes, Filtered,
-        Read "All nodes with their network coordinates." right "node:read" => [200: Vec<NodeCoordinateRow>];
+        View "All nodes with their network coordinates." right "node:read" => [200: Vec<NodeCoordinateRow>];
     GET "/v1/coordinate/node/" "{node}" => coordinate::node, Filtered,
-        Read "A node with its network coordinate." right "node:read" => [200: Vec<NodeCoordinateRow>, 404: Empty];
+        View "A node with its network coordinate." right "node:read" => [200: Vec<NodeCoordinateRow>, 404: Empty];
     PUT "/v1/coordinate/update" => coordinate::update, Written,
-        Write "Sets the network coordinate of a node." right "node:write" body(objects::CoordinateUpdate) => [200];
-    GET "/v1/snapshot" => snapshot::save, Needs(Acl, Writes),
-        Write "The whole registry as a file." query "stale format" => [200: Gzip];
-    PUT "/v1/snapshot" => snapshot::restore, Needs(Acl, Writes),
-        Write "Replaces the whole registry with that of a snapshot." body(Gzip) => [200];
-    GET "/v1/operator/raft/configuration" => operator::raft_configuration, Needs(Operator, Reads),
-        Write "The servers of the Raft cluster." query "stale" => [200: RaftConfigurationRow];
-    POST "/v1/operator/raft/transfer-leader" => operator::transfer_leader, Needs(Operator, Writes),
-        Write "Transfers the leadership to another server." query "raft.id" => [200: objects::Success];
-    DELETE "/v1/operator/raft/peer" => operator::remove_peer, Needs(Operator, Writes),
-        Write "Removes a permanently lost server from the Raft cluster." query "raft.id raft.address" => [200];
-    POST "/v1/operator/rotate-secret" => operator::rotate_secret, Needs(Acl, Writes),
-        Write "Replaces the secret that the servers share, and the CA that issues the certificates of sidecars."
+        Server "Sets the network coordinate of a node." right "node:write" body(objects::CoordinateUpdate) => [200];
+
+    // Operators
+    GET "/v1/snapshot" => snapshot::save, Needs(Acl, Write),
+        Server "The whole registry as a file." query "stale format" => [200: Gzip];
+    PUT "/v1/snapshot" => snapshot::restore, Needs(Acl, Write),
+        Server "Replaces the whole registry with that of a snapshot." body(Gzip) => [200];
+    GET "/v1/operator/raft/configuration" => operator::raft_configuration, Needs(Operator, Read),
+        Server "The servers of the Raft cluster." query "stale" => [200: RaftConfigurationRow];
+    POST "/v1/operator/raft/transfer-leader" => operator::transfer_leader, Needs(Operator, Write),
+        Server "Transfers the leadership to another server." query "raft.id" => [200: objects::Success];
+    DELETE "/v1/operator/raft/peer" => operator::remove_peer, Needs(Operator, Write),
+        Server "Removes a permanently lost server from the Raft cluster." query "raft.id raft.address" => [200];
+    POST "/v1/operator/rotate-secret" => operator::rotate_secret, Needs(Acl, Write),
+        Server "Replaces the secret that the servers share, and the CA that issues the certificates of sidecars."
         => [200: bool];
-    GET "/v1/operator/autopilot/configuration" => operator::autopilot_configuration, Needs(Operator, Reads),
-        Write "The autopilot configuration, which controls how the set of servers is managed." => [200: AutopilotRow];
-    PUT "/v1/operator/autopilot/configuration" => operator::set_autopilot_configuration, Needs(Operator, Writes),
-        Write "Changes the autopilot configuration. Returns false if the condition (`cas`) is not met."
+    GET "/v1/operator/autopilot/configuration" => operator::autopilot_configuration, Needs(Operator, Read),
+        Server "The autopilot configuration, which controls how the set of servers is managed." => [200: AutopilotRow];
+    PUT "/v1/operator/autopilot/configuration" => operator::set_autopilot_configuration, Needs(Operator, Write),
+        Server "Changes the autopilot configuration. Returns false if the condition (`cas`) is not met."
         query "cas" body(objects::AutopilotDefinition) => [200: bool];
-    GET "/v1/operator/autopilot/health" => operator::autopilot_health, Needs(Operator, Reads),
-        Write "The health of the servers, with status 429 while a server is unhealthy."
+    GET "/v1/operator/autopilot/health" => operator::autopilot_health, Needs(Operator, Read),
+        Server "The health of the servers, with status 429 while a server is unhealthy."
         => [200: HealthRow, 429: HealthRow];
-    GET "/v1/operator/autopilot/state" => operator::autopilot_state, Needs(Operator, Reads),
-        Write "The health of the servers, and the role of each server." => [200: StateRow];
-    GET "/v1/operator/usage" => operator::usage, Needs(Operator, Reads),
-        Read "The number of registered nodes, services and instances." => [200: UsageRow];
-    GET "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Reads),
-        Write "The gossip encryption keys, and the number of members that have each key."
+    GET "/v1/operator/autopilot/state" => operator::autopilot_state, Needs(Operator, Read),
+        Server "The health of the servers, and the role of each server." => [200: StateRow];
+    GET "/v1/operator/usage" => operator::usage, Needs(Operator, Read),
+        View "The number of registered nodes, services and instances." => [200: UsageRow];
+    GET "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Read),
+        Server "The gossip encryption keys, and the number of members that have each key."
         query "local-only relay-factor" => [200: Vec<keyring::KeyringRow>];
-    POST "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Writes),
-        Write "Installs a gossip encryption key on all members." query "relay-factor" body(objects::GossipKey) => [200];
-    PUT "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Writes),
-        Write "Makes all members encrypt with an installed key." query "relay-factor" body(objects::GossipKey) => [200];
-    DELETE "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Writes),
-        Write "Removes a gossip encryption key from all members." query "relay-factor" body(objects::GossipKey) => [200];
+    POST "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Write),
+        Server "Installs a gossip encryption key on all members." query "relay-factor" body(objects::GossipKey)
+        => [200];
+    PUT "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Write),
+        Server "Makes all members encrypt with an installed key." query "relay-factor" body(objects::GossipKey)
+        => [200];
+    DELETE "/v1/operator/keyring" => keyring::keyring, Needs(Keyring, Write),
+        Server "Removes a gossip encryption key from all members." query "relay-factor" body(objects::GossipKey)
+        => [200];
+
+    // Tokens, policies and roles
     PUT "/v1/acl/bootstrap" => acl::bootstrap, Open,
-        Write "Creates the first token, which has full access. This works only once."
+        Server "Creates the first token, which has full access. This works only once."
         body(objects::Bootstrap, optional) => [200: FirstTokenRow, 401];
     GET "/v1/acl/replication" => acl::replication, READS_ACL,
-        Write "The status of replicating policies, roles and tokens from the primary datacenter."
+        Server "The status of replicating policies, roles and tokens from the primary datacenter."
         => [200: ReplicationRow, 401];
     GET "/v1/acl/tokens" => acl::tokens, READS_ACL,
-        Read "All tokens. Only callers that may write tokens get the secrets."
+        View "All tokens. Only callers that may write tokens get the secrets."
         query "policy role authmethod servicename" => [200: Vec<TokenRow>, 401];
-    PUT "/v1/acl/token" => acl::create_token, Needs(Acl, Writes),
-        Write "Creates a token." body(objects::TokenDefinition) => [200: TokenRow, 401];
+    PUT "/v1/acl/token" => acl::create_token, Needs(Acl, Write),
+        Server "Creates a token." body(objects::TokenDefinition) => [200: TokenRow, 401];
     GET "/v1/acl/token/self" => acl::own_token, CheckedByHandler,
-        Read "The token of the request." right "any token" query "expanded"
+        View "The token of the request." right "any token" query "expanded"
         => [200: TokenRow, 200: ExpandedTokenRow, 401];
     GET "/v1/acl/token/" "{accessor}" => acl::token, READS_ACL,
-        Read "A token. Only callers that may write tokens get its secret."
+        View "A token. Only callers that may write tokens get its secret."
         query "expanded" => [200: TokenRow, 200: ExpandedTokenRow, 401];
-    PUT "/v1/acl/token/" "{accessor}" => acl::change_token, Needs(Acl, Writes),
-        Write "Changes a token." body(objects::TokenDefinition) => [200: TokenRow, 401],
-        "{accessor}/clone" Write "Creates a token with the same permissions."
+    PUT "/v1/acl/token/" "{accessor}" => acl::change_token, Needs(Acl, Write),
+        Server "Changes a token." body(objects::TokenDefinition) => [200: TokenRow, 401],
+        "{accessor}/clone" Server "Creates a token with the same permissions."
         body(objects::TokenDefinition, optional) => [200: TokenRow, 401];
-    DELETE "/v1/acl/token/" "{accessor}" => acl::delete_token, Needs(Acl, Writes),
-        Write "Removes a token." => [200: True, 401, 404];
+    DELETE "/v1/acl/token/" "{accessor}" => acl::delete_token, Needs(Acl, Write),
+        Server "Removes a token." => [200: True, 401, 404];
     GET "/v1/acl/policies" => acl::policies, READS_ACL,
-        Read "All policies, without their rules." => [200: Vec<PolicyListRow>, 401];
-    PUT "/v1/acl/policy" => acl::create_policy, Needs(Acl, Writes),
-        Write "Creates a policy." body(objects::PolicyDefinition) => [200: PolicyRow, 401];
+        View "All policies, without their rules." => [200: Vec<PolicyListRow>, 401];
+    PUT "/v1/acl/policy" => acl::create_policy, Needs(Acl, Write),
+        Server "Creates a policy." body(objects::PolicyDefinition) => [200: PolicyRow, 401];
     GET "/v1/acl/policy/name/" "{policy-name}" => acl::policy_named, READS_ACL,
-        Read "The policy with a name." => [200: PolicyRow, 401, 404];
+        View "The policy with a name." => [200: PolicyRow, 401, 404];
     GET "/v1/acl/policy/" "{policy-id}" => acl::policy, READS_ACL,
-        Read "A policy." => [200: PolicyRow, 401, 404];
-    PUT "/v1/acl/policy/" "{policy-id}" => acl::change_policy, Needs(Acl, Writes),
-        Write "Changes a policy." body(objects::PolicyDefinition) => [200: PolicyRow, 401];
-    DELETE "/v1/acl/policy/" "{policy-id}" => acl::delete_policy, Needs(Acl, Writes),
-        Write "Removes a policy." => [200: True, 401, 404];
+        View "A policy." => [200: PolicyRow, 401, 404];
+    PUT "/v1/acl/policy/" "{policy-id}" => acl::change_policy, Needs(Acl, Write),
+        Server "Changes a policy." body(objects::PolicyDefinition) => [200: PolicyRow, 401];
+    DELETE "/v1/acl/policy/" "{policy-id}" => acl::delete_policy, Needs(Acl, Write),
+        Server "Removes a policy." => [200: True, 401, 404];
     GET "/v1/acl/templated-policies" => acl::templates, READS_ACL,
-        Write "The built-in policy templates, by name." => [200: Map<TemplateRow>, 401];
+        Server "The built-in policy templates, by name." => [200: Map<TemplateRow>, 401];
     GET "/v1/acl/templated-policy/name/" "{template}" => acl::template, READS_ACL,
-        Write "A policy template." => [200: TemplateRow, 401];
+        Server "A policy template." => [200: TemplateRow, 401];
     POST "/v1/acl/templated-policy/preview/" "{template}" => acl::preview, READS_ACL,
-        Write "The policy that a template stands for with these variables."
+        Server "The policy that a template stands for with these variables."
         body(objects::TemplateValues, optional) => [200: PolicyRow, 401];
     GET "/v1/acl/roles" => acl::roles, READS_ACL,
-        Read "All roles." query "policy" => [200: Vec<RoleRow>, 401];
-    PUT "/v1/acl/role" => acl::create_role, Needs(Acl, Writes),
-        Write "Creates a role." body(objects::RoleDefinition) => [200: RoleRow, 401];
+        View "All roles." query "policy" => [200: Vec<RoleRow>, 401];
+    PUT "/v1/acl/role" => acl::create_role, Needs(Acl, Write),
+        Server "Creates a role." body(objects::RoleDefinition) => [200: RoleRow, 401];
     GET "/v1/acl/role/name/" "{role-name}" => acl::role_named, READS_ACL,
-        Read "The role with a name." => [200: RoleRow, 401, 404];
+        View "The role with a name." => [200: RoleRow, 401, 404];
     GET "/v1/acl/role/" "{role-id}" => acl::role, READS_ACL,
-        Read "A role." => [200: RoleRow, 401, 404];
-    PUT "/v1/acl/role/" "{role-id}" => acl::change_role, Needs(Acl, Writes),
-        Write "Changes a role." body(objects::RoleDefinition) => [200: RoleRow, 401];
-    DELETE "/v1/acl/role/" "{role-id}" => acl::delete_role, Needs(Acl, Writes),
-        Write "Removes a role." => [200: True, 401, 404];
+        View "A role." => [200: RoleRow, 401, 404];
+    PUT "/v1/acl/role/" "{role-id}" => acl::change_role, Needs(Acl, Write),
+        Server "Changes a role." body(objects::RoleDefinition) => [200: RoleRow, 401];
+    DELETE "/v1/acl/role/" "{role-id}" => acl::delete_role, Needs(Acl, Write),
+        Server "Removes a role." => [200: True, 401, 404];
+
+    // Logins
     GET "/v1/acl/auth-methods" => login::methods, READS_ACL,
-        Read "All auth methods, without their configuration." => [200: Vec<AuthMethodListRow>, 401];
-    PUT "/v1/acl/auth-method" => login::put_method, Needs(Acl, Writes),
-        Write "Creates or changes an auth method." body(objects::AuthMethodDefinition) => [200: AuthMethodRow, 401];
+        View "All auth methods, without their configuration." => [200: Vec<AuthMethodListRow>, 401];
+    PUT "/v1/acl/auth-method" => login::put_method, Needs(Acl, Write),
+        Server "Creates or changes an auth method." body(objects::AuthMethodDefinition) => [200: AuthMethodRow, 401];
     GET "/v1/acl/auth-method/" "{method}" => login::method, READS_ACL,
-        Read "An auth method." => [200: AuthMethodRow, 401, 404];
-    PUT "/v1/acl/auth-method/" "{method}" => login::put_method, Needs(Acl, Writes),
-        Write "Creates or changes an auth method." body(objects::AuthMethodDefinition) => [200: AuthMethodRow, 401];
-    DELETE "/v1/acl/auth-method/" "{method}" => login::delete_method, Needs(Acl, Writes),
-        Write "Removes an auth method and the tokens that it created." => [200: True, 401, 404];
+        View "An auth method." => [200: AuthMethodRow, 401, 404];
+    PUT "/v1/acl/auth-method/" "{method}" => login::put_method, Needs(Acl, Write),
+        Server "Creates or changes an auth method." body(objects::AuthMethodDefinition) => [200: AuthMethodRow, 401];
+    DELETE "/v1/acl/auth-method/" "{method}" => login::delete_method, Needs(Acl, Write),
+        Server "Removes an auth method and the tokens that it created." => [200: True, 401, 404];
     GET "/v1/acl/binding-rules" => login::rules, READS_ACL,
-        Read "All binding rules." query "authmethod" => [200: Vec<BindingRuleRow>, 401];
-    PUT "/v1/acl/binding-rule" => login::create_rule, Needs(Acl, Writes),
-        Write "Creates a binding rule." body(objects::BindingRuleDefinition) => [200: BindingRuleRow, 401];
+        View "All binding rules." query "authmethod" => [200: Vec<BindingRuleRow>, 401];
+    PUT "/v1/acl/binding-rule" => login::create_rule, Needs(Acl, Write),
+        Server "Creates a binding rule." body(objects::BindingRuleDefinition) => [200: BindingRuleRow, 401];
     GET "/v1/acl/binding-rule/" "{rule}" => login::rule, READS_ACL,
-        Read "A binding rule." => [200: BindingRuleRow, 401, 404];
-    PUT "/v1/acl/binding-rule/" "{rule}" => login::change_rule, Needs(Acl, Writes),
-        Write "Changes a binding rule." body(objects::BindingRuleDefinition) => [200: BindingRuleRow, 401];
-    DELETE "/v1/acl/binding-rule/" "{rule}" => login::delete_rule, Needs(Acl, Writes),
-        Write "Removes a binding rule." => [200: True, 401, 404];
+        View "A binding rule." => [200: BindingRuleRow, 401, 404];
+    PUT "/v1/acl/binding-rule/" "{rule}" => login::change_rule, Needs(Acl, Write),
+        Server "Changes a binding rule." body(objects::BindingRuleDefinition) => [200: BindingRuleRow, 401];
+    DELETE "/v1/acl/binding-rule/" "{rule}" => login::delete_rule, Needs(Acl, Write),
+        Server "Removes a binding rule." => [200: True, 401, 404];
     POST "/v1/acl/login" => login::login, Open,
-        Write "Creates a token for a user that an auth method has authenticated." body(objects::Login)
+        Server "Creates a token for a user that an auth method has authenticated." body(objects::Login)
         => [200: TokenRow, 401];
     POST "/v1/acl/logout" => login::logout, CheckedByHandler,
-        Write "Deletes the token of the request, which must come from a login." right "any token" => [200: True, 401];
+        Server "Deletes the token of the request, which must come from a login." right "any token" => [200: True, 401];
+
+    // The legacy ACL system
     PUT "/v1/acl/create" => acl::removed, Open,
         Plain "Removed: create a policy and a token instead." => [401, 404, 410];
     PUT "/v1/acl/update" => acl::removed, Open,
@@ -533,14 +595,20 @@ endpoints! {
         Plain "Removed: write rules in the current syntax." => [401, 404, 410];
     GET "/v1/acl/rules/translate/" "{legacy-id}" => acl::removed, Open,
         Plain "Removed: write rules in the current syntax." => [401, 404, 410];
+
+    // The caller's permissions
     POST "/v1/internal/acl/authorize" => acl::authorize, CheckedByHandler,
         Local "Whether the token of the request has each of these permissions."
         right "any token" body(Vec<objects::Authorization>) => [200: Vec<AuthorizationRow>, 401];
-    GET "/debug/pprof/profile" => profile::profile, Needs(Operator, Reads),
+
+    // Profiles
+    GET "/debug/pprof/profile" => profile::profile, Needs(Operator, Read),
         Plain "Records a CPU profile of this process for some seconds. Returns it in the pprof format."
         query "seconds" => [200: Octets, 500, 501, 503];
     GET "/debug/pprof/" "{go-profile}" => profile::other, Open,
         Plain "Not supported: profiles of the Go runtime, such as `heap`, `goroutine` and `trace`." => [501];
+
+    // The service mesh, which Lictor does not have
     GET "/v1/agent/connect/" "{mesh}" => mesh::off, Open,
         Local "Not supported: certificates for the service mesh." => [500];
     POST "/v1/agent/connect/" "{mesh}" => mesh::off, Open,
@@ -558,28 +626,31 @@ endpoints! {
     POST "/v1/discovery-chain/" "{service}" => mesh::off, Open,
         Local "Not supported: the discovery chain of a service in the service mesh." => [500];
     GET "/v1/health/ingress/" "{service}" => mesh::ingress, Filtered,
-        Read "The ingress gateways of a service. Always empty." right "node:read service:read"
+        View "The ingress gateways of a service. Always empty." right "node:read service:read"
         => [200: Vec<InstanceRow>];
     GET "/v1/catalog/gateway-services/" "{service}" => mesh::gateway_services, Filtered,
-        Read "The services of a gateway. Always null." right "service:read" => [200: Option<Vec<Value>>];
+        View "The services of a gateway. Always null." right "service:read" => [200: Option<Vec<Value>>];
     GET "/v1/internal/ui/gateway-services-nodes/" "{service}" => mesh::gateway_nodes, Filtered,
-        Read "The services of a gateway, for a web page. Always empty." right "service:read" => [200: Vec<Value>];
+        View "The services of a gateway, for a web page. Always empty." right "service:read" => [200: Vec<Value>];
     GET "/v1/peerings" => mesh::peerings, Filtered,
-        Read "The peerings with other clusters. Always empty." right "service:read" => [200: Vec<Value>];
+        View "The peerings with other clusters. Always empty." right "service:read" => [200: Vec<Value>];
     GET "/v1/exported-services" => mesh::peerings, Filtered,
-        Read "The services that are exported to peers. Always empty." right "service:read" => [200: Vec<Value>];
+        View "The services that are exported to peers. Always empty." right "service:read" => [200: Vec<Value>];
     PUT "/v1/config" => mesh::put_config_entry, Open,
         Local "Not supported: config entries of the service mesh." => [500];
     GET "/v1/config/" "{config-entry}" => mesh::config_entries, Filtered,
-        Read "The config entries of the service mesh. There are never any." right "service:read"
+        View "The config entries of the service mesh. There are never any." right "service:read"
         => [200: Vec<Value>, 404];
     DELETE "/v1/config/" "{config-entry}" => mesh::delete_config_entry, Open,
         Local "Has no effect, because there are no config entries." => [200: Object, 500];
+
+    // Status
     GET "/v1/status/cluster" => status::cluster, Member,
-        Write "The ID of the cluster and the epochs of its log, which show whether the registry continues an earlier state."
+        Server "The ID of the cluster and the epochs of its log, which show whether the registry \
+            continues an earlier state."
         query "stale consistent" => [200: objects::ClusterHistory];
     GET "/v1/status/leader" => status::leader, Open,
-        Write "The address of the leader, or an empty string if no leader is known." => [200: String];
+        Server "The address of the leader, or an empty string if no leader is known." => [200: String];
     GET "/v1/status/peers" => status::peers, Open,
-        Write "The addresses of the servers." => [200: Vec<String>];
+        Server "The addresses of the servers." => [200: Vec<String>];
 }

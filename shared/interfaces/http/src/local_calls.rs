@@ -63,13 +63,13 @@ impl HttpInterface {
             let found = self.router.find(&method, path)?;
             let query = Query::parse(query);
             let token = token.or(&query.filled("token").map(Credential::new).unwrap_or_default());
-            let pieces = route::takes_pieces(found.place).then(|| ByteStream::new(stream::iter([Ok(body.clone())])));
+            let pieces = route::takes_pieces(found.endpoint).then(|| ByteStream::new(stream::iter([Ok(body.clone())])));
             let request = Request {
                 origin,
                 method,
                 target: target.as_str().into(),
                 query,
-                endpoint: found.place,
+                endpoint: found.endpoint,
                 parameter: found.parameter,
                 body,
                 peer: None,

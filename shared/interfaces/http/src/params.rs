@@ -160,8 +160,8 @@ mod tests {
 
     use super::*;
 
-    fn options(text: &str) -> Result<Options, String> {
-        Options::parse(&Query::parse(text)).map_err(|failure| failure.to_string())
+    fn options(text: &str) -> Result<Options, Failure> {
+        Options::parse(&Query::parse(text))
     }
 
     #[test]
@@ -179,7 +179,7 @@ mod tests {
             assert_eq!(options(text).unwrap().mode, mode, "{text}");
         }
         for text in ["stale&consistent", "consistent&cached", "consistent&max_stale=1s"] {
-            assert!(options(text).unwrap_err().contains("conflicting semantics"), "{text}");
+            assert!(options(text).unwrap_err().to_string().contains("conflicting semantics"), "{text}");
         }
     }
 
@@ -202,7 +202,7 @@ mod tests {
             ("max_stale=soon", "Invalid max_stale value: \"soon\""),
             ("peer=east", "Unknown peer \"east\": peering is not supported; omit ?peer"),
         ] {
-            assert_eq!(options(text).unwrap_err(), sentence);
+            assert_eq!(options(text).unwrap_err().to_string(), sentence);
         }
     }
 

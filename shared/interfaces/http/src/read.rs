@@ -43,7 +43,6 @@ use super::{
     Context, Failure,
     admission::Guard,
     answer::{Answer, encode, encode_list},
-    context::datacenter_asked,
     counting::{self, Counted},
     endpoints::ENDPOINTS,
     params::Options,
@@ -104,8 +103,8 @@ impl Read {
         }
     }
 
-    /// The same, and about this too.
-    pub fn and(mut self, topic: Topic) -> Self {
+    /// Adds a topic that wakes blocking reads.
+    pub fn with_topic(mut self, topic: Topic) -> Self {
         self.topics.push(topic);
         self
     }
@@ -156,9 +155,12 @@ impl Rows {
             Some((text, schema)) => Some(Filter::parse(text, schema)?),
             None => None,
         };
-        let caller = request.caller.clone();
-        let has_hidden = AtomicBool::new(false);
-        Ok(Self { filter, pretty: query.has("pretty"), caller, has_hidden })
+        Ok(Self {
+            filter,
+            pretty: query.has("pretty"),
+            caller: request.caller.clone(),
+            has_hidden: AtomicBool::new(false),
+        })
     }
 
     /// The caller's permissions.
@@ -238,6 +240,7 @@ pub(super) async fn read_keys(
     answer_or_fail(context, request, question, Encode::Keys(&encode)).await
 }
 
+/// Answers in this datacenter or forwards to another one. Adds the headers that Consul sends with a failure.
 async fn answer_or_fail(
     context: &Context,
     request: &Request,
@@ -245,7 +248,7 @@ async fn answer_or_fail(
     encode: Encode<'_>,
 ) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
-    let answered = match answer(context, request, &question, &options, encode).await {
+    let answered = match answer_locally(context, request, &question, &options, encode).await {
         Err(Failure::OtherDatacenter(name)) => pass_on(context, request, &name).await,
         answered => answered,
     };
@@ -260,14 +263,15 @@ pub(super) fn with_headers(context: &Context, answer: Answer) -> Answer {
     with_contact(answer.with_header(INDEX, 1), context.backend.contact())
 }
 
-async fn answer(
+/// Executes the steps that the module documentation lists.
+async fn answer_locally(
     context: &Context,
     request: &Request,
     question: &Read,
     options: &Options,
     encode: Encode<'_>,
 ) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let mut rows = Rows::wanted(request, question.schema)?;
     loop {
         if let Some(answer) = partial_view::answer(context, request, question, options).await? {
@@ -310,10 +314,12 @@ async fn answer_from_view(
     let reader = &context.reader;
     let is_large = reader.read_keys(|state| question.is_large_scan(state, rows));
     let respond = |state: &State, encode: &dyn Fn() -> Answer| {
-        let answer =
-            (Source::of(state, &question.topics, None) == Source::View).then(|| rows.mark_filtered(encode()))?;
-        Some(answer.with_header(INDEX, question.index(state).0.max(1)))
+        if Source::of(state, &question.topics, None) != Source::View {
+            return None;
+        }
+        Some(rows.mark_filtered(encode()).with_header(INDEX, question.index(state).0.max(1)))
     };
+
     let encode = match encode {
         Encode::Snapshot(encode) => encode,
         Encode::Keys(encode) => {
@@ -324,36 +330,33 @@ async fn answer_from_view(
 
     // A caller that can see no row gets the response of an empty catalog.
     let is_hidden =
-        is_large && ENDPOINTS[request.endpoint].2 == Guard::Filtered && question.is_hidden_from(rows.rights());
+        is_large && ENDPOINTS[request.endpoint].guard == Guard::Filtered && question.is_hidden_from(rows.rights());
     let is_large_scan = is_large && !is_hidden;
     let encode_visible = |state: &State| match rows.sees(!is_hidden) {
         true => encode(state, rows),
         false => encode(&State::default(), rows),
     };
-    let encode = |state: &State| respond(state, &|| encode_visible(state));
+    let respond_from = |state: &State| respond(state, &|| encode_visible(state));
 
     let Some(dependencies) = &question.dependencies else {
-        return scans::run_if(is_large_scan, request.claimant, || reader.read_keys(|state| encode(state))).await;
+        return scans::run_if(is_large_scan, request.claimant, || reader.read_keys(|state| respond_from(state))).await;
     };
     let made_of = question.topics.iter().chain(dependencies).cloned();
     let key = question_key(request, &rows.caller);
     let (answer, slot) = match is_large_scan {
         true => {
-            Box::pin(request.answers.answer_scan(&key, request.claimant, reader, made_of.collect(), &encode)).await?
+            Box::pin(request.answers.answer_scan(&key, request.claimant, reader, made_of.collect(), &respond_from))
+                .await?
         }
-        false => request.answers.answer(&key, reader, made_of, encode)?,
+        false => request.answers.answer(&key, reader, made_of, respond_from)?,
     };
-    let is_stale = options.mode.allows_stale();
-    Some(match slot {
-        Some(slot) if is_stale && options.index == Index(0) && !request.query.has(copy_terms::PARAMETER) => answer
-            .with_repeat(CacheRef {
-                slot,
-                mode: options.mode,
-                caller: rows.caller.clone(),
-                counted: Counted::of(context, request),
-            }),
-        _ => answer,
-    })
+
+    // The listener may repeat the response only if the request needs neither the leader nor a wait.
+    let is_repeatable =
+        options.mode.allows_stale() && options.index == Index(0) && !request.query.has(copy_terms::PARAMETER);
+    let Some(slot) = slot.filter(|_| is_repeatable) else { return Some(answer) };
+    let counted = Counted::of(context, request);
+    Some(answer.with_repeat(CacheRef { slot, mode: options.mode, caller: rows.caller.clone(), counted }))
 }
 
 /// Repeats the response to an identical request without waiting. Returns `None` if the request must be executed again.

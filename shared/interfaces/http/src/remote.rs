@@ -120,7 +120,7 @@ const COMMANDS: [&str; 4] = ["/v1/kv/", "/v1/catalog/", "/v1/session/", "/v1/txn
 
 /// Lets a server of this datacenter execute the request. Fails if the request is for another datacenter.
 pub(super) async fn fetch(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     ask(context, request, Fetch::default()).await
 }
 
@@ -131,7 +131,7 @@ pub(super) async fn fetch_target(context: &Context, request: &Request, target: S
 
 /// Lets the leader execute the request, at most once.
 pub(super) async fn fetch_once(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     ask(context, request, Fetch { once: true, ..Fetch::default() }).await
 }
 
@@ -171,6 +171,7 @@ pub(super) fn pass_on<'a>(
     Box::pin(ask_datacenter(context, request, datacenter))
 }
 
+/// Asks another datacenter. This node's copy of a service answers instead if the mode allows it, or after a failure.
 async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) -> Result<Answer, Failure> {
     if !may_cross_datacenters(&request.target) {
         let problem = format!("This request is not forwarded to other datacenters: use an agent in {datacenter:?}");
@@ -188,13 +189,12 @@ async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) 
     }
     let answered = cross(context, request, datacenter).await;
     let is_lost = answered.as_ref().map_or(true, |answer| answer.status().is_server_error());
-    match copy.filter(|_| is_lost && options.mode != Mode::Consistent) {
-        Some(copy) => match remote_copies::answer(copy, request, &options, true).await? {
-            Some(answer) => Ok(answer),
-            None => answered,
-        },
-        None => answered,
+    if let Some(copy) = copy.filter(|_| is_lost && options.mode != Mode::Consistent)
+        && let Some(answer) = remote_copies::answer(copy, request, &options, true).await?
+    {
+        return Ok(answer);
     }
+    answered
 }
 
 async fn cross(context: &Context, request: &Request, datacenter: &str) -> Result<Answer, Failure> {
@@ -205,19 +205,11 @@ async fn cross(context: &Context, request: &Request, datacenter: &str) -> Result
     if translates { answer.map_body(translate).await } else { Ok(answer) }
 }
 
+/// Sends the request to a server. `fetch` has the options for routing, and the rest is filled in from `request`.
 async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
     let wait = if options.index.0 > 0 { with_jitter(options.wait) } else { Duration::ZERO };
-    let finishes_upgrade = request.method == Method::POST && request.target.starts_with(UPGRADE);
-    let limit = if request.target.starts_with(SNAPSHOT) || finishes_upgrade {
-        SNAPSHOT_LIMIT
-    } else if request.target.starts_with(HISTORY)
-        || (request.target.starts_with("/v1/kv/") && fetch.datacenter.is_empty())
-    {
-        KEYS_LIMIT
-    } else {
-        ANSWER_LIMIT
-    };
+    let limit = response_timeout(request, &fetch.datacenter);
     let mut lease = context.memory.call(request, !wait.is_zero())?;
     let body = whole_body(request, &mut lease).await?;
     let target = if fetch.path_and_query.is_empty() { request.target.to_string() } else { fetch.path_and_query };
@@ -243,6 +235,18 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
         () = request.stopping.cancelled(), if !wait.is_zero() => return Err(stopped()),
     };
     Ok(Answer::from(fetched))
+}
+
+/// The time that a server has to respond, without the wait of a blocking query. An empty `datacenter` is this one.
+fn response_timeout(request: &Request, datacenter: &str) -> Duration {
+    let finishes_upgrade = request.method == Method::POST && request.target.starts_with(UPGRADE);
+    if request.target.starts_with(SNAPSHOT) || finishes_upgrade {
+        SNAPSHOT_LIMIT
+    } else if request.target.starts_with(HISTORY) || (request.target.starts_with("/v1/kv/") && datacenter.is_empty()) {
+        KEYS_LIMIT
+    } else {
+        ANSWER_LIMIT
+    }
 }
 
 /// Receives the complete body. If it is streamed, it is added to the lease.
@@ -276,6 +280,7 @@ impl FetchHandler for HttpInterface {
             Err(exhausted) => return Answer::from(Failure::from(exhausted)).into_fetched(),
         };
 
+        // A sidecar's request for another datacenter.
         if context.holds_keys() && !is_ours && may_cross_datacenters(&fetch.path_and_query) {
             if fetch.crossed {
                 return Answer::from(Failure::OtherDatacenter(fetch.datacenter)).into_fetched();
@@ -285,6 +290,8 @@ impl FetchHandler for HttpInterface {
                 Err(error) => Answer::from(Failure::from(error)).into_fetched(),
             };
         }
+
+        // Two calls between nodes that are not in the table of endpoints.
         if is_ours && !fetch.datacenter.is_empty() && fetch.path_and_query == FAILOVER_PATH {
             return failover::answer(context, &fetch.body, &fetch.token)
                 .await
@@ -308,6 +315,8 @@ impl FetchHandler for HttpInterface {
         if !is_snapshot {
             return answer.into_fetched();
         }
+
+        // `into_fetched` needs the length in advance, so the snapshot is read completely.
         let too_long = |_| {
             let problem = "The snapshot is incomplete, or too large to be saved from another datacenter";
             Answer::from(Failure::Rejected(format!("{problem} ({WHOLE_BYTES} bytes): use an agent in that datacenter")))

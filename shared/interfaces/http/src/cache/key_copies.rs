@@ -102,7 +102,7 @@ impl KeyCopies {
         let copies = &context.key_copies;
         let caller = &request.caller;
         let question = question_key(request, caller);
-        let copy = copies.of(&question, request);
+        let copy = copies.get_or_insert(&question, request);
         if let Some(copy) = &copy {
             let slot: Weak<dyn CurrentAnswer> = Arc::<KeyCopy>::downgrade(copy);
             let repeat = CacheRef { slot, mode: options.mode, caller: caller.clone(), counted: Counted::default() };
@@ -127,7 +127,7 @@ impl KeyCopies {
     }
 
     /// The copy for this question, which may be empty. `None` if there are too many.
-    fn of(&self, question: &[u8], request: &Request) -> Option<Arc<KeyCopy>> {
+    fn get_or_insert(&self, question: &[u8], request: &Request) -> Option<Arc<KeyCopy>> {
         let mut copies = self.copies.lock();
         if let Some(copy) = copies.get(question) {
             return Some(copy.clone());
@@ -150,10 +150,13 @@ impl KeyCopies {
             limit: ANSWER_LIMIT,
             ..Fetch::default()
         };
-        let authority = context.authority.clone();
-        let caller = request.caller.clone();
-        let updater =
-            Updater { copy, follower: Follower::new(context.backend.clone(), fetch, PACE), authority, caller };
+        let updater = Updater {
+            copy,
+            follower: Follower::new(context.backend.clone(), fetch, PACE),
+            authority: context.authority.clone(),
+            caller: request.caller.clone(),
+        };
+
         let copies = self.copies.clone();
         let stopping = self.tasks.stopping();
         self.tasks.spawn_short(async move {

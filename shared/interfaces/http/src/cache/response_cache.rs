@@ -240,6 +240,7 @@ type ScanQueue = tokio::sync::Mutex<Option<CachedResponse>>;
 #[derive(Debug)]
 struct CachedResponse {
     answer: Stored,
+    /// The topics that the response depends on, each with its index at the time of encoding.
     made_of: Box<[(Topic, Index)]>,
 }
 
@@ -261,12 +262,12 @@ impl Stored {
 impl CachedResponse {
     /// The response, if it is valid for this state.
     fn current(&self, state: &State) -> Option<Answer> {
-        let same = self.made_of.iter().all(|(topic, index)| state.index_of(topic) == *index);
-        if same {
-            // Mark the topics as used.
-            self.made_of.iter().for_each(|(topic, _)| _ = state.covers(topic));
+        if self.made_of.iter().any(|(topic, index)| state.index_of(topic) != *index) {
+            return None;
         }
-        if same { self.answer.again() } else { None }
+        // Marks the topics as used, so that a partial view keeps their copies.
+        self.made_of.iter().for_each(|(topic, _)| _ = state.covers(topic));
+        self.answer.again()
     }
 
     /// The response, if it is not older than these indexes of its topics.

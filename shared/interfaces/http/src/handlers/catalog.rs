@@ -17,7 +17,6 @@ use lictor_registry::{
 use crate::{
     Context, Failure,
     answer::Answer,
-    context::datacenter_asked,
     json::registration::{self, Addressed},
     params::NodeMeta,
     read::{Read, Rows, read},
@@ -44,13 +43,13 @@ async fn write(
 
 /// The datacenters by distance. A sidecar asks a server and, if none answers, returns only its own datacenter.
 pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     if !context.holds_keys()
         && let Ok(answer) = fetch_from_any(context, request).await
     {
         return Ok(answer);
     }
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&context.reads.known_datacenters())))
+    Ok(request.json_answer(&context.reads.known_datacenters()))
 }
 
 pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -102,7 +101,7 @@ fn required_address(rows: &Rows) -> Option<&str> {
 }
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing service name")?;
+    let name = request.required_parameter("Missing service name")?;
     let wanted = InstanceSelector::parse(request);
     let near = context.near(request);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
@@ -117,11 +116,12 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing service name")?;
+    let name = request.required_parameter("Missing service name")?;
     let wanted = InstanceSelector::parse(request);
     let near = context.near(request);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
-    let question = question.and(Topic::Proxies(Key::new(name))).depends_on_if(!near.is_empty(), Topic::Coordinates);
+    let question =
+        question.with_topic(Topic::Proxies(Key::new(name))).depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {
         let instances = connected(state, rows, name).into_iter().filter(|instance| wanted.matches(instance));
         let instances = near.sort(state, instances, |instance| &instance.node.name);
@@ -160,7 +160,7 @@ async fn of_node(
     request: &Request,
     encode: impl Fn(&State, &Rows, &str) -> bytes::Bytes + Sync,
 ) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing node name")?;
+    let name = request.required_parameter("Missing node name")?;
     let question = Read::about(Topic::Node(Key::new(name)), &schema::NODE_SERVICE);
     read(context, request, question, |state, rows| encode(state, rows, name)).await
 }
@@ -176,11 +176,6 @@ fn visible_services<'a>(state: &'a State, rows: &Rows, node: &str) -> impl Itera
         rows.sees(rows.rights().allow(Resource::Service, Level::Read, &service.name))
             && rows.passes(&ServiceRow::new(service))
     })
-}
-
-/// Returns a required path parameter.
-pub(crate) fn named<'a>(parameter: &'a str, missing: &str) -> Result<&'a str, Failure> {
-    if parameter.is_empty() { Err(Failure::BadRequest(missing.into())) } else { Ok(parameter) }
 }
 
 /// Selects instances of a service that have all of these tags, on nodes with all of this metadata.

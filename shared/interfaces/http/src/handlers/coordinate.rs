@@ -7,17 +7,16 @@ use std::{
 
 use lictor_base::coordinate::Coordinate;
 use lictor_consul_json::coordinate::{DatacenterRow, NodeCoordinateRow, update as read_update};
-use lictor_gossip::MemberStatus;
+use lictor_gossip::{MemberStatus, tags};
 use lictor_registry::{
     command::{Command, Outcome},
     state::Topic,
 };
 
-use super::catalog::named;
 use crate::{
     Context, Failure,
     answer::Answer,
-    read::{Read, Rows, read},
+    read::{Read, read},
     remote::fetch_from_any,
     route::Request,
 };
@@ -30,7 +29,7 @@ pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer
 }
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing node name")?;
+    let name = request.required_parameter("Missing node name")?;
     let found = AtomicBool::new(false);
     // Not cached, because the status is determined after the response was created.
     let question = Read { uses_index: |_| true, ..Read::uncached(vec![Topic::Coordinates]) };
@@ -61,14 +60,13 @@ pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<
         coordinates.iter().map(|(name, coordinate)| (name.as_str(), *coordinate)).collect();
     let mut datacenters: BTreeMap<&str, Vec<NodeCoordinateRow<'_>>> = BTreeMap::new();
     for member in members.iter().filter(|member| member.status == MemberStatus::Alive) {
-        let is_server = member.tags.get("role").is_some_and(|role| role == "consul");
-        let Some(datacenter) = member.tags.get("dc").filter(|_| is_server) else { continue };
+        let Some(datacenter) = tags::datacenter(member).filter(|_| tags::is_server(member)) else { continue };
         let coordinate = coordinates.get(member.name.as_str()).copied().unwrap_or_default();
         let node = member.name.strip_suffix(&format!(".{datacenter}")).unwrap_or(&member.name);
         datacenters.entry(datacenter).or_default().push(NodeCoordinateRow::new(node, coordinate));
     }
     let row = |(datacenter, coordinates)| DatacenterRow { datacenter, area: "wan", coordinates };
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&datacenters.into_iter().map(row).collect::<Vec<_>>())))
+    Ok(request.json_answer(&datacenters.into_iter().map(row).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {

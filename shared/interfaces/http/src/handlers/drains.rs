@@ -14,11 +14,9 @@ use lictor_registry::{
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::catalog::named;
 use crate::{
     Context, Failure,
     answer::Answer,
-    context::datacenter_asked,
     json::history::AuthorRow,
     params::{Options, lifetime, switch},
     read::{self, INDEX, Rows},
@@ -89,7 +87,7 @@ fn is_visible(Selector { service, node, .. }: &Selector, rights: &Rights) -> boo
 
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let mode = Options::parse(&request.query)?.mode;
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
@@ -132,8 +130,8 @@ pub(crate) async fn end(context: &Context, request: &Request) -> Result<Answer, 
 }
 
 fn selector(context: &Context, request: &Request) -> Result<Selector, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    let service = named(&request.parameter, "Missing service name")?.into();
+    context.require_local_datacenter(request)?;
+    let service = request.required_parameter("Missing service name")?.into();
     // An unset variable of a script must not select all instances.
     let text = |name| match request.query.get(name) {
         Some("") => Err(Failure::BadRequest(format!("Empty value for ?{name}: give one, or omit it to select all"))),

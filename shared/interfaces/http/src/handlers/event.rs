@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use lictor_gossip::UserEvent;
 
-use super::catalog::named;
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -18,7 +17,7 @@ use crate::{
 };
 
 pub(crate) async fn fire(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing name")?;
+    let name = request.required_parameter("Missing name")?;
     let filter = |name: &str| request.query.get(name).unwrap_or_default().to_string();
     let event = UserEvent {
         name: name.to_string(),
@@ -29,7 +28,7 @@ pub(crate) async fn fire(context: &Context, request: &Request) -> Result<Answer,
         ..UserEvent::default()
     };
     let fired = context.events.fire(event).map_err(|error| Failure::Rejected(error.to_string()))?;
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&EventRow::new(&fired).fired())))
+    Ok(request.json_answer(&EventRow::new(&fired).fired()))
 }
 
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {

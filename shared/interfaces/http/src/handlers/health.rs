@@ -9,7 +9,7 @@ use lictor_registry::{
     state::{State, Topic},
 };
 
-use super::catalog::{InstanceSelector, connected, named};
+use super::catalog::{InstanceSelector, connected};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -24,7 +24,7 @@ pub(crate) const SINCE: &str = "since";
 const PROTECTED: HeaderName = HeaderName::from_static("x-lictor-protected");
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing node name")?;
+    let name = request.required_parameter("Missing node name")?;
     let since = request.query.has(SINCE);
     let question = Read::about(Topic::Node(Key::new(name)), &schema::HEALTH_CHECK);
     read(context, request, question, |state, rows| {
@@ -34,7 +34,7 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing service name")?;
+    let name = request.required_parameter("Missing service name")?;
     let meta = NodeMeta::parse(&request.query);
     let near = context.near(request);
     let since = request.query.has(SINCE);
@@ -53,7 +53,7 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
 }
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing service name")?;
+    let name = request.required_parameter("Missing service name")?;
     let wanted = InstanceSelector::parse(request);
     let near = context.near(request);
     let passing = switch(&request.query, "passing")?;
@@ -76,12 +76,12 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing service name")?;
+    let name = request.required_parameter("Missing service name")?;
     let wanted = InstanceSelector::parse(request);
     let near = context.near(request);
     let passing = switch(&request.query, "passing")?;
     let since = request.query.has(SINCE);
-    let question = about_instances(name).and(Topic::Proxies(Key::new(name)));
+    let question = about_instances(name).with_topic(Topic::Proxies(Key::new(name)));
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
     read(context, request, question, |state, rows| {
         let worst = if passing { Status::Passing } else { Status::Critical };
@@ -99,7 +99,7 @@ fn about_instances(name: &str) -> Read {
 }
 
 pub(crate) async fn state(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing check state")?;
+    let name = request.required_parameter("Missing check state")?;
     let meta = NodeMeta::parse(&request.query);
     let near = context.near(request);
     let any = name == "any";

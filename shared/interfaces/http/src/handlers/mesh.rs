@@ -6,10 +6,9 @@ use bytes::Bytes;
 use lictor_filter::schema;
 use lictor_registry::{model::Key, state::Topic};
 
-use super::catalog::named;
 use crate::{
     Context, Failure,
-    answer::{Answer, encode},
+    answer::Answer,
     read::{Read, read},
     route::Request,
 };
@@ -57,19 +56,19 @@ pub(crate) async fn peerings(context: &Context, request: &Request) -> Result<Ans
 
 /// The ingress gateways of a service. Always empty.
 pub(crate) async fn ingress(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing service name")?;
+    let name = request.required_parameter("Missing service name")?;
     nothing(context, request, name, b"[]").await
 }
 
 /// The services of a gateway. Always empty.
 pub(crate) async fn gateway_services(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing gateway name")?;
+    let name = request.required_parameter("Missing gateway name")?;
     nothing(context, request, name, b"null").await
 }
 
 /// The instances of a gateway's services: there is no gateway.
 pub(crate) async fn gateway_nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing gateway name")?;
+    let name = request.required_parameter("Missing gateway name")?;
     nothing(context, request, name, b"[]").await
 }
 
@@ -84,7 +83,7 @@ pub(crate) async fn config_entries(context: &Context, request: &Request) -> Resu
 /// Accepts the deletion of a config entry without doing anything.
 pub(crate) async fn delete_config_entry(_: &Context, request: &Request) -> Result<Answer, Failure> {
     kind_and_name(&request.parameter)?;
-    Ok(Answer::json(encode(&serde_json::json!({}), request.query.has("pretty"))))
+    Ok(request.json_answer(&serde_json::json!({})))
 }
 
 /// Rejects a config entry, because it would have no effect.

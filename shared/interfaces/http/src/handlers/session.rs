@@ -19,36 +19,34 @@ use lictor_registry::{
 };
 use uuid::Uuid;
 
-use super::catalog::named;
 use crate::{
     Context, Failure,
-    answer::{Answer, encode},
-    context::datacenter_asked,
+    answer::Answer,
     read::{Read, Rows, read},
     remote,
     route::Request,
 };
 
 pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let session = session(&request.body, context.agent_asked(request))?;
     let session = Session { id: Uuid::new_v4(), ..session };
     let id = session.id;
     match context.propose(request, Command::Session(SessionCommand::Create(Box::new(session)))).await?.outcome {
         Outcome::Refused(refusal) => Err(Failure::Rejected(format!("apply failed: {refusal}"))),
-        _ => Ok(Answer::json(encode(&created(id), request.query.has("pretty")))),
+        _ => Ok(request.json_answer(&created(id))),
     }
 }
 
 pub(crate) async fn destroy(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    let id = asked(request)?.map_err(Failure::Rejected)?;
+    context.require_local_datacenter(request)?;
+    let id = parse_id(id_in_path(request)?)?;
     context.write(request, Command::Session(SessionCommand::Destroy(id))).await
 }
 
 pub(crate) async fn renew(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    let id = asked(request)?.map_err(Failure::Rejected)?;
+    context.require_local_datacenter(request)?;
+    let id = parse_id(id_in_path(request)?)?;
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }
@@ -56,23 +54,23 @@ pub(crate) async fn renew(context: &Context, request: &Request) -> Result<Answer
     // The view must include the session that the leader has just renewed.
     context.reads.ensure(Mode::Leader).await?;
     match context.reader.load_full().session(id).filter(|_| known) {
-        Some(session) => Ok(Answer::json(encode(&[SessionRow::new(session)], request.query.has("pretty")))),
+        Some(session) => Ok(request.json_answer(&[SessionRow::new(session)])),
         None => Err(Failure::NotFound(format!("Session id '{}' not found", request.parameter))),
     }
 }
 
 pub(crate) async fn info(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = asked(request)?;
+    let id = parse_id(id_in_path(request)?);
     let topic = Topic::Session(id.clone().unwrap_or_default());
     ask(context, request, topic, |state, rows| match &id {
         Ok(id) => list(rows, state.session(*id).into_iter()).into(),
-        Err(reason) => Failure::Rejected(reason.clone()).into(),
+        Err(error) => Failure::from(error.clone()).into(),
     })
     .await
 }
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let node = named(&request.parameter, "Missing node name")?;
+    let node = request.required_parameter("Missing node name")?;
     ask(context, request, Topic::SessionsOf(Key::new(node)), |state, rows| {
         list(rows, state.node_sessions(node).iter()).into()
     })
@@ -102,14 +100,24 @@ fn list<'a>(rows: &Rows, sessions: impl Iterator<Item = &'a Arc<Session>>) -> By
     rows.list(sessions.take(count).map(|session| SessionRow::new(session)))
 }
 
-/// The session ID in the path, or the error in it.
-fn asked(request: &Request) -> Result<Result<Uuid, String>, Failure> {
-    Ok(id(named(&request.parameter, "Missing session")?))
+fn id_in_path(request: &Request) -> Result<&str, Failure> {
+    request.required_parameter("Missing session")
 }
 
-/// Parses a session ID. One that is too long for a UUID becomes the nil ID, which no session has.
-pub(crate) fn id(text: &str) -> Result<Uuid, String> {
-    lookup_id(text)
-        .map(Option::unwrap_or_default)
-        .map_err(|reason| format!("failed session lookup: index error: {reason}"))
+/// A malformed session ID, with Consul's message.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("failed session lookup: index error: {reason}")]
+pub(crate) struct InvalidSessionId {
+    reason: String,
+}
+
+impl From<InvalidSessionId> for Failure {
+    fn from(error: InvalidSessionId) -> Self {
+        Self::Rejected(error.to_string())
+    }
+}
+
+/// A text that is too long for a UUID becomes the nil ID, which no session has.
+pub(crate) fn parse_id(text: &str) -> Result<Uuid, InvalidSessionId> {
+    lookup_id(text).map(Option::unwrap_or_default).map_err(|error| InvalidSessionId { reason: error.to_string() })
 }

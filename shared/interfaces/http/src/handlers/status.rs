@@ -3,7 +3,6 @@
 use crate::{
     Context, Failure,
     answer::Answer,
-    context::datacenter_asked,
     params::Options,
     read::{Rows, finish},
     remote,
@@ -11,14 +10,14 @@ use crate::{
 };
 
 pub(crate) async fn leader(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let leader = context.backend.leader().unwrap_or_default();
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&leader)))
+    Ok(request.json_answer(&leader))
 }
 
 pub(crate) async fn peers(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&context.backend.peers())))
+    context.require_local_datacenter(request)?;
+    Ok(request.json_answer(&context.backend.peers()))
 }
 
 /// Only servers have the whole lineage.

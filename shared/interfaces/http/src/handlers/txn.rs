@@ -19,8 +19,7 @@ use lictor_registry::{
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    context::datacenter_asked,
-    json::txn::{ReadTransactionRow, TransactionRow, operations},
+    json::txn::{Operations, ReadTransactionRow, TransactionRow, operations},
     params::Options,
     read::with_contact,
     remote,
@@ -37,21 +36,44 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
         return Err(Failure::TooLarge(limits.transaction_bytes));
     }
     let name_of = |id| context.reader.load().node_by_id(id).map(|node| node.name.clone());
-    let read = operations(&request.body, &name_of)?;
-    if read.steps.len() > limits.transaction_operations {
-        return Err(Failure::TooMany { found: read.steps.len(), limit: limits.transaction_operations });
+    let decoded = operations(&request.body, &name_of)?;
+    if decoded.steps.len() > limits.transaction_operations {
+        return Err(Failure::TooMany { found: decoded.steps.len(), limit: limits.transaction_operations });
     }
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    let writes = read.write;
-    let needs_catalog = |step: &Result<_, _>| !matches!(step, Ok(operation) if !matches!(operation, Operation::Put(..) | Operation::Remove(..)));
-    if writes && context.reader.load().is_partial() && read.steps.iter().any(needs_catalog) {
+    context.require_local_datacenter(request)?;
+
+    let writes = decoded.write;
+    let needs_catalog = |step: &Result<_, _>| matches!(step, Err(_) | Ok(Operation::Put(..) | Operation::Remove(..)));
+    if writes && context.reader.load().is_partial() && decoded.steps.iter().any(needs_catalog) {
         // The permission for an operation may depend on a row that this node does not have.
         return write_at_server(context, request).await;
     }
+
+    let checked = check_operations(context, request, decoded);
+    if writes {
+        write(context, request, checked.operations, checked.errors).await
+    } else if context.holds_keys() {
+        read(context, request, checked).await
+    } else {
+        remote::fetch(context, request).await
+    }
+}
+
+/// A transaction after its operations have been validated and authorized.
+struct CheckedOperations {
+    /// The operations to execute.
+    operations: Vec<Operation>,
+    /// The position of each of these in the request, by which errors refer to it.
+    places: Vec<u32>,
+    errors: Vec<OperationError>,
+}
+
+fn check_operations(context: &Context, request: &Request, decoded: Operations) -> CheckedOperations {
+    let writes = decoded.write;
     let mut places = Vec::new();
     let mut operations = Vec::new();
     let mut errors = Vec::new();
-    for (place, operation) in (0..).zip(read.steps) {
+    for (place, operation) in (0..).zip(decoded.steps) {
         let operation = match operation {
             Ok(operation) => operation,
             Err(reason) => {
@@ -62,7 +84,7 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
         if authorize_operation(&request.caller.rights, &context.reader.load(), &operation).is_err() {
             let sees_any = |prefix| request.caller.rights.allow_any_below(Resource::Key, Level::Read, prefix);
             match &operation {
-                // Rows that the caller may not see are omitted below.
+                // Rows that the caller may not see are omitted by `read`.
                 Operation::GetTree(prefix) if !writes && sees_any(prefix) => {}
                 Operation::GetTree(_) | Operation::GetKey(_) | Operation::Get(_) if !writes => continue,
                 _ => {
@@ -74,12 +96,12 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
         places.push(place);
         operations.push(operation);
     }
-    if writes {
-        return write(context, request, operations, errors).await;
-    }
-    if !context.holds_keys() {
-        return remote::fetch(context, request).await;
-    }
+    CheckedOperations { operations, places, errors }
+}
+
+/// Executes a transaction without writes on this server's state.
+async fn read(context: &Context, request: &Request, checked: CheckedOperations) -> Result<Answer, Failure> {
+    let CheckedOperations { operations, places, mut errors } = checked;
     let mode = Options::parse(&request.query)?.mode;
     let contact = context.reads.require(mode).await?.contact;
     let is_scan = context.reader.read_keys(|state| operations.iter().any(|operation| is_scan(state, operation)));

@@ -2,19 +2,17 @@
 
 use lictor_reads::explanation::Finding;
 
-use super::catalog::named;
 use crate::{
     Context, Failure,
-    answer::{Answer, encode},
-    context::datacenter_asked,
-    json::why::{Circumstances, WhyRow},
+    answer::Answer,
+    json::why::{Circumstances, LocalInstance, WhyRow},
     route::Request,
 };
 
 pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing name")?;
+    let name = request.required_parameter("Missing name")?;
     let rights = &request.caller.rights;
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let explainer = context.explainer.as_ref().ok_or(Failure::NoEndpoint)?;
     let mut explanation = explainer.explain(name, &request.token, rights).await?;
     // Local registrations may be missing in the catalog, or outdated there.
@@ -28,10 +26,13 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
     }
     let circumstances = Circumstances {
         node,
-        own: own.into_iter().map(|service| (context.agent.rejection(&service.id), service)).collect(),
+        instances: own
+            .into_iter()
+            .map(|service| LocalInstance { rejection: context.agent.rejection(&service.id), service })
+            .collect(),
         contact: context.backend.contact(),
         has_dns_port: context.settings.dns.1 > 0,
         has_zone: context.reads.settings.requester.has_zone(),
     };
-    Ok(Answer::json(encode(&WhyRow::new(explanation, &circumstances), request.query.has("pretty"))))
+    Ok(request.json_answer(&WhyRow::new(explanation, &circumstances)))
 }

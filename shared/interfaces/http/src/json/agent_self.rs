@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, thread, time::Duration};
 use lictor_backend::ServersReport;
 use lictor_base::{coordinate::Coordinate, duration};
 use lictor_consul_json::coordinate::CoordinateRow;
-use lictor_gossip::{Member, MemberStatus};
+use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_registry::{
     model::{Check, Index, Node},
     view::Contact,
@@ -166,7 +166,7 @@ impl AgentSelf<'_> {
                 ("leader_addr", self.leader.clone()),
             ]));
         } else {
-            let is_server = |member: &&Member| member.tags.get("role").is_some_and(|role| role == "consul");
+            let is_server = |member: &&Member| tags::is_server(member);
             consul.insert("known_servers", self.lan.members.iter().filter(is_server).count().to_string());
         }
         consul

@@ -1,6 +1,6 @@
 //! The response of `/v1/agent/host`: memory, processors, system and disk, with the same keys as Consul's.
 
-use std::path::Path;
+use std::{io, path::Path};
 
 use lictor_consul_json::number::Number;
 use lictor_telemetry::{
@@ -16,7 +16,7 @@ pub fn host(
     cpus: &[Cpu],
     system: &System,
     path: &Path,
-    disk: &Result<Disk, String>,
+    disk: &io::Result<Disk>,
     collected_ns: u64,
 ) -> Value {
     let (errors, disk) = match disk {

@@ -58,92 +58,93 @@ pub fn operations(body: &[u8], names: NodeNames<'_>) -> Result<Operations, Failu
     };
     let mut operations = Operations::default();
     for (number, value) in list.iter().enumerate() {
-        let read = operation(value, names).map_err(|reason| failed(&format!("{number}: {reason}")))?;
-        if let Some((writes, step)) = read {
-            operations.write |= writes;
-            operations.steps.push(step);
-        }
+        add_operation(&mut operations, value, names).map_err(|reason| failed(&format!("{number}: {reason}")))?;
     }
     Ok(operations)
 }
 
 /// Why an operation is rejected.
-enum Bad {
-    Unreadable(String),
-    Senseless(String),
+enum DecodeError {
+    /// The whole body is refused with status 400.
+    Malformed(String),
+    /// The transaction fails, and its response names the operation.
+    Invalid(String),
 }
 
-impl From<DefinitionError> for Bad {
+impl From<DefinitionError> for DecodeError {
     fn from(error: DefinitionError) -> Self {
-        if error.is_decoding() { Self::Unreadable(error.explain()) } else { Self::Senseless(error.to_string()) }
+        if error.is_decoding() { Self::Malformed(error.explain()) } else { Self::Invalid(error.to_string()) }
     }
 }
 
-fn senseless(reason: impl Into<String>) -> Bad {
-    Bad::Senseless(reason.into())
+fn invalid(reason: impl Into<String>) -> DecodeError {
+    DecodeError::Invalid(reason.into())
 }
-
-type Read = fn(&str, Fields<'_>, NodeNames<'_>) -> Result<Operation, Bad>;
 
 /// The verbs that write a key. All others, including unknown ones, only read.
 const KEY_WRITES: [&str; 7] = ["set", "cas", "lock", "unlock", "delete", "delete-cas", "delete-tree"];
 
-type Writes = fn(&str) -> bool;
+/// The kind of object that an operation applies to.
+struct Subject {
+    /// The member of the operation's JSON object.
+    member: &'static str,
+    decode: fn(verb: &str, Fields<'_>, NodeNames<'_>) -> Result<Operation, DecodeError>,
+    is_write: fn(verb: &str) -> bool,
+}
 
-/// The types of operations, each with its decoder and a function that tells whether a verb writes.
-const PARTS: [(&str, Read, Writes); 5] = [
-    ("kv", key, |verb| KEY_WRITES.contains(&verb)),
-    ("node", node, |verb| verb != "get"),
-    ("service", on_service, |verb| verb != "get"),
-    ("check", on_check, |verb| verb != "get"),
-    ("session", session, |_| true),
+const SUBJECTS: [Subject; 5] = [
+    Subject { member: "kv", decode: key, is_write: |verb| KEY_WRITES.contains(&verb) },
+    Subject { member: "node", decode: node, is_write: |verb| verb != "get" },
+    Subject { member: "service", decode: service_operation, is_write: |verb| verb != "get" },
+    Subject { member: "check", decode: check_operation, is_write: |verb| verb != "get" },
+    Subject { member: "session", decode: session, is_write: |_| true },
 ];
 
-/// Whether an operation writes, and the operation or the reason why it fails.
-type Step = (bool, Result<Operation, String>);
-
-/// Decodes an operation; `None` for an object without members.
-fn operation(value: &Value, names: NodeNames<'_>) -> Result<Option<Step>, String> {
+/// Decodes an operation and appends it, unless the object has no members. Fails if it is malformed.
+fn add_operation(operations: &mut Operations, value: &Value, names: NodeNames<'_>) -> Result<(), String> {
     let explain = |error: DefinitionError| error.explain();
     let mut fields = Fields::of(value, Strictness::Body).map_err(explain)?;
     let mut found = None;
-    for (name, read, writes) in PARTS {
-        if let Some(part) = fields.fields(name).map_err(explain)? {
-            found.get_or_insert((name, read, writes, part));
+    for subject in SUBJECTS {
+        if let Some(part) = fields.fields(subject.member).map_err(explain)? {
+            found.get_or_insert((subject, part));
         }
     }
     fields.finish().map_err(explain)?;
-    let Some((name, read, writes, mut part)) = found else { return Ok(None) };
+    let Some((subject, mut part)) = found else { return Ok(()) };
+
     let verb = part.text("verb").map_err(explain)?;
-    let step = match read(&verb, part, names) {
+    let step = match (subject.decode)(&verb, part, names) {
         Ok(operation) => Ok(operation),
-        Err(Bad::Senseless(reason)) => Err(reason),
-        Err(Bad::Unreadable(reason)) => return Err(format!("{name}: {reason}")),
+        Err(DecodeError::Invalid(reason)) => Err(reason),
+        Err(DecodeError::Malformed(reason)) => return Err(format!("{}: {reason}", subject.member)),
     };
-    Ok(Some((writes(&verb), step)))
+    operations.write |= (subject.is_write)(&verb);
+    operations.steps.push(step);
+    Ok(())
 }
 
 /// An unsigned integer, which JSON may have up to 2^64.
-fn unsigned(fields: &mut Fields<'_>, name: &str) -> Result<u64, Bad> {
+fn unsigned(fields: &mut Fields<'_>, name: &str) -> Result<u64, DecodeError> {
     match fields.take(name) {
         None => Ok(0),
-        Some((key, value)) => value.as_u64().ok_or_else(|| senseless(format!("{key}: invalid index {value}"))),
+        Some((key, value)) => value.as_u64().ok_or_else(|| invalid(format!("{key}: invalid index {value}"))),
     }
 }
 
-fn key(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, Bad> {
+fn key(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, DecodeError> {
     let key = fields.text("key")?;
     let flags = unsigned(&mut fields, "flags")?;
     let index = Index(unsigned(&mut fields, "index")?);
     let value = STANDARD.decode(fields.text("value")?.as_bytes());
-    let value =
-        value.map_err(|error| Bad::Unreadable(format!("the value of key {key:?} is not valid Base64: {error}")))?;
+    let value = value
+        .map_err(|error| DecodeError::Malformed(format!("the value of key {key:?} is not valid Base64: {error}")))?;
     let session = fields.text("session")?;
     fields.finish()?;
     let entry = || KeyEntry { key: key.clone(), value: Bytes::from(value.clone()), flags };
     let id = || session_id(&session);
     if key.is_empty() && verb != "delete-tree" {
-        return Err(senseless("Must provide key"));
+        return Err(invalid("Must provide key"));
     }
     Ok(match verb {
         "set" => Operation::Key(KeyCommand::Set(entry())),
@@ -163,27 +164,27 @@ fn key(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation
         "check-session" if session.is_empty() => Operation::CheckSession(key, Uuid::nil()),
         "check-session" => Operation::CheckSession(key, id()?),
         "check-not-exists" => Operation::CheckAbsent(key),
-        other => return Err(senseless(format!("unknown KV verb {other:?}"))),
+        other => return Err(invalid(format!("unknown KV verb {other:?}"))),
     })
 }
 
-fn session_id(text: &str) -> Result<Uuid, Bad> {
+fn session_id(text: &str) -> Result<Uuid, DecodeError> {
     if text.is_empty() {
-        return Err(senseless(MISSING_SESSION));
+        return Err(invalid(MISSING_SESSION));
     }
-    crate::handlers::session::id(text).map_err(Bad::Senseless)
+    crate::handlers::session::parse_id(text).map_err(|error| invalid(error.to_string()))
 }
 
-fn node(verb: &str, mut fields: Fields<'_>, names: NodeNames<'_>) -> Result<Operation, Bad> {
+fn node(verb: &str, mut fields: Fields<'_>, names: NodeNames<'_>) -> Result<Operation, DecodeError> {
     let mut row = part(fields.fields("node")?, "node")?;
     fields.finish()?;
     let name = row.text("node")?;
     let id = row.text("id")?;
     let id = if id.is_empty() { Ok(None) } else { Uuid::try_parse(&id).map(Some) };
-    let id = id.map_err(|error| senseless(format!("Bad node ID: {error}")))?;
+    let id = id.map_err(|error| invalid(format!("Bad node ID: {error}")))?;
     let name = match id.filter(|_| name.is_empty() && verb == "get") {
-        Some(id) => names(id).ok_or_else(|| senseless(format!("node \"{id}\" doesn't exist")))?,
-        None if name.is_empty() => return Err(senseless("Must provide node")),
+        Some(id) => names(id).ok_or_else(|| invalid(format!("node \"{id}\" doesn't exist")))?,
+        None if name.is_empty() => return Err(invalid("Must provide node")),
         None => name.into(),
     };
     let index = Index(unsigned(&mut row, "modifyindex")?);
@@ -201,7 +202,7 @@ fn node(verb: &str, mut fields: Fields<'_>, names: NodeNames<'_>) -> Result<Oper
     catalog(verb, "Node", CatalogName::Node(name), || CatalogRow::Node(Box::new(node)), index)
 }
 
-fn on_service(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, Bad> {
+fn service_operation(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, DecodeError> {
     let node = fields.text("node")?;
     let mut row = part(fields.fields("service")?, "service")?;
     fields.finish()?;
@@ -210,10 +211,10 @@ fn on_service(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Op
     row.node = node.clone().into();
     if verb != "get" {
         if row.name.is_empty() && !row.id.is_empty() {
-            return Err(senseless("Must provide service name with ID"));
+            return Err(invalid("Must provide service name with ID"));
         }
         if row.name.is_empty() && ["set", "cas"].contains(&verb) {
-            return Err(senseless("Must provide service name"));
+            return Err(invalid("Must provide service name"));
         }
         validate_service_address(&row.address)?;
     }
@@ -224,7 +225,7 @@ fn on_service(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Op
     catalog(verb, "Service", name, || CatalogRow::Service(Box::new(row)), index)
 }
 
-fn on_check(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, Bad> {
+fn check_operation(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, DecodeError> {
     let mut row = part(fields.fields("check")?, "check")?;
     fields.finish()?;
     let index = Index(unsigned(&mut row, "modifyindex")?);
@@ -236,7 +237,7 @@ fn on_check(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Oper
     catalog(verb, "Check", name, || CatalogRow::Check(Box::new(row)), index)
 }
 
-fn session(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, Bad> {
+fn session(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation, DecodeError> {
     let mut row = part(fields.fields("session")?, "session")?;
     fields.finish()?;
     let id = row.text("id")?;
@@ -244,13 +245,13 @@ fn session(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Opera
     row.finish()?;
     match verb {
         "delete" => Ok(Operation::DestroySession(session_id(&id)?)),
-        other => Err(senseless(format!("unknown Session verb {other:?}"))),
+        other => Err(invalid(format!("unknown Session verb {other:?}"))),
     }
 }
 
 /// The object in an operation that it applies to.
-fn part<'a>(row: Option<Fields<'a>>, name: &str) -> Result<Fields<'a>, Bad> {
-    row.ok_or_else(|| senseless(format!("the operation has no {name}")))
+fn part<'a>(row: Option<Fields<'a>>, name: &str) -> Result<Fields<'a>, DecodeError> {
+    row.ok_or_else(|| invalid(format!("the operation has no {name}")))
 }
 
 fn catalog(
@@ -259,14 +260,14 @@ fn catalog(
     name: CatalogName,
     row: impl FnOnce() -> CatalogRow,
     index: Index,
-) -> Result<Operation, Bad> {
+) -> Result<Operation, DecodeError> {
     Ok(match verb {
         "get" => Operation::Get(name),
         "set" => Operation::Put(row(), None),
         "cas" => Operation::Put(row(), Some(index)),
         "delete" => Operation::Remove(name, None),
         "delete-cas" => Operation::Remove(name, Some(index)),
-        other => return Err(senseless(format!("unknown {what} verb {other:?}"))),
+        other => return Err(invalid(format!("unknown {what} verb {other:?}"))),
     })
 }
 

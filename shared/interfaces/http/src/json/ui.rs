@@ -80,18 +80,16 @@ impl<'a> NodeSummaryRow<'a> {
     pub fn new(node: &'a Node, state: &State, rights: &Rights) -> Self {
         let services = state.node_services(&node.name);
         let checks = state.node_checks(&node.name).filter(|check| rights.sees_check(&check.node, &check.service_name));
-        let mut by_status = [0; 3];
-        checks.for_each(|check| by_status[check.status as usize] += 1);
-        let [checks_passing, checks_warning, checks_critical] = by_status;
+        let tally = Tally::of(checks.map(|check| check.status));
         Self {
             id: NodeId(node.id),
             node: &node.name,
             address: &node.address,
             meta: filled(&node.meta, false),
             services: services.filter(|service| rights.allow(Resource::Service, Level::Read, &service.name)).count(),
-            checks_passing,
-            checks_warning,
-            checks_critical,
+            checks_passing: tally.passing,
+            checks_warning: tally.warning,
+            checks_critical: tally.critical,
         }
     }
 }

@@ -19,11 +19,17 @@ use serde::{Deserialize, Serialize};
 /// What the agent knows besides the facts from DNS.
 pub struct Circumstances<'a> {
     pub node: &'a Node,
-    /// The instances that are registered at this agent, each with why the servers have rejected it.
-    pub own: Vec<(Option<String>, Arc<Service>)>,
+    pub instances: Vec<LocalInstance>,
     pub contact: Contact,
     pub has_dns_port: bool,
     pub has_zone: bool,
+}
+
+/// An instance of the service that is registered at this agent.
+pub struct LocalInstance {
+    pub service: Arc<Service>,
+    /// Why the servers refuse its registration, if they do.
+    pub rejection: Option<String>,
 }
 
 /// Why a name has an answer at this agent, or not.
@@ -98,7 +104,7 @@ impl WhyRow {
         });
         let mut instances: Vec<_> = rows.collect();
         let lacks_catalog = facts.findings.iter().any(|own| matches!(own, Finding::NoState | Finding::Unavailable(_)));
-        for (rejection, service) in &agent.own {
+        for LocalInstance { service, rejection } in &agent.instances {
             add_own(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
         }
         let findings =
@@ -122,10 +128,15 @@ impl InstanceReasons {
     /// An instance that is not served, without reasons.
     fn of(node: &Node, service: &Service, port: Option<&str>) -> Self {
         let address = if service.address.is_empty() { &node.address } else { &service.address }.to_string();
-        let node = node.name.to_string();
-        let id = service.id.to_string();
-        let port = service.port_named(port).unwrap_or(service.port);
-        Self { node, id, address, port, served: false, weight: 0, reasons: Vec::new() }
+        Self {
+            node: node.name.to_string(),
+            id: service.id.to_string(),
+            address,
+            port: service.port_named(port).unwrap_or(service.port),
+            served: false,
+            weight: 0,
+            reasons: Vec::new(),
+        }
     }
 }
 
@@ -158,11 +169,12 @@ fn add_own(
     });
 }
 
-fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<Reason> {
+/// Why DNS selects or skips an instance, apart from its checks.
+fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation) -> Option<Reason> {
     let service = &instance.service;
     let listed = |names: Vec<&str>| if names.is_empty() { "none".into() } else { names.join(", ") };
     let worst = if facts.only_passing { Status::Passing } else { Status::Warning };
-    let first = match standing {
+    match standing {
         Standing::Hidden => {
             Some(reason("dns-token", "The agent's token for DNS may not read this service or its node", DNS_TOKEN))
         }
@@ -208,13 +220,18 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
             "",
         )),
         Standing::Judged(Verdict::Served | Verdict::Unhealthy) => None,
-    };
+    }
+}
+
+fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<Reason> {
+    let service = &instance.service;
+    let selection = selection_reason(instance, standing, facts);
     let failing = instance.checks.iter().filter(|check| check.status != Status::Passing);
     let weight = service.drain_weight.map(|weight| {
         let summary = format!("A drain has changed its weight from {} to {weight}", service.weights.passing);
         reason("weight", summary, undrain(facts))
     });
-    first.into_iter().chain(failing.map(|check| of_check(check, instance, facts))).chain(weight).collect()
+    selection.into_iter().chain(failing.map(|check| of_check(check, instance, facts))).chain(weight).collect()
 }
 
 /// The flags that select the service in another command.

@@ -32,8 +32,7 @@ pub(super) async fn receive(body: Incoming, limits: &Limits, lease: &mut Lease) 
 /// Streams a body of unlimited length, with a timeout for each part.
 pub(super) fn stream(body: Incoming) -> ByteStream {
     let began = Instant::now();
-    let came = 0;
-    let pieces = stream::unfold((Some(body), came), move |(body, came)| async move {
+    let pieces = stream::unfold((Some(body), 0), move |(body, came)| async move {
         let mut body = body?;
         let failed = |reason| Some((Err(BackendError::Refused(reason)), (None, came)));
         let whole_limit = BODY_LIMIT + Duration::from_secs(came / BODY_BYTES_PER_SECOND);

@@ -19,9 +19,6 @@ const REFUSAL: Failure = Failure::Forbidden(
 );
 
 /// Checks a request against the configured response headers.
-///
-/// # Errors
-/// 403.
 pub(crate) fn check(head: &Parts, response_headers: &[(HeaderName, HeaderValue)]) -> Result<(), Failure> {
     if head.method.is_safe() || !is_cross_site(&head.headers) {
         return Ok(());

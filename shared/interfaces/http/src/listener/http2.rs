@@ -65,7 +65,7 @@ pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAd
     tokio::pin!(connection);
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),
-        () = activity.ended() => None,
+        () = activity.idle_or_stalled() => None,
         () = stopping.cancelled() => None,
     };
     let ended = match ended {
@@ -138,7 +138,10 @@ struct Marks {
 }
 
 /// An entry in [`Marks::present`], until it is dropped.
-struct Mark(Activity, u64);
+struct Mark {
+    activity: Activity,
+    number: u64,
+}
 
 impl Activity {
     fn mark(&self, waits_for_client: bool) -> Mark {
@@ -146,11 +149,11 @@ impl Activity {
         marks.count += 1;
         let number = marks.count;
         marks.present.insert(number, waits_for_client.then(Instant::now));
-        Mark(self.clone(), number)
+        Mark { activity: self.clone(), number }
     }
 
     /// Returns when the connection is idle, or its client does not read.
-    async fn ended(&self) {
+    async fn idle_or_stalled(&self) {
         let mut count = 0;
         let mut active = Instant::now();
         loop {
@@ -170,7 +173,7 @@ impl Activity {
 
 impl Drop for Mark {
     fn drop(&mut self) {
-        self.0.0.lock().present.remove(&self.1);
+        self.activity.0.lock().present.remove(&self.number);
     }
 }
 
@@ -242,7 +245,7 @@ mod tests {
             let activity = Activity::default();
             let began = Instant::now();
             let _marks: Vec<Mark> = marks.iter().map(|waits| activity.mark(*waits)).collect();
-            let ended = timeout(IDLE_LIMIT * 10, activity.ended()).await;
+            let ended = timeout(IDLE_LIMIT * 10, activity.idle_or_stalled()).await;
             assert_eq!(ended.ok().map(|()| began.elapsed()), expected, "{marks:?}");
         }
     }

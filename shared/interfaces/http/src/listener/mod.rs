@@ -4,6 +4,12 @@
 //! address), the size of a request's headers and body, the time for both, and the request rate. When the node stops, no
 //! more connections are accepted, a new connection can still send its first request, requests in flight are completed
 //! (blocking queries return immediately), and connections that are still open after [`DRAIN_LIMIT`] are closed.
+//!
+//! A request goes through [`Server::handle_request`] (limits, trace, audit log), [`Server::dispatch`] (access
+//! restrictions, redirects), [`Server::route_request`] (endpoint) and [`Server::execute`] (body, handler).
+//!
+//! Two kinds of reads are answered before their request is parsed: a cached response, and a read of keys that joins an
+//! identical one. Each shortcut gains more than a tenth in speed, and serves only callers with the same permissions.
 
 pub mod access;
 mod body;
@@ -29,7 +35,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, Response, StatusCode, request::Parts, uri::PathAndQuery};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, request::Parts, uri::PathAndQuery};
 use hyper::{
     body::{Body as _, Incoming},
     server::conn::http1,
@@ -55,6 +61,7 @@ use self::{
 use super::{
     Context, Failure,
     answer::{Answer, Body},
+    endpoints::ENDPOINTS,
     read::cached_response,
     route::{self, Found, Origin, Request, Router},
 };
@@ -84,14 +91,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 
 /// Serves requests until the group of `tasks` stops, then completes those in flight. Must run
-/// as a long-lived task of that group.
-///
-/// # Errors
-/// None: after a failure, accepting is retried.
+/// as a long-lived task of that group. It never fails: accepting is retried after an error.
 pub async fn serve(context: Arc<Context>, listener: impl Into<Listener>, tasks: Tasks) -> io::Result<()> {
     let listener = listener.into();
     let stopping = tasks.stopping();
-    let connection_limiter = context.connection_limiter.clone();
     let server = Arc::new(Server { context, router: Router::new(), stopping: stopping.clone() });
     loop {
         let accepted = tokio::select! {
@@ -99,25 +102,7 @@ pub async fn serve(context: Arc<Context>, listener: impl Into<Listener>, tasks: 
             () = stopping.cancelled() => return Ok(()),
         };
         match accepted {
-            Ok((stream, peer)) => match connection_limiter.connection_permit(peer) {
-                Ok(connection_permit) => {
-                    let server = server.clone();
-                    let connection = async move {
-                        server.connection(stream, peer).await;
-                        drop(connection_permit);
-                    };
-                    tasks.spawn_short(connection.instrument(tracing::debug_span!("http", ?peer)));
-                }
-                // If too many rejections are in progress, close the connection without a response.
-                Err(full) => {
-                    if let Some(place) = connection_limiter.refusal(peer) {
-                        tasks.spawn_short(async move {
-                            refusal::refuse(stream, full).await;
-                            drop(place);
-                        });
-                    }
-                }
-            },
+            Ok((stream, peer)) => server.spawn_connection(stream, peer, &tasks),
             Err(error) => {
                 tracing::warn!(%error, "HTTP: cannot accept connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -126,6 +111,24 @@ pub async fn serve(context: Arc<Context>, listener: impl Into<Listener>, tasks: 
     }
 }
 
+/// From where and when a request arrived.
+#[derive(Clone, Copy)]
+struct Arrival {
+    /// `None` on a unix socket.
+    peer: Option<IpAddr>,
+    time: Instant,
+}
+
+/// The parts of a request's head that its handler needs. They do not refer to the connection's buffer.
+struct ParsedHead {
+    found: Found,
+    method: Method,
+    target: Arc<str>,
+    query: Query,
+    caller: Caller,
+}
+
+/// The state that the connections of one listener share.
 struct Server {
     context: Arc<Context>,
     router: Router,
@@ -133,10 +136,34 @@ struct Server {
 }
 
 impl Server {
-    async fn connection(self: Arc<Self>, mut stream: Stream, peer: Option<IpAddr>) {
-        let _held = HTTP_CONNECTIONS.hold();
-        if let Either::Right(secured) = &mut stream {
-            match secured.is_http2().await {
+    /// Starts a task that serves the connection, or refuses it if it exceeds a limit.
+    fn spawn_connection(self: &Arc<Self>, stream: Stream, peer: Option<IpAddr>, tasks: &Tasks) {
+        let limiter = &self.context.connection_limiter;
+        match limiter.connection_permit(peer) {
+            Ok(permit) => {
+                let server = self.clone();
+                let connection = async move {
+                    server.serve_connection(stream, peer).await;
+                    drop(permit);
+                };
+                tasks.spawn_short(connection.instrument(tracing::debug_span!("http", ?peer)));
+            }
+            Err(exhausted) => {
+                // If too many rejections are in progress, close the connection without a response.
+                let Some(permit) = limiter.refusal(peer) else { return };
+                tasks.spawn_short(async move {
+                    refusal::refuse(stream, exhausted).await;
+                    drop(permit);
+                });
+            }
+        }
+    }
+
+    /// Serves a connection with HTTP/1, unless its client chooses HTTP/2 in the TLS handshake.
+    async fn serve_connection(self: Arc<Self>, mut stream: Stream, peer: Option<IpAddr>) {
+        let _gauge = HTTP_CONNECTIONS.hold();
+        if let Either::Right(tls) = &mut stream {
+            match tls.is_http2().await {
                 // Boxed, so that other connections do not have the size of its future.
                 Ok(true) => return Box::pin(http2::serve(self, stream, peer)).await,
                 Ok(false) => {}
@@ -144,14 +171,14 @@ impl Server {
             }
         }
         let stopping = self.stopping.clone();
-        let turns = RequestPhase::default();
+        let phase = RequestPhase::default();
         let secured = matches!(stream, Either::Right(_));
-        let stream = TimeoutStream::new(stream, TIMEOUTS, turns.clone());
-        let phase = turns.clone();
+        let stream = TimeoutStream::new(stream, TIMEOUTS, phase.clone());
+        let service_phase = phase.clone();
         let service = service_fn(move |request| {
             let server = self.clone();
-            let in_progress = turns.begin();
-            let is_of_many = turns.is_of_many();
+            let in_progress = service_phase.begin();
+            let is_of_many = service_phase.is_of_many();
             async move {
                 if is_of_many {
                     tokio::task::yield_now().await;
@@ -190,22 +217,19 @@ impl Server {
         }
     }
 
+    /// Answers a request of either version of HTTP, and records it in the trace, the audit log and the metrics.
     async fn handle_request(
         &self,
         request: hyper::Request<Incoming>,
         peer: Option<IpAddr>,
         secured: bool,
     ) -> Response<Body> {
-        let began = Instant::now();
+        let arrival = Arrival { peer, time: Instant::now() };
         let (head, body) = request.into_parts();
         let mut span = spans::arrival(&head, peer, secured, &self.context.reader, || {
             self.router.route(&head.method, &page::own_path(&self.context.settings.page, head.uri.path()))
         });
-        let waits = head
-            .uri
-            .query()
-            .is_some_and(|query| query.split('&').any(|own| own.starts_with("index=") || own.starts_with("hash=")))
-            || head.uri.path() == profile::PATH;
+        let is_timed = !may_block(&head);
         let is_gzip_accepted = accepts_gzip(&head.headers);
         let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context));
         let answer = match self.check_limits(&head, peer) {
@@ -214,16 +238,16 @@ impl Server {
                 failure.into()
             }
             Ok(()) => {
-                if let Some(answer) = self.cached_response(&head, &body, began) {
+                if let Some(answer) = self.cached_response(&head, &body, arrival.time) {
                     answer
                 } else if let Some(read) = self.shared_read(&head, &body, peer) {
                     // Releases the connection's buffer, which the next request can then use.
                     drop(head);
                     let answered = span.around(read.answer()).await;
-                    conclude(&self.context, answered, read.endpoint(), (&Method::GET, read.target()), peer, began)
+                    self.record_result(answered, read.endpoint(), read.target(), arrival)
                 } else {
                     // Boxed, so that the two cases above do not copy its large future.
-                    span.around(Box::pin(self.dispatch(head, body, peer, began))).await
+                    span.around(Box::pin(self.dispatch(head, body, arrival))).await
                 }
             }
         };
@@ -238,14 +262,18 @@ impl Server {
             Box::pin(body.compress(Claimant::client(peer))).await;
         }
         let mut response = answer.into_response(is_gzip_accepted);
-        if !waits {
-            HTTP_SECONDS.observe(began.elapsed());
+        if is_timed {
+            HTTP_SECONDS.observe(arrival.time.elapsed());
         }
-        let policy = self.context.authority.settings();
-        let policy = if policy.enabled && !policy.allows_by_default { "deny" } else { "allow" };
-        response.headers_mut().insert(DEFAULT_POLICY, HeaderValue::from_static(policy));
-        access::add_headers(&self.context.settings.access, response.headers_mut());
+        self.add_common_headers(response.headers_mut());
         response
+    }
+
+    fn add_common_headers(&self, headers: &mut HeaderMap) {
+        let acl = self.context.authority.settings();
+        let policy = if acl.enabled && !acl.allows_by_default { "deny" } else { "allow" };
+        headers.insert(DEFAULT_POLICY, HeaderValue::from_static(policy));
+        access::add_headers(&self.context.settings.access, headers);
     }
 
     /// Checks the size of a request's head and the rate limits.
@@ -265,7 +293,7 @@ impl Server {
     fn cached_response(&self, head: &Parts, body: &Incoming, began: Instant) -> Option<Answer> {
         let text = target_of_read(head, body)?;
         let authority = &self.context.authority;
-        let (target, token) = if authority.is_enabled() {
+        let (target, accessor) = if authority.is_enabled() {
             if may_have_token_parameter(head) {
                 return None;
             }
@@ -276,7 +304,7 @@ impl Server {
         };
         let answer = cached_response(&self.context, &target.repeat)?;
         route::metrics::count(target.endpoint, &answer, began);
-        target.repeat.counted.count_cached(&self.context, token, &answer);
+        target.repeat.counted.count_cached(&self.context, accessor, &answer);
         Some(answer)
     }
 
@@ -293,10 +321,11 @@ impl Server {
         Credential::new(Caller::token_in(&head.headers)).or(&self.context.authority.own().default)
     }
 
-    async fn dispatch(&self, head: Parts, body: Incoming, peer: Option<IpAddr>, began: Instant) -> Answer {
+    /// Applies the access restrictions, answers redirects and `OPTIONS`, and routes all other requests.
+    async fn dispatch(&self, head: Parts, body: Incoming, arrival: Arrival) -> Answer {
         let path = head.uri.path();
         let access = &self.context.settings.access;
-        let admitted = access::check(access, &head.method, path, peer);
+        let admitted = access::check(access, &head.method, path, arrival.peer);
         if let Err(failure) = admitted.and_then(|()| cross_site::check(&head, &access.response_headers)) {
             return failure.into();
         }
@@ -311,10 +340,10 @@ impl Server {
         }
         let span =
             tracing::debug_span!("request", method = %head.method, path = redaction::path(path, &self.context.reader));
-        self.answer(head, body, peer, began).instrument(span).await
+        self.route_request(head, body, arrival).instrument(span).await
     }
 
-    async fn answer(&self, head: Parts, body: Incoming, peer: Option<IpAddr>, began: Instant) -> Answer {
+    async fn route_request(&self, head: Parts, body: Incoming, arrival: Arrival) -> Answer {
         let path = page::own_path(&self.context.settings.page, head.uri.path());
         let found = match self.router.find(&head.method, &path) {
             Ok(found) => found,
@@ -332,71 +361,83 @@ impl Server {
         };
         let query = Query::parse(head.uri.query().unwrap_or_default());
         let target: Arc<str> = head.uri.path_and_query().map_or("", PathAndQuery::as_str).into();
-        let method = head.method.clone();
-        let caller = Caller::new(&head.headers, &query, peer, &self.context.authority);
+        let caller = Caller::new(&head.headers, &query, arrival.peer, &self.context.authority);
+        let endpoint = found.endpoint;
+        let parsed = ParsedHead { found, method: head.method.clone(), target: target.clone(), query, caller };
         // Release the connection's buffer of 8 kB, because a request may wait for minutes.
         drop(head);
-        let place = found.place;
-        let asked = (method.clone(), target.clone());
-        let answered = self.handle(found, method, target, query, body, caller).await;
-        conclude(&self.context, answered, place, (&asked.0, &asked.1), peer, began)
+
+        let answered = self.execute(parsed, body).await;
+        self.record_result(answered, endpoint, &target, arrival)
     }
 
-    async fn handle(
-        &self,
-        found: Found,
-        method: Method,
-        target: Arc<str>,
-        query: Query,
-        body: Incoming,
-        caller: Caller,
-    ) -> Result<Answer, Failure> {
-        let claimant = Claimant::client(caller.peer);
-        let waits = query.filled("index").or(query.filled("hash")).is_some();
-        let _watch = waits.then(|| self.context.connection_limiter.watch(caller.peer)).transpose()?;
-        let mut lease = self.context.memory.handler(claimant, &target, waits)?;
-        let (body, pieces) = if route::takes_pieces(found.place) {
+    /// Counts the request against its client's shares, receives its body, and runs its handler.
+    async fn execute(&self, head: ParsedHead, body: Incoming) -> Result<Answer, Failure> {
+        let context = &self.context;
+        let endpoint = head.found.endpoint;
+        let peer = head.caller.peer;
+        let claimant = Claimant::client(peer);
+        let is_blocking = head.query.filled("index").or(head.query.filled("hash")).is_some();
+        let _watch = is_blocking.then(|| context.connection_limiter.watch(peer)).transpose()?;
+        let mut lease = context.memory.handler(claimant, &head.target, is_blocking)?;
+
+        let (body, pieces) = if route::takes_pieces(endpoint) {
             memory::count_body(&mut lease, http2::STREAM_WINDOW_BYTES as usize)?;
             (Bytes::new(), Some(body::stream(body)))
         } else {
-            (body::receive(body, &self.context.settings.limits, &mut lease).await?, None)
+            (body::receive(body, &context.settings.limits, &mut lease).await?, None)
         };
 
-        let stopping = self.stopping.clone();
-        let answers = self.context.answers.clone();
-        let endpoint = found.place;
-        let parameter = found.parameter;
-        let pieces = Mutex::new(pieces);
-        let Caller { peer, forwarded_for, token } = caller;
-        let origin = Origin::Client;
         let request = Request {
-            origin,
-            method,
-            target,
+            origin: Origin::Client,
+            method: head.method,
+            target: head.target.clone(),
             endpoint,
-            parameter,
-            query,
+            parameter: head.found.parameter,
+            query: head.query,
             body,
             claimant,
-            pieces,
+            pieces: Mutex::new(pieces),
             peer,
-            client: forwarded_for.or(peer),
+            client: head.caller.forwarded_for.or(peer),
             sender: None,
-            token,
-            caller: self.context.authority.denied_caller(),
-            stopping,
-            answers,
+            token: head.caller.token,
+            caller: context.authority.denied_caller(),
+            stopping: self.stopping.clone(),
+            answers: context.answers.clone(),
         };
-        let context = &self.context;
-        let target = request.target.clone();
         let answer = route::handle(context, request).await;
+
+        // Lets `cached_response` answer the next request with this target.
         if let Some(repeat) = answer.as_ref().ok().and_then(Answer::repeat) {
             let key = repeat.caller.sharing_key();
             let rights: &[u8] = if context.authority.is_enabled() { &key } else { &[] };
-            context.answers.remember(rights, &target, endpoint, repeat);
+            context.answers.remember(rights, &head.target, endpoint, repeat);
         }
         answer
     }
+
+    /// Turns the result of an endpoint into a response, which is counted, and logged if it is a failure.
+    fn record_result(
+        &self,
+        answered: Result<Answer, Failure>,
+        endpoint: usize,
+        target: &str,
+        arrival: Arrival,
+    ) -> Answer {
+        let answer = answered.unwrap_or_else(|failure| {
+            log_failure(&self.context, &ENDPOINTS[endpoint].method, target, arrival.peer, &failure);
+            failure.into()
+        });
+        route::metrics::count(endpoint, &answer, arrival.time);
+        answer
+    }
+}
+
+/// Whether the client asks to wait, so that the response time is no measure of this node's speed.
+fn may_block(head: &Parts) -> bool {
+    let is_blocking = |pair: &str| pair.starts_with("index=") || pair.starts_with("hash=");
+    head.uri.query().is_some_and(|query| query.split('&').any(is_blocking)) || head.uri.path() == profile::PATH
 }
 
 /// The path and query string of a GET request without a body.
@@ -409,22 +450,6 @@ fn target_of_read<'a>(head: &'a Parts, body: &Incoming) -> Option<&'a str> {
 fn may_have_token_parameter(head: &Parts) -> bool {
     let pairs = head.uri.query().unwrap_or_default().split('&');
     pairs.filter_map(|pair| pair.split_once('=')).any(|(name, _)| name == "token" || name.contains('%'))
-}
-
-/// Turns the result of an endpoint into a response, which is counted, and logged if it is a failure.
-fn conclude(
-    context: &Context,
-    answered: Result<Answer, Failure>,
-    endpoint: usize,
-    (method, target): (&Method, &str),
-    peer: Option<IpAddr>,
-    began: Instant,
-) -> Answer {
-    let answer = answered
-        .inspect_err(|failure| log_failure(context, method, target, peer, failure))
-        .unwrap_or_else(Answer::from);
-    route::metrics::count(endpoint, &answer, began);
-    answer
 }
 
 /// Logs a failed request. Requests for missing objects and for exceeded limits are frequent and not logged.

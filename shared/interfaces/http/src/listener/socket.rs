@@ -49,9 +49,6 @@ pub enum BindError {
 }
 
 /// Binds a TCP socket.
-///
-/// # Errors
-/// [`BindError`], which contains the address.
 pub async fn bind(address: SocketAddr, listeners: &mut Listeners) -> Result<TcpListener, BindError> {
     listeners.tcp(address).await.map_err(|source| match source.kind() {
         io::ErrorKind::AddrInUse => BindError::InUse(address),
@@ -60,9 +57,6 @@ pub async fn bind(address: SocketAddr, listeners: &mut Listeners) -> Result<TcpL
 }
 
 /// Binds a unix socket. An unused socket file, left by a crashed process, is replaced.
-///
-/// # Errors
-/// [`BindError`], which contains the path.
 pub async fn bind_path(
     path: &Path,
     ownership: Ownership,

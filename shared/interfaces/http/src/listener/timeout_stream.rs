@@ -123,7 +123,7 @@ pub struct TimeoutStream<S> {
     stream: S,
     limits: Timeouts,
     turns: RequestPhase,
-    /// The turn in which data was last received.
+    /// The sequence number of the phase in which data was last received.
     heard: Option<u32>,
     /// Timeout for the rest of a head.
     head: Option<Pin<Box<Sleep>>>,
@@ -138,11 +138,19 @@ pub struct TimeoutStream<S> {
 }
 
 impl<S> TimeoutStream<S> {
-    /// Wraps a stream. `turns` tells when a head is complete.
+    /// Wraps a stream. `phase` tells when a head is complete.
     pub fn new(stream: S, limits: Timeouts, turns: RequestPhase) -> Self {
-        let idle = ActivityTimer::default();
-        let write = ActivityTimer::default();
-        Self { stream, limits, turns, heard: None, head: None, idle, write, linger: None, lingered: None }
+        Self {
+            stream,
+            limits,
+            turns,
+            heard: None,
+            head: None,
+            idle: ActivityTimer::default(),
+            write: ActivityTimer::default(),
+            linger: None,
+            lingered: None,
+        }
     }
 
     fn is_in_head(&self) -> bool {
@@ -263,8 +271,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.lingered.is_none() {
-            let ended = ready!(Pin::new(&mut self.stream).poll_shutdown(context));
-            ended?;
+            ready!(Pin::new(&mut self.stream).poll_shutdown(context))?;
             self.lingered = Some(0);
         }
         self.linger(context)

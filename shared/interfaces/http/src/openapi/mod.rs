@@ -30,7 +30,7 @@ use super::{
 };
 use crate::endpoints::OPERATIONS;
 
-pub(crate) use self::operations::{Body, Kind, Operation};
+pub(crate) use self::operations::{Body, EndpointKind, Operation};
 
 const JSON: &str = "application/json";
 
@@ -132,13 +132,13 @@ fn content(schemas: Vec<Schema>) -> Value {
     by_media.into_iter().map(|(media, schemas)| (media, json!({"schema": either(schemas)}))).collect()
 }
 
-impl Kind {
+impl EndpointKind {
     /// The common query parameters of this kind of endpoint.
     fn query(self) -> &'static str {
         match self {
-            Self::Read => "dc index wait stale consistent cached max_stale pretty",
-            Self::Past => "dc stale consistent max_stale pretty",
-            Self::Write => "dc pretty",
+            Self::View => "dc index wait stale consistent cached max_stale pretty",
+            Self::ServerRead => "dc stale consistent max_stale pretty",
+            Self::Server => "dc pretty",
             Self::Local => "pretty",
             Self::Plain => "",
         }
@@ -147,8 +147,8 @@ impl Kind {
     /// The error statuses that are common to this kind of endpoint.
     fn refusals(self) -> &'static [u16] {
         match self {
-            Self::Read | Self::Past => &[400, 403, 429, 500, 503],
-            Self::Write => &[400, 403, 413, 429, 500, 503],
+            Self::View | Self::ServerRead => &[400, 403, 429, 500, 503],
+            Self::Server => &[400, 403, 413, 429, 500, 503],
             Self::Local => &[400, 403, 413, 429],
             Self::Plain => &[400, 403, 429],
         }
@@ -250,7 +250,7 @@ impl Operation {
         if !schemas.is_empty() {
             response["content"] = content(schemas);
         }
-        if status == 200 && self.kind == Kind::Read {
+        if status == 200 && self.kind == EndpointKind::View {
             let headers = HEADERS.map(|(name, ..)| (name, reference("headers", name)));
             response["headers"] = headers.into_iter().collect();
         }

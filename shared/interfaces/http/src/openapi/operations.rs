@@ -7,13 +7,13 @@ pub(crate) type Describe = fn(&mut SchemaGenerator) -> Schema;
 
 /// How an endpoint is answered, which determines its common parameters and statuses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum EndpointKind {
     /// From the node's view, with consistency modes and blocking queries.
-    Read,
+    View,
     /// By a server from tables that only servers have, with consistency modes.
-    Past,
-    /// By the servers.
-    Write,
+    ServerRead,
+    /// By the servers, without blocking queries: all writes of the registry, and some reads.
+    Server,
     /// By this agent only.
     Local,
     /// By this agent only, without common parameters.
@@ -26,7 +26,7 @@ pub(crate) struct Operation {
     pub method: &'static str,
     /// As in the table of endpoints, but with the parameter's name instead of `*`, and any fixed text after it.
     pub path: &'static str,
-    pub kind: Kind,
+    pub kind: EndpointKind,
     pub summary: &'static str,
     /// The required permission if the guard leaves the decision to the handler.
     pub right: &'static str,

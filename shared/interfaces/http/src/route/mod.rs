@@ -13,14 +13,15 @@ use lictor_base::query::{Query, decode_path};
 use lictor_net::limits::Claimant;
 use lictor_registry::model::timeline::Sender;
 use parking_lot::Mutex;
+use serde::Serialize;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Context, Failure,
     admission::{Guard, authorize_request, forwarding_datacenter},
-    answer::Answer,
+    answer::{Answer, encode},
     counting,
-    endpoints::{ENDPOINTS, READS_ACL},
+    endpoints::{ENDPOINTS, Endpoint, READS_ACL},
     read, remote, scans,
 };
 use crate::cache::response_cache::ResponseCache;
@@ -71,24 +72,35 @@ pub(super) struct Request {
     pub answers: Arc<ResponseCache>,
 }
 
-/// The guard of an endpoint.
+impl Request {
+    /// The parameter in the path. If it is empty, fails with status 400 and the message `missing`.
+    pub fn required_parameter(&self, missing: &str) -> Result<&str, Failure> {
+        if self.parameter.is_empty() { Err(Failure::BadRequest(missing.into())) } else { Ok(&self.parameter) }
+    }
+
+    /// 200 with a value as JSON, which is indented if the request has `?pretty`.
+    pub fn json_answer(&self, value: &impl Serialize) -> Answer {
+        Answer::json(encode(value, self.query.has("pretty")))
+    }
+}
+
 pub(super) fn guard_of(method: &str, path: &str) -> Option<Guard> {
-    ENDPOINTS.iter().find(|endpoint| (endpoint.0.as_str(), endpoint.1) == (method, path)).map(|endpoint| endpoint.2)
+    ENDPOINTS.iter().find(|endpoint| endpoint.method == method && endpoint.path == path).map(|endpoint| endpoint.guard)
 }
 
 /// The methods and paths of all endpoints.
 #[cfg(test)]
 pub(super) fn table() -> impl Iterator<Item = (Method, &'static str)> {
-    ENDPOINTS.iter().map(|(method, path, ..)| (method.clone(), *path))
+    ENDPOINTS.iter().map(|endpoint| (endpoint.method.clone(), endpoint.path))
 }
 
 /// Finds endpoints by path.
 pub(super) struct Router {
-    paths: matchit::Router<Arc<Endpoint>>,
+    paths: matchit::Router<Arc<PathMethods>>,
 }
 
 #[derive(Default)]
-struct Endpoint {
+struct PathMethods {
     /// The supported methods with their indexes in [`ENDPOINTS`].
     methods: Vec<(Method, usize)>,
 }
@@ -96,15 +108,15 @@ struct Endpoint {
 /// The endpoint of a request, with the parameter in the path.
 pub(super) struct Found {
     /// The index of the endpoint in the table.
-    pub place: usize,
+    pub endpoint: usize,
     /// The decoded parameter.
     pub parameter: String,
 }
 
 /// Whether the endpoint with this index streams the body.
-pub(super) fn takes_pieces(place: usize) -> bool {
-    let (method, path, ..) = &ENDPOINTS[place];
-    (method, *path) == (&Method::PUT, "/v1/snapshot")
+pub(super) fn takes_pieces(endpoint: usize) -> bool {
+    let Endpoint { method, path, .. } = &ENDPOINTS[endpoint];
+    method == Method::PUT && *path == "/v1/snapshot"
 }
 
 /// Checks the caller's permission and runs the handler. Requests for another datacenter are forwarded.
@@ -120,7 +132,7 @@ fn reworded(context: &Context, request: &Request, failure: Failure) -> Failure {
 }
 
 async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Failure> {
-    let (_, _, guard, handler) = &ENDPOINTS[request.endpoint];
+    let Endpoint { guard, handler, .. } = &ENDPOINTS[request.endpoint];
     context.refuse_tenants(&request.query)?;
     if let Some(name) = forwarding_datacenter(context, *guard, request) {
         return remote::pass_on(context, request, name).await;
@@ -130,7 +142,7 @@ async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Fai
     }
     request.caller = match authorize_request(context, *guard, request).await {
         Ok(caller) => caller,
-        // As in Consul.
+        // As in Consul, a denied read of tokens or policies has the consistency headers.
         Err(denied) if *guard == READS_ACL => {
             return Ok(read::with_headers(context, reworded(context, request, denied).into()));
         }
@@ -149,21 +161,21 @@ async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Fai
 
 /// Identifies and authorizes the caller again, since its permissions may have changed during a wait.
 pub(super) async fn reauthorize(context: &Context, request: &Request) -> Result<Arc<AuthenticatedCaller>, Failure> {
-    authorize_request(context, ENDPOINTS[request.endpoint].2, request).await
+    authorize_request(context, ENDPOINTS[request.endpoint].guard, request).await
 }
 
 impl Router {
     /// Builds the router from the table.
     pub fn new() -> Self {
-        let mut endpoints: HashMap<&str, Endpoint> = HashMap::new();
-        for (place, (method, path, ..)) in ENDPOINTS.iter().enumerate() {
-            endpoints.entry(path).or_default().methods.push((method.clone(), place));
+        let mut endpoints: HashMap<&str, PathMethods> = HashMap::new();
+        for (endpoint, Endpoint { method, path, .. }) in ENDPOINTS.iter().enumerate() {
+            endpoints.entry(path).or_default().methods.push((method.clone(), endpoint));
         }
         let mut paths = matchit::Router::new();
-        for (path, endpoint) in endpoints {
-            let endpoint = Arc::new(endpoint);
+        for (path, methods) in endpoints {
+            let methods = Arc::new(methods);
             let mut insert =
-                |path: String| paths.insert(path, endpoint.clone()).expect("the table's paths do not contradict");
+                |path: String| paths.insert(path, methods.clone()).expect("the table's paths do not contradict");
             match path.strip_suffix('*') {
                 Some(stem) => {
                     insert(stem.to_string());
@@ -178,10 +190,10 @@ impl Router {
     /// Finds the endpoint of a request. `path` is still percent-encoded.
     pub fn find(&self, method: &Method, path: &str) -> Result<Found, Failure> {
         let found = self.paths.at(path).map_err(|_| Failure::NoEndpoint)?;
-        match found.value.methods.iter().find(|(own, _)| own == method) {
-            Some((_, place)) => {
+        match found.value.methods.iter().find(|(supported, _)| supported == method) {
+            Some((_, endpoint)) => {
                 let rest = found.params.get("rest").unwrap_or_default();
-                Ok(Found { place: *place, parameter: decode_path(rest) })
+                Ok(Found { endpoint: *endpoint, parameter: decode_path(rest) })
             }
             None => Err(Failure::Method { method: method.to_string(), allowed: found.value.allowed() }),
         }
@@ -195,7 +207,12 @@ impl Router {
     /// The path of a request's endpoint in the table.
     pub fn route(&self, method: &Method, path: &str) -> Option<&'static str> {
         let found = self.paths.at(path).ok()?;
-        found.value.methods.iter().find(|(own, _)| own == method).map(|(_, place)| ENDPOINTS[*place].1)
+        found
+            .value
+            .methods
+            .iter()
+            .find(|(supported, _)| supported == method)
+            .map(|(_, endpoint)| ENDPOINTS[*endpoint].path)
     }
 
     /// The response to `OPTIONS`: the supported methods, as in Consul; `None` if the path has no endpoint.
@@ -206,7 +223,7 @@ impl Router {
     }
 }
 
-impl Endpoint {
+impl PathMethods {
     fn allowed(&self) -> String {
         self.methods.iter().map(|(method, _)| method.as_str()).collect::<Vec<_>>().join(",")
     }

@@ -3,14 +3,14 @@
 use lictor_consul_json::acl::{AuthorizationRow, authorizations};
 
 use super::enabled;
-use crate::{Context, Failure, answer::Answer, context::datacenter_asked, read::Rows, route::Request};
+use crate::{Context, Failure, answer::Answer, route::Request};
 
 /// Maximum number of operations in one request.
 const MAX_QUESTIONS: usize = 64;
 
 pub(crate) async fn authorize(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let questions = authorizations(&request.body, context.strictness())?;
     if questions.len() > MAX_QUESTIONS {
         let problem = format!("Refusing to process more than {MAX_QUESTIONS} authorizations at once");
@@ -18,5 +18,5 @@ pub(crate) async fn authorize(context: &Context, request: &Request) -> Result<An
     }
     let rights = &request.caller.rights;
     let rows: Vec<_> = questions.iter().map(|question| AuthorizationRow::new(question, rights)).collect();
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&rows)))
+    Ok(request.json_answer(&rows))
 }

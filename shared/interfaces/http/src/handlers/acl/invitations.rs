@@ -18,7 +18,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::{ask, done, enabled, write};
-use crate::{Context, Failure, answer::Answer, context::datacenter_asked, params::lifetime, remote, route::Request};
+use crate::{Context, Failure, answer::Answer, params::lifetime, remote, route::Request};
 
 const DEFAULT_LIFE: Duration = Duration::from_secs(3600);
 /// The limit of `node_name`.
@@ -59,7 +59,7 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     enabled(context)?;
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
@@ -69,14 +69,13 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
     let tls = context.inviting.as_ref().filter(|tls| tls.secures_rpc() && !tls.server_authorities().is_empty());
     let tls = tls.ok_or_else(|| Failure::Conflict(NOT_ENABLED.into()))?;
     context.reads.ensure(Mode::Leader).await?;
-    let datacenter = context.datacenter().to_owned();
     let server_name = tls.server_name(context.datacenter());
     let invitation = Invitation {
         secret: Credential::new(&Uuid::new_v4().to_string()),
         node: invitee.node().map(str::to_owned),
         // The name is `server.DATACENTER.DOMAIN`.
         domain: server_name.splitn(3, '.').last().unwrap_or_default().to_owned(),
-        datacenter,
+        datacenter: context.datacenter().to_owned(),
         servers: context.backend.peers(),
         authorities: tls.server_authorities().iter().map(|authority| authority.to_vec()).collect(),
     };
@@ -99,7 +98,7 @@ fn invitee(request: &Request) -> Result<Invitee<'_>, Failure> {
 }
 
 pub(crate) async fn revoke(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     enabled(context)?;
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;

@@ -21,6 +21,7 @@ use lictor_backend::BackendError;
 use lictor_base::consul_version::Change;
 use lictor_registry::{
     command::{AccessCommand, Command, Named, Outcome, Presence},
+    fields::Fields,
     model::{AccessToken, Index, Policy, Role, Secret, timeline::Cause},
     state::{AccessRow, State, Topic},
 };
@@ -41,11 +42,9 @@ use lictor_consul_json::{
 };
 use lictor_reads::Mode;
 
-use super::catalog::named;
 use crate::{
     Context, Failure,
     answer::Answer,
-    context::datacenter_asked,
     read::{Read, Rows, read},
     remote,
     route::Request,
@@ -69,6 +68,7 @@ pub(crate) fn in_primary(context: &Context) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Answers a read of tokens, policies or roles from a server's view.
 pub(crate) async fn ask(
     context: &Context,
     request: &Request,
@@ -133,7 +133,8 @@ pub(crate) fn done(_: &State, rows: &Rows) -> Option<Bytes> {
 pub(crate) async fn delete(
     context: &Context,
     request: &Request,
-    (object, gone): (AclObject, AccessRow),
+    object: AclObject,
+    gone: AccessRow,
     exists: impl Fn(&State) -> bool,
 ) -> Result<Answer, Failure> {
     if !context.holds_keys() {
@@ -160,25 +161,14 @@ pub(crate) async fn removed(context: &Context, request: &Request) -> Result<Answ
 }
 
 pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     enabled(context)?;
     in_primary(context)?;
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
     context.reads.ensure(Mode::Leader).await?;
-    let given = if request.body.is_empty() {
-        None
-    } else {
-        let body = lictor_consul_json::parse(&request.body)?;
-        let mut fields = lictor_registry::fields::Fields::of(&body, context.strictness())?;
-        let secret = fields.text("bootstrapsecret")?;
-        fields.finish()?;
-        if !secret.is_empty() {
-            uuid(&secret).map_err(|reason| Failure::BadRequest(format!("BootstrapSecret: {reason}")))?;
-        }
-        (!secret.is_empty()).then(|| Secret::new(secret))
-    };
+    let given = bootstrap_secret(context, request)?;
     // The leader writes this secret as soon as it is elected.
     if context.reader.load().servers_secret().is_none() {
         return Err(BackendError::NoLeader.into());
@@ -208,6 +198,23 @@ pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<An
     Ok(answer)
 }
 
+/// The secret that the client has chosen for the first token, if any.
+fn bootstrap_secret(context: &Context, request: &Request) -> Result<Option<Secret>, Failure> {
+    if request.body.is_empty() {
+        return Ok(None);
+    }
+    let body = lictor_consul_json::parse(&request.body)?;
+    let mut fields = Fields::of(&body, context.strictness())?;
+    let secret = fields.text("bootstrapsecret")?;
+    fields.finish()?;
+
+    if secret.is_empty() {
+        return Ok(None);
+    }
+    uuid(&secret).map_err(|reason| Failure::BadRequest(format!("BootstrapSecret: {reason}")))?;
+    Ok(Some(Secret::new(secret)))
+}
+
 fn reset_index(context: &Context) -> Option<Index> {
     let text = fs::read_to_string(context.settings.data_dir.as_ref()?.join(RESET_FILE)).ok()?;
     text.trim().parse().ok().map(Index)
@@ -225,7 +232,7 @@ pub(crate) async fn replication(context: &Context, request: &Request) -> Result<
     let settings = context.authority.settings();
     let report = context.authority.replication();
     let row = ReplicationRow::new(&settings, &report);
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&row)))
+    Ok(request.json_answer(&row))
 }
 
 pub(crate) async fn policies(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -239,14 +246,14 @@ pub(crate) async fn policies(context: &Context, request: &Request) -> Result<Ans
 
 pub(crate) async fn policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let id = named(&request.parameter, "Missing policy ID")?;
+    let id = request.required_parameter("Missing policy ID")?;
     let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl policy lookup: {reason}")))?;
     show_policy(context, request, |state| state.access_policy(id?)).await
 }
 
 pub(crate) async fn policy_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let name = named(&request.parameter, "Missing policy Name")?;
+    let name = request.required_parameter("Missing policy Name")?;
     show_policy(context, request, |state| state.access_policy_named(name)).await
 }
 
@@ -309,13 +316,13 @@ pub(crate) async fn delete_policy(context: &Context, request: &Request) -> Resul
     enabled(context)?;
     Uuid::try_parse(&request.parameter).map_or(Ok(()), builtin::check_removal)?;
     let id = id_to_delete(context, request, "Missing policy ID")?;
-    delete(context, request, (AclObject::Policy, AccessRow::PolicyGone(id)), |state| state.access_policy(id).is_some())
+    delete(context, request, AclObject::Policy, AccessRow::PolicyGone(id), |state| state.access_policy(id).is_some())
         .await
 }
 
 fn id_to_delete(context: &Context, request: &Request, missing: &str) -> Result<Uuid, Failure> {
     enabled(context)?;
-    let id = named(&request.parameter, missing)?;
+    let id = request.required_parameter(missing)?;
     in_primary(context)?;
     // No policy or role has the nil ID.
     lookup_id(id).map(Option::unwrap_or_default).map_err(|reason| Failure::BadRequest(format!("Invalid ID: {reason}")))
@@ -333,7 +340,7 @@ pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer
 
 pub(crate) async fn role(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let id = named(&request.parameter, "Missing role ID")?;
+    let id = request.required_parameter("Missing role ID")?;
     let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl role lookup: {reason}")))?;
     ask(context, request, |state, rows| match id.and_then(|id| state.access_role(id)) {
         Some(role) => rows.value(&RoleRow::new(role, state)).into(),
@@ -344,7 +351,7 @@ pub(crate) async fn role(context: &Context, request: &Request) -> Result<Answer,
 
 pub(crate) async fn role_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let name = named(&request.parameter, "Missing role Name")?;
+    let name = request.required_parameter("Missing role Name")?;
     ask(context, request, |state, rows| match state.access_role_named(name) {
         Some(role) => rows.value(&RoleRow::new(role, state)).into(),
         None => context.missing(AclObject::Role).into(),
@@ -394,5 +401,5 @@ async fn put_role(
 
 pub(crate) async fn delete_role(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = id_to_delete(context, request, "Missing role ID")?;
-    delete(context, request, (AclObject::Role, AccessRow::RoleGone(id)), |state| state.access_role(id).is_some()).await
+    delete(context, request, AclObject::Role, AccessRow::RoleGone(id), |state| state.access_role(id).is_some()).await
 }

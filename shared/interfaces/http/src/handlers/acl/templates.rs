@@ -14,17 +14,17 @@ use lictor_registry::{
 use serde_json::Value;
 
 use super::enabled;
-use crate::{Context, Failure, answer::Answer, read::Rows, route::Request};
+use crate::{Context, Failure, answer::Answer, route::Request};
 
 pub(crate) async fn templates(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
     let rows: BTreeMap<_, _> = TEMPLATES.iter().map(|template| (template.name, TemplateRow::new(template))).collect();
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&rows)))
+    Ok(request.json_answer(&rows))
 }
 
 pub(crate) async fn template(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let row = TemplateRow::new(named(context, request)?);
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&row)))
+    Ok(request.json_answer(&row))
 }
 
 /// The policy that a template stands for with the variables in the body.
@@ -36,7 +36,7 @@ pub(crate) async fn preview(context: &Context, request: &Request) -> Result<Answ
         TemplatedPolicy { template: template.name.into(), name: fields.text("name")?, datacenters: Vec::new() };
     fields.finish()?;
     check_template(&filled).map_err(|error| Failure::BadRequest(error.to_string()))?;
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&PolicyRow::new(&template.policy(&filled.name, &[])))))
+    Ok(request.json_answer(&PolicyRow::new(&template.policy(&filled.name, &[]))))
 }
 
 fn named(context: &Context, request: &Request) -> Result<&'static Template, Failure> {

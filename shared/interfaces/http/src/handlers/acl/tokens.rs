@@ -24,9 +24,7 @@ use lictor_registry::{
 use uuid::Uuid;
 
 use super::{ask, builtin, done, enabled, in_primary, new_secret, write};
-use crate::{
-    Context, Failure, answer::Answer, handlers::catalog::named, read::Rows, remote, route::Request, versions::AclObject,
-};
+use crate::{Context, Failure, answer::Answer, read::Rows, remote, route::Request, versions::AclObject};
 
 /// Minimum lifetime of a token that expires, as in Consul.
 pub(crate) const LIFE_MIN: Duration = Duration::from_secs(60);
@@ -65,7 +63,7 @@ fn sees_secrets(rows: &Rows) -> bool {
 
 pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let accessor = lookup_id(named(&request.parameter, "Missing token ID")?)
+    let accessor = lookup_id(request.required_parameter("Missing token ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl token lookup: {reason}")))?;
     ask(context, request, |state, rows| {
         let token = accessor.and_then(|id| state.access_token(id)).filter(|token| token.is_valid_at(Time::now()));
@@ -281,7 +279,7 @@ async fn load_token(context: &Context, accessor: Uuid) -> Result<Option<Arc<Acce
 
 pub(crate) async fn delete_token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let accessor = uuid(named(&request.parameter, "Missing token ID")?)
+    let accessor = uuid(request.required_parameter("Missing token ID")?)
         .map_err(|reason| Failure::BadRequest(format!("Invalid AccessorID: {reason}")))?;
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;

@@ -10,7 +10,6 @@ use crate::route;
 /// The settings for metrics with Consul's names.
 #[derive(Clone, Debug, Default)]
 pub struct ConsulMetrics {
-    /// The names.
     pub naming: Naming,
     /// Whether the metrics for Prometheus include them.
     pub in_prometheus: bool,
@@ -38,14 +37,15 @@ impl ConsulMetrics {
             let count = as_f64(route::metrics::empty_lists(path));
             computed.push(Series::counter(name, "Lookups of services that returned no instance.", count));
         }
-        for (method, path, durations) in route::metrics::durations() {
+        for (endpoint, durations) in route::metrics::durations() {
             let series = |name: String| Series {
                 name: name.into(),
                 help: "Time to answer a request, by method and path.",
                 labels: Vec::new(),
                 reading: Reading::Histogram(durations.clone()),
             };
-            let path = path_label(path);
+            let method = endpoint.method.as_str();
+            let path = path_label(endpoint.path);
             // The name since Consul 1.9, and the former one.
             computed.push(series("api.http".into()).with("method", method.to_owned()).with("path", path.clone()));
             computed.push(series(format!("http.{method}.{path}")));
@@ -53,7 +53,7 @@ impl ConsulMetrics {
         self.naming.translate(own, computed)
     }
 
-    /// Those that the metrics for Prometheus include, if any. Gauges have a second name with the host's name.
+    /// Consul's metrics for Prometheus, if they are enabled. Gauges have a second name with the host's name.
     pub(crate) fn for_prometheus(&self, read: impl FnOnce() -> Vec<Series>) -> Vec<Series> {
         if !self.in_prometheus {
             return Vec::new();

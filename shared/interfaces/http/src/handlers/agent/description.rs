@@ -9,14 +9,13 @@ use crate::{
     Context, Failure,
     answer::Answer,
     json::agent_self::{AgentSelf, PoolNumbers},
-    read::Rows,
     route::Request,
 };
 
 /// Timeout for the leader to report this server's replication progress. Afterwards, the agent's own data is used.
 const REPORT_LIMIT: Duration = Duration::from_millis(250);
 
-pub(crate) async fn this(context: &Context, request: &Request) -> Result<Answer, Failure> {
+pub(crate) async fn describe_self(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let own = context.members.own();
     let services = context.agent.services();
     let checks = context.agent.checks();
@@ -48,7 +47,7 @@ pub(crate) async fn this(context: &Context, request: &Request) -> Result<Answer,
         wan,
         tasks: tokio::runtime::Handle::current().metrics().num_alive_tasks(),
     };
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&answer.row())))
+    Ok(request.json_answer(&answer.row()))
 }
 
 async fn numbers(pool: &Pool, last_event: u64) -> PoolNumbers {

@@ -59,7 +59,7 @@ pub(crate) async fn version(context: &Context, request: &Request) -> Result<Answ
         "FIPS": "",
         "LictorVersion": versions.own,
     });
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&answer)))
+    Ok(request.json_answer(&answer))
 }
 
 pub(crate) async fn host(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -67,7 +67,7 @@ pub(crate) async fn host(context: &Context, request: &Request) -> Result<Answer,
     let path = context.settings.data_dir.clone().unwrap_or_else(|| Path::new("/").into());
     // This may block on the disk.
     let look = tokio::task::spawn_blocking(move || {
-        let disk = host::disk(&path).map_err(|error| error.to_string());
+        let disk = host::disk(&path);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
         json::host::host(&host::memory(), &host::cpus(), &host::system(), &path, &disk, now_ns)
@@ -116,8 +116,8 @@ pub(crate) async fn monitor(context: &Context, request: &Request) -> Result<Answ
     let begin = Some((context.monitor.watch(level), request.stopping.clone()));
     let lines = stream::unfold(begin, move |state| async move {
         let (mut watch, stopping) = state?;
-        let (line, ended) = stopping.run_until_cancelled(next_line(&mut watch, as_json)).await?;
-        Some((line, (!ended).then_some((watch, stopping))))
+        let (line, is_last) = stopping.run_until_cancelled(next_line(&mut watch, as_json)).await?;
+        Some((line, (!is_last).then_some((watch, stopping))))
     });
     Ok(Answer::stream(lines.take_until(until_revoked(context, request))))
 }
@@ -139,14 +139,10 @@ async fn next_line(watch: &mut Watch, as_json: bool) -> (Bytes, bool) {
     match watch.next().await {
         Ok(record) if as_json => (record.json().into(), false),
         Ok(record) => (record.line().into(), false),
-        Err(lost) => (
-            format!(
-                "{lost} log lines were lost because the client read too slowly; the log ends \
-                 here\n"
-            )
-            .into(),
-            true,
-        ),
+        Err(lost) => {
+            let line = format!("{lost} log lines were lost because the client read too slowly; the log ends here\n");
+            (line.into(), true)
+        }
     }
 }
 
@@ -174,9 +170,9 @@ pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer
     *place = token;
     if let Some(data_dir) = context.settings.token_dir.clone() {
         let kept = own.clone();
-        let keep = tokio::task::spawn_blocking(move || own_tokens::keep(&data_dir, &kept)).await;
-        let keep = keep.unwrap_or_else(|error| Err(std::io::Error::other(error)));
-        keep.map_err(|error| Failure::Rejected(format!("Cannot store the tokens; they are unchanged: {error}")))?;
+        let stored = tokio::task::spawn_blocking(move || own_tokens::keep(&data_dir, &kept)).await;
+        let stored = stored.unwrap_or_else(|error| Err(std::io::Error::other(error)));
+        stored.map_err(|error| Failure::Rejected(format!("Cannot store the tokens; they are unchanged: {error}")))?;
     }
     context.authority.set_own(own);
     tracing::info!(kind = request.parameter, "agent token changed");

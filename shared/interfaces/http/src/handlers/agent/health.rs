@@ -11,14 +11,13 @@ use super::{checks_with_drains, know_service};
 use crate::{
     Context, Failure,
     answer::Answer,
-    handlers::catalog::named,
     json::agent::{AgentHealth, AgentHealthRow},
     read::Rows,
     route::Request,
 };
 
 pub(crate) async fn by_name(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing service Name")?;
+    let name = request.required_parameter("Missing service Name")?;
     let is_named = |service: &Arc<Service>| service.name.key().as_str() == name.to_lowercase();
     if !context.agent.services().iter().any(is_named) {
         context.agent.loaded().await?;
@@ -31,7 +30,7 @@ pub(crate) async fn by_name(context: &Context, request: &Request) -> Result<Answ
 }
 
 pub(crate) async fn by_id(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = named(&request.parameter, "Missing serviceID")?;
+    let id = request.required_parameter("Missing serviceID")?;
     know_service(context, id).await?;
     let service = context.agent.service(id);
     // Check the permission even if there is no such service, to avoid revealing that.

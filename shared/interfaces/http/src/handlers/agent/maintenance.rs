@@ -3,7 +3,7 @@
 use lictor_registry::model::ServiceId;
 
 use super::writes_known_service;
-use crate::{Context, Failure, answer::Answer, handlers::catalog::named, route::Request};
+use crate::{Context, Failure, answer::Answer, route::Request};
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.agent.set_node_maintenance(wanted(request)?).await?;
@@ -11,7 +11,7 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = named(&request.parameter, "Missing service ID")?;
+    let id = request.required_parameter("Missing service ID")?;
     writes_known_service(context, request, id)?;
     context.agent.set_service_maintenance(&ServiceId::from(id), wanted(request)?).await?;
     Ok(Answer::empty())

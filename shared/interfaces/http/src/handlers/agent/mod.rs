@@ -10,7 +10,7 @@ pub mod health;
 pub mod maintenance;
 pub mod profile;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use http::{HeaderName, HeaderValue};
 use lictor_acl::{Level, Resource, authorize_destination};
@@ -20,11 +20,11 @@ use lictor_filter::schema;
 use lictor_gossip::Pool;
 use lictor_registry::{
     fields::{Fields, Strictness},
-    model::{CheckId, Service, ServiceId, Status},
+    model::{Check, CheckId, ServiceId, Status},
     state::Topic,
 };
 
-use super::{acl::invitations, catalog::named};
+use super::acl::invitations;
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -59,7 +59,7 @@ fn pool<'a>(context: &'a Context, request: &Request) -> Result<(&'a Pool, u16), 
 }
 
 pub(crate) async fn join(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let address = named(&request.parameter, "Missing address to join")?;
+    let address = request.required_parameter("Missing address to join")?;
     let (pool, port) = pool(context, request)?;
     let found = lictor_net::resolve::addresses(address, port).await;
     let found = found.map_err(|reason| Failure::Rejected(format!("1 error occurred:\n\t* {reason}\n\n")))?;
@@ -68,7 +68,7 @@ pub(crate) async fn join(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn force_leave(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing node name")?;
+    let name = request.required_parameter("Missing node name")?;
     let (pool, _) = pool(context, request)?;
     let left = pool.force_leave(name, request.query.has("prune"));
     // Also if the pool has forgotten the member, so that a failed request can be repeated.
@@ -101,16 +101,14 @@ pub(crate) async fn services(context: &Context, request: &Request) -> Result<Ans
     let rows = Rows::wanted(request, Some(&schema::AGENT_SERVICE))?;
     context.agent.loaded().await?;
     let services = context.agent.services();
-    let row = |service: &'_ Service| -> bool { rows.keeps(&AgentServiceRow::new(service, context.datacenter())) };
-    let kept = services.iter().filter(|service| row(service));
-    let by_id: BTreeMap<&str, _> =
-        kept.map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter()))).collect();
+    let all = services.iter().map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter())));
+    let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.keeps(row)).collect();
     Ok(rows.mark_filtered(rows.value(&by_id)))
 }
 
 /// Returns a service. With `?hash=`, waits until the hash of its content differs.
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = named(&request.parameter, "Missing service ID")?;
+    let id = request.required_parameter("Missing service ID")?;
     let rows = Rows::wanted(request, None)?;
     let options = Options::parse(&request.query)?;
     know_service(context, id).await?;
@@ -143,17 +141,16 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
     let checks = checks_with_drains(context);
     let services = context.agent.services();
     let services: BTreeMap<_, _> = services.iter().map(|service| (service.id.key(), service)).collect();
-    let row = |check| {
-        let check: &lictor_registry::model::Check = check;
+    let all = checks.iter().map(|check| {
         let tags = services.get(&check.service_id.key()).map_or(&[][..], |service| &service.tags);
         (check.id.as_str(), CheckRow::of_agent(check, tags))
-    };
-    let by_id: BTreeMap<&str, _> = checks.iter().map(|check| row(check)).filter(|(_, row)| rows.keeps(row)).collect();
+    });
+    let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.keeps(row)).collect();
     Ok(rows.mark_filtered(rows.value(&by_id)))
 }
 
 /// The checks of this agent, and those by which the servers drain its services. Load balancers read them here.
-fn checks_with_drains(context: &Context) -> Vec<std::sync::Arc<lictor_registry::model::Check>> {
+fn checks_with_drains(context: &Context) -> Vec<Arc<Check>> {
     let state = context.reader.load();
     let mut checks = context.agent.checks();
     let drains = state.node_checks(&context.agent.node().name).filter(|check| check.is_drain());
@@ -233,7 +230,7 @@ fn must_know_before_removal(context: &Context, request: &Request) -> bool {
 }
 
 pub(crate) async fn deregister_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = named(&request.parameter, "Missing service ID")?;
+    let id = request.required_parameter("Missing service ID")?;
     if must_know_before_removal(context, request) {
         know_service(context, id).await?;
     }
@@ -252,7 +249,7 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
 }
 
 pub(crate) async fn deregister_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = named(&request.parameter, "Missing check ID")?;
+    let id = request.required_parameter("Missing check ID")?;
     if must_know_before_removal(context, request) {
         know_check(context, id).await?;
     }
@@ -274,7 +271,7 @@ pub(crate) async fn fail(context: &Context, request: &Request) -> Result<Answer,
 }
 
 async fn report(context: &Context, request: &Request, status: Status) -> Result<Answer, Failure> {
-    let id = named(&request.parameter, "Missing check ID")?;
+    let id = request.required_parameter("Missing check ID")?;
     know_check(context, id).await?;
     writes_known_check(context, request, id)?;
     context.agent.report(&CheckId::from(id), status, request.query.get("note").unwrap_or_default()).await?;
@@ -282,7 +279,7 @@ async fn report(context: &Context, request: &Request, status: Status) -> Result<
 }
 
 pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = named(&request.parameter, "Missing check ID")?;
+    let id = request.required_parameter("Missing check ID")?;
     know_check(context, id).await?;
     writes_known_check(context, request, id)?;
     let body = parse(&request.body)?;

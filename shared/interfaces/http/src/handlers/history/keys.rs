@@ -15,7 +15,6 @@ use super::{PAGE_BYTES, Paging, answer, limit, point, required_point};
 use crate::{
     Context, Failure,
     answer::Answer,
-    context::datacenter_asked,
     handlers::kv,
     json::history::{Changes, DifferenceRow, KeyChangeRow, Keys},
     params::switch,
@@ -25,7 +24,7 @@ use crate::{
 
 /// The key or the prefix in the path. Fails for another datacenter.
 pub(super) fn scope(context: &Context, request: &Request) -> Result<Scope, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     Ok(match switch(&request.query, "recurse")? {
         true => Scope::prefix(request.parameter.as_str()),
         false => Scope::key(kv::name(request)?),
@@ -51,22 +50,25 @@ pub(super) fn page_limits<'a>(request: &'a Request, visible: &'a dyn VisibleKeys
 }
 
 /// The keys for which a caller has a level of access.
-struct Granted<'a>(&'a Rights, Level);
+struct Granted<'a> {
+    rights: &'a Rights,
+    level: Level,
+}
 
 impl VisibleKeys for Granted<'_> {
     fn has(&self, key: &str) -> bool {
-        self.0.allow(Resource::Key, self.1, key)
+        self.rights.allow(Resource::Key, self.level, key)
     }
 
     fn parts_of(&self, scope: &Scope) -> Vec<Scope> {
-        self.0.granted_keys(self.1, scope)
+        self.rights.granted_keys(self.level, scope)
     }
 }
 
 /// The keys that the caller may see. Marks the response if these are not all of the scope.
 fn visibility<'a>(rows: &'a Rows, level: Level, scope: &Scope) -> Granted<'a> {
     rows.sees(!scope.is_prefix || rows.rights().allow_all_below(Resource::Key, level, &scope.key));
-    Granted(rows.rights(), level)
+    Granted { rights: rows.rights(), level }
 }
 
 fn sees_any(request: &Request, level: Level, scope: &Scope) -> bool {

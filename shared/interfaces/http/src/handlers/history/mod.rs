@@ -29,7 +29,6 @@ use lictor_registry::{
 use crate::{
     Context, Failure,
     answer::Answer,
-    context::datacenter_asked,
     params::Options,
     read::{self, INDEX, Rows},
     remote,
@@ -50,7 +49,7 @@ async fn answer(
     encode: impl FnOnce(&StateWithKeys, &Rows) -> Result<Answer, Failure>,
 ) -> Result<Answer, Failure> {
     let mode = Options::parse(&request.query)?.mode;
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     if !context.holds_keys() {
         return remote::fetch(context, request).await;
     }

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     Context, Failure,
-    answer::{Answer, encode},
+    answer::Answer,
     json::history::{GapRow, Keys, RestoredRow},
     params::switch,
     remote,
@@ -75,7 +75,7 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
         to_index: None,
         gaps: gaps.collect(),
     };
-    Ok(Answer::json(encode(&page, query.has("pretty"))))
+    Ok(request.json_answer(&page))
 }
 
 /// Returns the keys that have changed since they were read.

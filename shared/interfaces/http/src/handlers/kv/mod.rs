@@ -25,7 +25,6 @@ use crate::{
     Context, Failure,
     answer::Answer,
     cache::key_copies::KeyCopies,
-    context::datacenter_asked,
     read::{Read, read_keys},
     route::Request,
 };
@@ -40,7 +39,7 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
     if !lists_keys && !recurses {
         name(request)?;
     }
-    context.refuse_other_datacenter(datacenter_asked(query))?;
+    context.require_local_datacenter(request)?;
     let below = lists_keys || recurses;
     require(context, request, below, &request.caller.rights)?;
     if !context.holds_keys() {
@@ -105,7 +104,7 @@ fn as_it_is(row: &KeyValue) -> Answer {
 pub(crate) async fn put(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let key = name(request)?;
     refuse_conflict(request, &["cas", "acquire", "release"])?;
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let number = |name| request.query.get(name).map(unsigned).transpose();
     let flags = number("flags")?;
     let cas = number("cas")?;
@@ -128,7 +127,7 @@ pub(crate) async fn delete(context: &Context, request: &Request) -> Result<Answe
     let recurses = request.query.has("recurse");
     refuse_conflict(request, &["recurse", "cas"])?;
     let key: SmolStr = if recurses { request.parameter.as_str() } else { name(request)? }.into();
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let command = match request.query.get("cas") {
         Some(index) => KeyCommand::DeleteCas(key, Index(unsigned(index)?)),
         None if recurses => KeyCommand::DeleteTree(key),
@@ -146,10 +145,7 @@ async fn write(context: &Context, request: &Request, command: KeyCommand) -> Res
 }
 
 pub(super) fn name(request: &Request) -> Result<&str, Failure> {
-    if request.parameter.is_empty() {
-        return Err(Failure::BadRequest("Missing key name".into()));
-    }
-    Ok(&request.parameter)
+    request.required_parameter("Missing key name")
 }
 
 fn refuse_conflict(request: &Request, names: &[&str]) -> Result<(), Failure> {
@@ -175,7 +171,7 @@ fn session_id(text: &str) -> Result<Uuid, Failure> {
     if text.is_empty() {
         return Err(apply_failed(&"missing session"));
     }
-    super::session::id(text).map_err(|reason| apply_failed(&reason))
+    super::session::parse_id(text).map_err(|reason| apply_failed(&reason))
 }
 
 fn apply_failed(reason: &dyn Display) -> Failure {

@@ -9,7 +9,12 @@ use lictor_registry::{model::AuthMethod, state::State};
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 
-use super::{issuer_client::IssuerClient, kubernetes, published_keys::PublishedKeys};
+use super::{
+    issuer_client::{IssuerClient, IssuerError},
+    kubernetes,
+    published_keys::PublishedKeys,
+};
+use crate::Failure;
 
 /// The authenticators of the auth methods that clients have used, by name.
 #[derive(Default)]
@@ -97,24 +102,24 @@ pub(super) fn published_keys(
 
 /// Checks whether the keys of a new auth method can be fetched. An auth method with the same source as the `old` one can
 /// also be changed while its issuer is down.
-///
-/// # Errors
-/// A message as in Consul, which `nomad setup consul` recognizes.
 pub(super) async fn check_source(
     name: &SmolStr,
     new: &Method,
     old: Option<&AuthMethod>,
     outbound: Arc<Outbound>,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let Method::Jwt(new) = new else { return Ok(()) };
-    let is_same = |old: &AuthMethod| matches!(Method::parse(&old.kind, &old.config), Ok(Method::Jwt(old)) if old.source() == new.source());
-    let Some(keys) = published_keys(name, new.source(), outbound).filter(|_| !old.is_some_and(is_same)) else {
+    let old = old.and_then(|old| Method::parse(&old.kind, &old.config).ok());
+    if matches!(old, Some(Method::Jwt(old)) if old.source() == new.source()) {
         return Ok(());
-    };
+    }
+    let Some(keys) = published_keys(name, new.source(), outbound) else { return Ok(()) };
+
     let key = if matches!(new.source(), KeySource::Url(_)) { "JWKSURL" } else { "OIDCDiscoveryURL" };
     let result = match keys.request().await {
-        Ok(keys) if keys.is_empty() => Err("the issuer publishes no supported public key".into()),
+        Ok(keys) if keys.is_empty() => Err(IssuerError::NoSupportedKey),
         result => result.map(drop),
     };
-    result.map_err(|error| format!("Invalid Auth Method: error checking {key}: {error}"))
+    // Consul's message, which `nomad setup consul` recognizes.
+    result.map_err(|error| Failure::Rejected(format!("Invalid Auth Method: error checking {key}: {error}")))
 }

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use lictor_acl::login::Endpoint;
-use lictor_net::outbound::{HttpUrl, Outbound, Trust};
+use lictor_net::outbound::{HttpUrl, Outbound, RequestError, Trust, UrlError};
 use lictor_telemetry::metrics::ISSUER_REQUESTS;
 use smol_str::SmolStr;
 
@@ -21,6 +21,32 @@ use smol_str::SmolStr;
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 /// Size limit of a response in bytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+/// Why an issuer gave no usable response.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum IssuerError {
+    #[error("no response within {TIME_LIMIT:?}")]
+    Timeout,
+    #[error(transparent)]
+    Url(#[from] UrlError),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error("{url}: status {status}; redirects are not followed, so use the URL that it redirects to")]
+    Redirect { url: String, status: StatusCode },
+    #[error("{url}: status {status}")]
+    Status { url: String, status: StatusCode },
+    #[error("{url}: cannot read the response: {cause}")]
+    Body { url: String, cause: Box<dyn std::error::Error + Send + Sync> },
+    #[error("{url}: {reason}")]
+    InvalidDocument { url: String, reason: String },
+    #[error("the issuer publishes no supported public key")]
+    NoSupportedKey,
+    #[error("ServiceAccountJWT contains invalid characters")]
+    InvalidServiceAccountJwt,
+    /// `remedy` is empty or begins with its separator.
+    #[error("/{path}: status {status}{remedy}")]
+    KubernetesStatus { path: String, status: StatusCode, remedy: String },
+}
 
 /// A client for the issuer of one auth method.
 pub(super) struct IssuerClient {
@@ -38,9 +64,12 @@ impl IssuerClient {
     }
 
     /// Executes the requests of a login within the time limit, and records whether the issuer is available.
-    pub(super) async fn attempt<T>(&self, requests: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    pub(super) async fn attempt<T>(
+        &self,
+        requests: impl Future<Output = Result<T, IssuerError>>,
+    ) -> Result<T, IssuerError> {
         let result = tokio::time::timeout(TIME_LIMIT, requests).await;
-        let result = result.unwrap_or_else(|_| Err(format!("no response within {TIME_LIMIT:?}")));
+        let result = result.unwrap_or(Err(IssuerError::Timeout));
         ISSUER_REQUESTS.count_result(&result);
         let was_available = self.is_available.swap(result.is_ok(), Relaxed);
         let auth_method = self.auth_method.as_str();
@@ -53,39 +82,27 @@ impl IssuerClient {
     }
 
     /// Sends a GET request. Redirects are not followed, so that only the configured addresses are requested.
-    ///
-    /// # Errors
-    /// A message that contains the URL, also if the status is not 200.
-    pub(super) async fn get(&self, url: &HttpUrl) -> Result<Bytes, String> {
+    pub(super) async fn get(&self, url: &HttpUrl) -> Result<Bytes, IssuerError> {
         match self.send(Method::GET, url, HeaderMap::new(), Bytes::new()).await? {
             (StatusCode::OK, body) => Ok(body),
-            (status, _) if status.is_redirection() => {
-                Err(format!("{url}: status {status}; redirects are not followed, so use the URL that it redirects to"))
-            }
-            (status, _) => Err(format!("{url}: status {status}")),
+            (status, _) if status.is_redirection() => Err(IssuerError::Redirect { url: url.to_string(), status }),
+            (status, _) => Err(IssuerError::Status { url: url.to_string(), status }),
         }
     }
 
     /// Sends a request and reads the response.
-    ///
-    /// # Errors
-    /// A message that contains the URL.
     pub(super) async fn send(
         &self,
         method: Method,
         url: &HttpUrl,
         mut headers: HeaderMap,
         body: Bytes,
-    ) -> Result<(StatusCode, Bytes), String> {
+    ) -> Result<(StatusCode, Bytes), IssuerError> {
         headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
-        let response = self
-            .outbound
-            .request(&method, url, &headers, body, Trust::default())
-            .await
-            .map_err(|error| error.to_string())?;
+        let response = self.outbound.request(&method, url, &headers, body, Trust::default()).await?;
         let status = response.status();
         let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-        let body = body.map_err(|error| format!("{url}: cannot read the response: {error}"))?;
+        let body = body.map_err(|cause| IssuerError::Body { url: url.to_string(), cause })?;
         Ok((status, body.to_bytes()))
     }
 }

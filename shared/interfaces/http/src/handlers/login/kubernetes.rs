@@ -5,11 +5,13 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use lictor_acl::login::{Identity, Kubernetes, LoginError, ServiceAccount};
 
-use super::issuer_client::IssuerClient;
+use super::issuer_client::{IssuerClient, IssuerError};
 
 /// Verifies a token and returns the service account.
 pub(super) async fn identify(api: &Kubernetes, token: &str, client: &IssuerClient) -> Result<Identity, LoginError> {
     let (path, review) = Kubernetes::review(token)?;
+
+    // The outer error is an outage of the API server. The inner one rejects the client's token.
     let requests = async {
         let (status, response) = send(api, client, Method::POST, path, review).await?;
         if !status.is_success() {
@@ -26,7 +28,9 @@ pub(super) async fn identify(api: &Kubernetes, token: &str, client: &IssuerClien
             (status, _) => Err(refused(&path, status, "get ServiceAccounts")),
         }
     };
-    client.attempt(requests).await.map_err(LoginError::Unavailable)?.map(Identity::ServiceAccount)
+
+    let account = client.attempt(requests).await.map_err(|error| LoginError::Unavailable(error.to_string()))?;
+    account.map(Identity::ServiceAccount)
 }
 
 /// Sends a request with the token of the auth method.
@@ -36,22 +40,22 @@ async fn send(
     method: Method,
     path: &str,
     body: String,
-) -> Result<(StatusCode, Bytes), String> {
+) -> Result<(StatusCode, Bytes), IssuerError> {
     let mut bearer = HeaderValue::from_str(&format!("Bearer {}", api.own_token().expose()))
-        .map_err(|_| "ServiceAccountJWT contains invalid characters")?;
+        .map_err(|_| IssuerError::InvalidServiceAccountJwt)?;
     bearer.set_sensitive(true);
     let mut headers = HeaderMap::from_iter([(header::AUTHORIZATION, bearer)]);
     if !body.is_empty() {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     }
-    client.send(method, &api.api().url.join(path).map_err(|error| error.to_string())?, headers, body.into()).await
+    client.send(method, &api.api().url.join(path)?, headers, body.into()).await
 }
 
-fn refused(path: &str, status: StatusCode, permission: &str) -> String {
+fn refused(path: &str, status: StatusCode, permission: &str) -> IssuerError {
     let remedy = match status {
         StatusCode::UNAUTHORIZED => "; ServiceAccountJWT is invalid or has expired".into(),
         StatusCode::FORBIDDEN => format!("; the account of ServiceAccountJWT may not {permission}"),
         _ => String::new(),
     };
-    format!("/{path}: status {status}{remedy}")
+    IssuerError::KubernetesStatus { path: path.into(), status, remedy }
 }

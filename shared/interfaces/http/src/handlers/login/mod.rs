@@ -44,11 +44,8 @@ use lictor_consul_json::{
 };
 use lictor_reads::Mode;
 
-use super::{
-    acl::{LIFE_MIN, ask, delete, done, enabled, in_primary, new_secret, write, write_as_server},
-    catalog::named,
-};
-use crate::{Context, Failure, answer::Answer, context::datacenter_asked, remote, route::Request, versions::AclObject};
+use super::acl::{LIFE_MIN, ask, delete, done, enabled, in_primary, new_secret, write, write_as_server};
+use crate::{Context, Failure, answer::Answer, remote, route::Request, versions::AclObject};
 
 /// The response to all failed logins, whatever the reason.
 const DENIED: Failure = Failure::Forbidden(PERMISSION_DENIED.as_str());
@@ -58,7 +55,7 @@ const KNOWN_LIMIT: Duration = Duration::from_secs(2);
 /// The conditions for login and logout: access control is enabled, and the request is for this datacenter.
 fn here(context: &Context, request: &Request) -> Result<(), Failure> {
     enabled(context)?;
-    context.refuse_other_datacenter(datacenter_asked(&request.query))
+    context.require_local_datacenter(request)
 }
 
 pub(crate) async fn methods(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -70,7 +67,7 @@ pub(crate) async fn methods(context: &Context, request: &Request) -> Result<Answ
 
 pub(crate) async fn method(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let name = named(&request.parameter, "Missing auth method name")?;
+    let name = request.required_parameter("Missing auth method name")?;
     ask(context, request, |state, rows| match state.auth_method(name) {
         Some(method) => rows.value(&AuthMethodRow::new(method)).into(),
         None => context.missing(AclObject::AuthMethod).into(),
@@ -94,7 +91,7 @@ pub(crate) async fn put_method(context: &Context, request: &Request) -> Result<A
     }
     let parsed = Method::parse(&method.kind, &method.config).map_err(invalid)?;
     let outbound = context.agent.outbound();
-    authenticators::check_source(&method.name, &parsed, old.as_deref(), outbound).await.map_err(Failure::Rejected)?;
+    authenticators::check_source(&method.name, &parsed, old.as_deref(), outbound).await?;
     let presence = if old.is_some() { Presence::Present } else { Presence::Absent };
     let name = method.name.clone();
     let row = AccessRow::AuthMethod(Arc::new(method));
@@ -120,10 +117,10 @@ fn check_life(life: Duration) -> Result<(), Failure> {
 /// Also deletes the tokens that the auth method has created.
 pub(crate) async fn delete_method(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let name = named(&request.parameter, "Missing auth method name")?;
+    let name = request.required_parameter("Missing auth method name")?;
     in_primary(context)?;
-    let gone = (AclObject::AuthMethod, AccessRow::AuthMethodGone(name.into()));
-    delete(context, request, gone, |state| state.auth_method(name).is_some()).await
+    let gone = AccessRow::AuthMethodGone(name.into());
+    delete(context, request, AclObject::AuthMethod, gone, |state| state.auth_method(name).is_some()).await
 }
 
 pub(crate) async fn rules(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -137,7 +134,7 @@ pub(crate) async fn rules(context: &Context, request: &Request) -> Result<Answer
 
 pub(crate) async fn rule(context: &Context, request: &Request) -> Result<Answer, Failure> {
     enabled(context)?;
-    let id = lookup_id(named(&request.parameter, "Missing binding rule ID")?)
+    let id = lookup_id(request.required_parameter("Missing binding rule ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl binding rule lookup: {reason}")))?;
     ask(context, request, |state, rows| match id.and_then(|id| state.binding_rule(id)) {
         Some(rule) => rows.value(&BindingRuleRow::new(rule)).into(),
@@ -171,7 +168,7 @@ pub(crate) async fn change_rule(context: &Context, request: &Request) -> Result<
 }
 
 fn rule_id(request: &Request) -> Result<Uuid, Failure> {
-    let id = named(&request.parameter, "Missing binding rule ID")?;
+    let id = request.required_parameter("Missing binding rule ID")?;
     // No rule has the nil ID.
     lookup_id(id)
         .map(Option::unwrap_or_default)
@@ -208,8 +205,8 @@ pub(crate) async fn delete_rule(context: &Context, request: &Request) -> Result<
     enabled(context)?;
     in_primary(context)?;
     let id = rule_id(request)?;
-    let gone = (AclObject::BindingRule, AccessRow::BindingRuleGone(id));
-    delete(context, request, gone, |state| state.binding_rule(id).is_some()).await
+    let gone = AccessRow::BindingRuleGone(id);
+    delete(context, request, AclObject::BindingRule, gone, |state| state.binding_rule(id).is_some()).await
 }
 
 pub(crate) async fn login(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -340,18 +337,7 @@ async fn known_here(context: &Context, answer: Answer) -> Result<Answer, Failure
 
 /// Waits for a short time until the condition holds in this node's view.
 async fn wait_until(context: &Context, is_so: impl Fn(&State) -> bool) {
-    let waiting = context.reader.wait_for(&Topic::Access);
-    let becomes_so = async {
-        loop {
-            // Subscribe before reading the state, so that no change is missed.
-            let next = waiting.next();
-            if is_so(&context.reader.load()) {
-                return;
-            }
-            next.await;
-        }
-    };
-    if tokio::time::timeout(KNOWN_LIMIT, becomes_so).await.is_err() {
+    if !context.wait_until(Topic::Access, KNOWN_LIMIT, is_so).await {
         tracing::debug!("login or logout: this node's view did not change in time");
     }
 }

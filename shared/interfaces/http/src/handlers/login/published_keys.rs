@@ -5,7 +5,7 @@
 //! replaces them, even an empty one. However many clients log in, and with whatever JWTs, the issuer gets at most one request
 //! per [`MIN_INTERVAL`].
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use lictor_acl::login::{Identity, Jwt, KeySet, KeySource, LoginError, discovered_keys};
 use lictor_base::time::Time;
@@ -13,7 +13,7 @@ use lictor_net::outbound::HttpUrl;
 use parking_lot::Mutex;
 use tokio::{task::JoinHandle, time::Instant};
 
-use super::issuer_client::IssuerClient;
+use super::issuer_client::{IssuerClient, IssuerError};
 
 /// How old keys may be before a login fetches them again. After that, a key that the issuer has removed is invalid.
 const MAX_AGE: Duration = Duration::from_secs(600);
@@ -51,7 +51,7 @@ impl Fetched {
         self.requested.is_none_or(|requested| now.duration_since(requested) >= MIN_INTERVAL)
     }
 
-    fn record(&mut self, result: Result<KeySet, String>, now: Instant) {
+    fn record(&mut self, result: Result<KeySet, IssuerError>, now: Instant) {
         self.requested = Some(now);
         self.error = match result {
             Ok(keys) => {
@@ -59,7 +59,7 @@ impl Fetched {
                 self.received = Some(now);
                 None
             }
-            Err(error) => Some(error),
+            Err(error) => Some(error.to_string()),
         };
     }
 }
@@ -118,17 +118,14 @@ impl PublishedKeys {
     }
 
     /// Requests the keys now.
-    ///
-    /// # Errors
-    /// A message that contains the URL and the problem.
-    pub(super) async fn request(&self) -> Result<KeySet, String> {
+    pub(super) async fn request(&self) -> Result<KeySet, IssuerError> {
         let requests = async {
             match &self.source {
                 KeySource::Fixed(keys) => Ok(keys.clone()),
                 KeySource::Url(endpoint) => self.request_set(&endpoint.url).await,
                 KeySource::Discovery { document, issuer } => {
                     let found = self.client.get(&document.url).await?;
-                    let url = discovered_keys(&found, issuer).map_err(|error| format!("{}: {error}", document.url))?;
+                    let url = discovered_keys(&found, issuer).map_err(|error| invalid(&document.url, error))?;
                     self.request_set(&url).await
                 }
             }
@@ -136,9 +133,13 @@ impl PublishedKeys {
         self.client.attempt(requests).await
     }
 
-    async fn request_set(&self, url: &HttpUrl) -> Result<KeySet, String> {
-        KeySet::published(&self.client.get(url).await?).map_err(|error| format!("{url}: {error}"))
+    async fn request_set(&self, url: &HttpUrl) -> Result<KeySet, IssuerError> {
+        KeySet::published(&self.client.get(url).await?).map_err(|error| invalid(url, error))
     }
+}
+
+fn invalid(url: &HttpUrl, reason: impl Display) -> IssuerError {
+    IssuerError::InvalidDocument { url: url.to_string(), reason: reason.to_string() }
 }
 
 #[cfg(test)]
@@ -158,9 +159,9 @@ mod tests {
             assert_eq!((fetched.may_request(start + after), fetched.is_old(start + after)), (may_request, is_old));
         }
         let later = start + MAX_AGE;
-        fetched.record(Err("no route".into()), later);
+        fetched.record(Err(IssuerError::Timeout), later);
         assert!(Arc::ptr_eq(&fetched.keys, &keys) && fetched.is_old(later) && !fetched.may_request(later));
-        assert_eq!(fetched.error.as_deref(), Some("no route"));
+        assert_eq!(fetched.error.as_deref(), Some("no response within 5s"));
         fetched.record(Ok(KeySet::default()), later + MIN_INTERVAL);
         assert!(fetched.error.is_none() && !fetched.is_old(later));
     }

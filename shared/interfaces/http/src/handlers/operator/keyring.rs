@@ -11,7 +11,7 @@ use std::{
 
 use futures_util::future::join_all;
 use http::Method;
-use lictor_backend::Fetch;
+use lictor_backend::{BackendError, Fetch};
 use lictor_gossip::{GossipKey, KeyringChange, KeyringReport, MemberStatus, Pool, tags};
 use lictor_registry::fields::{Fields, Strictness};
 use schemars::JsonSchema;
@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 use crate::{
     Context, Failure,
     answer::Answer,
-    read::Rows,
     remote,
     route::{Origin, Request},
 };
@@ -71,7 +70,7 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
         for (datacenter, answer) in others.iter().zip(answers) {
             match answer {
                 Ok(theirs) => rows.extend(theirs.into_iter().filter(|row| row["WAN"] == false)),
-                Err(reason) => errors.push(format!("{datacenter} (LAN) error: {}", reason.trim_end())),
+                Err(reason) => errors.push(format!("{datacenter} (LAN) error: {}", reason.to_string().trim_end())),
             }
         }
     }
@@ -82,7 +81,7 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
     if change.is_some() {
         return Ok(Answer::empty());
     }
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&rows)))
+    Ok(request.json_answer(&rows))
 }
 
 /// The other datacenters that have a running server.
@@ -92,9 +91,23 @@ fn other_datacenters(context: &Context) -> BTreeSet<String> {
     alive.filter_map(tags::datacenter).filter(|name| !context.is_own_datacenter(name)).map(str::to_owned).collect()
 }
 
+/// Why the request failed in another datacenter.
+#[derive(Debug, thiserror::Error)]
+enum DatacenterError {
+    #[error(transparent)]
+    Unreachable(#[from] BackendError),
+    #[error(transparent)]
+    InvalidResponse(#[from] serde_json::Error),
+    /// The body of its error response.
+    #[error("{0}")]
+    Refused(String),
+}
+
 /// Repeats the request in another datacenter, and returns the rows of its response. It includes the WAN pool again, which
 /// changes nothing there.
-async fn ask(context: &Context, request: &Request, datacenter: &str) -> Result<Vec<Value>, String> {
+///
+/// Unlike [`remote::pass_on`], it omits the client's query string, allows retries, and has a longer timeout.
+async fn ask(context: &Context, request: &Request, datacenter: &str) -> Result<Vec<Value>, DatacenterError> {
     let fetch = Fetch {
         method: request.method.to_string(),
         path_and_query: "/v1/operator/keyring".into(),
@@ -105,13 +118,13 @@ async fn ask(context: &Context, request: &Request, datacenter: &str) -> Result<V
         claimant: request.claimant,
         ..Fetch::default()
     };
-    let fetched = context.backend.fetch(fetch).await.map_err(|error| error.to_string())?;
+    let fetched = context.backend.fetch(fetch).await?;
     let status = fetched.status;
-    let body = fetched.whole(REMOTE_BYTES).await.map_err(|error| error.to_string())?;
+    let body = fetched.whole(REMOTE_BYTES).await?;
     match status {
         200 if body.is_empty() => Ok(Vec::new()),
-        200 => serde_json::from_slice(&body).map_err(|error| error.to_string()),
-        _ => Err(String::from_utf8_lossy(&body).into_owned()),
+        200 => Ok(serde_json::from_slice(&body)?),
+        _ => Err(DatacenterError::Refused(String::from_utf8_lossy(&body).into_owned())),
     }
 }
 

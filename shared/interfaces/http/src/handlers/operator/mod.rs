@@ -18,20 +18,19 @@ use lictor_registry::{
 use super::acl;
 use crate::{
     Context, Failure,
-    answer::{Answer, encode},
-    context::datacenter_asked,
+    answer::Answer,
     json::operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow, autopilot},
     params::Options,
-    read::{Read, Rows, read},
+    read::{Read, read},
     remote,
     route::Request,
 };
 
 pub(crate) async fn raft_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
     // Works without a leader, because an operator needs this list most in that case.
-    let any_server = matches!(Options::parse(&request.query)?.mode, Mode::Stale(_) | Mode::Cached);
+    let any_server = Options::parse(&request.query)?.mode.allows_stale();
     let report = context.backend.servers(any_server, &request.token).await?;
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&RaftConfigurationRow::new(&report))))
+    Ok(request.json_answer(&RaftConfigurationRow::new(&report)))
 }
 
 /// Transfers the leadership to the server with this `?id=`, or to the most suitable one.
@@ -39,7 +38,7 @@ pub(crate) async fn transfer_leader(context: &Context, request: &Request) -> Res
     let id = request.query.get("id").filter(|id| !id.is_empty());
     let to = id.map(|id| ServerName::Id(id.into()));
     context.backend.change_servers(ServersChange::TransferLeader(to), &request.token).await?;
-    Ok(Answer::json(encode(&serde_json::json!({"Success": true}), request.query.has("pretty"))))
+    Ok(request.json_answer(&serde_json::json!({"Success": true})))
 }
 
 /// Removes a lost server from the cluster, by `?id=` or `?address=`.
@@ -61,7 +60,7 @@ pub(crate) async fn remove_peer(context: &Context, request: &Request) -> Result<
 
 /// Replaces the secret that the servers share, and with it the CA of sidecars.
 pub(crate) async fn rotate_secret(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     if !context.holds_keys() {
         return remote::fetch_once(context, request).await;
     }
@@ -80,7 +79,7 @@ pub(crate) async fn rotate_secret(context: &Context, request: &Request) -> Resul
 pub(crate) async fn autopilot_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.reads.ensure(Mode::Leader).await?;
     let autopilot = context.reader.load_full().autopilot().cloned().unwrap_or_default();
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&AutopilotRow::new(&autopilot))))
+    Ok(request.json_answer(&AutopilotRow::new(&autopilot)))
 }
 
 pub(crate) async fn set_autopilot_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -97,7 +96,7 @@ pub(crate) async fn autopilot_health(context: &Context, request: &Request) -> Re
     let members = context.members.members();
     let autopilot = context.reader.load_full().autopilot().cloned().unwrap_or_default();
     let health = HealthRow::new(&report, &members, &autopilot);
-    let answer = Answer::json(Rows::wanted(request, None)?.value(&health));
+    let answer = request.json_answer(&health);
     Ok(if health.healthy { answer } else { answer.with_status(StatusCode::TOO_MANY_REQUESTS) })
 }
 
@@ -108,7 +107,7 @@ pub(crate) async fn autopilot_state(context: &Context, request: &Request) -> Res
     let state = context.reader.load_full();
     let autopilot = state.autopilot().cloned().unwrap_or_default();
     let health = HealthRow::new(&report, &members, &autopilot);
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&StateRow::new(&health, &report, &state))))
+    Ok(request.json_answer(&StateRow::new(&health, &report, &state)))
 }
 
 /// The number of registered objects in this datacenter.

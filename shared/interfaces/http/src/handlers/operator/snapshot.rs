@@ -9,12 +9,10 @@ use std::io;
 use futures_util::StreamExt;
 use http::{HeaderName, HeaderValue};
 use lictor_backend::SaveOptions;
-use lictor_reads::Mode;
 
 use crate::{
     Context, Failure,
     answer::Answer,
-    context::datacenter_asked,
     params::Options,
     read::{INDEX, with_contact},
     route::Request,
@@ -31,8 +29,8 @@ const PREVIOUS_PATH: HeaderName = HeaderName::from_static("x-lictor-previous-pat
 /// Saves the registry from the leader or, with `?stale`, from any server, even without a leader. `?format=consul`
 /// writes Consul's format.
 pub(crate) async fn save(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
-    let any_server = matches!(Options::parse(&request.query)?.mode, Mode::Stale(_) | Mode::Cached);
+    context.require_local_datacenter(request)?;
+    let any_server = Options::parse(&request.query)?.mode.allows_stale();
     let for_consul = match request.query.get("format") {
         None | Some("" | "lictor") => false,
         Some("consul") => true,
@@ -47,7 +45,7 @@ pub(crate) async fn save(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let pieces = request.pieces.lock().take();
     let pieces = pieces.ok_or_else(|| Failure::BadRequest("the body is empty".into()))?;
     let restored = context.backend.restore_archive(pieces, &request.token).await?;

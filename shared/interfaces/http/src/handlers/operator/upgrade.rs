@@ -5,8 +5,7 @@ use lictor_reads::Mode;
 
 use crate::{
     Context, Failure,
-    answer::{Answer, encode},
-    context::datacenter_asked,
+    answer::Answer,
     json::upgrade::{Upgrade, UpgradeRow},
     params::Options,
     route::Request,
@@ -14,7 +13,7 @@ use crate::{
 
 pub(crate) async fn status(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let any_server = matches!(Options::parse(&request.query)?.mode, Mode::Stale(_));
-    Ok(answer(&upgrade(context, request, any_server).await?, request))
+    Ok(request.json_answer(&UpgradeRow::new(&upgrade(context, request, any_server).await?)))
 }
 
 pub(crate) async fn finish(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -27,15 +26,11 @@ pub(crate) async fn finish(context: &Context, request: &Request) -> Result<Answe
         BackendError::Refused(reason) => refusal(reason),
         error => error.into(),
     })?;
-    Ok(answer(&upgrade(context, request, false).await?, request))
+    Ok(request.json_answer(&UpgradeRow::new(&upgrade(context, request, false).await?)))
 }
 
 async fn upgrade(context: &Context, request: &Request, any_server: bool) -> Result<Upgrade, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let report = context.backend.servers(any_server, &request.token).await?;
     Ok(Upgrade { report, members: context.members.members(), is_stale: any_server })
-}
-
-fn answer(upgrade: &Upgrade, request: &Request) -> Answer {
-    Answer::json(encode(&UpgradeRow::new(upgrade), request.query.has("pretty")))
 }

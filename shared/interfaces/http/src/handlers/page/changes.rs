@@ -38,7 +38,6 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    context::datacenter_asked,
     handlers::agent::diagnostics::until_revoked,
     route::Request,
 };
@@ -121,7 +120,7 @@ struct ChangeRow<'a> {
 
 /// Streams changes until the client disconnects, its token becomes invalid, or this node stops.
 pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query)).map_err(|_| {
+    context.require_local_datacenter(request).map_err(|_| {
         Failure::BadRequest(
             "Changes are available for this agent's own datacenter only; use an agent in that datacenter".into(),
         )

@@ -9,12 +9,9 @@ use serde_json::json;
 use crate::{
     Context, Failure,
     answer::Answer,
-    handlers::{
-        catalog::{named, seen},
-        health::SINCE,
-    },
+    handlers::{catalog::seen, health::SINCE},
     json::ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
-    read::{Read, Rows, read},
+    read::{Read, read},
     route::Request,
 };
 
@@ -32,12 +29,12 @@ pub(crate) async fn agent(context: &Context, request: &Request) -> Result<Answer
         "DNSPort": dns_port,
         "DashboardURL": settings.page.dashboard,
     });
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&answer)))
+    Ok(request.json_answer(&answer))
 }
 
 /// The number of services, instances, nodes and checks with each status.
 pub(crate) async fn overview(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let question = Read { topics: everything(), schema: None, ..Read::about(Topic::Nodes, &schema::NODE_DUMP) };
+    let question = Read { topics: everything(), ..Read::unfiltered(Topic::Nodes) };
     read(context, request, question, |state, rows| rows.value(&Overview::new(state, rows))).await
 }
 
@@ -59,9 +56,9 @@ pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer
 }
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = named(&request.parameter, "Missing node name")?;
+    let name = request.required_parameter("Missing node name")?;
     let since = request.query.has(SINCE);
-    let question = Read { schema: None, ..Read::about(Topic::Node(Key::new(name)), &schema::NODE_DUMP) };
+    let question = Read::unfiltered(Topic::Node(Key::new(name)));
     read(context, request, question, |state, rows| match seen(state, rows, name) {
         Some(node) => Answer::json(rows.value(&NodeDumpRow::new(node, state, rows.rights(), since))),
         None => Answer::empty().with_status(StatusCode::NOT_FOUND),

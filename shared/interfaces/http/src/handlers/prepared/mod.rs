@@ -29,7 +29,6 @@ use self::failover::failover;
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    context::datacenter_asked,
     memory,
     params::{Options, switch},
     partial_view,
@@ -39,18 +38,18 @@ use crate::{
 };
 
 pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let (query, given) = query(&request.body)?;
     if !given.is_empty() {
         return Err(Failure::Rejected("ID must be empty when creating a new prepared query".into()));
     }
     let id = Uuid::new_v4();
     write(context, request, QueryCommand::Create(Box::new(PreparedQuery { id, ..query }))).await?;
-    Ok(Answer::json(Rows::wanted(request, None)?.value(&created(id))))
+    Ok(request.json_answer(&created(id)))
 }
 
 pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let (query, _) = query(&request.body)?;
     let id = id(&request.parameter)?;
     write(context, request, QueryCommand::Update(Box::new(PreparedQuery { id, ..query }))).await?;
@@ -58,7 +57,7 @@ pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answe
 }
 
 pub(crate) async fn delete(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     write(context, request, QueryCommand::Delete(id(&request.parameter)?)).await?;
     Ok(Answer::empty())
 }
@@ -81,7 +80,7 @@ pub(crate) async fn all(context: &Context, request: &Request) -> Result<Answer, 
 
 pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, Failure> {
     if let Some(name) = request.parameter.strip_suffix("/execute") {
-        return answer(context, request, name).await;
+        return execute_query(context, request, name).await;
     }
     if let Some(name) = request.parameter.strip_suffix("/explain") {
         return explain(context, request, name).await;
@@ -108,7 +107,7 @@ fn row<'a>(context: &Context, query: &'a PreparedQuery, rows: &Rows) -> Result<Q
 
 /// Executes a query. Not cached, because the order is random. If there is no local
 /// instance, other datacenters may be asked.
-async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
+async fn execute_query(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
     if let Some(answer) = answer_from_server(context, request, name).await {
         return answer;
     }
@@ -120,12 +119,9 @@ async fn answer(context: &Context, request: &Request, name: &str) -> Result<Answ
     let mut is_secret = false;
     resolve_token(context, request, name).await?;
     let answer = find(context, request, name, |state, rows, query, freshness| {
-        let caller = match by_own_token(context, request, query)? {
-            Some(caller) => caller,
-            None => {
-                is_secret = true;
-                return Ok(Bytes::new());
-            }
+        let Some(caller) = by_own_token(context, request, query)? else {
+            is_secret = true;
+            return Ok(Bytes::new());
         };
         let asked = ExecutionOptions {
             near: parameters.get("near").unwrap_or_default(),
@@ -159,7 +155,7 @@ async fn answer_from_server(context: &Context, request: &Request, name: &str) ->
     if state.covers(&Topic::Coordinates) || request.origin == Origin::OtherDatacenter {
         return None;
     }
-    context.refuse_other_datacenter(datacenter_asked(&request.query)).ok()?;
+    context.require_local_datacenter(request).ok()?;
     let query = state.find_query(name).ok()??;
     let near = request.query.filled("near").unwrap_or(&query.service.near);
     if is_copy_denied(&state, request, &query) || query.service.connect || switch(&request.query, "connect").ok()? {
@@ -204,7 +200,7 @@ async fn find(
     encode: impl FnOnce(&State, &Rows, &PreparedQuery, FreshnessRow) -> Result<Bytes, Failure>,
 ) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     let rows = Rows::wanted(request, None)?;
     let freshness = context.reads.ensure(options.mode).await?;
     let found = context.reader.load_full().find_query(name).map_err(|error| Failure::Rejected(error.to_string()))?;

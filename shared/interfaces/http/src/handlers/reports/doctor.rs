@@ -7,11 +7,10 @@ use lictor_base::time::Time;
 use lictor_doctor::{Checkup, Cluster, Member, Receipt};
 use lictor_gossip::{MemberStatus, tags};
 
-use super::{admit, ask as ask_leader, decode, leads};
+use super::{admit, ask_leader, decode, leads};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    context::datacenter_asked,
     handlers::acl::unparsable_policies,
     json::{operator::HealthRow, upgrade},
     route::Request,
@@ -19,7 +18,7 @@ use crate::{
 };
 
 pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+    context.require_local_datacenter(request)?;
     if context.backend.leader().is_some() {
         match ask_leader(context, request).await {
             Ok(Some(answer)) => return Ok(answer),

@@ -6,14 +6,14 @@ pub mod usage;
 use lictor_backend::BackendError;
 use serde::de::DeserializeOwned;
 
-use crate::{Context, Failure, answer::Answer, context::datacenter_asked, remote, route::Request};
+use crate::{Context, Failure, answer::Answer, remote, route::Request};
 
 /// Marks a request that a server has passed on, so that two servers that disagree about the leader form no loop.
 const PASSED_ON: &str = "passed-on";
 
 /// The leader's response; `None` if this server leads, or knows no leader that responds.
-async fn ask(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
-    context.refuse_other_datacenter(datacenter_asked(&request.query))?;
+async fn ask_leader(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
+    context.require_local_datacenter(request)?;
     if !context.holds_keys() {
         return remote::fetch(context, request).await.map(Some);
     }

@@ -10,11 +10,11 @@ use lictor_base::{duration, time::Time};
 use lictor_usage::{Report, Reports};
 use serde::Serialize;
 
-use super::{admit, ask as ask_leader, decode};
+use super::{admit, ask_leader, decode};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    handlers::{catalog::named, history::limit},
+    handlers::history::limit,
     route::Request,
     scans,
 };
@@ -54,7 +54,7 @@ fn period(request: &Request) -> Result<Option<Duration>, Failure> {
 }
 
 pub(crate) async fn consumers(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let service = named(&request.parameter, "Missing service name")?;
+    let service = request.required_parameter("Missing service name")?;
     answer(context, request, |reports, shows_tokens| reports.consumers(service, shows_tokens)).await
 }
 

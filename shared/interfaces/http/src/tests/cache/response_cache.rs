@@ -93,7 +93,7 @@ impl Desk {
             origin: Origin::Client,
             method: Method::GET,
             target: target.into(),
-            endpoint: found.place,
+            endpoint: found.endpoint,
             parameter: found.parameter,
             query: lictor_base::query::Query::parse(query),
             body: Bytes::new(),
