@@ -8,7 +8,7 @@ use std::sync::Arc;
 use lictor_acl::{AuthenticatedCaller, Level, Resource};
 use lictor_telemetry::metrics::consul::RESOLVE_TOKEN;
 
-use super::{Context, Failure, context::datacenter_asked, remote::may_cross_datacenters, route::Request};
+use super::{Context, Failure, context::requested_datacenter, remote::may_cross_datacenters, route::Request};
 
 /// The permission that an endpoint requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(super) enum Guard {
 
 /// Whether the request will be forwarded to another datacenter.
 fn is_for_other_datacenter(context: &Context, request: &Request) -> bool {
-    let datacenter = datacenter_asked(&request.query);
+    let datacenter = requested_datacenter(&request.query);
     !datacenter.is_empty() && !context.is_own_datacenter(datacenter) && may_cross_datacenters(&request.target)
 }
 
@@ -43,14 +43,14 @@ fn is_for_other_datacenter(context: &Context, request: &Request) -> bool {
 /// permission first and that must happen there.
 pub(super) fn forwarding_datacenter<'a>(context: &Context, guard: Guard, request: &'a Request) -> Option<&'a str> {
     use Guard::{CheckedByHandler, Filtered, Open, Written};
-    let looks_itself = matches!(guard, Filtered | CheckedByHandler | Open | Written);
-    (!looks_itself && is_for_other_datacenter(context, request)).then(|| datacenter_asked(&request.query))
+    let is_left_to_handler = matches!(guard, Filtered | CheckedByHandler | Open | Written);
+    (!is_left_to_handler && is_for_other_datacenter(context, request)).then(|| requested_datacenter(&request.query))
 }
 
 /// Identifies the caller and checks its permission.
 ///
 /// # Errors
-/// 403: the token does not exist or lacks the permission. 500: nobody can say whether it exists.
+/// 403: the token does not exist or lacks the permission. 500: the token cannot be resolved.
 pub(super) async fn authorize_request(
     context: &Context,
     guard: Guard,
@@ -63,29 +63,31 @@ pub(super) async fn authorize_request(
     if is_for_other_datacenter(context, request) {
         return Ok(context.authority.denied_caller());
     }
+
     let resolving = context.authority.is_enabled().then(|| RESOLVE_TOKEN.time());
-    let known = match context.authority.recall(&request.token) {
-        Some(known) => known,
+    let caller = match context.authority.recall(&request.token) {
+        Some(caller) => caller,
         None => {
             let _lease = context.memory.call(request, false)?;
             context.authority.identify_for(&request.token, request.claimant).await?
         }
     };
     drop(resolving);
-    let rights = &known.rights;
-    let own = context.settings.identity.node_name.as_str();
+
+    let rights = &caller.rights;
+    let node_name = context.settings.identity.node_name.as_str();
     match guard {
         Guard::Open | Guard::Filtered | Guard::Written | Guard::CheckedByHandler => {}
         Guard::Member => {
-            if known.is_anonymous() && !context.authority.settings().allows_by_default {
+            if caller.is_anonymous() && !context.authority.settings().allows_by_default {
                 // The response contains information about the servers, so the permission for these applies.
                 rights.require(Resource::Operator, Level::Read, "")?;
             }
         }
         Guard::Needs(resource, level) => rights.require(resource, level, "")?,
-        Guard::OwnAgent(level) => rights.require(Resource::Agent, level, own)?,
-        Guard::OwnNode(level) => rights.require(Resource::Node, level, own)?,
+        Guard::OwnAgent(level) => rights.require(Resource::Agent, level, node_name)?,
+        Guard::OwnNode(level) => rights.require(Resource::Node, level, node_name)?,
         Guard::Parameter(resource, level) => rights.require(resource, level, &request.parameter)?,
     }
-    Ok(known)
+    Ok(caller)
 }

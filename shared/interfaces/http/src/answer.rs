@@ -22,7 +22,7 @@ use super::Failure;
 use crate::cache::{response_cache::CacheRef, shared_body::SharedBody};
 
 /// Size limit in bytes of a response from another node or interface that must be read completely.
-pub(super) const WHOLE_BYTES: usize = 16 << 20;
+pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
@@ -36,7 +36,7 @@ pub struct Answer {
     headers: HeaderMap,
     body: Content,
     /// How to repeat the response without calling the handler.
-    repeat: Option<CacheRef>,
+    cache_ref: Option<CacheRef>,
 }
 
 enum Content {
@@ -57,7 +57,7 @@ impl fmt::Debug for Content {
 impl Answer {
     /// 200 without a body.
     pub fn empty() -> Self {
-        Self { status: StatusCode::OK, headers: HeaderMap::new(), body: Content::whole(Bytes::new()), repeat: None }
+        Self { status: StatusCode::OK, headers: HeaderMap::new(), body: Content::whole(Bytes::new()), cache_ref: None }
     }
 
     /// 200 with a text.
@@ -72,8 +72,11 @@ impl Answer {
     }
 
     /// 200 with a streamed file of this content type.
-    pub(super) fn file(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static, kind: HeaderValue) -> Self {
-        Self::with_body(Content::Stream(pieces.boxed()), kind)
+    pub(super) fn file(
+        pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
+        content_type: HeaderValue,
+    ) -> Self {
+        Self::with_body(Content::Stream(pieces.boxed()), content_type)
     }
 
     /// 200 with streamed JSON of exactly this length in bytes.
@@ -92,7 +95,7 @@ impl Answer {
     }
 
     /// A response from another node. The remaining body is streamed.
-    pub(super) fn of_parts(status: StatusCode, headers: HeaderMap, body: Bytes, rest: Option<ByteStream>) -> Self {
+    pub(super) fn from_parts(status: StatusCode, headers: HeaderMap, body: Bytes, rest: Option<ByteStream>) -> Self {
         let body = match rest {
             None => Content::whole(body),
             Some(rest) => {
@@ -100,16 +103,16 @@ impl Answer {
                 Content::Stream(stream::iter([Ok(body)]).chain(rest).boxed())
             }
         };
-        Self { status, headers, body, repeat: None }
+        Self { status, headers, body, cache_ref: None }
     }
 
-    /// Replaces the body, after reading it completely. The limit is [`WHOLE_BYTES`].
+    /// Replaces the body, after reading it completely. The limit is [`MAX_BUFFERED_BYTES`].
     pub(super) async fn map_body(self, change: impl FnOnce(Bytes) -> Bytes) -> Result<Self, Failure> {
         let body = match self.body {
             Content::Whole(body) => body.plain().clone(),
             Content::Stream(pieces) => {
                 let body = StreamBody::new(pieces.map(|piece| piece.map(Frame::data)));
-                let whole = Limited::new(body, WHOLE_BYTES).collect();
+                let whole = Limited::new(body, MAX_BUFFERED_BYTES).collect();
                 let broken = |error| Failure::Rejected(format!("the response was incomplete: {error}"));
                 whole.await.map_err(broken)?.to_bytes()
             }
@@ -131,7 +134,7 @@ impl Answer {
     }
 
     /// The body, unless it is large or shared with a cache or another response.
-    pub(super) fn own_body(&self) -> Option<&Arc<SharedBody>> {
+    pub(super) fn unshared_body(&self) -> Option<&Arc<SharedBody>> {
         self.shared_body().filter(|body| Arc::strong_count(body) == 1 && !body.is_large())
     }
 
@@ -155,16 +158,16 @@ impl Answer {
         })
     }
 
-    fn with_body(body: Content, kind: HeaderValue) -> Self {
+    fn with_body(body: Content, content_type: HeaderValue) -> Self {
         let mut headers = HeaderMap::with_capacity(8);
-        headers.insert(header::CONTENT_TYPE, kind);
-        Self { status: StatusCode::OK, headers, body, repeat: None }
+        headers.insert(header::CONTENT_TYPE, content_type);
+        Self { status: StatusCode::OK, headers, body, cache_ref: None }
     }
 
     /// Copies the response, sharing its body; `None` if the body is streamed.
-    pub(super) fn again(&self) -> Option<Self> {
+    pub(super) fn try_clone(&self) -> Option<Self> {
         let body = Content::Whole(self.shared_body()?.clone());
-        Some(Self { status: self.status, headers: self.headers.clone(), body, repeat: None })
+        Some(Self { status: self.status, headers: self.headers.clone(), body, cache_ref: None })
     }
 
     /// The memory that the body may use in bytes, including its compressed form.
@@ -172,14 +175,13 @@ impl Answer {
         self.shared_body().map_or(0, |body| body.weight_bytes())
     }
 
-    /// Sets how the response can be repeated.
-    pub(super) fn with_repeat(self, repeat: CacheRef) -> Self {
-        Self { repeat: Some(repeat), ..self }
+    /// Lets the listener repeat the response from this cache entry.
+    pub(super) fn with_cache_ref(self, cache_ref: CacheRef) -> Self {
+        Self { cache_ref: Some(cache_ref), ..self }
     }
 
-    /// How the response can be repeated.
-    pub(super) fn repeat(&self) -> Option<&CacheRef> {
-        self.repeat.as_ref()
+    pub(super) fn cache_ref(&self) -> Option<&CacheRef> {
+        self.cache_ref.as_ref()
     }
 
     /// Whether the body is an empty JSON list.
@@ -191,13 +193,11 @@ impl Answer {
         self.status
     }
 
-    /// Sets the status.
     #[must_use]
     pub fn with_status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
 
-    /// Sets a header.
     #[must_use]
     pub fn with_header(mut self, name: HeaderName, value: impl Into<HeaderValue>) -> Self {
         self.headers.insert(name, value.into());
@@ -205,7 +205,7 @@ impl Answer {
     }
 
     /// Adds a header for each text. Control characters, which a header cannot carry, become spaces.
-    pub(super) fn with_texts(mut self, name: &HeaderName, texts: impl IntoIterator<Item = String>) -> Self {
+    pub(super) fn with_text_headers(mut self, name: &HeaderName, texts: impl IntoIterator<Item = String>) -> Self {
         for text in texts {
             if let Ok(value) = HeaderValue::try_from(text.replace(char::is_control, " ")) {
                 self.headers.append(name, value);
@@ -242,22 +242,21 @@ impl WeakAnswer {
     /// Copies the response, if its body still exists.
     pub fn upgrade(&self) -> Option<Answer> {
         let body = Content::Whole(self.body.upgrade()?);
-        Some(Answer { status: self.status, headers: self.headers.clone(), body, repeat: None })
+        Some(Answer { status: self.status, headers: self.headers.clone(), body, cache_ref: None })
     }
 }
 
 /// A response that is the same for all callers while the process runs. It is compressed once.
-pub(super) struct Fixed(Mutex<Answer>);
+pub(super) struct StaticAnswer(Mutex<Answer>);
 
-impl Fixed {
+impl StaticAnswer {
     /// The body must not be streamed.
     pub fn new(answer: Answer) -> Self {
         Self(Mutex::new(answer))
     }
 
-    /// Copies the response.
-    pub fn again(&self) -> Result<Answer, Failure> {
-        self.0.lock().again().ok_or(Failure::NoEndpoint)
+    pub fn try_clone(&self) -> Result<Answer, Failure> {
+        self.0.lock().try_clone().ok_or(Failure::NoEndpoint)
     }
 }
 

@@ -43,7 +43,6 @@ pub struct Entry<'a> {
     pub forwarded_for: Option<IpAddr>,
     /// `http`.
     pub interface: &'static str,
-    /// The HTTP method.
     pub method: &'a str,
     /// The path, without the query string and without secrets.
     pub path: &'a str,

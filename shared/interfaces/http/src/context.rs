@@ -48,7 +48,6 @@ use crate::{
 /// The identity of this node.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// The node's datacenter.
     pub datacenter: String,
     pub node_name: String,
     pub node_id: Uuid,
@@ -71,9 +70,7 @@ const REGISTRATION_WAIT: Duration = Duration::from_secs(5);
 /// The settings of the HTTP interface.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The identity of this node.
     pub identity: Identity,
-    /// The versions reported to clients.
     pub versions: Versions,
     /// The default port for joining the LAN pool.
     pub serf_lan_port: u16,
@@ -85,7 +82,7 @@ pub struct Settings {
     pub access: Access,
     /// The web page.
     pub page: Page,
-    /// Its files by path; none if the program was built without it.
+    /// The page's files by path; none if the program was built without it.
     pub page_files: &'static [(&'static str, &'static str)],
     /// The domain and the port of this agent's DNS interface.
     pub dns: (String, u16),
@@ -120,7 +117,7 @@ pub struct Context {
     pub control: Control,
     /// Streams log events.
     pub monitor: Monitor,
-    /// Decides where reads get their data. The view, the backend, the authority and the WAN pool here are its own.
+    /// Decides where reads get their data. `reader`, `backend`, `authority` and `wan` are clones of its fields.
     pub reads: Arc<Reads>,
     /// The resources in use by clients, shared by all listeners of this node.
     pub connection_limiter: Arc<ConnectionLimiter>,
@@ -210,19 +207,19 @@ impl Context {
         &self.settings.identity.datacenter
     }
 
-    /// Whether this node's view contains keys and sessions. This is true on servers only.
-    pub(super) fn holds_keys(&self) -> bool {
+    /// Only a server's view has keys, sessions and secrets. A sidecar forwards requests for them.
+    pub(super) fn is_server(&self) -> bool {
         self.settings.identity.server_address.is_some()
     }
 
     /// The node from which lists are sorted by distance.
     pub(super) fn near(&self, request: &Request) -> Near {
-        Near::parse(&request.query, self.agent_asked(request))
+        Near::parse(&request.query, self.receiving_agent(request))
     }
 
     /// The name of the agent that received the caller's request. For a request from another datacenter it is empty,
     /// because that agent's node is unknown here.
-    pub(super) fn agent_asked(&self, request: &Request) -> &str {
+    pub(super) fn receiving_agent(&self, request: &Request) -> &str {
         match request.origin {
             Origin::Client | Origin::OtherNode => &self.settings.identity.node_name,
             Origin::OtherDatacenter => "",
@@ -236,7 +233,7 @@ impl Context {
 
     /// Fails if `?dc` names another datacenter. The router then forwards the request there.
     pub(super) fn require_local_datacenter(&self, request: &Request) -> Result<(), Failure> {
-        self.refuse_other_datacenter(datacenter_asked(&request.query))
+        self.refuse_other_datacenter(requested_datacenter(&request.query))
     }
 
     /// Fails if this is the name of another datacenter. The router then forwards the request there.
@@ -280,6 +277,7 @@ impl Context {
         if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader.load(), node) {
             self.wait_for_registration().await;
         }
+
         let written_keys = match command {
             Command::Key(_) => Some(request.parameter.as_str()),
             Command::Session(_) | Command::Transaction(_) | Command::Timeline(_) => Some(""),
@@ -287,7 +285,7 @@ impl Context {
         };
         let written = self.backend.write(command.by(self.author(request, cause)), &request.token).await;
         if let Some(prefix) = written_keys {
-            self.key_copies.restart(prefix);
+            self.key_copies.invalidate(prefix);
         }
         Ok(written?)
     }
@@ -334,6 +332,6 @@ fn is_alive(state: &State, node: &str) -> bool {
 }
 
 /// The requested datacenter; empty if none is specified.
-pub(super) fn datacenter_asked(query: &Query) -> &str {
+pub(super) fn requested_datacenter(query: &Query) -> &str {
     query.filled("dc").or_else(|| query.filled("datacenter")).unwrap_or_default()
 }

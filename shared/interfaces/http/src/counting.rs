@@ -9,24 +9,24 @@ use uuid::Uuid;
 use super::{
     Context,
     answer::Answer,
-    context::datacenter_asked,
+    context::requested_datacenter,
     endpoints::{ENDPOINTS, Endpoint},
     route::{Origin, Request},
 };
 
-/// The parameter by which a tool says that it only looks at a service, and is none of its consumers.
+/// The parameter by which a tool declares that it only inspects a service, and is not a consumer.
 const UNCOUNTED: &str = "uncounted";
 
-/// What a request counts as.
+/// The service or key to which the usage counters attribute a request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Counted {
+pub(crate) struct UsageSubject {
     /// The service that it looks up; empty if none.
     service: SmolStr,
     /// The key or the prefix that it reads; empty if none.
     key: SmolStr,
 }
 
-impl Counted {
+impl UsageSubject {
     pub fn of(context: &Context, request: &Request) -> Self {
         let Endpoint { method, path, .. } = &ENDPOINTS[request.endpoint];
         let name = request.parameter.as_str();
@@ -46,7 +46,7 @@ impl Counted {
     /// Counts a request that the response cache has answered before it was parsed.
     pub fn count_cached(&self, context: &Context, token: Option<Uuid>, answer: &Answer) {
         context.reads.usage.count(&self.service, Interface::Http, token);
-        if context.holds_keys() {
+        if context.is_server() {
             context.reads.usage.spend_read(token, &self.key, answer.weight_bytes());
         }
     }
@@ -61,9 +61,9 @@ pub(super) fn count_lookup(context: &Context, request: &Request) -> Option<Watch
         // That node has counted it.
         Origin::OtherNode => return None,
     };
-    let service = Counted::of(context, request).service;
+    let service = UsageSubject::of(context, request).service;
     let token = request.caller.accessor;
-    if service.is_empty() || !context.reads.is_local(datacenter_asked(&request.query)) {
+    if service.is_empty() || !context.reads.is_local(requested_datacenter(&request.query)) {
         return None;
     }
     if request.query.filled("index").is_some_and(|index| index != "0") {
@@ -75,8 +75,8 @@ pub(super) fn count_lookup(context: &Context, request: &Request) -> Option<Watch
 
 /// Counts a read from the view if a server has answered or confirmed it. The backend counts forwarded requests.
 pub(super) fn count_read(context: &Context, request: &Request, consistency: Consistency, answer: &Answer) {
-    if request.origin != Origin::OtherNode && (context.holds_keys() || consistency != Consistency::Stale) {
-        let bytes = if context.holds_keys() { answer.weight_bytes() } else { 0 };
-        context.reads.usage.spend_read(request.caller.accessor, &Counted::of(context, request).key, bytes);
+    if request.origin != Origin::OtherNode && (context.is_server() || consistency != Consistency::Stale) {
+        let bytes = if context.is_server() { answer.weight_bytes() } else { 0 };
+        context.reads.usage.spend_read(request.caller.accessor, &UsageSubject::of(context, request).key, bytes);
     }
 }

@@ -33,10 +33,10 @@ pub enum Failure {
     /// The configuration forbids the request: 403.
     #[error("{0}")]
     Forbidden(&'static str),
-    /// The caller's token does not allow the request, in other words than those of [`Denial`]: 403.
+    /// The caller's token does not allow the request, with a message that [`Denial`] does not have: 403.
     #[error("{0}")]
     NotAllowed(String),
-    /// The request is about the caller's token, and it has none: 401.
+    /// The request is about the caller's token, but carries no token: 401.
     #[error("Supplied token does not exist")]
     NoToken,
     /// The caller has used up its share of a resource: 429. Or all callers have used up the total: 503.
@@ -64,14 +64,14 @@ pub enum Failure {
     TooLarge(usize),
     /// A transaction has too many operations: 413.
     #[error("Transaction contains too many operations ({found} > {limit}, limits.txn_max_ops)")]
-    TooMany {
+    TooManyOperations {
         /// The number of operations.
         found: usize,
         limit: usize,
     },
     /// The body was not received in time: 408.
     #[error("The request body was not received in time")]
-    TooSlow,
+    BodyTimeout,
     /// The path and query exceed this size in bytes: 414.
     #[error("The request's path and query are too long (at most {0} bytes)")]
     LongTarget(usize),
@@ -80,7 +80,7 @@ pub enum Failure {
     LargeHead(usize),
     /// The caller exceeds a rate limit: 429.
     #[error("Too many requests ({setting}); try again in {retry_after_s} s")]
-    TooOften {
+    RateLimited {
         /// The name of the setting.
         setting: &'static str,
         /// The time until the next request is accepted, in seconds.
@@ -91,7 +91,7 @@ pub enum Failure {
     TooManyLargeResponses(usize),
     /// Another profile is in progress, and only one is allowed at a time: 503.
     #[error("Another profile is being taken; try again later")]
-    ProfileUnderWay,
+    ProfileInProgress,
     /// The issuer of an auth method does not answer: 503.
     #[error("The issuer of this auth method is not available; try again")]
     NoIssuer,
@@ -150,17 +150,17 @@ impl Failure {
             Self::NotFound(_) | Self::NoEndpoint | Self::Agent(AgentError::NoService(_)) => StatusCode::NOT_FOUND,
             Self::Conflict(_) | Self::Incomplete(_) | Self::Refused(Refusal::Drain(_)) => StatusCode::CONFLICT,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
-            Self::TooLarge(_) | Self::TooMany { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::TooSlow => StatusCode::REQUEST_TIMEOUT,
+            Self::TooLarge(_) | Self::TooManyOperations { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,
             Self::LongTarget(_) => StatusCode::URI_TOO_LONG,
             Self::LargeHead(_) => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
-            Self::TooOften { .. }
+            Self::RateLimited { .. }
             | Self::Exhausted(Exhausted { is_of_client: true, .. })
             | Self::Backend(BackendError::RateExceeded | BackendError::Shed) => StatusCode::TOO_MANY_REQUESTS,
             Self::NoProfiler | Self::NoSuchProfile => StatusCode::NOT_IMPLEMENTED,
             Self::Exhausted(_)
             | Self::TooManyLargeResponses(_)
-            | Self::ProfileUnderWay
+            | Self::ProfileInProgress
             | Self::NoIssuer
             | Self::AccessNotInitialized
             | Self::Agent(AgentError::NoServers | AgentError::TooManyUnsent(_) | AgentError::NotLoaded)
@@ -194,24 +194,25 @@ impl From<DefinitionError> for Failure {
 
 impl From<Failure> for Answer {
     fn from(failure: Failure) -> Self {
-        let mut sentence = failure.to_string();
-        if sentence.len() > TEXT_BYTES {
+        let mut message = failure.to_string();
+        if message.len() > TEXT_BYTES {
             // The end often has the limit or the remedy.
-            let boundary = |from| (from..sentence.len()).find(|at| sentence.is_char_boundary(*at)).unwrap_or_default();
-            let start = &sentence[..boundary(TEXT_BYTES / 2)];
-            let end = &sentence[boundary(sentence.len() - TEXT_BYTES / 2)..];
-            sentence = format!("{start}...{end}");
+            let boundary = |from| (from..message.len()).find(|at| message.is_char_boundary(*at)).unwrap_or_default();
+            let start = &message[..boundary(TEXT_BYTES / 2)];
+            let end = &message[boundary(message.len() - TEXT_BYTES / 2)..];
+            message = format!("{start}...{end}");
         }
-        if sentence.is_empty() {
+        if message.is_empty() {
             return Self::empty().with_status(failure.status());
         }
-        let answer = Self::text(sentence).with_status(failure.status());
+
+        let answer = Self::text(message).with_status(failure.status());
         match &failure {
             Failure::Method { allowed, .. } => match HeaderValue::from_str(allowed) {
                 Ok(allowed) => answer.with_header(header::ALLOW, allowed),
                 Err(_) => answer,
             },
-            Failure::TooOften { retry_after_s, .. } => answer.with_header(header::RETRY_AFTER, *retry_after_s),
+            Failure::RateLimited { retry_after_s, .. } => answer.with_header(header::RETRY_AFTER, *retry_after_s),
             _ if matches!(failure.status(), StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) => {
                 answer.with_header(header::RETRY_AFTER, RETRY_AFTER_S)
             }

@@ -2,8 +2,8 @@
 //!
 //! - `listener` accepts connections and enforces their limits, `endpoints` has the table of all endpoints, `route` finds
 //!   them, and `admission` checks the caller's permission. `memory` limits what a client's open requests hold.
-//! - `handlers` define what is asked. `read` answers it from the node's own view, optionally after waiting for a change, and
-//!   `scans` does that for large tables. `cache` keeps encoded responses.
+//! - `handlers` define each read. `read` answers it from the node's own view, optionally after waiting for a change,
+//!   and `scans` does that for large tables. `cache` keeps encoded responses.
 //! - `remote` forwards requests to a server, for data that this node does not hold, and to other datacenters.
 //!   `local_calls` gives access without a connection, and `counting` counts lookups and costs.
 //! - `params` parses parameters, `error` defines the statuses, `answer` creates the response, and `openapi` describes

@@ -39,7 +39,6 @@ impl HttpInterface {
         Self { context, router: Router::new(), stopping }
     }
 
-    /// The context of the handlers.
     pub(super) fn context(&self) -> &Context {
         &self.context
     }
@@ -63,7 +62,9 @@ impl HttpInterface {
             let found = self.router.find(&method, path)?;
             let query = Query::parse(query);
             let token = token.or(&query.filled("token").map(Credential::new).unwrap_or_default());
-            let pieces = route::takes_pieces(found.endpoint).then(|| ByteStream::new(stream::iter([Ok(body.clone())])));
+            let body_stream =
+                route::streams_body(found.endpoint).then(|| ByteStream::new(stream::iter([Ok(body.clone())])));
+
             let request = Request {
                 origin,
                 method,
@@ -78,7 +79,7 @@ impl HttpInterface {
                 sender: Some(sender.unwrap_or_default()),
                 token,
                 caller: self.context.authority.denied_caller(),
-                pieces: Mutex::new(pieces),
+                body_stream: Mutex::new(body_stream),
                 stopping: self.stopping.clone(),
                 answers: self.context.answers.clone(),
             };
@@ -97,6 +98,7 @@ impl Source for HttpInterface {
         while !self.context.reader.is_withheld()
             && timeout(FIRST_STATE_PAUSE, self.context.reader.reach(Index(1))).await.is_err()
         {}
+
         let token = match path.contains("token=") {
             true => Credential::none(),
             false => self.context.authority.own().default.clone(),
@@ -104,6 +106,7 @@ impl Source for HttpInterface {
         let answer = self.read(path, token).await;
         let (head, body) = answer.into_response(false).into_parts();
         let body = body.collect().await.map_err(QueryError::Request)?.to_bytes();
+
         let found = head.status != StatusCode::NOT_FOUND;
         if found && !head.status.is_success() {
             return Err(QueryError::Status { status: head.status.as_u16(), body });

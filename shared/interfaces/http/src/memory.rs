@@ -71,7 +71,7 @@ impl RequestMemory {
 
     /// Counts the response to a read until it is sent, if it was made for this request alone.
     pub fn response(&self, request: &Request, answer: Answer) -> Result<Answer, Exhausted> {
-        if let Some(body) = answer.own_body().filter(|body| body.plain().len() > FREE_RESPONSE_BYTES) {
+        if let Some(body) = answer.unshared_body().filter(|body| body.plain().len() > FREE_RESPONSE_BYTES) {
             let lease = self.of(request).take(request.claimant, body.weight_bytes())?;
             body.lease.get_or_init(|| lease);
         }
@@ -83,7 +83,7 @@ impl RequestMemory {
     }
 }
 
-/// The bytes of a target as text, as parameters, and as what a handler makes of them.
+/// The bytes of a target as text, as parameters, and as the handler's parsed values.
 fn parsed_bytes(target: &str) -> usize {
     let pair_bytes = |pair: &str| {
         let may_be_filter = pair.split_once('=').is_some_and(|(name, _)| name == "filter" || name.contains('%'));

@@ -23,7 +23,6 @@ pub const LONGEST_WAIT: Duration = Duration::from_secs(10 * 60);
 /// The parameters of every read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// The consistency.
     pub mode: Mode,
     /// The index after which a blocking query waits for a change; 0: do not wait.
     pub index: Index,
@@ -93,7 +92,7 @@ pub fn switch(query: &Query, name: &str) -> Result<bool, Failure> {
     }
 }
 
-/// How long something lasts, from a second to a year.
+/// Parses a duration from a second to a year.
 ///
 /// # Errors
 /// 400 if the value is no such duration.

@@ -26,8 +26,9 @@ pub(super) async fn answer(
         Source::Copy => true,
         Source::Server | Source::Hidden => false,
     };
+
     // A blocking query is better held here, where it costs the servers nothing. With floors, a server's index may be
-    // lower than one that this node has shown.
+    // lower than an index that this node has already returned.
     let can_wait = (options.index > Index(0) || state.has_floors()) && has_dependencies;
     let has_servers = context.backend.contact().known_leader;
     let answered = if !can_be_copied || (has_servers && !can_wait) {
@@ -39,12 +40,14 @@ pub(super) async fn answer(
     if source == Source::Copy {
         question.topics.iter().for_each(|topic| context.reader.request_copy_later(topic));
     }
+
     match answered {
         None => {}
         // Without servers, the view still has the rows, if not their order.
         Some(Err(Failure::Backend(_))) if can_be_copied => {}
         Some(answered) => return answered.map(Some),
     }
+
     for topic in &question.topics {
         context.backend.copy(&context.reader, topic).await?;
     }
@@ -59,6 +62,7 @@ pub(super) async fn ask_server(context: &Context, request: &Request, near: &str)
         (ASKER, Some(client)) => near_address(client),
         _ => return remote::fetch(context, request).await,
     };
+
     let (path, _) = request.target.split_once('?').unwrap_or((&request.target, ""));
     let others = request.query.pairs().filter(|(name, _)| *name != "near");
     let pairs =

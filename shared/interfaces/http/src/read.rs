@@ -43,11 +43,11 @@ use super::{
     Context, Failure,
     admission::Guard,
     answer::{Answer, encode, encode_list},
-    counting::{self, Counted},
+    counting::{self, UsageSubject},
     endpoints::ENDPOINTS,
     params::Options,
     partial_view,
-    remote::{pass_on, relay},
+    remote::{forward_to_datacenter, relay},
     route::{Request, reauthorize},
     scans,
 };
@@ -121,13 +121,13 @@ impl Read {
         self.topics.iter().any(|topic| scans::is_large(state, topic)) && !(self.uses_index)(rows)
     }
 
-    /// Whether it is about the catalog, of which the caller can see nothing.
+    /// Whether the read is about the catalog, and the caller may see no node and no service.
     fn is_hidden_from(&self, rights: &Rights) -> bool {
         let is_of_catalog = |topic: &Topic| !matches!(topic, Topic::Prefix(_) | Topic::Timeline);
         self.topics.iter().all(is_of_catalog) && !rights.sees_any_node() && !rights.sees_any_service()
     }
 
-    /// Whether finding the index may read many keys. The indexes of all other topics are at hand.
+    /// Whether finding the index may read many keys. The indexes of all other topics are stored.
     fn is_index_a_scan(&self, state: &StateWithKeys) -> bool {
         self.topics.iter().any(|topic| matches!(topic, Topic::Prefix(_)) && scans::is_large(state, topic))
     }
@@ -148,7 +148,7 @@ pub(super) struct Rows {
 
 impl Rows {
     /// Creates the encoder from the caller's parameters.
-    pub fn wanted(request: &Request, schema: Option<&Schema>) -> Result<Self, Failure> {
+    pub fn for_request(request: &Request, schema: Option<&Schema>) -> Result<Self, Failure> {
         let query = &request.query;
         let text = query.filled("filter");
         let filter = match text.zip(schema) {
@@ -163,13 +163,12 @@ impl Rows {
         })
     }
 
-    /// The caller's permissions.
     pub fn rights(&self) -> &Rights {
         &self.caller.rights
     }
 
-    /// Returns `is_visible`, and records omitted rows.
-    pub fn sees(&self, is_visible: bool) -> bool {
+    /// Returns `is_visible`. If it is false, [`Rows::mark_filtered`] adds its header to the response.
+    pub fn record_visibility(&self, is_visible: bool) -> bool {
         if !is_visible {
             self.has_hidden.store(true, Relaxed);
         }
@@ -187,12 +186,12 @@ impl Rows {
     }
 
     /// Whether the caller may see a row and the row matches the filter.
-    pub fn keeps(&self, row: &(impl Serialize + AccessControlled)) -> bool {
-        self.sees(row.is_visible(self.rights())) && self.passes(row)
+    pub fn includes(&self, row: &(impl Serialize + AccessControlled)) -> bool {
+        self.record_visibility(row.is_visible(self.rights())) && self.matches_filter(row)
     }
 
     /// Whether a row matches the filter.
-    pub fn passes(&self, row: &impl Serialize) -> bool {
+    pub fn matches_filter(&self, row: &impl Serialize) -> bool {
         self.filter.as_ref().is_none_or(|filter| filter.matches(row))
     }
 
@@ -203,7 +202,7 @@ impl Rows {
 
     /// Encodes the rows that the caller may see and that match the filter.
     pub fn list<R: Serialize + AccessControlled>(&self, rows: impl Iterator<Item = R>) -> Bytes {
-        encode_list(&mut rows.filter(|row| self.keeps(row)), self.pretty)
+        encode_list(&mut rows.filter(|row| self.includes(row)), self.pretty)
     }
 
     /// Encodes a value unchanged.
@@ -249,7 +248,7 @@ async fn answer_or_fail(
 ) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
     let answered = match answer_locally(context, request, &question, &options, encode).await {
-        Err(Failure::OtherDatacenter(name)) => pass_on(context, request, &name).await,
+        Err(Failure::OtherDatacenter(name)) => forward_to_datacenter(context, request, &name).await,
         answered => answered,
     };
     match answered {
@@ -272,11 +271,12 @@ async fn answer_locally(
     encode: Encode<'_>,
 ) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    let mut rows = Rows::wanted(request, question.schema)?;
+    let mut rows = Rows::for_request(request, question.schema)?;
     loop {
         if let Some(answer) = partial_view::answer(context, request, question, options).await? {
             return Ok(answer);
         }
+
         let mut freshness = match question.requires_leader || options.mode == Mode::Consistent {
             true => context.reads.require(options.mode).await?,
             false => context.reads.ensure(options.mode).await?,
@@ -289,10 +289,11 @@ async fn answer_locally(
             // The leader may have changed during the wait.
             freshness.contact = context.backend.contact();
         }
-        // In the meantime, this node may have changed what it copies.
+
+        // In the meantime, this node may have dropped its copy of the data. Then the loop starts again.
         if let Some(answer) = answer_from_view(context, request, question, options, &rows, encode).await {
             counting::count_read(context, request, freshness.consistency, &answer);
-            let answer = finish(answer, options.mode, freshness);
+            let answer = with_freshness(answer, options.mode, freshness);
             if !request.query.has(copy_terms::PARAMETER) {
                 return Ok(answer);
             }
@@ -332,7 +333,7 @@ async fn answer_from_view(
     let is_hidden =
         is_large && ENDPOINTS[request.endpoint].guard == Guard::Filtered && question.is_hidden_from(rows.rights());
     let is_large_scan = is_large && !is_hidden;
-    let encode_visible = |state: &State| match rows.sees(!is_hidden) {
+    let encode_visible = |state: &State| match rows.record_visibility(!is_hidden) {
         true => encode(state, rows),
         false => encode(&State::default(), rows),
     };
@@ -341,33 +342,34 @@ async fn answer_from_view(
     let Some(dependencies) = &question.dependencies else {
         return scans::run_if(is_large_scan, request.claimant, || reader.read_keys(|state| respond_from(state))).await;
     };
-    let made_of = question.topics.iter().chain(dependencies).cloned();
+
+    let all_topics = question.topics.iter().chain(dependencies).cloned();
     let key = question_key(request, &rows.caller);
     let (answer, slot) = match is_large_scan {
         true => {
-            Box::pin(request.answers.answer_scan(&key, request.claimant, reader, made_of.collect(), &respond_from))
+            Box::pin(request.answers.answer_scan(&key, request.claimant, reader, all_topics.collect(), &respond_from))
                 .await?
         }
-        false => request.answers.answer(&key, reader, made_of, respond_from)?,
+        false => request.answers.answer(&key, reader, all_topics, respond_from)?,
     };
 
     // The listener may repeat the response only if the request needs neither the leader nor a wait.
     let is_repeatable =
         options.mode.allows_stale() && options.index == Index(0) && !request.query.has(copy_terms::PARAMETER);
     let Some(slot) = slot.filter(|_| is_repeatable) else { return Some(answer) };
-    let counted = Counted::of(context, request);
-    Some(answer.with_repeat(CacheRef { slot, mode: options.mode, caller: rows.caller.clone(), counted }))
+    let usage_subject = UsageSubject::of(context, request);
+    Some(answer.with_cache_ref(CacheRef { slot, mode: options.mode, caller: rows.caller.clone(), usage_subject }))
 }
 
 /// Repeats the response to an identical request without waiting. Returns `None` if the request must be executed again.
-pub(super) fn cached_response(context: &Context, repeat: &CacheRef) -> Option<Answer> {
-    let freshness = context.reads.without_servers(repeat.mode).filter(|_| !context.reader.is_withheld())?.ok()?;
-    let answer = repeat.slot.upgrade()?.current(&context.reader)?;
-    Some(finish(answer, repeat.mode, freshness))
+pub(super) fn cached_response(context: &Context, cache_ref: &CacheRef) -> Option<Answer> {
+    let freshness = context.reads.without_servers(cache_ref.mode).filter(|_| !context.reader.is_withheld())?.ok()?;
+    let answer = cache_ref.slot.upgrade()?.current(&context.reader)?;
+    Some(with_freshness(answer, cache_ref.mode, freshness))
 }
 
 /// Adds the consistency headers.
-pub(super) fn finish(answer: Answer, mode: Mode, freshness: Freshness) -> Answer {
+pub(super) fn with_freshness(answer: Answer, mode: Mode, freshness: Freshness) -> Answer {
     if !freshness.contact.known_leader {
         LeaderlessAnswer::Http.count();
     }
@@ -395,18 +397,21 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
     if options.index == Index(0) {
         return false;
     }
-    let seen = |state: &StateWithKeys| {
+
+    let is_outdated = |state: &StateWithKeys| {
         let ahead = options.index > state.highest_index().max(Index(1));
         let index = question.index(state);
         // The index is 0 if the view no longer has the data.
         ahead || index > options.index || index == Index(0)
     };
+
     let waiting: Vec<_> = question.topics.iter().map(|topic| context.reader.wait_for(topic)).collect();
     let access = context.authority.is_enabled().then(|| context.authority.changes());
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
+
     let mut has_waited = false;
-    let mut held = None;
+    let mut blocked_guards = None;
     loop {
         // Subscribe before reading the state, so that no change is missed.
         let next = next_of(&waiting);
@@ -414,8 +419,9 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
         if access.is_some() && (context.reader.is_withheld() || reauthorize(context, request).await.is_err()) {
             return true;
         }
+
         let is_scan = context.reader.read_keys(|state| question.is_index_a_scan(state));
-        let has_changed = scans::run_if(is_scan, request.claimant, || context.reader.read_keys(seen)).await;
+        let has_changed = scans::run_if(is_scan, request.claimant, || context.reader.read_keys(is_outdated)).await;
         if has_waited {
             let wake_up = if has_changed { WakeUp::Changed } else { WakeUp::Unchanged };
             wake_up.count();
@@ -423,8 +429,9 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
         if has_changed {
             return has_waited;
         }
+
         has_waited = true;
-        held.get_or_insert_with(|| (BLOCKED_READERS.hold(), Span::inside(Kind::Internal, "wait")));
+        blocked_guards.get_or_insert_with(|| (BLOCKED_READERS.hold(), Span::inside(Kind::Internal, "wait")));
         tokio::select! {
             _ = next => {}
             Some(()) = OptionFuture::from(revoked) => {}

@@ -1,17 +1,18 @@
 //! Forwards requests to a server if this node does not have the data, and passes the response on.
 //!
-//! This module contains both ends: [`fetch`] and [`pass_on`] send requests, and [`HttpInterface`] executes them with the
-//! handlers of the HTTP interface on the server's own view.
+//! This module contains both ends: [`fetch`] and [`forward_to_datacenter`] send requests, and [`HttpInterface`]
+//! executes them with the handlers of the HTTP interface on the server's own view.
 //!
 //! **Within a datacenter** ([`fetch`]), a request must be read-only or idempotent, so that
 //! it can be retried on another server.
 //!
 //! **Without a view** ([`relay`]), a sidecar whose stream the servers refuse lets them execute everything about the registry.
 //!
-//! **To another datacenter** ([`pass_on`]), all requests for that datacenter are forwarded, including writes, which are
-//! sent at most once. A sidecar sends the request to a local server, which sends it to a server of the other
-//! datacenter. That server executes or rejects it but never forwards it, so requests cannot circulate. On this path, a
-//! snapshot is kept in memory as a whole, so its size is limited ([`RESTORE_BYTES`], [`WHOLE_BYTES`]).
+//! **To another datacenter** ([`forward_to_datacenter`]), all requests for that datacenter are forwarded, including
+//! writes, which are sent at most once. A sidecar sends the request to a local server, which sends it to a server of
+//! the other datacenter. That server executes or rejects it but never forwards it, so requests cannot circulate. On
+//! this path, a snapshot is kept in memory as a whole, so its size is limited ([`RESTORE_BYTES`],
+//! [`MAX_BUFFERED_BYTES`]).
 
 use std::time::Duration;
 
@@ -29,8 +30,8 @@ use lictor_usage::REPORT_PATH;
 
 use super::{
     Context, Failure, HttpInterface,
-    answer::{Answer, WHOLE_BYTES},
-    context::datacenter_asked,
+    answer::{Answer, MAX_BUFFERED_BYTES},
+    context::requested_datacenter,
     memory,
     params::Options,
     partial_view,
@@ -43,11 +44,12 @@ use crate::{
 };
 
 /// Timeout of a response, in addition to the duration of a blocking query.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
-/// The same for the history, and for keys of this datacenter. A large listing waits for its turn among the scans, and a silent server is left sooner.
-const KEYS_LIMIT: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the history and for keys of this datacenter, because a large listing waits for its turn among the
+/// scans. A server that does not respond at all is abandoned sooner.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for saving or restoring a snapshot.
-const SNAPSHOT_LIMIT: Duration = Duration::from_secs(120);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Size limit in bytes of a snapshot to restore in another datacenter. It must fit into one message between servers.
 const RESTORE_BYTES: usize = 15 << 20;
 const SNAPSHOT: &str = "/v1/snapshot";
@@ -58,7 +60,7 @@ const INVITATIONS: &str = "/v1/lictor/invitations";
 const UPGRADE: &str = "/v1/lictor/upgrade";
 const USAGE: &str = "/v1/lictor/usage/";
 /// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
-const ANSWERED: [(Method, &str); 30] = [
+const WITHIN_DATACENTER: [(Method, &str); 30] = [
     (Method::GET, DOCTOR),
     (Method::POST, CHECKUP_PATH),
     (Method::GET, INVITATIONS),
@@ -91,7 +93,7 @@ const ANSWERED: [(Method, &str); 30] = [
     (Method::DELETE, "/v1/acl/"),
 ];
 /// The paths that are forwarded to other datacenters, with any method.
-const CROSSING: [&str; 19] = [
+const ACROSS_DATACENTERS: [&str; 19] = [
     DOCTOR,
     DRAINS,
     UPGRADE,
@@ -113,7 +115,7 @@ const CROSSING: [&str; 19] = [
     SNAPSHOT,
 ];
 
-/// The paths among those that need no view, and depend on the agent that receives them.
+/// The paths in [`ACROSS_DATACENTERS`] that need no view, and depend on the agent that receives them.
 const NOT_RELAYED: [&str; 3] = ["/v1/event/fire/", SNAPSHOT, UPGRADE];
 /// The paths whose writes need no view. As commands they have an ID, and can be repeated.
 const COMMANDS: [&str; 4] = ["/v1/kv/", "/v1/catalog/", "/v1/session/", "/v1/txn"];
@@ -121,28 +123,28 @@ const COMMANDS: [&str; 4] = ["/v1/kv/", "/v1/catalog/", "/v1/session/", "/v1/txn
 /// Lets a server of this datacenter execute the request. Fails if the request is for another datacenter.
 pub(super) async fn fetch(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    ask(context, request, Fetch::default()).await
+    send(context, request, Fetch::default()).await
 }
 
 /// As [`fetch`], with another path and query.
 pub(super) async fn fetch_target(context: &Context, request: &Request, target: String) -> Result<Answer, Failure> {
-    ask(context, request, Fetch { path_and_query: target, ..Fetch::default() }).await
+    send(context, request, Fetch { path_and_query: target, ..Fetch::default() }).await
 }
 
 /// Lets the leader execute the request, at most once.
 pub(super) async fn fetch_once(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    ask(context, request, Fetch { once: true, ..Fetch::default() }).await
+    send(context, request, Fetch { once: true, ..Fetch::default() }).await
 }
 
 /// Lets any server of this datacenter execute the request, whether there is a leader or not.
 pub(super) async fn fetch_from_any(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    ask(context, request, Fetch { any_server: true, ..Fetch::default() }).await
+    send(context, request, Fetch { any_server: true, ..Fetch::default() }).await
 }
 
 /// Whether a server must execute the request, because this node's view is withheld.
 pub(super) fn is_relayed(context: &Context, request: &Request) -> bool {
-    let datacenter = || datacenter_asked(&request.query);
+    let datacenter = || requested_datacenter(&request.query);
     context.reader.is_withheld()
         && may_cross_datacenters(&request.target)
         && !NOT_RELAYED.iter().any(|prefix| request.target.starts_with(prefix))
@@ -153,17 +155,17 @@ pub(super) fn is_relayed(context: &Context, request: &Request) -> bool {
 /// Lets a server of this datacenter execute a request of any kind.
 pub(super) fn relay<'a>(context: &'a Context, request: &'a Request) -> BoxFuture<'a, Result<Answer, Failure>> {
     Box::pin(async move {
-        if is_answered(&request.method, &request.target) && request.method == Method::GET {
+        if is_open_to_other_nodes(&request.method, &request.target) && request.method == Method::GET {
             return partial_view::ask_server(context, request, request.query.get("near").unwrap_or_default()).await;
         }
         let once = request.method != Method::GET;
-        ask(context, request, Fetch { datacenter: context.datacenter().to_owned(), once, ..Fetch::default() }).await
+        send(context, request, Fetch { datacenter: context.datacenter().to_owned(), once, ..Fetch::default() }).await
     })
 }
 
 /// Lets a server of another datacenter execute the request.
 // Not `async`, and therefore not compiled again in every crate that calls this interface.
-pub(super) fn pass_on<'a>(
+pub(super) fn forward_to_datacenter<'a>(
     context: &'a Context,
     request: &'a Request,
     datacenter: &'a str,
@@ -181,15 +183,17 @@ async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) 
         return Err(Failure::OtherDatacenter(datacenter.to_owned()));
     }
     let options = Options::parse(&request.query)?;
+
     let copy = remote_copies::find(context, datacenter, request);
     if let Some(copy) = copy.filter(|copy| copy.comes_first(options.mode))
         && let Some(answer) = remote_copies::answer(copy, request, &options, false).await?
     {
         return Ok(answer);
     }
-    let answered = cross(context, request, datacenter).await;
-    let is_lost = answered.as_ref().map_or(true, |answer| answer.status().is_server_error());
-    if let Some(copy) = copy.filter(|_| is_lost && options.mode != Mode::Consistent)
+
+    let answered = send_to_datacenter(context, request, datacenter).await;
+    let has_failed = answered.as_ref().map_or(true, |answer| answer.status().is_server_error());
+    if let Some(copy) = copy.filter(|_| has_failed && options.mode != Mode::Consistent)
         && let Some(answer) = remote_copies::answer(copy, request, &options, true).await?
     {
         return Ok(answer);
@@ -197,19 +201,20 @@ async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) 
     answered
 }
 
-async fn cross(context: &Context, request: &Request, datacenter: &str) -> Result<Answer, Failure> {
+async fn send_to_datacenter(context: &Context, request: &Request, datacenter: &str) -> Result<Answer, Failure> {
     let once = request.method != Method::GET;
-    let answer = ask(context, request, Fetch { datacenter: datacenter.to_owned(), once, ..Fetch::default() }).await?;
+    let answer = send(context, request, Fetch { datacenter: datacenter.to_owned(), once, ..Fetch::default() }).await?;
     let translates = context.reads.settings.translates_wan && !once && has_addresses(&request.target);
     // Addresses are translated by the agent that received the request, according to its own settings.
     if translates { answer.map_body(translate).await } else { Ok(answer) }
 }
 
 /// Sends the request to a server. `fetch` has the options for routing, and the rest is filled in from `request`.
-async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answer, Failure> {
+async fn send(context: &Context, request: &Request, fetch: Fetch) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
     let wait = if options.index.0 > 0 { with_jitter(options.wait) } else { Duration::ZERO };
     let limit = response_timeout(request, &fetch.datacenter);
+
     let mut lease = context.memory.call(request, !wait.is_zero())?;
     let body = whole_body(request, &mut lease).await?;
     let target = if fetch.path_and_query.is_empty() { request.target.to_string() } else { fetch.path_and_query };
@@ -224,10 +229,12 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
         sender: (request.method != Method::GET).then(|| context.sender(request, &fetch.datacenter)),
         ..fetch
     };
+
     // A blocking query is not shared: a caller may give up, and the others would wait for the next one.
     if request.method == Method::GET && fetch.datacenter.is_empty() && wait.is_zero() {
         return context.shared_reads.join_or_start(&context.backend, request.endpoint, fetch).answer().await;
     }
+
     let stopped = || Failure::Rejected("this node is stopping".into());
     let fetched = tokio::select! {
         fetched = context.backend.fetch(fetch) => fetched?,
@@ -241,17 +248,17 @@ async fn ask(context: &Context, request: &Request, fetch: Fetch) -> Result<Answe
 fn response_timeout(request: &Request, datacenter: &str) -> Duration {
     let finishes_upgrade = request.method == Method::POST && request.target.starts_with(UPGRADE);
     if request.target.starts_with(SNAPSHOT) || finishes_upgrade {
-        SNAPSHOT_LIMIT
+        SNAPSHOT_TIMEOUT
     } else if request.target.starts_with(HISTORY) || (request.target.starts_with("/v1/kv/") && datacenter.is_empty()) {
-        KEYS_LIMIT
+        SCAN_TIMEOUT
     } else {
-        ANSWER_LIMIT
+        RESPONSE_TIMEOUT
     }
 }
 
 /// Receives the complete body. If it is streamed, it is added to the lease.
 async fn whole_body(request: &Request, lease: &mut Lease) -> Result<Bytes, Failure> {
-    let pieces = request.pieces.lock().take();
+    let pieces = request.body_stream.lock().take();
     let Some(rest) = pieces else { return Ok(request.body.clone()) };
     memory::count_body(lease, RESTORE_BYTES)?;
     let whole = Fetched { rest: Some(rest), ..Fetched::default() }.whole(RESTORE_BYTES).await;
@@ -266,7 +273,7 @@ async fn whole_body(request: &Request, lease: &mut Lease) -> Result<Bytes, Failu
 impl From<Fetched> for Answer {
     fn from(fetched: Fetched) -> Self {
         let status = StatusCode::from_u16(fetched.status).unwrap_or(StatusCode::BAD_GATEWAY);
-        Self::of_parts(status, fetched.headers, fetched.body, fetched.rest)
+        Self::from_parts(status, fetched.headers, fetched.body, fetched.rest)
     }
 }
 
@@ -274,14 +281,14 @@ impl From<Fetched> for Answer {
 impl FetchHandler for HttpInterface {
     async fn fetch(&self, fetch: Fetch) -> Option<Fetched> {
         let context = self.context();
-        let is_ours = fetch.datacenter.is_empty() || context.is_own_datacenter(&fetch.datacenter);
-        let _lease = match context.memory.forwarded(&fetch, !is_ours) {
+        let is_local = fetch.datacenter.is_empty() || context.is_own_datacenter(&fetch.datacenter);
+        let _lease = match context.memory.forwarded(&fetch, !is_local) {
             Ok(lease) => lease,
             Err(exhausted) => return Answer::from(Failure::from(exhausted)).into_fetched(),
         };
 
         // A sidecar's request for another datacenter.
-        if context.holds_keys() && !is_ours && may_cross_datacenters(&fetch.path_and_query) {
+        if context.is_server() && !is_local && may_cross_datacenters(&fetch.path_and_query) {
             if fetch.crossed {
                 return Answer::from(Failure::OtherDatacenter(fetch.datacenter)).into_fetched();
             }
@@ -292,23 +299,24 @@ impl FetchHandler for HttpInterface {
         }
 
         // Two calls between nodes that are not in the table of endpoints.
-        if is_ours && !fetch.datacenter.is_empty() && fetch.path_and_query == FAILOVER_PATH {
+        if is_local && !fetch.datacenter.is_empty() && fetch.path_and_query == FAILOVER_PATH {
             return failover::answer(context, &fetch.body, &fetch.token)
                 .await
                 .unwrap_or_else(Answer::from)
                 .into_fetched();
         }
-        if is_ours && context.holds_keys() && fetch.path_and_query == tokens::PATH {
+        if is_local && context.is_server() && fetch.path_and_query == tokens::PATH {
             let answer = foreign_tokens::answer(context, &fetch).await;
             return answer.unwrap_or_else(Answer::from).into_fetched();
         }
+
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {
-            true => is_answered(method, &fetch.path_and_query),
+            true => is_open_to_other_nodes(method, &fetch.path_and_query),
             false => may_cross_datacenters(&fetch.path_and_query),
         };
         let is_snapshot = fetch.path_and_query.starts_with(SNAPSHOT);
         let method = Method::try_from(fetch.method.as_str()).ok();
-        let answer = match method.filter(|method| context.holds_keys() && is_allowed(method)) {
+        let answer = match method.filter(|method| context.is_server() && is_allowed(method)) {
             Some(method) => self.answer(method, fetch).await,
             None => Failure::NoEndpoint.into(),
         };
@@ -319,19 +327,21 @@ impl FetchHandler for HttpInterface {
         // `into_fetched` needs the length in advance, so the snapshot is read completely.
         let too_long = |_| {
             let problem = "The snapshot is incomplete, or too large to be saved from another datacenter";
-            Answer::from(Failure::Rejected(format!("{problem} ({WHOLE_BYTES} bytes): use an agent in that datacenter")))
+            Answer::from(Failure::Rejected(format!(
+                "{problem} ({MAX_BUFFERED_BYTES} bytes): use an agent in that datacenter"
+            )))
         };
         answer.map_body(|whole| whole).await.unwrap_or_else(too_long).into_fetched()
     }
 }
 
-fn is_answered(method: &Method, path: &str) -> bool {
-    ANSWERED.iter().any(|(allowed, prefix)| method == *allowed && path.starts_with(prefix))
+fn is_open_to_other_nodes(method: &Method, path: &str) -> bool {
+    WITHIN_DATACENTER.iter().any(|(allowed, prefix)| method == *allowed && path.starts_with(prefix))
 }
 
 /// Whether a request to this path may be forwarded to another datacenter.
 pub(super) fn may_cross_datacenters(target: &str) -> bool {
-    CROSSING.iter().any(|prefix| target.starts_with(prefix))
+    ACROSS_DATACENTERS.iter().any(|prefix| target.starts_with(prefix))
 }
 
 #[cfg(test)]
@@ -355,7 +365,7 @@ mod tests {
             (Method::GET, "/v1/agent/self", false),
             (Method::PUT, "/v1/agent/leave", false),
         ] {
-            assert_eq!(is_answered(&method, path), answered, "{method} {path}");
+            assert_eq!(is_open_to_other_nodes(&method, path), answered, "{method} {path}");
         }
     }
 }

@@ -46,7 +46,7 @@ pub(super) fn is_large_tree(state: &StateWithKeys, prefix: &str) -> bool {
     })
 }
 
-/// Runs `read` as a scan if it is large, and otherwise at once.
+/// Runs `read` as a scan if it is large, and otherwise directly.
 pub(super) async fn run_if<T>(is_large: bool, claimant: Claimant, read: impl FnOnce() -> T) -> T {
     if is_large { Box::pin(run(claimant, read)).await } else { read() }
 }

@@ -50,7 +50,7 @@ impl Context {
         }
     }
 
-    /// Decides about the deletion of an object that does not exist.
+    /// Fails if this agent's version refuses the deletion of an object that does not exist.
     pub(crate) fn delete_missing(&self, object: AclObject) -> Result<(), Failure> {
         let failure = || Failure::NotFound(format!("Cannot find {} to delete", object.noun()));
         if self.has(Change::MissingAclObjects) { Err(failure()) } else { Ok(()) }
@@ -62,11 +62,11 @@ impl Context {
     }
 
     /// Whether a write for a service or a check that this agent does not have fails. Without access control it may not.
-    pub(crate) fn refuses_unknown(&self) -> bool {
+    pub(crate) fn refuses_unknown_ids(&self) -> bool {
         self.has(Change::UnknownAtAgent) || self.authority.is_enabled()
     }
 
-    /// That failure. `kind` is `service` or `check`.
+    /// The failure for an ID that this agent does not have. `kind` is `service` or `check`.
     pub(crate) fn unknown_at_agent(&self, kind: &str, id: &str) -> Failure {
         match self.has(Change::UnknownAtAgent) {
             true => Failure::NotFound(format!("Unknown {kind} ID {id:?}. Give the {kind}'s ID, not its name.")),
@@ -90,8 +90,8 @@ impl Context {
         }
     }
 
-    /// Gives a failure the words of this agent's version. `accessor` returns that of the caller's token.
-    pub(crate) fn reworded(&self, failure: Failure, accessor: impl FnOnce() -> Option<Uuid>) -> Failure {
+    /// Gives a failure the status and text of this agent's version. `accessor` identifies the caller's token.
+    pub(crate) fn adapt_to_version(&self, failure: Failure, accessor: impl FnOnce() -> Option<Uuid>) -> Failure {
         match failure {
             Failure::NoEndpoint if self.has(Change::UnknownPaths) => {
                 Failure::NotFound("Invalid URL path: no endpoint has it (/v1/openapi.json lists them)".into())
@@ -114,7 +114,7 @@ impl Context {
     /// Whether the primary datacenter certainly has no token yet. A sidecar may not have all of them.
     fn awaits_bootstrap(&self) -> bool {
         let state = self.reader.load();
-        let has_all = self.holds_keys() && !self.authority.settings().has_other_primary();
+        let has_all = self.is_server() && !self.authority.settings().has_other_primary();
         has_all && state.access_tokens().all(|token| token.accessor == ANONYMOUS)
     }
 }

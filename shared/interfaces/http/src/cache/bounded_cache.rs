@@ -2,7 +2,7 @@
 //!
 //! If the cache is full, the oldest entries are evicted first, but an entry used since its last turn is skipped once
 //! (second chance). So a flood of keys that are requested once evicts only its own entries, not frequently used ones.
-//! [`Bounded::forget_unused`] removes entries without recent use. Each shard has a lock that is held for one lookup
+//! [`BoundedCache::evict_unused`] removes entries without recent use. Each shard has a lock that is held for one lookup
 //! or for the eviction of a few entries.
 
 use std::{
@@ -16,7 +16,6 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// The number of shards.
 const SHARDS: usize = 16;
 
 /// The limits of a cache.
@@ -31,7 +30,7 @@ pub(crate) struct Limits {
 }
 
 /// A cache with limits. See the module documentation.
-pub(crate) struct Bounded<V> {
+pub(crate) struct BoundedCache<V> {
     shards: [Mutex<Shard<V>>; SHARDS],
     hashing: RandomState,
     limits: Limits,
@@ -51,26 +50,26 @@ struct Entry<V> {
     weight_bytes: usize,
     /// Whether the entry was used since it was last considered for eviction.
     used: bool,
-    /// The number of [`Bounded::forget_unused`] calls since the entry was last used.
-    passed: u8,
+    /// The number of [`BoundedCache::evict_unused`] calls since the entry was last used.
+    idle_sweeps: u8,
 }
 
 impl<V> Entry<V> {
     fn touch(&mut self) {
         self.used = true;
-        self.passed = 0;
+        self.idle_sweeps = 0;
     }
 }
 
-impl<V: Clone> Bounded<V> {
+impl<V: Clone> BoundedCache<V> {
     /// Creates an empty cache for values that are only used through it.
     pub fn new(limits: Limits) -> Self {
-        Self::of_used(limits, |_| false)
+        Self::with_external_use(limits, |_| false)
     }
 
     /// Creates an empty cache for values that may also be used elsewhere. `was_used` returns
     /// whether that happened since its last call.
-    pub fn of_used(limits: Limits, was_used: fn(&V) -> bool) -> Self {
+    pub fn with_external_use(limits: Limits, was_used: fn(&V) -> bool) -> Self {
         let shard = || Mutex::new(Shard { entries: HashMap::new(), order: VecDeque::new() });
         let shards = std::array::from_fn(|_| shard());
         Self { shards, hashing: RandomState::new(), limits, bytes: AtomicUsize::new(0), was_used }
@@ -121,7 +120,7 @@ impl<V: Clone> Bounded<V> {
     }
 
     /// Updates the size of a value, which may evict this or other entries.
-    pub fn weigh(&self, key: &[u8], value_bytes: usize) {
+    pub fn update_size(&self, key: &[u8], value_bytes: usize) {
         let shard_index = self.shard_index(key);
         if let Some(entry) = self.lock(shard_index).entries.get_mut(key) {
             self.set_weight(entry, key.len() + value_bytes);
@@ -130,8 +129,8 @@ impl<V: Clone> Bounded<V> {
     }
 
     /// Removes entries that nothing has used since the call before the last one. Returns their size in bytes.
-    pub fn forget_unused(&self) -> usize {
-        let mut forgotten = 0;
+    pub fn evict_unused(&self) -> usize {
+        let mut evicted_bytes = 0;
         for shard_index in 0..SHARDS {
             let mut shard = self.lock(shard_index);
             let Shard { entries, order } = &mut *shard;
@@ -139,10 +138,10 @@ impl<V: Clone> Bounded<V> {
                 if (self.was_used)(&entry.value) {
                     entry.touch();
                 }
-                entry.passed += 1;
-                let stays = entry.passed <= 2;
+                entry.idle_sweeps += 1;
+                let stays = entry.idle_sweeps <= 2;
                 if !stays {
-                    forgotten += entry.weight_bytes;
+                    evicted_bytes += entry.weight_bytes;
                     self.bytes.fetch_sub(entry.weight_bytes, Relaxed);
                 }
                 stays
@@ -151,13 +150,13 @@ impl<V: Clone> Bounded<V> {
             entries.shrink_to(2 * entries.len());
             order.shrink_to(2 * order.len());
         }
-        forgotten
+        evicted_bytes
     }
 
     fn add(&self, shard: &mut Shard<V>, key: &[u8], value: V, value_bytes: usize) {
-        while shard.entries.len() >= self.limits.entries / SHARDS && self.drop_one(shard) {}
+        while shard.entries.len() >= self.limits.entries / SHARDS && self.evict_one(shard) {}
         let key = Arc::<[u8]>::from(key);
-        let mut entry = Entry { value, weight_bytes: 0, used: false, passed: 0 };
+        let mut entry = Entry { value, weight_bytes: 0, used: false, idle_sweeps: 0 };
         self.set_weight(&mut entry, key.len() + value_bytes);
         shard.entries.insert(key.clone(), entry);
         shard.order.push_back(key);
@@ -176,12 +175,12 @@ impl<V: Clone> Bounded<V> {
                 return;
             }
             let mut shard = self.lock((first + step) % SHARDS);
-            while self.bytes.load(Relaxed) > self.limits.bytes && self.drop_one(&mut shard) {}
+            while self.bytes.load(Relaxed) > self.limits.bytes && self.evict_one(&mut shard) {}
         }
     }
 
     /// Evicts the first entry without use since its last turn. Returns false if the shard is empty.
-    fn drop_one(&self, shard: &mut Shard<V>) -> bool {
+    fn evict_one(&self, shard: &mut Shard<V>) -> bool {
         while let Some(key) = shard.order.pop_front() {
             match shard.entries.get_mut(&key) {
                 Some(entry) if (self.was_used)(&entry.value) || entry.used => {
@@ -208,7 +207,7 @@ impl<V: Clone> Bounded<V> {
 }
 
 #[cfg(test)]
-impl<V> Bounded<V> {
+impl<V> BoundedCache<V> {
     /// The number of entries and their size in bytes.
     pub fn size(&self) -> (usize, usize) {
         let entries = self.shards.iter().map(|shard| shard.lock().entries.len()).sum();
@@ -228,7 +227,7 @@ mod tests {
 
     #[test]
     fn used_entries_survive_a_flood() {
-        let map = Bounded::new(LIMITS);
+        let map = BoundedCache::new(LIMITS);
         map.get_or_insert(b"used", || 7);
         for number in 0..10_000 {
             map.get_or_insert(&key(number), || 0);
@@ -240,18 +239,18 @@ mod tests {
 
     #[test]
     fn cache_size_is_bounded_and_returns_to_zero() {
-        let map = Bounded::new(LIMITS);
+        let map = BoundedCache::new(LIMITS);
         for number in 0..1000 {
             map.get_or_insert(&key(number), || ());
-            map.weigh(&key(number), 100 * (number % 30));
+            map.update_size(&key(number), 100 * (number % 30));
             assert!(map.size().1 <= LIMITS.bytes, "{number}: {:?}", map.size());
         }
         map.get_or_insert(b"heavy", || ());
-        map.weigh(b"heavy", LIMITS.bytes + 1);
+        map.update_size(b"heavy", LIMITS.bytes + 1);
         assert_eq!(map.get(b"heavy"), None);
         assert!(map.size().1 <= LIMITS.bytes);
         for number in 0..1000 {
-            map.weigh(&key(number), 0);
+            map.update_size(&key(number), 0);
         }
         let (entries, bytes) = map.size();
         assert!(bytes <= 3 * entries, "{entries} entries, {bytes} bytes");
@@ -259,26 +258,26 @@ mod tests {
 
     #[test]
     fn unused_entries_are_evicted() {
-        let map = Bounded::new(LIMITS);
+        let map = BoundedCache::new(LIMITS);
         for number in 0..10 {
             map.get_or_insert(&key(number), || ());
-            map.weigh(&key(number), 10);
+            map.update_size(&key(number), 10);
         }
-        assert_eq!((map.forget_unused(), map.get(b"7")), (0, Some(())));
-        assert_eq!(map.forget_unused(), 0);
-        assert_eq!(map.forget_unused(), (0..10).filter(|n| *n != 7).map(|n| key(n).len() + 10).sum::<usize>());
+        assert_eq!((map.evict_unused(), map.get(b"7")), (0, Some(())));
+        assert_eq!(map.evict_unused(), 0);
+        assert_eq!(map.evict_unused(), (0..10).filter(|n| *n != 7).map(|n| key(n).len() + 10).sum::<usize>());
         assert_eq!(map.size(), (1, 11));
-        map.forget_unused();
+        map.evict_unused();
         assert_eq!(map.size(), (0, 0));
     }
 
     #[test]
     fn externally_used_entries_are_kept() {
-        let map = Bounded::of_used(LIMITS, |value: &Arc<AtomicUsize>| value.swap(0, Relaxed) > 0);
+        let map = BoundedCache::with_external_use(LIMITS, |value: &Arc<AtomicUsize>| value.swap(0, Relaxed) > 0);
         let used = map.get_or_insert(b"used", Arc::default).unwrap();
         for _ in 0..5 {
             used.store(1, Relaxed);
-            map.forget_unused();
+            map.evict_unused();
         }
         for number in 0..10_000 {
             used.store(1, Relaxed);
@@ -289,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_long_key_is_not_kept() {
-        let map = Bounded::new(LIMITS);
+        let map = BoundedCache::new(LIMITS);
         assert_eq!(map.get_or_insert(&[0; 101], || ()), None);
         assert_eq!(map.size(), (0, 0));
     }

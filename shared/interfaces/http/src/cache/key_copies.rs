@@ -7,8 +7,8 @@
 //! reached, it keeps answering, and the response states the time since the last contact. After a write through
 //! this node, the affected copies are read from the leader again, so that they never return an older value.
 //!
-//! Callers with different permissions have different copies. A copy is updated with the token of one of its callers, and ends
-//! when that has other permissions (`copy_terms`). Unused copies are dropped.
+//! Callers with different permissions have different copies. A copy is updated with one caller's token, and ends
+//! when the permissions of that token change (`copy_terms`). Unused copies are dropped.
 
 use std::{
     collections::HashMap,
@@ -34,20 +34,21 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::response_cache::{CacheRef, CurrentAnswer, question_key, shaping_parameters};
+use super::response_cache::{CacheRef, CurrentAnswer, key_parameters, question_key};
 use crate::{
-    Context, Failure, answer::Answer, counting::Counted, params::Options, read::cached_response, remote, route::Request,
+    Context, Failure, answer::Answer, counting::UsageSubject, params::Options, read::cached_response, remote,
+    route::Request,
 };
 
 /// Limit on the number of copies.
 const MAX_COPIES: usize = 128;
-/// The number of reads after which a copy is made, if the last one follows within [`READS_LIMIT`].
-const READS: u32 = 3;
-const READS_LIMIT: Duration = Duration::from_secs(10);
+/// The number of reads after which a copy is made, if the last one follows within [`READS_WINDOW`].
+const READS_BEFORE_COPY: u32 = 3;
+const READS_WINDOW: Duration = Duration::from_secs(10);
 /// The time after which an unused copy is dropped when the next query ends.
-const UNUSED_LIMIT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time allowed for the first response.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const PACE: Pace = Pace {
     wait: Duration::from_secs(60),
     shortest_pause: Duration::from_millis(10),
@@ -99,26 +100,29 @@ impl KeyCopies {
         if !options.mode.allows_stale() || options.index > Index(0) {
             return remote::fetch(context, request).await;
         }
+
         let copies = &context.key_copies;
         let caller = &request.caller;
         let question = question_key(request, caller);
         let copy = copies.get_or_insert(&question, request);
         if let Some(copy) = &copy {
             let slot: Weak<dyn CurrentAnswer> = Arc::<KeyCopy>::downgrade(copy);
-            let repeat = CacheRef { slot, mode: options.mode, caller: caller.clone(), counted: Counted::default() };
-            if let Some(answer) = cached_response(context, &repeat) {
-                return Ok(answer.with_repeat(repeat));
+            let cache_ref =
+                CacheRef { slot, mode: options.mode, caller: caller.clone(), usage_subject: UsageSubject::default() };
+            if let Some(answer) = cached_response(context, &cache_ref) {
+                return Ok(answer.with_cache_ref(cache_ref));
             }
         }
+
         let answer = remote::fetch(context, request).await?;
-        if let Some(copy) = copy.filter(|copy| copy.is_popular()) {
+        if let Some(copy) = copy.filter(|copy| copy.count_read()) {
             copies.follow(context, question, copy, request);
         }
         Ok(answer)
     }
 
     /// Reads the copies again that a write of this key, or of the keys below it, may change. An empty key means all copies.
-    pub(crate) fn restart(&self, key: &str) {
+    pub(crate) fn invalidate(&self, key: &str) {
         for copy in self.copies.lock().values() {
             if key.starts_with(&copy.key) || copy.key.starts_with(key) {
                 copy.restart();
@@ -142,12 +146,12 @@ impl KeyCopies {
     /// Starts the task that updates a copy.
     fn follow(&self, context: &Context, question: Vec<u8>, copy: Arc<KeyCopy>, request: &Request) {
         let path = request.target.split_once('?').map_or(&*request.target, |(path, _)| path);
-        let parameters = shaping_parameters(&request.query).map(|(name, value)| format!("&{name}={}", encode(value)));
+        let parameters = key_parameters(&request.query).map(|(name, value)| format!("&{name}={}", encode(value)));
         let fetch = Fetch {
             method: Method::GET.to_string(),
             path_and_query: format!("{path}?{}{}", copy_terms::PARAMETER, parameters.collect::<String>()),
             token: request.token.clone(),
-            limit: ANSWER_LIMIT,
+            limit: RESPONSE_TIMEOUT,
             ..Fetch::default()
         };
         let updater = Updater {
@@ -177,19 +181,19 @@ impl KeyCopy {
         }
     }
 
-    /// Counts a read. Returns true once, when there were enough.
-    fn is_popular(&self) -> bool {
+    /// Returns true once, at the read that reaches [`READS_BEFORE_COPY`].
+    fn count_read(&self) -> bool {
         let mut content = self.content.lock();
-        if content.reads < READS && content.since.elapsed() > READS_LIMIT {
+        if content.reads < READS_BEFORE_COPY && content.since.elapsed() > READS_WINDOW {
             content.reads = 0;
             content.since = Instant::now();
         }
         content.reads = content.reads.saturating_add(1);
-        content.reads == READS
+        content.reads == READS_BEFORE_COPY
     }
 
     fn is_followed(&self) -> bool {
-        self.content.lock().reads >= READS
+        self.content.lock().reads >= READS_BEFORE_COPY
     }
 
     fn restart(&self) {
@@ -203,7 +207,7 @@ impl KeyCopy {
 
 impl CurrentAnswer for KeyCopy {
     fn current(&self, _: &Reader) -> Option<Answer> {
-        let answer = self.content.lock().answer.as_ref()?.again();
+        let answer = self.content.lock().answer.as_ref()?.try_clone();
         self.used.store(true, Relaxed);
         answer
     }
@@ -214,21 +218,22 @@ struct Updater {
     copy: Arc<KeyCopy>,
     follower: Follower,
     authority: Arc<Authority>,
-    /// Whom the copy is for.
+    /// The copy serves all callers with the same permissions as this caller.
     caller: Arc<AuthenticatedCaller>,
 }
 
 impl Updater {
-    /// Runs until nobody reads the copy, or the data cannot be copied.
+    /// Runs until the copy is unused, or the data cannot be copied.
     async fn follow(mut self) {
         let mut used_at = Instant::now();
         let mut restarts = 0;
         loop {
             if self.copy.used.swap(false, Relaxed) {
                 used_at = Instant::now();
-            } else if used_at.elapsed() >= UNUSED_LIMIT {
+            } else if used_at.elapsed() >= IDLE_TIMEOUT {
                 break;
             }
+
             let former_restarts = std::mem::replace(&mut restarts, self.copy.content.lock().restarts);
             if restarts != former_restarts {
                 self.follower.restart();
@@ -237,6 +242,7 @@ impl Updater {
                 followed = self.follower.next() => followed,
                 () = self.copy.restarted.notified() => continue,
             };
+
             let answer = match followed {
                 Err(FollowError::Unavailable(_)) => continue,
                 _ if !self.is_same_caller() => break,
@@ -245,10 +251,11 @@ impl Updater {
                 Ok(followed) => self.answer(followed),
                 Err(FollowError::Refused { .. } | FollowError::TooLarge(_) | FollowError::NoIndex) => None,
             };
+
             if answer.is_none() {
                 self.copy.content.lock().answer = None;
                 // Until then, reads do not start another attempt.
-                sleep(UNUSED_LIMIT).await;
+                sleep(IDLE_TIMEOUT).await;
                 break;
             }
             let mut content = self.copy.content.lock();

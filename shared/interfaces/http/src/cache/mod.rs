@@ -1,4 +1,4 @@
-//! What the interface keeps of responses, and shares between callers.
+//! Caches responses, and shares them between callers.
 
 pub mod bounded_cache;
 pub mod key_copies;

@@ -1,7 +1,7 @@
 //! The response cache: a response is encoded once for each query and each version of its data.
 //!
 //! A *question* consists of an endpoint, its parameter, the caller's sharing key, and the query parameters that affect
-//! the response (all except [`NOT_SHAPING`]). Its [`CacheSlot`] stores the last response with the index of every topic
+//! the response (all except [`NOT_IN_KEY`]). Its [`CacheSlot`] stores the last response with the index of every topic
 //! that it depends on. An index grows with every change of its topic, so the response is valid while all indexes are
 //! unchanged, and no invalidation is needed. A new response is encoded while the slot is locked, because concurrent
 //! callers would otherwise do the same work.
@@ -36,16 +36,16 @@ use lictor_telemetry::metrics::CatalogResponse;
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
-use super::bounded_cache::{Bounded, Limits};
+use super::bounded_cache::{BoundedCache, Limits};
 use crate::{
     answer::{Answer, WeakAnswer},
-    counting::Counted,
+    counting::UsageSubject,
     route::Request,
     scans,
 };
 
 /// The parameters for authentication, consistency, waiting and counting. All others may affect the response.
-const NOT_SHAPING: [&str; 10] =
+const NOT_IN_KEY: [&str; 10] =
     ["uncounted", "index", "wait", "stale", "consistent", "cached", "max_stale", "token", "dc", "datacenter"];
 /// Size limit of a cached response in bytes, including its compressed form.
 pub(crate) const ANSWER_BYTES: usize = 8 * 1024 * 1024;
@@ -57,21 +57,21 @@ const ANSWERS: Limits = Limits { entries: 8 * 1024, bytes: 32 * 1024 * 1024, key
 const TARGETS: Limits = Limits { entries: 4 * 1024, bytes: 2 * 1024 * 1024, key_bytes: 1024 };
 
 /// Unused responses are removed after two to three times this interval.
-const UNUSED: Duration = Duration::from_secs(20);
+const EVICTION_INTERVAL: Duration = Duration::from_secs(20);
 /// Free memory is returned to the system if one cleanup has removed at least this many bytes.
-const WORTH_GIVING_BACK: usize = 256 * 1024;
+const RELEASE_THRESHOLD_BYTES: usize = 256 * 1024;
 
 /// The response cache of a node.
 pub struct ResponseCache {
-    slots: Bounded<Arc<CacheSlot>>,
-    targets: Bounded<Target>,
+    slots: BoundedCache<Arc<CacheSlot>>,
+    targets: BoundedCache<Target>,
 }
 
 impl Default for ResponseCache {
     fn default() -> Self {
         Self {
-            slots: Bounded::of_used(ANSWERS, |slot: &Arc<CacheSlot>| slot.used.swap(false, Relaxed)),
-            targets: Bounded::new(TARGETS),
+            slots: BoundedCache::with_external_use(ANSWERS, |slot: &Arc<CacheSlot>| slot.used.swap(false, Relaxed)),
+            targets: BoundedCache::new(TARGETS),
         }
     }
 }
@@ -79,13 +79,13 @@ impl Default for ResponseCache {
 /// How a response can be repeated without parsing the request.
 #[derive(Clone, Debug)]
 pub(crate) struct CacheRef {
-    /// What has the response, if it still exists.
+    /// The cache slot or key copy with the response, unless it has been evicted.
     pub slot: Weak<dyn CurrentAnswer>,
     /// `Stale` or `Cached`; other modes must ask the leader first.
     pub mode: Mode,
     /// The response is valid for all callers with the same [`AuthenticatedCaller::sharing_key`].
     pub caller: Arc<AuthenticatedCaller>,
-    pub counted: Counted,
+    pub usage_subject: UsageSubject,
 }
 
 /// Has a response that may become outdated.
@@ -99,8 +99,7 @@ pub(crate) trait CurrentAnswer: fmt::Debug + Send + Sync {
 pub(crate) struct Target {
     /// The index of its endpoint in the table.
     pub endpoint: usize,
-    /// How to repeat the response.
-    pub repeat: CacheRef,
+    pub cache_ref: CacheRef,
 }
 
 impl ResponseCache {
@@ -113,8 +112,8 @@ impl ResponseCache {
     }
 
     /// Stores a path and query string.
-    pub(crate) fn remember(&self, rights: &[u8], text: &str, endpoint: usize, repeat: &CacheRef) {
-        let target = Target { endpoint, repeat: repeat.clone() };
+    pub(crate) fn remember(&self, rights: &[u8], text: &str, endpoint: usize, cache_ref: &CacheRef) {
+        let target = Target { endpoint, cache_ref: cache_ref.clone() };
         self.targets.insert(&[rights, text.as_bytes()].concat(), target, size_of::<Target>());
     }
 
@@ -124,16 +123,16 @@ impl ResponseCache {
         &self,
         question: &[u8],
         reader: &Reader,
-        made_of: impl Iterator<Item = Topic>,
+        topics: impl Iterator<Item = Topic>,
         encode: impl FnOnce(&State) -> Option<Answer>,
     ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
         let Some(slot) = self.slots.get_or_insert(question, Arc::default) else {
             CatalogResponse::Encoded.count();
             return Some((encode(&reader.load_full())?, None));
         };
-        let (answer, weight_bytes) = slot.answer(reader, made_of, encode)?;
+        let (answer, weight_bytes) = slot.answer(reader, topics, encode)?;
         if let Some(weight_bytes) = weight_bytes {
-            self.slots.weigh(question, weight_bytes);
+            self.slots.update_size(question, weight_bytes);
         }
         Some((answer, Some(Arc::downgrade(&slot))))
     }
@@ -145,11 +144,11 @@ impl ResponseCache {
         question: &[u8],
         claimant: Claimant,
         reader: &Reader,
-        made_of: Vec<Topic>,
+        topics: Vec<Topic>,
         encode: &(dyn Fn(&State) -> Option<Answer> + Sync),
     ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
         let slot = self.slots.get_or_insert(question, Arc::default).unwrap_or_default();
-        let at_arrival = with_indexes(made_of.iter().cloned(), &reader.load());
+        let at_arrival = with_indexes(topics.iter().cloned(), &reader.load());
         let reuse = |last: &Option<CachedResponse>| {
             let answer = last.as_ref()?.at_least(&at_arrival)?;
             CatalogResponse::Cached.count();
@@ -158,22 +157,26 @@ impl ResponseCache {
         if let Some(cached) = reuse(&slot.lock()) {
             return Some(cached);
         }
+
         let queue = slot.scan_queue();
         let mut last = queue.lock().await;
         if let Some(shared) = reuse(&last) {
             return Some(shared);
         }
+
         *last = None;
         CatalogResponse::Encoded.count();
         let scan = || {
             let state = reader.load_full();
-            Some((encode(&state)?, with_indexes(made_of.into_iter(), &state)))
+            Some((encode(&state)?, with_indexes(topics.into_iter(), &state)))
         };
-        let (answer, made_of) = scans::run(claimant, scan).await?;
-        *last =
-            answer.again().map(|answer| CachedResponse { answer: Stored::Strong(answer), made_of: made_of.clone() });
-        let weight_bytes = store(&mut slot.lock(), &answer, made_of);
-        self.slots.weigh(question, weight_bytes);
+        let (answer, versions) = scans::run(claimant, scan).await?;
+        *last = answer
+            .try_clone()
+            .map(|answer| CachedResponse { answer: Stored::Strong(answer), versions: versions.clone() });
+
+        let weight_bytes = store(&mut slot.lock(), &answer, versions);
+        self.slots.update_size(question, weight_bytes);
         Some((answer, Some(Arc::downgrade(&slot))))
     }
 }
@@ -181,9 +184,9 @@ impl ResponseCache {
 /// Removes unused entries until the node stops, so that the memory used by a flood of requests is soon
 /// released. Must run as a long-lived task.
 pub async fn evict_unused_periodically(answers: Arc<ResponseCache>, stopping: CancellationToken) -> io::Result<()> {
-    while stopping.run_until_cancelled(tokio::time::sleep(UNUSED)).await.is_some() {
-        let forgotten = answers.slots.forget_unused() + answers.targets.forget_unused();
-        if forgotten >= WORTH_GIVING_BACK {
+    while stopping.run_until_cancelled(tokio::time::sleep(EVICTION_INTERVAL)).await.is_some() {
+        let evicted_bytes = answers.slots.evict_unused() + answers.targets.evict_unused();
+        if evicted_bytes >= RELEASE_THRESHOLD_BYTES {
             // This may take a few milliseconds. A panic ends the process anyway.
             let _ = tokio::task::spawn_blocking(lictor_sys::heap::release_free_memory).await;
         }
@@ -213,7 +216,7 @@ pub(crate) fn question_key(request: &Request, caller: &AuthenticatedCaller) -> V
         key.extend(text.as_bytes());
     };
     push(&request.parameter);
-    for (name, value) in shaping_parameters(&request.query) {
+    for (name, value) in key_parameters(&request.query) {
         push(name);
         push(value);
     }
@@ -221,14 +224,14 @@ pub(crate) fn question_key(request: &Request, caller: &AuthenticatedCaller) -> V
 }
 
 /// The parameters that may affect a response.
-pub(crate) fn shaping_parameters(query: &Query) -> impl Iterator<Item = (&str, &str)> {
-    query.pairs().filter(|(name, _)| !NOT_SHAPING.contains(name))
+pub(crate) fn key_parameters(query: &Query) -> impl Iterator<Item = (&str, &str)> {
+    query.pairs().filter(|(name, _)| !NOT_IN_KEY.contains(name))
 }
 
 /// Stores the response to one question.
 #[derive(Debug, Default)]
 pub(crate) struct CacheSlot {
-    kept: Mutex<Option<CachedResponse>>,
+    cached: Mutex<Option<CachedResponse>>,
     /// Whether the slot was used since the last check. Requests with a known target do not look it up in the cache.
     used: AtomicBool,
     scan_queue: Mutex<Weak<ScanQueue>>,
@@ -241,7 +244,7 @@ type ScanQueue = tokio::sync::Mutex<Option<CachedResponse>>;
 struct CachedResponse {
     answer: Stored,
     /// The topics that the response depends on, each with its index at the time of encoding.
-    made_of: Box<[(Topic, Index)]>,
+    versions: Box<[(Topic, Index)]>,
 }
 
 #[derive(Debug)]
@@ -251,9 +254,9 @@ enum Stored {
 }
 
 impl Stored {
-    fn again(&self) -> Option<Answer> {
+    fn try_clone(&self) -> Option<Answer> {
         match self {
-            Self::Strong(answer) => answer.again(),
+            Self::Strong(answer) => answer.try_clone(),
             Self::Weak(answer) => answer.upgrade(),
         }
     }
@@ -262,18 +265,18 @@ impl Stored {
 impl CachedResponse {
     /// The response, if it is valid for this state.
     fn current(&self, state: &State) -> Option<Answer> {
-        if self.made_of.iter().any(|(topic, index)| state.index_of(topic) != *index) {
+        if self.versions.iter().any(|(topic, index)| state.index_of(topic) != *index) {
             return None;
         }
         // Marks the topics as used, so that a partial view keeps their copies.
-        self.made_of.iter().for_each(|(topic, _)| _ = state.covers(topic));
-        self.answer.again()
+        self.versions.iter().for_each(|(topic, _)| _ = state.covers(topic));
+        self.answer.try_clone()
     }
 
     /// The response, if it is not older than these indexes of its topics.
     fn at_least(&self, indexes: &[(Topic, Index)]) -> Option<Answer> {
-        let is_recent = self.made_of.iter().zip(indexes).all(|((_, own), (_, least))| own >= least);
-        if is_recent { self.answer.again() } else { None }
+        let is_recent = self.versions.iter().zip(indexes).all(|((_, index), (_, least))| index >= least);
+        if is_recent { self.answer.try_clone() } else { None }
     }
 }
 
@@ -286,12 +289,12 @@ fn with_indexes(topics: impl Iterator<Item = Topic>, state: &State) -> Box<[(Top
 }
 
 /// Puts a response into a slot. Returns the size of the slot in bytes.
-fn store(kept: &mut Option<CachedResponse>, answer: &Answer, made_of: Box<[(Topic, Index)]>) -> usize {
+fn store(cached: &mut Option<CachedResponse>, answer: &Answer, versions: Box<[(Topic, Index)]>) -> usize {
     let (stored, body_bytes) = match answer.large_body() {
         Some(_) => (answer.downgrade().map(Stored::Weak), 0),
-        None => (answer.again().map(Stored::Strong), answer.weight_bytes()),
+        None => (answer.try_clone().map(Stored::Strong), answer.weight_bytes()),
     };
-    *kept = stored.map(|answer| CachedResponse { answer, made_of });
+    *cached = stored.map(|answer| CachedResponse { answer, versions });
     SLOT_BYTES + body_bytes
 }
 
@@ -310,19 +313,19 @@ impl CacheSlot {
     fn answer(
         &self,
         reader: &Reader,
-        made_of: impl Iterator<Item = Topic>,
+        topics: impl Iterator<Item = Topic>,
         encode: impl FnOnce(&State) -> Option<Answer>,
     ) -> Option<(Answer, Option<usize>)> {
-        let mut kept = self.lock();
+        let mut cached = self.lock();
         // Load the state under the lock, so that a newer response is never replaced with an older one.
         let state = reader.load_full();
-        if let Some(answer) = kept.as_ref().and_then(|kept| kept.current(&state)) {
+        if let Some(answer) = cached.as_ref().and_then(|cached| cached.current(&state)) {
             CatalogResponse::Cached.count();
             return Some((answer, None));
         }
         CatalogResponse::Encoded.count();
         let answer = encode(&state)?;
-        let weight_bytes = store(&mut kept, &answer, with_indexes(made_of, &state));
+        let weight_bytes = store(&mut cached, &answer, with_indexes(topics, &state));
         Some((answer, Some(weight_bytes)))
     }
 
@@ -334,6 +337,6 @@ impl CacheSlot {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<CachedResponse>> {
-        self.kept.lock()
+        self.cached.lock()
     }
 }

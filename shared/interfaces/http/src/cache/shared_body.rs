@@ -49,7 +49,7 @@ impl SharedBody {
         self.weight_bytes() > ANSWER_BYTES
     }
 
-    /// Compresses a large body before it is sent, outside the runtime. This takes about as long as a scan.
+    /// Compresses a large body before it is sent, outside the runtime. The cost is similar to that of a scan.
     pub async fn compress(&self, claimant: Claimant) {
         self.compressed.get_or_init(|| scans::run(claimant, || gzip(&self.plain))).await;
     }
@@ -85,7 +85,7 @@ impl SharedBody {
         })
     }
 
-    /// Keeps a counted body until these bytes of it are sent. Meanwhile other clients can share a large one.
+    /// Keeps a counted body until these bytes of it are sent. Until then, other clients can share a large one.
     fn send(self: Arc<Self>, bytes: Bytes) -> Bytes {
         if self.is_large() || self.lease.get().is_some() {
             Bytes::from_owner(BeingSent { bytes, _body: self })

@@ -1,6 +1,6 @@
 //! Concurrent identical reads that a server answers share one request, and the compressed form of its response.
 //!
-//! A caller never gets the response to a request that was sent before its call (`coalesce`), so reads stay linearizable.
+//! A caller never gets the response to a request sent before its call (`coalesce`), so reads stay linearizable.
 //! Only callers with the same token share a request. The server checks that token each time.
 
 use std::{
@@ -150,6 +150,6 @@ impl SharedResponse {
     /// A long response is streamed and cannot be copied. The first caller takes it, and the others get `None`.
     fn copy_or_take(&self) -> Option<Answer> {
         let mut answer = self.0.lock();
-        answer.as_ref()?.again().or_else(|| answer.take())
+        answer.as_ref()?.try_clone().or_else(|| answer.take())
     }
 }

@@ -44,7 +44,7 @@ async fn write(
 /// The datacenters by distance. A sidecar asks a server and, if none answers, returns only its own datacenter.
 pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    if !context.holds_keys()
+    if !context.is_server()
         && let Ok(answer) = fetch_from_any(context, request).await
     {
         return Ok(answer);
@@ -57,6 +57,7 @@ pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer
     let near = context.near(request);
     let question = Read::about(Topic::Nodes, &schema::CATALOG_NODE);
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
+
     read(context, request, question, |state, rows| {
         let nodes = state.nodes().filter(|node| meta.matches(node));
         let nodes = near.sort(state, nodes, |node| &node.name);
@@ -74,18 +75,19 @@ pub(crate) async fn services(context: &Context, request: &Request) -> Result<Ans
         question.topics.push(Topic::Nodes);
     }
     question.uses_index = |rows| required_address(rows).is_some();
+
     read(context, request, question, |state, rows| {
         let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         let instances: &mut dyn Iterator<Item = _> = match required_address(rows) {
             Some(address) => {
-                // The header about hidden rows must not reveal whether one of them has this address.
-                rows.sees(rows.rights().sees_all_instances());
+                // The header about hidden rows must not reveal whether a hidden row has this address.
+                rows.record_visibility(rows.rights().sees_all_instances());
                 &mut state.instances_at(address)
             }
             None => &mut state.all_instances(),
         };
         for instance in instances.filter(|instance| meta.matches(&instance.node)) {
-            if rows.keeps(&ServiceOnNodeRow::new(instance, context.datacenter())) {
+            if rows.includes(&ServiceOnNodeRow::new(instance, context.datacenter())) {
                 let name = state.service(&instance.service.name).map_or(&instance.service.name, |entry| &entry.name);
                 services.entry(name).or_default().extend(instance.service.tags.iter().map(|tag| tag.as_str()));
             }
@@ -102,12 +104,13 @@ fn required_address(rows: &Rows) -> Option<&str> {
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing service name")?;
-    let wanted = InstanceSelector::parse(request);
+    let selector = InstanceSelector::parse(request);
     let near = context.near(request);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
+
     read(context, request, question, |state, rows| {
-        let instances = state.instances(name).filter(|instance| wanted.matches(instance));
+        let instances = state.instances(name).filter(|instance| selector.matches(instance));
         let instances = near.sort(state, instances, |instance| &instance.node.name);
         rows.list(instances.into_iter().map(|instance| ServiceOnNodeRow::new(instance, context.datacenter())))
     })
@@ -117,28 +120,29 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing service name")?;
-    let wanted = InstanceSelector::parse(request);
+    let selector = InstanceSelector::parse(request);
     let near = context.near(request);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
     let question =
         question.with_topic(Topic::Proxies(Key::new(name))).depends_on_if(!near.is_empty(), Topic::Coordinates);
+
     read(context, request, question, |state, rows| {
-        let instances = connected(state, rows, name).into_iter().filter(|instance| wanted.matches(instance));
+        let instances = connected(state, rows, name).into_iter().filter(|instance| selector.matches(instance));
         let instances = near.sort(state, instances, |instance| &instance.node.name);
         rows.list(instances.into_iter().map(|instance| ServiceOnNodeRow::new(instance, context.datacenter())))
     })
     .await
 }
 
-/// What `connect` lookups find. It takes the right to read the service itself, too.
+/// The instances for a `connect` lookup. The caller also needs the permission to read the service itself.
 pub(crate) fn connected<'a>(state: &'a State, rows: &Rows, name: &str) -> Vec<&'a Arc<Instance>> {
-    let may_read = rows.sees(rows.rights().allow(Resource::Service, Level::Read, name));
+    let may_read = rows.record_visibility(rows.rights().allow(Resource::Service, Level::Read, name));
     if may_read { state.connect_instances(name) } else { Vec::new() }
 }
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
     of_node(context, request, |state, rows, name| {
-        let node = seen(state, rows, name);
+        let node = visible_node(state, rows, name);
         rows.value(
             &node.map(|node| NodeServicesRow::new(node, visible_services(state, rows, name), context.datacenter())),
         )
@@ -149,7 +153,7 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
 pub(crate) async fn node_services(context: &Context, request: &Request) -> Result<Answer, Failure> {
     of_node(context, request, |state, rows, name| {
         let row = |node| NodeServiceListRow::new(node, visible_services(state, rows, name), context.datacenter());
-        let node = seen(state, rows, name);
+        let node = visible_node(state, rows, name);
         rows.value(&node.map(|node| row(node)).unwrap_or_default())
     })
     .await
@@ -162,19 +166,20 @@ async fn of_node(
 ) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing node name")?;
     let question = Read::about(Topic::Node(Key::new(name)), &schema::NODE_SERVICE);
+
     read(context, request, question, |state, rows| encode(state, rows, name)).await
 }
 
 /// The node with this name, if the caller may see it.
-pub(crate) fn seen<'a>(state: &'a State, rows: &Rows, name: &str) -> Option<&'a Arc<Node>> {
-    state.node(name).filter(|node| rows.sees(rows.rights().allow(Resource::Node, Level::Read, &node.name)))
+pub(crate) fn visible_node<'a>(state: &'a State, rows: &Rows, name: &str) -> Option<&'a Arc<Node>> {
+    state.node(name).filter(|node| rows.record_visibility(rows.rights().allow(Resource::Node, Level::Read, &node.name)))
 }
 
 fn visible_services<'a>(state: &'a State, rows: &Rows, node: &str) -> impl Iterator<Item = &'a Service> {
     let services = state.node_services(node).map(|service| &**service);
     services.filter(|service| {
-        rows.sees(rows.rights().allow(Resource::Service, Level::Read, &service.name))
-            && rows.passes(&ServiceRow::new(service))
+        rows.record_visibility(rows.rights().allow(Resource::Service, Level::Read, &service.name))
+            && rows.matches_filter(&ServiceRow::new(service))
     })
 }
 

@@ -48,16 +48,18 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
 
 /// The servers of each datacenter: on a server all in the WAN pool, otherwise those of the local datacenter.
 pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    if !context.holds_keys()
+    if !context.is_server()
         && let Ok(answer) = fetch_from_any(context, request).await
     {
         return Ok(answer);
     }
+
     let pool = context.wan.as_ref().unwrap_or(&context.members);
     let members = pool.members();
     let coordinates = pool.coordinates();
     let coordinates: BTreeMap<&str, Coordinate> =
         coordinates.iter().map(|(name, coordinate)| (name.as_str(), *coordinate)).collect();
+
     let mut datacenters: BTreeMap<&str, Vec<NodeCoordinateRow<'_>>> = BTreeMap::new();
     for member in members.iter().filter(|member| member.status == MemberStatus::Alive) {
         let Some(datacenter) = tags::datacenter(member).filter(|_| tags::is_server(member)) else { continue };
@@ -65,6 +67,7 @@ pub(crate) async fn datacenters(context: &Context, request: &Request) -> Result<
         let node = member.name.strip_suffix(&format!(".{datacenter}")).unwrap_or(&member.name);
         datacenters.entry(datacenter).or_default().push(NodeCoordinateRow::new(node, coordinate));
     }
+
     let row = |(datacenter, coordinates)| DatacenterRow { datacenter, area: "wan", coordinates };
     Ok(request.json_answer(&datacenters.into_iter().map(row).collect::<Vec<_>>()))
 }

@@ -63,7 +63,7 @@ impl<'a> DrainRow<'a> {
         let Selector { service, node, id } = &drain.selector;
         let may_write = rights.allow(Resource::Service, Level::Write, service);
         let selected = || state.selected_by(&drain.selector);
-        let instances = || selected().filter(|own| rights.sees_instance(&own.node, service));
+        let instances = || selected().filter(|instance| rights.sees_instance(&instance.node, service));
         Self {
             service,
             node,
@@ -73,7 +73,7 @@ impl<'a> DrainRow<'a> {
             since: moment(drain.stamp.at.time),
             until: moment(drain.until),
             author: AuthorRow::new(&drain.stamp, may_write, rights),
-            instances: instances().map(|own| DrainedRow { node: &own.node, id: &own.id }).collect(),
+            instances: instances().map(|instance| DrainedRow { node: &instance.node, id: &instance.id }).collect(),
             instance_count: if may_write { selected().count() } else { instances().count() },
         }
     }
@@ -88,10 +88,11 @@ fn is_visible(Selector { service, node, .. }: &Selector, rights: &Rights) -> boo
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let mode = Options::parse(&request.query)?.mode;
     context.require_local_datacenter(request)?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
-    let rows = Rows::wanted(request, None)?;
+
+    let rows = Rows::for_request(request, None)?;
     let freshness = context.reads.ensure(mode).await?;
     let state = context.reader.base();
     let sees_any = rows.rights().sees_any_service();
@@ -104,7 +105,7 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
         let visible = drains.into_iter().filter(|drain| is_visible(&drain.selector, rows.rights()));
         rows.value(&visible.map(|drain| DrainRow::new(drain, &state, rows.rights())).collect::<Vec<_>>())
     });
-    Ok(read::finish(Answer::json(body.await).with_header(INDEX, state.index().0), mode, freshness))
+    Ok(read::with_freshness(Answer::json(body.await).with_header(INDEX, state.index().0), mode, freshness))
 }
 
 pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -121,6 +122,7 @@ pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer
     });
     let weight = weight.transpose()?.map(u32::from);
     let is_forced = switch(query, "force")?;
+
     let drain = NewDrain { selector, weight, reason: reason.into(), duration, is_forced };
     write(context, request, DrainCommand::Begin(Box::new(drain))).await
 }

@@ -32,9 +32,10 @@ pub(crate) async fn fire(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let mut rows = Rows::wanted(request, None)?;
+    let mut rows = Rows::for_request(request, None)?;
     let options = Options::parse(&request.query)?;
     let name = request.query.filled("name");
+
     let mut changes = context.events.changes();
     let access = context.authority.changes();
     let time_out = tokio::time::sleep(with_jitter(options.wait));
@@ -51,6 +52,7 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
             let listed = rows.list(events.iter().map(|event| EventRow::new(event)));
             return Ok(rows.mark_filtered(listed).with_header(INDEX, index));
         }
+
         tokio::select! {
             changed = changes.changed() => waits = changed.is_ok(),
             () = revoked => {}

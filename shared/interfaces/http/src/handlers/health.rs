@@ -27,6 +27,7 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
     let name = request.required_parameter("Missing node name")?;
     let since = request.query.has(SINCE);
     let question = Read::about(Topic::Node(Key::new(name)), &schema::HEALTH_CHECK);
+
     read(context, request, question, |state, rows| {
         rows.list(state.node_checks(name).map(|check| CheckRow::in_state(check, state).since_if(since, check)))
     })
@@ -40,6 +41,7 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
     let since = request.query.has(SINCE);
     let question = Read::about(Topic::Service(Key::new(name)), &schema::HEALTH_CHECK);
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
+
     read(context, request, question, |state, rows| {
         let instances = state.instances(name).filter(|instance| meta.matches(&instance.node));
         let instances = near.sort(state, instances, |instance| &instance.node.name);
@@ -54,18 +56,19 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing service name")?;
-    let wanted = InstanceSelector::parse(request);
+    let selector = InstanceSelector::parse(request);
     let near = context.near(request);
     let passing = switch(&request.query, "passing")?;
     let since = request.query.has(SINCE);
     let question = about_instances(name).depends_on_if(!near.is_empty(), Topic::Coordinates);
+
     read(context, request, question, |state, rows| {
         let worst = if passing { Status::Passing } else { Status::Critical };
         let mut instances = state.served(name, worst, context.reads.settings.protection);
-        instances.retain(|instance| wanted.matches(instance));
+        instances.retain(|instance| selector.matches(instance));
         let protected = instances.iter().filter(|instance| instance.is_protected(worst));
         let protected =
-            protected.filter(|instance| rows.keeps(&InstanceRow::new(instance, context.datacenter()))).count();
+            protected.filter(|instance| rows.includes(&InstanceRow::new(instance, context.datacenter()))).count();
         let instances = near.sort(state, instances.into_iter(), |instance| &instance.node.name).into_iter();
         let row = |instance| InstanceRow::new(instance, context.datacenter()).since_if(since, instance);
         let answer = Answer::json(rows.list(instances.map(|instance| row(instance))));
@@ -77,16 +80,17 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing service name")?;
-    let wanted = InstanceSelector::parse(request);
+    let selector = InstanceSelector::parse(request);
     let near = context.near(request);
     let passing = switch(&request.query, "passing")?;
     let since = request.query.has(SINCE);
     let question = about_instances(name).with_topic(Topic::Proxies(Key::new(name)));
     let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
+
     read(context, request, question, |state, rows| {
         let worst = if passing { Status::Passing } else { Status::Critical };
         let instances = connected(state, rows, name).into_iter();
-        let instances = instances.filter(|instance| instance.status() <= worst && wanted.matches(instance));
+        let instances = instances.filter(|instance| instance.status() <= worst && selector.matches(instance));
         let instances = near.sort(state, instances, |instance| &instance.node.name).into_iter();
         rows.list(instances.map(|instance| InstanceRow::new(instance, context.datacenter()).since_if(since, instance)))
     })
@@ -118,6 +122,7 @@ pub(crate) async fn state(context: &Context, request: &Request) -> Result<Answer
     let on_wanted_node = |state: &State, check: &Check| {
         meta.is_empty() || state.node(&check.node).is_some_and(|node| meta.matches(node))
     };
+
     read(context, request, question, |state, rows| {
         let checks: &mut dyn Iterator<Item = _> = match status {
             Some(Status::Critical) => &mut state.critical_checks(),

@@ -51,31 +51,31 @@ pub(crate) async fn off(_: &Context, request: &Request) -> Result<Answer, Failur
 
 /// The peerings, or the services that are exported to them. Always empty.
 pub(crate) async fn peerings(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    nothing(context, request, "", b"[]").await
+    empty_result(context, request, "", b"[]").await
 }
 
 /// The ingress gateways of a service. Always empty.
 pub(crate) async fn ingress(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing service name")?;
-    nothing(context, request, name, b"[]").await
+    empty_result(context, request, name, b"[]").await
 }
 
 /// The services of a gateway. Always empty.
 pub(crate) async fn gateway_services(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing gateway name")?;
-    nothing(context, request, name, b"null").await
+    empty_result(context, request, name, b"null").await
 }
 
 /// The instances of a gateway's services: there is no gateway.
 pub(crate) async fn gateway_nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing gateway name")?;
-    nothing(context, request, name, b"[]").await
+    empty_result(context, request, name, b"[]").await
 }
 
 /// The config entries of a type, or a single entry. There are never any.
 pub(crate) async fn config_entries(context: &Context, request: &Request) -> Result<Answer, Failure> {
     match kind_and_name(&request.parameter)? {
-        (_, "") => nothing(context, request, "", b"[]").await,
+        (_, "") => empty_result(context, request, "", b"[]").await,
         (kind, name) => Err(Failure::NotFound(format!("Config entry not found for {kind:?} / {name:?}"))),
     }
 }
@@ -104,7 +104,12 @@ fn kind_and_name(parameter: &str) -> Result<(&str, &str), Failure> {
 }
 
 /// Returns an empty result, with the usual headers and support for blocking queries.
-async fn nothing(context: &Context, request: &Request, name: &str, body: &'static [u8]) -> Result<Answer, Failure> {
+async fn empty_result(
+    context: &Context,
+    request: &Request,
+    name: &str,
+    body: &'static [u8],
+) -> Result<Answer, Failure> {
     let question = Read::about(Topic::Service(Key::new(name)), &schema::HEALTH_SERVICE);
     read(context, request, question, |_, _| Bytes::from_static(body)).await
 }

@@ -1,4 +1,4 @@
-//! The handlers of all endpoints, by subject. `endpoints` names the one of each path.
+//! The handlers of all endpoints, by subject. `endpoints` maps each path to its handler.
 
 pub mod acl;
 pub mod agent;

@@ -29,7 +29,7 @@ use crate::{
 
 pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    let session = session(&request.body, context.agent_asked(request))?;
+    let session = session(&request.body, context.receiving_agent(request))?;
     let session = Session { id: Uuid::new_v4(), ..session };
     let id = session.id;
     match context.propose(request, Command::Session(SessionCommand::Create(Box::new(session)))).await?.outcome {
@@ -47,7 +47,7 @@ pub(crate) async fn destroy(context: &Context, request: &Request) -> Result<Answ
 pub(crate) async fn renew(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
     let id = parse_id(id_in_path(request)?)?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
     let known = context.backend.renew(id, &request.token).await?;
@@ -62,7 +62,7 @@ pub(crate) async fn renew(context: &Context, request: &Request) -> Result<Answer
 pub(crate) async fn info(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = parse_id(id_in_path(request)?);
     let topic = Topic::Session(id.clone().unwrap_or_default());
-    ask(context, request, topic, |state, rows| match &id {
+    read_sessions(context, request, topic, |state, rows| match &id {
         Ok(id) => list(rows, state.session(*id).into_iter()).into(),
         Err(error) => Failure::from(error.clone()).into(),
     })
@@ -71,23 +71,23 @@ pub(crate) async fn info(context: &Context, request: &Request) -> Result<Answer,
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let node = request.required_parameter("Missing node name")?;
-    ask(context, request, Topic::SessionsOf(Key::new(node)), |state, rows| {
+    read_sessions(context, request, Topic::SessionsOf(Key::new(node)), |state, rows| {
         list(rows, state.node_sessions(node).iter()).into()
     })
     .await
 }
 
 pub(crate) async fn all(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    ask(context, request, Topic::Sessions, |state, rows| list(rows, state.sessions()).into()).await
+    read_sessions(context, request, Topic::Sessions, |state, rows| list(rows, state.sessions()).into()).await
 }
 
-async fn ask(
+async fn read_sessions(
     context: &Context,
     request: &Request,
     topic: Topic,
     answer: impl Fn(&State, &Rows) -> Answer + Sync,
 ) -> Result<Answer, Failure> {
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
     let question = Read { requires_leader: true, ..Read::uncached(vec![topic]) };

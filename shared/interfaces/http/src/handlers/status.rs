@@ -4,7 +4,7 @@ use crate::{
     Context, Failure,
     answer::Answer,
     params::Options,
-    read::{Rows, finish},
+    read::{Rows, with_freshness},
     remote,
     route::Request,
 };
@@ -22,11 +22,11 @@ pub(crate) async fn peers(context: &Context, request: &Request) -> Result<Answer
 
 /// Only servers have the whole lineage.
 pub(crate) async fn cluster(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
     let mode = Options::parse(&request.query)?.mode;
     let freshness = context.reads.ensure(mode).await?;
-    let lineage = Rows::wanted(request, None)?.value(&context.reader.base().lineage());
-    Ok(finish(Answer::json(lineage), mode, freshness))
+    let lineage = Rows::for_request(request, None)?.value(&context.reader.base().lineage());
+    Ok(with_freshness(Answer::json(lineage), mode, freshness))
 }

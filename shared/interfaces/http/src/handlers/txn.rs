@@ -38,7 +38,7 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
     let name_of = |id| context.reader.load().node_by_id(id).map(|node| node.name.clone());
     let decoded = operations(&request.body, &name_of)?;
     if decoded.steps.len() > limits.transaction_operations {
-        return Err(Failure::TooMany { found: decoded.steps.len(), limit: limits.transaction_operations });
+        return Err(Failure::TooManyOperations { found: decoded.steps.len(), limit: limits.transaction_operations });
     }
     context.require_local_datacenter(request)?;
 
@@ -52,7 +52,7 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
     let checked = check_operations(context, request, decoded);
     if writes {
         write(context, request, checked.operations, checked.errors).await
-    } else if context.holds_keys() {
+    } else if context.is_server() {
         read(context, request, checked).await
     } else {
         remote::fetch(context, request).await
@@ -64,13 +64,13 @@ struct CheckedOperations {
     /// The operations to execute.
     operations: Vec<Operation>,
     /// The position of each of these in the request, by which errors refer to it.
-    places: Vec<u32>,
+    positions: Vec<u32>,
     errors: Vec<OperationError>,
 }
 
 fn check_operations(context: &Context, request: &Request, decoded: Operations) -> CheckedOperations {
     let writes = decoded.write;
-    let mut places = Vec::new();
+    let mut positions = Vec::new();
     let mut operations = Vec::new();
     let mut errors = Vec::new();
     for (place, operation) in (0..).zip(decoded.steps) {
@@ -93,26 +93,29 @@ fn check_operations(context: &Context, request: &Request, decoded: Operations) -
                 }
             }
         }
-        places.push(place);
+        positions.push(place);
         operations.push(operation);
     }
-    CheckedOperations { operations, places, errors }
+    CheckedOperations { operations, positions, errors }
 }
 
 /// Executes a transaction without writes on this server's state.
 async fn read(context: &Context, request: &Request, checked: CheckedOperations) -> Result<Answer, Failure> {
-    let CheckedOperations { operations, places, mut errors } = checked;
+    let CheckedOperations { operations, positions, mut errors } = checked;
     let mode = Options::parse(&request.query)?.mode;
     let contact = context.reads.require(mode).await?.contact;
+
     let is_scan = context.reader.read_keys(|state| operations.iter().any(|operation| is_scan(state, operation)));
-    let look = || context.reader.read_keys(|state| (state.read_transaction(&operations), state.clone()));
-    let (found, state) = scans::run_if(is_scan, request.claimant, look).await;
+    let execute = || context.reader.read_keys(|state| (state.read_transaction(&operations), state.clone()));
+    let (found, state) = scans::run_if(is_scan, request.claimant, execute).await;
     let found = found.unwrap_or_else(|failed| {
-        let placed = |error: OperationError| OperationError { place: places[error.place as usize], ..error };
-        errors.extend(failed.into_iter().map(placed));
+        let with_request_position =
+            |error: OperationError| OperationError { place: positions[error.place as usize], ..error };
+        errors.extend(failed.into_iter().map(with_request_position));
         Vec::new()
     });
     errors.sort_by_key(|error| error.place);
+
     let is_visible = |result: &OperationResult| match result {
         OperationResult::Key(row) => request.caller.rights.allow(Resource::Key, Level::Read, &row.key),
         _ => true,
@@ -134,7 +137,7 @@ async fn write_at_server(context: &Context, request: &Request) -> Result<Answer,
         // The transaction has succeeded, even if this fails.
         let _ = context.reads.ensure(Mode::Leader).await;
     }
-    context.key_copies.restart("");
+    context.key_copies.invalidate("");
     answer
 }
 
@@ -147,7 +150,7 @@ async fn write(
     let (results, errors) = if errors.is_empty() {
         let written = match context.propose(request, Command::Transaction(operations)).await {
             // A sidecar does not know the node of a session, so let a server determine which operation is denied.
-            Err(Failure::Backend(BackendError::Denied(_))) if !context.holds_keys() => {
+            Err(Failure::Backend(BackendError::Denied(_))) if !context.is_server() => {
                 return write_at_server(context, request).await;
             }
             written => written?,
@@ -161,6 +164,7 @@ async fn write(
     } else {
         (Vec::new(), errors)
     };
+
     let state = context.reader.load_full();
     let row = TransactionRow::new(&results, &errors, &state, context.datacenter());
     Ok(answer(encode(&row, request.query.has("pretty")), &errors))

@@ -5,7 +5,7 @@ use lictor_reads::explanation::Finding;
 use crate::{
     Context, Failure,
     answer::Answer,
-    json::why::{Circumstances, LocalInstance, WhyRow},
+    json::why::{AgentFacts, LocalInstance, WhyRow},
     route::Request,
 };
 
@@ -15,18 +15,20 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
     context.require_local_datacenter(request)?;
     let explainer = context.explainer.as_ref().ok_or(Failure::NoEndpoint)?;
     let mut explanation = explainer.explain(name, &request.token, rights).await?;
+
     // Local registrations may be missing in the catalog, or outdated there.
     let node = context.agent.node();
     let is_local = explanation.datacenter.is_none() && rights.sees_instance(&node.name, &explanation.service);
-    let mut own = if is_local { context.agent.services() } else { Vec::new() };
-    own.retain(|service| service.name.eq_ignore_ascii_case(&explanation.service));
-    if !own.is_empty() {
+    let mut registered = if is_local { context.agent.services() } else { Vec::new() };
+    registered.retain(|service| service.name.eq_ignore_ascii_case(&explanation.service));
+    if !registered.is_empty() {
         explanation.findings.retain(|finding| !matches!(finding, Finding::Unknown(..)));
         explanation.similar.clear();
     }
-    let circumstances = Circumstances {
+
+    let agent = AgentFacts {
         node,
-        instances: own
+        instances: registered
             .into_iter()
             .map(|service| LocalInstance { rejection: context.agent.rejection(&service.id), service })
             .collect(),
@@ -34,5 +36,5 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
         has_dns_port: context.settings.dns.1 > 0,
         has_zone: context.reads.settings.requester.has_zone(),
     };
-    Ok(request.json_answer(&WhyRow::new(explanation, &circumstances)))
+    Ok(request.json_answer(&WhyRow::new(explanation, &agent)))
 }

@@ -51,15 +51,15 @@ pub struct AgentSelf<'a> {
     /// The number of known datacenters.
     pub datacenters: usize,
     /// The LAN pool.
-    pub lan: PoolNumbers,
+    pub lan: PoolStats,
     /// The WAN pool, if it is in it.
-    pub wan: Option<PoolNumbers>,
+    pub wan: Option<PoolStats>,
     /// The number of tasks in the process.
     pub tasks: usize,
 }
 
 /// Statistics of a pool.
-pub struct PoolNumbers {
+pub struct PoolStats {
     pub members: Vec<Member>,
     /// Whether the pool's messages are encrypted.
     pub encrypted: bool,
@@ -226,7 +226,7 @@ impl AgentSelf<'_> {
     }
 }
 
-impl PoolNumbers {
+impl PoolStats {
     /// Statistics with Serf's keys. Events and queries are never queued here, and coordinates are never reset.
     fn section(&self) -> Section {
         let in_state = |status| self.members.iter().filter(|member| member.status == status).count().to_string();

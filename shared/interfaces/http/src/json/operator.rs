@@ -177,6 +177,7 @@ impl<'a> HealthRow<'a> {
                 stable_since: moment(server.stable_since),
             }
         };
+
         let servers: Vec<_> = report.servers.iter().map(row).collect();
         let voters = servers.iter().filter(|server| server.voter);
         let healthy_voters = voters.clone().filter(|server| server.healthy).count();

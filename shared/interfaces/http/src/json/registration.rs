@@ -112,6 +112,7 @@ impl Parts {
         if self.node.address.is_empty() && !self.skip_node_update {
             return Err(Failure::Rejected("Must provide address if SkipNodeUpdate is not set".into()));
         }
+
         match self.service.as_ref().filter(|service| service.name.is_empty()) {
             Some(service) if !service.id.is_empty() => {
                 return Err(Failure::Rejected(
@@ -126,12 +127,14 @@ impl Parts {
         if let Some(service) = &self.service {
             validate_service(service).map_err(|error| Failure::Rejected(error.to_string()))?;
         }
+
         for check in &mut self.checks {
             complete_check(check, &self.node.name)?;
             if check.kind.is_empty() {
                 check.kind = check_type(&check.definition).into();
             }
         }
+
         // A service without a name and ID cannot be looked up, so only the node is registered.
         let service = self.service.filter(|service| !service.name.is_empty());
         let registration =
@@ -225,7 +228,7 @@ fn checks(fields: &mut Fields<'_>) -> Result<Vec<Check>, DefinitionError> {
 }
 
 pub(super) fn check(mut fields: Fields<'_>) -> Result<Check, DefinitionError> {
-    let shown = |span: Option<std::time::Duration>| span.map(duration::show).unwrap_or_default().into();
+    let formatted = |span: Option<std::time::Duration>| span.map(duration::show).unwrap_or_default().into();
     let check = Check {
         node: fields.text("node")?.into(),
         id: fields.text("checkid")?.into(),
@@ -238,8 +241,8 @@ pub(super) fn check(mut fields: Fields<'_>) -> Result<Check, DefinitionError> {
         output: fields.text("output")?,
         service_id: fields.text("serviceid")?.into(),
         kind: fields.text("type")?,
-        interval: shown(fields.optional_duration("interval")?),
-        timeout: shown(fields.optional_duration("timeout")?),
+        interval: formatted(fields.optional_duration("interval")?),
+        timeout: formatted(fields.optional_duration("timeout")?),
         definition: fields.fields("definition")?.map(definition).transpose()?.unwrap_or_default().into(),
         origin: Origin::Catalog,
         ..Check::default()
@@ -302,7 +305,7 @@ mod tests {
 
     #[test]
     fn maps_of_a_node_that_were_sent_empty_are_shown_so() {
-        for (sent, shown) in [
+        for (sent, formatted) in [
             ("", [Value::Null, Value::Null]),
             (r#", "NodeMeta": null, "TaggedAddresses": null"#, [Value::Null, Value::Null]),
             (r#", "NodeMeta": {}"#, [json!({}), Value::Null]),
@@ -310,7 +313,7 @@ mod tests {
         ] {
             let node = registration(&format!(r#"{{"Node": "n", "Address": "10.0.0.1"{sent}}}"#)).unwrap().node;
             let row = serde_json::to_value(NodeRow::new(&node, "dc1")).unwrap();
-            assert_eq!([&row["Meta"], &row["TaggedAddresses"]], [&shown[0], &shown[1]], "{sent}");
+            assert_eq!([&row["Meta"], &row["TaggedAddresses"]], [&formatted[0], &formatted[1]], "{sent}");
         }
     }
 

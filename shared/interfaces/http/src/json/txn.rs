@@ -56,6 +56,7 @@ pub fn operations(body: &[u8], names: NodeNames<'_>) -> Result<Operations, Failu
         Value::Array(list) => list,
         _ => return Err(failed(&"the body is not a list of operations")),
     };
+
     let mut operations = Operations::default();
     for (number, value) in list.iter().enumerate() {
         add_operation(&mut operations, value, names).map_err(|reason| failed(&format!("{number}: {reason}")))?;
@@ -141,6 +142,7 @@ fn key(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Result<Operation
         .map_err(|error| DecodeError::Malformed(format!("the value of key {key:?} is not valid Base64: {error}")))?;
     let session = fields.text("session")?;
     fields.finish()?;
+
     let entry = || KeyEntry { key: key.clone(), value: Bytes::from(value.clone()), flags };
     let id = || session_id(&session);
     if key.is_empty() && verb != "delete-tree" {
@@ -188,6 +190,7 @@ fn node(verb: &str, mut fields: Fields<'_>, names: NodeNames<'_>) -> Result<Oper
         None => name.into(),
     };
     let index = Index(unsigned(&mut row, "modifyindex")?);
+
     let node = Node {
         sent_empty: row.sent_empty([("meta", SentEmpty::META), ("taggedaddresses", SentEmpty::TAGGED_ADDRESSES)]),
         name: name.clone(),
@@ -209,6 +212,7 @@ fn service_operation(verb: &str, mut fields: Fields<'_>, _: NodeNames<'_>) -> Re
     let index = Index(unsigned(&mut row, "modifyindex")?);
     let mut row = service(row)?;
     row.node = node.clone().into();
+
     if verb != "get" {
         if row.name.is_empty() && !row.id.is_empty() {
             return Err(invalid("Must provide service name with ID"));

@@ -131,7 +131,9 @@ impl Overview {
     /// Counts what the client may see in this state.
     pub(crate) fn new(state: &State, rows: &Rows) -> Self {
         let rights = rows.rights();
-        let sees = |instance: &&Instance| rows.sees(rights.sees_instance(&instance.node.name, &instance.service.name));
+        let sees = |instance: &&Instance| {
+            rows.record_visibility(rights.sees_instance(&instance.node.name, &instance.service.name))
+        };
         let instances = || state.all_instances().map(|instance| &**instance).filter(sees);
         let mut services: BTreeMap<Key, Status> = BTreeMap::new();
         for instance in instances() {
@@ -139,7 +141,8 @@ impl Overview {
             *worst = (*worst).max(instance.status());
         }
         let visible = |check: &&Arc<Check>| rights.sees_check(&check.node, &check.service_name);
-        let nodes = state.nodes().filter(|node| rows.sees(rights.allow(Resource::Node, Level::Read, &node.name)));
+        let nodes =
+            state.nodes().filter(|node| rows.record_visibility(rights.allow(Resource::Node, Level::Read, &node.name)));
         let worst = |node: &Arc<Node>| {
             state.node_checks(&node.name).filter(visible).map(|check| check.status).max().unwrap_or(Status::Passing)
         };

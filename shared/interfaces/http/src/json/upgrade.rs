@@ -66,6 +66,7 @@ impl Upgrade {
                 hold: server.support.map(|support| support.holds).or_else(|| tags::hold(member?)),
             }
         });
+
         let is_listed = |member: &Member| self.report.servers.iter().any(|server| *server.name == *member.name);
         let others = self.members.iter().filter(|member| member.status != MemberStatus::Left && !is_listed(member));
         let others = others.map(|member| AgentRow {
@@ -76,6 +77,7 @@ impl Upgrade {
             level: None,
             hold: None,
         });
+
         let mut agents: Vec<_> = servers.chain(others).collect();
         agents.sort_by_key(|agent| (matches!(agent.role, Role::Sidecar), agent.node));
         agents
@@ -164,6 +166,7 @@ impl<'a> UpgradeRow<'a> {
             UpgradeState::Unknown => "only the leader knows the levels of all servers".into(),
             _ => progress.to_string(),
         };
+
         let rollback_to = upgrade.rollback_release();
         let archived = upgrade.report.level.as_ref().filter(|rise| !rise.archive.is_empty());
         Self {

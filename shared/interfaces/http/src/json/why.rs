@@ -17,7 +17,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// What the agent knows besides the facts from DNS.
-pub struct Circumstances<'a> {
+pub struct AgentFacts<'a> {
     pub node: &'a Node,
     pub instances: Vec<LocalInstance>,
     pub contact: Contact,
@@ -93,7 +93,7 @@ const SERVERS: &str = "Look at the servers: lictor members";
 const DNS_TOKEN: &str = "Give this agent a token for DNS that may read services and nodes (acl.tokens.dns)";
 
 impl WhyRow {
-    pub fn new(facts: Explanation, agent: &Circumstances<'_>) -> Self {
+    pub fn new(facts: Explanation, agent: &AgentFacts<'_>) -> Self {
         let blocks = |finding: &Finding| matches!(finding, Finding::NoState | Finding::TooOld);
         let can_serve = agent.has_dns_port && !facts.findings.iter().any(blocks);
         let rows = facts.instances.iter().map(|(instance, standing)| InstanceReasons {
@@ -105,7 +105,7 @@ impl WhyRow {
         let mut instances: Vec<_> = rows.collect();
         let lacks_catalog = facts.findings.iter().any(|own| matches!(own, Finding::NoState | Finding::Unavailable(_)));
         for LocalInstance { service, rejection } in &agent.instances {
-            add_own(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
+            add_local_instance(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
         }
         let findings =
             facts.findings.iter().map(|finding| describe(finding, &facts)).chain(remarks(&facts, agent)).collect();
@@ -140,8 +140,8 @@ impl InstanceReasons {
     }
 }
 
-/// Adds what this agent knows about one of its own instances.
-fn add_own(
+/// Adds what this agent knows about an instance registered here.
+fn add_local_instance(
     instances: &mut Vec<InstanceReasons>,
     node: &Node,
     service: &Service,
@@ -231,11 +231,11 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
         let summary = format!("A drain has changed its weight from {} to {weight}", service.weights.passing);
         reason("weight", summary, undrain(facts))
     });
-    selection.into_iter().chain(failing.map(|check| of_check(check, instance, facts))).chain(weight).collect()
+    selection.into_iter().chain(failing.map(|check| check_reason(check, instance, facts))).chain(weight).collect()
 }
 
 /// The flags that select the service in another command.
-fn selecting(facts: &Explanation) -> String {
+fn selector_flags(facts: &Explanation) -> String {
     let datacenter =
         facts.datacenter.as_ref().map(|name| format!(" -datacenter={}", shell_word(name))).unwrap_or_default();
     format!("-service={}{datacenter}", shell_word(&facts.service))
@@ -243,10 +243,10 @@ fn selecting(facts: &Explanation) -> String {
 
 /// Only the servers know the selectors of a drain.
 fn undrain(facts: &Explanation) -> String {
-    format!("To end it now, give lictor undrain its selectors from: lictor drain -list {}", selecting(facts))
+    format!("To end it now, give lictor undrain its selectors from: lictor drain -list {}", selector_flags(facts))
 }
 
-fn of_check(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
+fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
     let node = instance.node.name.as_str();
     let name = if check.name.is_empty() { check.id.as_str() } else { &check.name };
     let of = if check.service_id.is_empty() { "Its node's" } else { "Its" };
@@ -339,7 +339,7 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             format!(
                 "If it was: lictor history {}. If its host should register it, run this command there. \
                  For a container: lictor doctor",
-                selecting(facts)
+                selector_flags(facts)
             ),
         ),
         Finding::Unknown(kind, name) => reason("unknown", format!("There is no {kind} {name:?}"), "Check the name"),
@@ -356,8 +356,8 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
     }
 }
 
-/// What else an operator should know.
-fn remarks(facts: &Explanation, agent: &Circumstances<'_>) -> impl Iterator<Item = Reason> {
+/// Findings about the agent, the service's policies and the caller's token.
+fn remarks(facts: &Explanation, agent: &AgentFacts<'_>) -> impl Iterator<Item = Reason> {
     let is_stale = !agent.contact.known_leader && !facts.findings.contains(&Finding::NoState);
     let stale = is_stale.then(|| {
         let age = duration::show(Duration::from_secs(agent.contact.last.as_secs()));

@@ -17,8 +17,8 @@ pub fn check(access: &Access, method: &Method, path: &str, peer: Option<IpAddr>)
         return Err(Failure::Forbidden("Endpoint is blocked by agent configuration"));
     }
     let reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
-    let is_near = || peer.is_some_and(|peer| access.write_from.iter().any(|network| network.contains(peer)));
-    if reads || access.write_from.is_empty() || is_near() {
+    let is_allowed_network = || peer.is_some_and(|peer| access.write_from.iter().any(|network| network.contains(peer)));
+    if reads || access.write_from.is_empty() || is_allowed_network() {
         Ok(())
     } else {
         Err(Failure::Forbidden("Access is restricted"))

@@ -15,7 +15,7 @@ use crate::{Failure, memory};
 /// Limit on the body of a request in bytes, unless values or transactions may be larger.
 const BODY_BYTES: usize = 1024 * 1024;
 /// Timeout for receiving a body. For a body of unlimited length, it applies to each part.
-const BODY_LIMIT: Duration = Duration::from_secs(30);
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum average rate for a body of unlimited length, in bytes per second.
 const BODY_BYTES_PER_SECOND: u64 = 4096;
 
@@ -26,25 +26,25 @@ pub(super) async fn receive(body: Incoming, limits: &Limits, lease: &mut Lease) 
     }
 
     let receiving = memory::receive(body, BODY_BYTES.max(limits.kv_value_bytes).max(limits.transaction_bytes), lease);
-    tokio::time::timeout(BODY_LIMIT, receiving).await.map_err(|_| Failure::TooSlow)?
+    tokio::time::timeout(BODY_TIMEOUT, receiving).await.map_err(|_| Failure::BodyTimeout)?
 }
 
 /// Streams a body of unlimited length, with a timeout for each part.
 pub(super) fn stream(body: Incoming) -> ByteStream {
     let began = Instant::now();
-    let pieces = stream::unfold((Some(body), 0), move |(body, came)| async move {
+    let pieces = stream::unfold((Some(body), 0), move |(body, received_bytes)| async move {
         let mut body = body?;
-        let failed = |reason| Some((Err(BackendError::Refused(reason)), (None, came)));
-        let whole_limit = BODY_LIMIT + Duration::from_secs(came / BODY_BYTES_PER_SECOND);
-        let limit = BODY_LIMIT.min(whole_limit.saturating_sub(began.elapsed()));
+        let failed = |reason| Some((Err(BackendError::Refused(reason)), (None, received_bytes)));
+        let whole_limit = BODY_TIMEOUT + Duration::from_secs(received_bytes / BODY_BYTES_PER_SECOND);
+        let limit = BODY_TIMEOUT.min(whole_limit.saturating_sub(began.elapsed()));
         match tokio::time::timeout(limit, body.frame()).await {
-            Err(_) => failed(Failure::TooSlow.to_string()),
+            Err(_) => failed(Failure::BodyTimeout.to_string()),
             Ok(None) => None,
             Ok(Some(Err(error))) => failed(format!("The request body was not received completely: {error}")),
             Ok(Some(Ok(frame))) => {
                 let piece = frame.into_data().unwrap_or_default();
-                let came = came + piece.len() as u64;
-                Some((Ok(piece), (Some(body), came)))
+                let received_bytes = received_bytes + piece.len() as u64;
+                Some((Ok(piece), (Some(body), received_bytes)))
             }
         }
     });

@@ -30,9 +30,9 @@ impl Caller {
     pub fn new(headers: &HeaderMap, query: &Query, peer: Option<IpAddr>, authority: &Authority) -> Self {
         let proxied = headers.get(FORWARDED_FOR).and_then(|value| value.to_str().ok());
         let forwarded_for = proxied.and_then(|value| value.split(',').next()?.trim().parse().ok());
-        let shown = Self::token_in(headers);
-        let shown = if shown.is_empty() { query.filled("token").unwrap_or_default() } else { shown };
-        let token = Credential::new(shown).or(&authority.own().default);
+        let presented = Self::token_in(headers);
+        let presented = if presented.is_empty() { query.filled("token").unwrap_or_default() } else { presented };
+        let token = Credential::new(presented).or(&authority.own().default);
         Self { peer, forwarded_for, token }
     }
 
@@ -48,7 +48,7 @@ impl Caller {
 }
 
 /// The data for the audit log, collected before the request is executed.
-pub(super) struct Audited {
+pub(super) struct AuditedRequest {
     accessor: Option<Uuid>,
     address: Option<IpAddr>,
     forwarded_for: Option<IpAddr>,
@@ -56,7 +56,7 @@ pub(super) struct Audited {
     path: String,
 }
 
-impl Audited {
+impl AuditedRequest {
     pub fn new(head: &Parts, peer: Option<IpAddr>, context: &Context) -> Self {
         let query = Query::parse(head.uri.query().unwrap_or_default());
         let Caller { forwarded_for, token, .. } = Caller::new(&head.headers, &query, peer, &context.authority);

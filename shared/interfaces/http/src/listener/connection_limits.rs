@@ -22,13 +22,13 @@ const STREAM_REFUSALS: usize = 8192;
 /// The resources in use. See the module documentation.
 #[derive(Debug)]
 pub struct ConnectionLimiter {
-    places: Capacity,
+    connections: Capacity,
     refusals: Capacity,
     stream_refusals: Capacity,
     watches: Capacity,
     pub(crate) large_responses: LargeResponses,
-    of_client: Option<Buckets>,
-    of_token: Option<Buckets>,
+    client_rates: Option<Buckets>,
+    token_rates: Option<Buckets>,
 }
 
 impl ConnectionLimiter {
@@ -37,7 +37,7 @@ impl ConnectionLimiter {
         let connections = share(Port::Http, limits.connections);
         let watches_per_client = limits.watches_per_client.unwrap_or(usize::MAX);
         Self {
-            places: Capacity::new(ExceededLimit::HttpConnections, connections, limits.connections_per_client),
+            connections: Capacity::new(ExceededLimit::HttpConnections, connections, limits.connections_per_client),
             refusals: Capacity::new(ExceededLimit::HttpConnections, REFUSALS, REFUSALS),
             stream_refusals: Capacity::new(ExceededLimit::HttpMemory, STREAM_REFUSALS, STREAM_REFUSALS / 2),
             watches: Capacity::measured(
@@ -47,14 +47,14 @@ impl ConnectionLimiter {
                 &HTTP_WATCHING_CLIENTS,
             ),
             large_responses: LargeResponses::default(),
-            of_client: limits.rate_per_client.map(Buckets::new),
-            of_token: limits.rate_per_token.map(Buckets::new),
+            client_rates: limits.rate_per_client.map(Buckets::new),
+            token_rates: limits.rate_per_token.map(Buckets::new),
         }
     }
 
     /// Acquires a permit for a connection.
     pub(crate) fn connection_permit(&self, peer: Option<IpAddr>) -> Result<Lease, Exhausted> {
-        self.places.take(Claimant::client(peer), 1)
+        self.connections.take(Claimant::client(peer), 1)
     }
 
     /// Acquires a permit to tell a client why its connection is refused.
@@ -62,20 +62,20 @@ impl ConnectionLimiter {
         self.refusals.take_if_free(Claimant::client(peer), 1)
     }
 
-    /// The same for a request over HTTP/2.
+    /// Acquires a permit to tell a client why its request over HTTP/2 is refused.
     pub(crate) fn stream_refusal(&self, peer: Option<IpAddr>) -> Option<Lease> {
         self.stream_refusals.take_if_free(Claimant::client(peer), 1)
     }
 
     /// Applies the rate limits to a request. Costs nothing without rate limits.
     pub(crate) fn check_limits(&self, peer: Option<IpAddr>, head: &Parts) -> Result<(), Failure> {
-        if let (Some(buckets), Some(peer)) = (&self.of_client, peer) {
+        if let (Some(buckets), Some(peer)) = (&self.client_rates, peer) {
             take(buckets, &client(peer), Some(peer), "limits.http_rate_per_client")?;
         }
-        let Some(buckets) = &self.of_token else { return Ok(()) };
-        let shown = Caller::token_in(&head.headers);
-        let query = shown.is_empty().then(|| Query::parse(head.uri.query().unwrap_or_default()));
-        let token = query.as_ref().map_or(shown, |query| query.get("token").unwrap_or_default());
+        let Some(buckets) = &self.token_rates else { return Ok(()) };
+        let presented = Caller::token_in(&head.headers);
+        let query = presented.is_empty().then(|| Query::parse(head.uri.query().unwrap_or_default()));
+        let token = query.as_ref().map_or(presented, |query| query.get("token").unwrap_or_default());
         if token.is_empty() { Ok(()) } else { take(buckets, &token, peer, "limits.http_rate_per_token") }
     }
 
@@ -88,6 +88,6 @@ impl ConnectionLimiter {
 fn take(buckets: &Buckets, key: &impl Hash, peer: Option<IpAddr>, setting: &'static str) -> Result<(), Failure> {
     buckets.take(key, Instant::now()).map_err(|after| {
         ExceededLimit::HttpRate.report(peer);
-        Failure::TooOften { setting, retry_after_s: after.as_secs() + u64::from(after.subsec_nanos() > 0) }
+        Failure::RateLimited { setting, retry_after_s: after.as_secs() + u64::from(after.subsec_nanos() > 0) }
     })
 }

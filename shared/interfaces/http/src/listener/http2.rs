@@ -27,7 +27,7 @@ use lictor_net::limits::{Claimant, Lease, Paced};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{DRAIN_LIMIT, HEAD_BYTES, IDLE_LIMIT, Server, WRITE_LIMIT, socket::Stream};
+use super::{DRAIN_TIMEOUT, HEAD_BYTES, IDLE_TIMEOUT, Server, WRITE_TIMEOUT, socket::Stream};
 use crate::{
     Failure,
     answer::{Answer, Body},
@@ -36,19 +36,20 @@ use crate::{
 /// The most concurrent requests of a connection. Beyond it, Go's client dials once for each waiting request, and would
 /// exceed the limit on its connections.
 const STREAMS: u32 = 8192;
-/// The size of the parts of a response. The client must take each within [`WRITE_LIMIT`].
+/// The size of the parts of a response. The client must take each within [`WRITE_TIMEOUT`].
 const PART_BYTES: usize = 64 * 1024;
 /// The most bytes of a request's body that arrive before they are read.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
-/// The same for a connection. h2 closes it at one unread small frame for each 512 bytes of this, so every stream needs that much.
+/// The flow control window of a connection. h2 closes a connection that has one unread small frame for each 512 bytes
+/// of it, so every stream needs that much.
 const WINDOW_BYTES: u32 = STREAMS * 512;
-/// The time between two looks at a connection's activity.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// The time between two checks of a connection's activity.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The settings of a connection.
 pub(super) fn builder() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
-    builder.timer(TokioTimer::new()).keep_alive_interval(IDLE_LIMIT).keep_alive_timeout(WRITE_LIMIT);
+    builder.timer(TokioTimer::new()).keep_alive_interval(IDLE_TIMEOUT).keep_alive_timeout(WRITE_TIMEOUT);
     builder.max_concurrent_streams(STREAMS).initial_connection_window_size(WINDOW_BYTES);
     builder.initial_stream_window_size(STREAM_WINDOW_BYTES);
     builder.max_header_list_size(u32::try_from(HEAD_BYTES).unwrap_or(u32::MAX));
@@ -63,6 +64,7 @@ pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAd
     let service = service_fn(move |request| admit(&server, request, peer, of_requests.clone()));
     let connection = builder().serve_connection(TokioIo::new(Paced::new(stream)), service);
     tokio::pin!(connection);
+
     let ended = tokio::select! {
         ended = connection.as_mut() => Some(ended),
         () = activity.idle_or_stalled() => None,
@@ -72,7 +74,7 @@ pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAd
         Some(ended) => ended,
         None => {
             connection.as_mut().graceful_shutdown();
-            timeout(DRAIN_LIMIT, connection).await.unwrap_or(Ok(()))
+            timeout(DRAIN_TIMEOUT, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {
@@ -125,7 +127,7 @@ struct OpenRequest {
     _lease: Option<Lease>,
 }
 
-/// What a connection is doing.
+/// The open requests and unsent parts of a connection.
 #[derive(Clone, Default)]
 struct Activity(Arc<Mutex<Marks>>);
 
@@ -157,14 +159,15 @@ impl Activity {
         let mut count = 0;
         let mut active = Instant::now();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(CHECK_INTERVAL).await;
             let marks = self.0.lock();
             if marks.count != count || !marks.present.is_empty() {
                 count = marks.count;
                 active = Instant::now();
             }
-            let is_stalled = marks.present.values().flatten().next().is_some_and(|since| since.elapsed() > WRITE_LIMIT);
-            if is_stalled || active.elapsed() >= IDLE_LIMIT {
+            let is_stalled =
+                marks.present.values().flatten().next().is_some_and(|since| since.elapsed() > WRITE_TIMEOUT);
+            if is_stalled || active.elapsed() >= IDLE_TIMEOUT {
                 return;
             }
         }
@@ -193,7 +196,7 @@ impl AsRef<[u8]> for Part {
 /// A body that is sent in marked parts.
 struct WatchedBody {
     body: Body,
-    /// What is left of the body's last frame.
+    /// The unsent rest of the body's last frame.
     rest: Bytes,
     /// The mark of the last part. `None` while the body waits for its own data, and not for the client.
     unsent: Option<Arc<Mark>>,
@@ -216,6 +219,7 @@ impl hyper::body::Body for WatchedBody {
                 other => return other,
             }
         }
+
         let length = self.rest.len().min(PART_BYTES);
         let mark = Arc::new(self.activity.mark(true));
         self.unsent = Some(mark.clone());
@@ -240,12 +244,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_connection_ends_when_it_is_idle_or_a_part_is_not_taken() {
         for (marks, expected) in
-            [(&[][..], Some(IDLE_LIMIT)), (&[false], None), (&[false, true], Some(WRITE_LIMIT + LOOK_EVERY))]
+            [(&[][..], Some(IDLE_TIMEOUT)), (&[false], None), (&[false, true], Some(WRITE_TIMEOUT + CHECK_INTERVAL))]
         {
             let activity = Activity::default();
             let began = Instant::now();
             let _marks: Vec<Mark> = marks.iter().map(|waits| activity.mark(*waits)).collect();
-            let ended = timeout(IDLE_LIMIT * 10, activity.idle_or_stalled()).await;
+            let ended = timeout(IDLE_TIMEOUT * 10, activity.idle_or_stalled()).await;
             assert_eq!(ended.ok().map(|()| began.elapsed()), expected, "{marks:?}");
         }
     }

@@ -3,7 +3,7 @@
 //! Every resource that clients can use has a limit here or in `connection_limits`: connections (in total and per
 //! address), the size of a request's headers and body, the time for both, and the request rate. When the node stops, no
 //! more connections are accepted, a new connection can still send its first request, requests in flight are completed
-//! (blocking queries return immediately), and connections that are still open after [`DRAIN_LIMIT`] are closed.
+//! (blocking queries return immediately), and connections that are still open after [`DRAIN_TIMEOUT`] are closed.
 //!
 //! A request goes through [`Server::handle_request`] (limits, trace, audit log), [`Server::dispatch`] (access
 //! restrictions, redirects), [`Server::route_request`] (endpoint) and [`Server::execute`] (body, handler).
@@ -54,7 +54,7 @@ use tokio_util::{either::Either, sync::CancellationToken};
 use tracing::Instrument;
 
 use self::{
-    caller::{Audited, Caller},
+    caller::{AuditedRequest, Caller},
     socket::{Listener, Stream},
     timeout_stream::{RequestPhase, ResponseBody, TimeoutStream, Timeouts},
 };
@@ -77,14 +77,14 @@ const HEAD_BYTES: usize = 64 * 1024;
 /// Limit on the path and query string of a request, in bytes. It leaves room for long keys.
 const TARGET_BYTES: usize = 16 * 1024;
 /// How long a connection may at least be idle between two requests. Common clients keep theirs for 90 seconds.
-const IDLE_LIMIT: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Timeout for the rest of a request's head after its first byte.
-const HEAD_LIMIT: Duration = Duration::from_secs(10);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the client to read data of a response.
-const WRITE_LIMIT: Duration = Duration::from_secs(30);
-const TIMEOUTS: Timeouts = Timeouts { write: WRITE_LIMIT, head: HEAD_LIMIT, idle: IDLE_LIMIT };
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUTS: Timeouts = Timeouts { write: WRITE_TIMEOUT, head: HEAD_TIMEOUT, idle: IDLE_TIMEOUT };
 /// Timeout for requests in flight when the node stops.
-const DRAIN_LIMIT: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Pause after accepting a connection has failed for lack of system resources.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -170,29 +170,32 @@ impl Server {
                 Err(error) => return tracing::debug!(%error, "connection ended"),
             }
         }
+
         let stopping = self.stopping.clone();
         let phase = RequestPhase::default();
-        let secured = matches!(stream, Either::Right(_));
+        let is_tls = matches!(stream, Either::Right(_));
         let stream = TimeoutStream::new(stream, TIMEOUTS, phase.clone());
         let service_phase = phase.clone();
         let service = service_fn(move |request| {
             let server = self.clone();
             let in_progress = service_phase.begin();
-            let is_of_many = service_phase.is_of_many();
+            let is_pipelined = service_phase.is_pipelined();
             async move {
-                if is_of_many {
+                if is_pipelined {
                     tokio::task::yield_now().await;
                 }
-                let response = server.handle_request(request, peer, secured).await;
+                let response = server.handle_request(request, peer, is_tls).await;
                 Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, in_progress)))
             }
         });
+
         let connection = http1::Builder::new()
             .max_buf_size(HEAD_BYTES)
             // Some scripts search for `X-Consul-Index` in Consul's letter case.
             .title_case_headers(true)
             .serve_connection(TokioIo::new(stream), service);
         tokio::pin!(connection);
+
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
             () = stopping.cancelled() => {
@@ -205,7 +208,7 @@ impl Server {
                     return;
                 }
                 connection.as_mut().graceful_shutdown();
-                match tokio::time::timeout(DRAIN_LIMIT, connection).await {
+                match tokio::time::timeout(DRAIN_TIMEOUT, connection).await {
                     Ok(ended) => ended,
                     Err(_) => return tracing::debug!("connection closed with an unsent response"),
                 }
@@ -222,16 +225,17 @@ impl Server {
         &self,
         request: hyper::Request<Incoming>,
         peer: Option<IpAddr>,
-        secured: bool,
+        is_tls: bool,
     ) -> Response<Body> {
         let arrival = Arrival { peer, time: Instant::now() };
         let (head, body) = request.into_parts();
-        let mut span = spans::arrival(&head, peer, secured, &self.context.reader, || {
-            self.router.route(&head.method, &page::own_path(&self.context.settings.page, head.uri.path()))
+        let mut span = spans::arrival(&head, peer, is_tls, &self.context.reader, || {
+            self.router.route(&head.method, &page::table_path(&self.context.settings.page, head.uri.path()))
         });
         let is_timed = !may_block(&head);
         let is_gzip_accepted = accepts_gzip(&head.headers);
-        let audited = self.context.audit.as_ref().map(|_| Audited::new(&head, peer, &self.context));
+        let audited = self.context.audit.as_ref().map(|_| AuditedRequest::new(&head, peer, &self.context));
+
         let answer = match self.check_limits(&head, peer) {
             Err(failure) => {
                 route::metrics::count_unknown(failure.status());
@@ -251,6 +255,7 @@ impl Server {
                 }
             }
         };
+
         if let (Some(audit), Some(audited)) = (&self.context.audit, audited) {
             audited.record(audit, answer.status());
         }
@@ -258,6 +263,7 @@ impl Server {
         if answer.status() == StatusCode::FORBIDDEN {
             HTTP_DENIED.increment();
         }
+
         if is_gzip_accepted && let Some(body) = answer.large_body() {
             Box::pin(body.compress(Claimant::client(peer))).await;
         }
@@ -297,14 +303,15 @@ impl Server {
             if may_have_token_parameter(head) {
                 return None;
             }
-            let known = authority.recall(&self.token_in_headers(head))?;
-            (self.context.answers.target(&known.sharing_key(), text)?, known.accessor)
+            let caller = authority.recall(&self.token_in_headers(head))?;
+            (self.context.answers.target(&caller.sharing_key(), text)?, caller.accessor)
         } else {
             (self.context.answers.target(&[], text)?, None)
         };
-        let answer = cached_response(&self.context, &target.repeat)?;
+
+        let answer = cached_response(&self.context, &target.cache_ref)?;
         route::metrics::count(target.endpoint, &answer, began);
-        target.repeat.counted.count_cached(&self.context, accessor, &answer);
+        target.cache_ref.usage_subject.count_cached(&self.context, accessor, &answer);
         Some(answer)
     }
 
@@ -329,22 +336,24 @@ impl Server {
         if let Err(failure) = admitted.and_then(|()| cross_site::check(&head, &access.response_headers)) {
             return failure.into();
         }
+
         if let Some(redirect) = path_redirect::redirect(path, head.uri.query()) {
             route::metrics::count_unknown(redirect.status());
             return redirect;
         }
         if head.method == Method::OPTIONS
-            && let Some(answer) = self.router.options(&page::own_path(&self.context.settings.page, path))
+            && let Some(answer) = self.router.options(&page::table_path(&self.context.settings.page, path))
         {
             return answer;
         }
+
         let span =
             tracing::debug_span!("request", method = %head.method, path = redaction::path(path, &self.context.reader));
         self.route_request(head, body, arrival).instrument(span).await
     }
 
     async fn route_request(&self, head: Parts, body: Incoming, arrival: Arrival) -> Answer {
-        let path = page::own_path(&self.context.settings.page, head.uri.path());
+        let path = page::table_path(&self.context.settings.page, head.uri.path());
         let found = match self.router.find(&head.method, &path) {
             Ok(found) => found,
             Err(failure) => {
@@ -353,12 +362,13 @@ impl Server {
                     Failure::NoEndpoint if !path.ends_with('/') && self.router.has(&format!("{path}/")) => {
                         path_redirect::redirect_to(&format!("{}/", decode_path(head.uri.path())), head.uri.query())
                     }
-                    failure => self.context.reworded(failure, || None).into(),
+                    failure => self.context.adapt_to_version(failure, || None).into(),
                 };
                 route::metrics::count_unknown(answer.status());
                 return answer;
             }
         };
+
         let query = Query::parse(head.uri.query().unwrap_or_default());
         let target: Arc<str> = head.uri.path_and_query().map_or("", PathAndQuery::as_str).into();
         let caller = Caller::new(&head.headers, &query, arrival.peer, &self.context.authority);
@@ -381,7 +391,7 @@ impl Server {
         let _watch = is_blocking.then(|| context.connection_limiter.watch(peer)).transpose()?;
         let mut lease = context.memory.handler(claimant, &head.target, is_blocking)?;
 
-        let (body, pieces) = if route::takes_pieces(endpoint) {
+        let (body, body_stream) = if route::streams_body(endpoint) {
             memory::count_body(&mut lease, http2::STREAM_WINDOW_BYTES as usize)?;
             (Bytes::new(), Some(body::stream(body)))
         } else {
@@ -397,7 +407,7 @@ impl Server {
             query: head.query,
             body,
             claimant,
-            pieces: Mutex::new(pieces),
+            body_stream: Mutex::new(body_stream),
             peer,
             client: head.caller.forwarded_for.or(peer),
             sender: None,
@@ -409,10 +419,10 @@ impl Server {
         let answer = route::handle(context, request).await;
 
         // Lets `cached_response` answer the next request with this target.
-        if let Some(repeat) = answer.as_ref().ok().and_then(Answer::repeat) {
-            let key = repeat.caller.sharing_key();
-            let rights: &[u8] = if context.authority.is_enabled() { &key } else { &[] };
-            context.answers.remember(rights, &head.target, endpoint, repeat);
+        if let Some(cache_ref) = answer.as_ref().ok().and_then(Answer::cache_ref) {
+            let key = cache_ref.caller.sharing_key();
+            let sharing_key: &[u8] = if context.authority.is_enabled() { &key } else { &[] };
+            context.answers.remember(sharing_key, &head.target, endpoint, cache_ref);
         }
         answer
     }

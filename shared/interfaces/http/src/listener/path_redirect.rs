@@ -20,13 +20,15 @@ pub(crate) fn redirect(path: &str, query: Option<&str>) -> Option<Answer> {
 
 /// Redirects to an unescaped path, with the query string of the request.
 pub(crate) fn redirect_to(path: &str, query: Option<&str>) -> Answer {
-    let mut place = escape(path);
+    let mut location = escape(path);
     if let Some(query) = query {
-        place.push('?');
-        place += query;
+        location.push('?');
+        location += query;
     }
-    match HeaderValue::from_maybe_shared(Bytes::from(place)) {
-        Ok(place) => Answer::empty().with_status(StatusCode::MOVED_PERMANENTLY).with_header(header::LOCATION, place),
+    match HeaderValue::from_maybe_shared(Bytes::from(location)) {
+        Ok(location) => {
+            Answer::empty().with_status(StatusCode::MOVED_PERMANENTLY).with_header(header::LOCATION, location)
+        }
         Err(_) => Answer::empty().with_status(StatusCode::BAD_REQUEST),
     }
 }
@@ -77,7 +79,7 @@ mod tests {
 
     #[test]
     fn unclean_paths_are_redirected() {
-        for (path, query, place) in [
+        for (path, query, location) in [
             ("/v1/kv/a", None, None),
             ("/v1/kv/a/", Some("recurse"), None),
             ("/v1/kv/a.b/.c", None, None),
@@ -98,7 +100,7 @@ mod tests {
                 assert_eq!(answer.status(), StatusCode::MOVED_PERMANENTLY);
                 answer.headers()[header::LOCATION].to_str().unwrap().to_owned()
             });
-            assert_eq!(found.as_deref(), place, "{path}");
+            assert_eq!(found.as_deref(), location, "{path}");
         }
     }
 }

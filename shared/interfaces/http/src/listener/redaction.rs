@@ -25,7 +25,7 @@ pub(crate) fn path(target: &str, reader: &Reader) -> String {
     }
 }
 
-/// The text without the secrets of the view's tokens, and without what follows `token=`.
+/// The text without the secrets of the view's tokens, and without anything after `token=`.
 pub(crate) fn text(text: &str, reader: &Reader) -> String {
     let mut redacted = match text.split_once(TOKEN_PARAMETER) {
         Some((before, _)) => format!("{before}{TOKEN_PARAMETER}{HIDDEN}"),

@@ -28,11 +28,7 @@ pub enum BindError {
     InUse(SocketAddr),
     /// Binding the address failed for another reason.
     #[error("HTTP: cannot listen on {address}")]
-    Failed {
-        address: SocketAddr,
-        /// The system's error.
-        source: io::Error,
-    },
+    Failed { address: SocketAddr, source: io::Error },
     /// Another process listens on the unix socket.
     #[error("HTTP: {0:?} is in use by another process (choose another path in addresses.http)")]
     PathInUse(PathBuf),
@@ -41,11 +37,7 @@ pub enum BindError {
     NoSocket(PathBuf),
     /// Binding the path failed for another reason.
     #[error("HTTP: cannot listen on {path:?} with the owner and mode of unix_sockets")]
-    PathFailed {
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
+    PathFailed { path: PathBuf, source: io::Error },
 }
 
 /// Binds a TCP socket.
@@ -71,7 +63,9 @@ pub async fn bind_path(
         Ok(_) => fs::remove_file(path).map_err(failed)?,
         Err(_) => {}
     }
+
     let socket = listeners.unix(path).await.map_err(failed)?;
+
     // The previous process may have had other settings.
     let ownership =
         if inherited == Some(Owner::Agent) { with_defaults(ownership, path).map_err(failed)? } else { ownership };
@@ -101,7 +95,6 @@ fn with_defaults(given: Ownership, path: &Path) -> io::Result<Ownership> {
 #[derive(Debug)]
 pub enum Listener {
     Tcp(TcpListener),
-    /// A unix socket.
     Unix(UnixListener),
     /// TCP with TLS.
     Tls(TcpListener, Arc<Tls>),

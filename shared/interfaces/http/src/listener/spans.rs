@@ -29,6 +29,7 @@ pub(crate) fn arrival(
     if !span.is_recorded() {
         return span;
     }
+
     // Clients can send arbitrary methods.
     let (method, named) = match METHODS.iter().find(|known| head.method == **known) {
         Some(known) => (*known, *known),
@@ -43,6 +44,7 @@ pub(crate) fn arrival(
         // Omit the path of an unknown endpoint: clients choose it freely, and it may contain a secret.
         None => span.name(named),
     }
+
     span.set("http.request.method", method);
     span.set("url.scheme", if secured { "https" } else { "http" });
     span.set("network.protocol.version", if head.version == http::Version::HTTP_10 { "1.0" } else { "1.1" });

@@ -23,7 +23,7 @@ use tokio::{
 };
 
 /// Limits on the time and the bytes for reading remaining data after the last response.
-const LINGER_LIMIT: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 const LINGER_BYTES: usize = 8 * 1024 * 1024;
 
 /// The state of a connection: waiting for a request, or answering one.
@@ -33,7 +33,7 @@ pub struct RequestPhase(Arc<PhaseState>);
 #[derive(Debug, Default)]
 struct PhaseState {
     /// Odd while a request is answered, even while waiting for one.
-    turn: AtomicU32,
+    sequence: AtomicU32,
     /// Whether the connection had to wait for data since the last request.
     waited: AtomicBool,
 }
@@ -44,33 +44,33 @@ pub struct RequestInProgress(RequestPhase);
 impl RequestPhase {
     /// Marks the start of a request whose head was received.
     pub fn begin(&self) -> RequestInProgress {
-        self.0.turn.fetch_add(1, Relaxed);
+        self.0.sequence.fetch_add(1, Relaxed);
         RequestInProgress(self.clone())
     }
 
     /// Whether this request followed the previous one without a pause. If so, the caller should yield first, so that
     /// hundreds of pipelined requests do not delay other connections.
-    pub fn is_of_many(&self) -> bool {
+    pub fn is_pipelined(&self) -> bool {
         !self.0.waited.swap(false, Relaxed)
     }
 
     /// Whether the connection has had a request.
     pub fn has_begun(&self) -> bool {
-        self.now() > 0
+        self.sequence() > 0
     }
 
-    fn now(&self) -> u32 {
-        self.0.turn.load(Relaxed)
+    fn sequence(&self) -> u32 {
+        self.0.sequence.load(Relaxed)
     }
 
     fn is_answering(&self) -> bool {
-        !self.now().is_multiple_of(2)
+        !self.sequence().is_multiple_of(2)
     }
 }
 
 impl Drop for RequestInProgress {
     fn drop(&mut self) {
-        self.0.0.turn.fetch_add(1, Relaxed);
+        self.0.0.sequence.fetch_add(1, Relaxed);
     }
 }
 
@@ -122,9 +122,9 @@ pub struct Timeouts {
 pub struct TimeoutStream<S> {
     stream: S,
     limits: Timeouts,
-    turns: RequestPhase,
+    phase: RequestPhase,
     /// The sequence number of the phase in which data was last received.
-    heard: Option<u32>,
+    last_read_phase: Option<u32>,
     /// Timeout for the rest of a head.
     head: Option<Pin<Box<Sleep>>>,
     /// Timeout for the next request.
@@ -139,12 +139,12 @@ pub struct TimeoutStream<S> {
 
 impl<S> TimeoutStream<S> {
     /// Wraps a stream. `phase` tells when a head is complete.
-    pub fn new(stream: S, limits: Timeouts, turns: RequestPhase) -> Self {
+    pub fn new(stream: S, limits: Timeouts, phase: RequestPhase) -> Self {
         Self {
             stream,
             limits,
-            turns,
-            heard: None,
+            phase,
+            last_read_phase: None,
             head: None,
             idle: ActivityTimer::default(),
             write: ActivityTimer::default(),
@@ -154,10 +154,14 @@ impl<S> TimeoutStream<S> {
     }
 
     fn is_in_head(&self) -> bool {
-        !self.turns.is_answering() && self.heard == Some(self.turns.now())
+        !self.phase.is_answering() && self.last_read_phase == Some(self.phase.sequence())
     }
 
-    fn patience<T>(&mut self, context: &mut Context<'_>, written: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
+    fn apply_write_timeout<T>(
+        &mut self,
+        context: &mut Context<'_>,
+        written: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
         if written.is_ready() {
             self.write.active = true;
             self.idle.active = true;
@@ -201,18 +205,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if read.is_ready() {
             if buffer.filled().len() > before {
-                self.heard = Some(self.turns.now());
+                self.last_read_phase = Some(self.phase.sequence());
                 self.idle.active = true;
             }
             return read;
         }
-        self.turns.0.waited.store(true, Relaxed);
+
+        self.phase.0.waited.store(true, Relaxed);
         if !self.is_in_head() {
             self.head = None;
-            let answering = self.turns.is_answering();
+            let answering = self.phase.is_answering();
             let limit = self.limits.idle;
             return self.idle.poll(context, answering, limit).map(|()| Err(io::ErrorKind::TimedOut.into()));
         }
+
         let limit = self.limits.head;
         let head = self.head.get_or_insert_with(|| Box::pin(sleep(limit)));
         head.as_mut().poll(context).map(|()| Err(io::ErrorKind::TimedOut.into()))
@@ -238,7 +244,7 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
                 // The connection has ended. Errors do not matter here.
                 Poll::Ready(_) => return Poll::Ready(Ok(())),
                 Poll::Pending => {
-                    let limit = self.linger.get_or_insert_with(|| Box::pin(sleep(LINGER_LIMIT)));
+                    let limit = self.linger.get_or_insert_with(|| Box::pin(sleep(LINGER_TIMEOUT)));
                     return limit.as_mut().poll(context).map(Ok);
                 }
             }
@@ -249,7 +255,7 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
-        self.patience(context, written)
+        self.apply_write_timeout(context, written)
     }
 
     fn poll_write_vectored(
@@ -258,7 +264,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write_vectored(context, pieces);
-        self.patience(context, written)
+        self.apply_write_timeout(context, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -304,15 +310,15 @@ mod tests {
     async fn a_connection_closes_if_no_request_comes() {
         let idle = Duration::from_secs(120);
         let (ours, mut theirs) = duplex(64);
-        let turns = RequestPhase::default();
-        let mut ours = TimeoutStream::new(ours, limits(Duration::from_secs(10), idle), turns.clone());
+        let phase = RequestPhase::default();
+        let mut ours = TimeoutStream::new(ours, limits(Duration::from_secs(10), idle), phase.clone());
         let mut buffer = [0; 64];
         for _ in 0..4 {
             let early = tokio::time::timeout(idle * 9 / 10, ours.read(&mut buffer)).await;
             assert!(early.is_err(), "closed early: {early:?}");
             theirs.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
             assert!(ours.read(&mut buffer).await.unwrap() > 0);
-            let request = turns.begin();
+            let request = phase.begin();
             let waiting = tokio::time::timeout(idle * 3, ours.read(&mut buffer)).await;
             assert!(waiting.is_err(), "closed during a request: {waiting:?}");
             drop(request);
@@ -398,14 +404,14 @@ mod tests {
         let limit = Duration::from_secs(10);
         let long = Duration::from_secs(60);
         let (ours, mut theirs) = duplex(64);
-        let turns = RequestPhase::default();
-        let mut ours = TimeoutStream::new(ours, limits(limit, long * 10), turns.clone());
+        let phase = RequestPhase::default();
+        let mut ours = TimeoutStream::new(ours, limits(limit, long * 10), phase.clone());
         let mut buffer = [0; 64];
         let nothing = tokio::time::timeout(long, ours.read(&mut buffer)).await;
         assert!(nothing.is_err(), "nothing has begun: {nothing:?}");
         theirs.write_all(b"PUT / HTTP/1.1\r\n\r\nbod").await.unwrap();
         assert!(ours.read(&mut buffer).await.unwrap() > 0);
-        let turn = turns.begin();
+        let turn = phase.begin();
         let body = tokio::time::timeout(long, ours.read(&mut buffer)).await;
         assert!(body.is_err(), "its body is another's matter: {body:?}");
         theirs.write_all(b"y").await.unwrap();
@@ -435,9 +441,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_end_waits_for_the_other_side_but_not_for_long() {
-        for (ends, expected) in [(true, Duration::ZERO), (false, LINGER_LIMIT)] {
+        for (ends, expected) in [(true, Duration::ZERO), (false, LINGER_TIMEOUT)] {
             let (ours, mut theirs) = duplex(64);
-            let mut ours = TimeoutStream::new(ours, limits(LINGER_LIMIT, LINGER_LIMIT), RequestPhase::default());
+            let mut ours = TimeoutStream::new(ours, limits(LINGER_TIMEOUT, LINGER_TIMEOUT), RequestPhase::default());
             theirs.write_all(&[7; 64]).await.unwrap();
             if ends {
                 theirs.shutdown().await.unwrap();

@@ -25,7 +25,7 @@ use self::media::{Empty, Text};
 use super::{
     Context, Failure,
     admission::Guard,
-    answer::{Answer, Fixed, encode},
+    answer::{Answer, StaticAnswer, encode},
     route::{Request, guard_of},
 };
 use crate::endpoints::OPERATIONS;
@@ -73,10 +73,10 @@ const ABOUT: &str = "The HTTP interface of a Lictor agent. It is Consul's interf
 /// Returns the description. It is the same for every agent, so it requires no permission.
 pub(super) async fn describe(_: &Context, request: &Request) -> Result<Answer, Failure> {
     /// Cached with its compressed form.
-    static ANSWERS: [OnceLock<Fixed>; 2] = [const { OnceLock::new() }; 2];
+    static ANSWERS: [OnceLock<StaticAnswer>; 2] = [const { OnceLock::new() }; 2];
     let pretty = request.query.has("pretty");
-    let answer = || Fixed::new(Answer::json(encode(&document(), pretty)));
-    ANSWERS[usize::from(pretty)].get_or_init(answer).again()
+    let answer = || StaticAnswer::new(Answer::json(encode(&document(), pretty)));
+    ANSWERS[usize::from(pretty)].get_or_init(answer).try_clone()
 }
 
 /// The complete description.
@@ -121,7 +121,7 @@ fn reference(kind: &str, name: impl std::fmt::Display) -> Value {
     json!({"$ref": format!("#/components/{kind}/{name}")})
 }
 
-/// The content of a body that has one of these schemas, by media type.
+/// The content of a body with these alternative schemas, by media type.
 fn content(schemas: Vec<Schema>) -> Value {
     let mut by_media: BTreeMap<String, Vec<Schema>> = BTreeMap::new();
     for schema in schemas {

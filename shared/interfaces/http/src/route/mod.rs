@@ -29,7 +29,7 @@ use crate::cache::response_cache::ResponseCache;
 /// The origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// A client of this node, or one of its watches.
+    /// A client or a configured watch of this node.
     Client,
     /// Another node of this datacenter.
     OtherNode,
@@ -47,7 +47,6 @@ pub(super) struct Request {
     pub endpoint: usize,
     /// The path after that of the endpoint, decoded.
     pub parameter: String,
-    /// The query string.
     pub query: Query,
     /// The complete body; empty if the endpoint streams it.
     pub body: Bytes,
@@ -58,17 +57,16 @@ pub(super) struct Request {
     /// The client's address, as given by the nearest proxy or by the connection. `None` on a
     /// unix socket and within this process.
     pub client: Option<IpAddr>,
-    /// Where the request has entered the cluster, if that was not a listener of this node.
+    /// Where the request has entered the cluster. `None`: at a listener of this node.
     pub sender: Option<Sender>,
     /// The caller's credential, which is sent along when the request is forwarded.
     pub token: Credential,
-    /// The authenticated caller.
+    /// The authenticated caller. It has no permissions until [`handle`] has authorized the request.
     pub caller: Arc<AuthenticatedCaller>,
-    /// The streamed body, for endpoints that accept any length ([`takes_pieces`]). Can be taken once.
-    pub pieces: Mutex<Option<ByteStream>>,
+    /// The streamed body, for endpoints that accept any length ([`streams_body`]). Can be taken once.
+    pub body_stream: Mutex<Option<ByteStream>>,
     /// Cancelled when this node stops. Blocking queries then return.
     pub stopping: CancellationToken,
-    /// The response cache.
     pub answers: Arc<ResponseCache>,
 }
 
@@ -114,7 +112,7 @@ pub(super) struct Found {
 }
 
 /// Whether the endpoint with this index streams the body.
-pub(super) fn takes_pieces(endpoint: usize) -> bool {
+pub(super) fn streams_body(endpoint: usize) -> bool {
     let Endpoint { method, path, .. } = &ENDPOINTS[endpoint];
     method == Method::PUT && *path == "/v1/snapshot"
 }
@@ -122,36 +120,40 @@ pub(super) fn takes_pieces(endpoint: usize) -> bool {
 /// Checks the caller's permission and runs the handler. Requests for another datacenter are forwarded.
 pub(super) async fn handle(context: &Context, mut request: Request) -> Result<Answer, Failure> {
     let answered = execute(context, &mut request).await;
-    let answer = answered.map_err(|failure| reworded(context, &request, failure))?;
+    let answer = answered.map_err(|failure| adapt_to_version(context, &request, failure))?;
     // A write has happened by now, so its response is never refused.
     if request.method == Method::GET { Ok(context.memory.response(&request, answer)?) } else { Ok(answer) }
 }
 
-fn reworded(context: &Context, request: &Request, failure: Failure) -> Failure {
-    context.reworded(failure, || request.caller.accessor.or_else(|| context.authority.recall(&request.token)?.accessor))
+fn adapt_to_version(context: &Context, request: &Request, failure: Failure) -> Failure {
+    context.adapt_to_version(failure, || {
+        request.caller.accessor.or_else(|| context.authority.recall(&request.token)?.accessor)
+    })
 }
 
 async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Failure> {
     let Endpoint { guard, handler, .. } = &ENDPOINTS[request.endpoint];
     context.refuse_tenants(&request.query)?;
     if let Some(name) = forwarding_datacenter(context, *guard, request) {
-        return remote::pass_on(context, request, name).await;
+        return remote::forward_to_datacenter(context, request, name).await;
     }
     if remote::is_relayed(context, request) {
         return remote::relay(context, request).await;
     }
+
     request.caller = match authorize_request(context, *guard, request).await {
         Ok(caller) => caller,
         // As in Consul, a denied read of tokens or policies has the consistency headers.
         Err(denied) if *guard == READS_ACL => {
-            return Ok(read::with_headers(context, reworded(context, request, denied).into()));
+            return Ok(read::with_headers(context, adapt_to_version(context, request, denied).into()));
         }
         Err(denied) => return Err(denied),
     };
+
     scans::pace_patterns(request).await;
     let _watching = counting::count_lookup(context, request);
     match handler(context, request).await {
-        Err(Failure::OtherDatacenter(name)) => remote::pass_on(context, request, &name).await,
+        Err(Failure::OtherDatacenter(name)) => remote::forward_to_datacenter(context, request, &name).await,
         Ok(answer) if request.method == Method::GET => {
             context.connection_limiter.large_responses.count_or_refuse(answer)
         }
@@ -171,6 +173,7 @@ impl Router {
         for (endpoint, Endpoint { method, path, .. }) in ENDPOINTS.iter().enumerate() {
             endpoints.entry(path).or_default().methods.push((method.clone(), endpoint));
         }
+
         let mut paths = matchit::Router::new();
         for (path, methods) in endpoints {
             let methods = Arc::new(methods);

@@ -2,14 +2,14 @@
 
 use lictor_consul_json::acl::{AuthorizationRow, authorizations};
 
-use super::enabled;
+use super::require_enabled;
 use crate::{Context, Failure, answer::Answer, route::Request};
 
 /// Maximum number of operations in one request.
 const MAX_QUESTIONS: usize = 64;
 
 pub(crate) async fn authorize(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     context.require_local_datacenter(request)?;
     let questions = authorizations(&request.body, context.strictness())?;
     if questions.len() > MAX_QUESTIONS {

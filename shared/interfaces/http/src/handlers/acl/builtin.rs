@@ -39,7 +39,7 @@ pub(super) fn unused(state: &State) -> Option<&'static Policy> {
 }
 
 /// Creates the policy if a token or role is about to refer to it and it does not exist yet.
-pub(super) async fn provide(
+pub(super) async fn create_if_referenced(
     context: &Context,
     request: &Request,
     grants: &Grants,
@@ -52,6 +52,7 @@ pub(super) async fn provide(
     if !is_wanted || is_there() || context.authority.settings().has_other_primary() {
         return Ok(());
     }
+
     let row = AccessRow::Policy(Arc::new(POLICY.clone()));
     let put = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
     // Has no effect if a concurrent request has created the policy.

@@ -1,5 +1,5 @@
-//! Answers other nodes that ask for tokens which they do not have (`lictor_backend::tokens`). Whoever knows a token's secret
-//! may know its permissions.
+//! Answers other nodes that ask for tokens which they do not have (`lictor_backend::tokens`). A caller with a token's
+//! secret may know its permissions.
 
 use futures_util::future::try_join_all;
 use lictor_acl::{Credential, TOKENS_AT_ONCE};

@@ -17,10 +17,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{ask, done, enabled, write};
+use super::{done, read_acl, require_enabled, write};
 use crate::{Context, Failure, answer::Answer, params::lifetime, remote, route::Request};
 
-const DEFAULT_LIFE: Duration = Duration::from_secs(3600);
+const DEFAULT_TTL: Duration = Duration::from_secs(3600);
 /// The limit of `node_name`.
 const MAX_NODE_BYTES: usize = 128;
 const NOT_ENABLED: &str = "This server creates no invitations: set auto_config { allow_invitations = true } on all servers. \
@@ -50,7 +50,7 @@ impl<'a> InvitationRow<'a> {
 }
 
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let mut valid: Vec<_> = state.access_tokens().filter(|token| token.is_valid_at(Time::now())).collect();
         valid.sort_by_key(|token| token.create_index);
         rows.value(&valid.into_iter().filter_map(|token| InvitationRow::new(token, None)).collect::<Vec<_>>()).into()
@@ -60,14 +60,16 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
 
 pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    enabled(context)?;
-    if !context.holds_keys() {
+    require_enabled(context)?;
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
+
     let invitee = invitee(request)?;
-    let life = lifetime(&request.query, "ttl", DEFAULT_LIFE)?;
+    let ttl = lifetime(&request.query, "ttl", DEFAULT_TTL)?;
     let tls = context.inviting.as_ref().filter(|tls| tls.secures_rpc() && !tls.server_authorities().is_empty());
     let tls = tls.ok_or_else(|| Failure::Conflict(NOT_ENABLED.into()))?;
+
     context.reads.ensure(Mode::Leader).await?;
     let server_name = tls.server_name(context.datacenter());
     let invitation = Invitation {
@@ -79,7 +81,8 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
         servers: context.backend.peers(),
         authorities: tls.server_authorities().iter().map(|authority| authority.to_vec()).collect(),
     };
-    let token = Arc::new(invitee.token(&invitation.secret, Time(Time::now().0 + life.as_secs() * 1000)));
+
+    let token = Arc::new(invitee.token(&invitation.secret, Time(Time::now().0 + ttl.as_secs() * 1000)));
     let row = AccessRow::Token(token.clone());
     let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
     write(context, request, command, |_, rows| {
@@ -99,20 +102,21 @@ fn invitee(request: &Request) -> Result<Invitee<'_>, Failure> {
 
 pub(crate) async fn revoke(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    enabled(context)?;
-    if !context.holds_keys() {
+    require_enabled(context)?;
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
+
     context.reads.ensure(Mode::Leader).await?;
     let is_invitation =
-        |id: &Uuid| context.reader.load().access_token(*id).is_some_and(|own| Invitee::of(own).is_some());
+        |id: &Uuid| context.reader.load().access_token(*id).is_some_and(|token| Invitee::of(token).is_some());
     // The message does not repeat the parameter, which may be an invitation's text by mistake.
     let unknown = || Failure::Conflict("There is no invitation with this ID: it may have expired".into());
     let id = Uuid::try_parse(&request.parameter).ok().filter(is_invitation).ok_or_else(unknown)?;
     write(context, request, AccessCommand::Remove(vec![AccessRow::TokenGone(id)]), done).await
 }
 
-/// Deletes the issued tokens of a host that was removed, if the caller may. Otherwise the leader does that after its time.
+/// Deletes the issued tokens of a removed host, if the caller has `acl:write`. Otherwise the leader does so later.
 pub(crate) async fn end_host_tokens(context: &Context, request: &Request, node: &str) -> Result<(), Failure> {
     let removal = host_token::removal(&context.reader.load(), &context.authority.settings(), node);
     match removal.filter(|_| request.caller.rights.allow(Resource::Acl, Level::Write, "")) {

@@ -31,7 +31,7 @@ pub(crate) use self::{
     authorize::authorize,
     spellings::unparsable_policies,
     templates::{preview, template, templates},
-    tokens::{LIFE_MIN, change_token, create_token, delete_token, own_token, token, tokens},
+    tokens::{MIN_LIFETIME, change_token, create_token, delete_token, own_token, token, tokens},
 };
 use lictor_consul_json::{
     acl::{
@@ -55,12 +55,12 @@ use crate::{
 const RESET_FILE: &str = "acl-bootstrap-reset";
 
 /// Fails if access control is disabled.
-pub(crate) fn enabled(context: &Context) -> Result<(), Failure> {
+pub(crate) fn require_enabled(context: &Context) -> Result<(), Failure> {
     if context.authority.is_enabled() { Ok(()) } else { Err(Failure::NoAccessControl) }
 }
 
 /// Fails if the write belongs to the primary datacenter, which causes the request to be forwarded there.
-pub(crate) fn in_primary(context: &Context) -> Result<(), Failure> {
+pub(crate) fn require_primary(context: &Context) -> Result<(), Failure> {
     let settings = context.authority.settings();
     if settings.has_other_primary() {
         return Err(Failure::OtherDatacenter(settings.primary_datacenter.to_string()));
@@ -69,13 +69,13 @@ pub(crate) fn in_primary(context: &Context) -> Result<(), Failure> {
 }
 
 /// Answers a read of tokens, policies or roles from a server's view.
-pub(crate) async fn ask(
+pub(crate) async fn read_acl(
     context: &Context,
     request: &Request,
     answer: impl Fn(&State, &Rows) -> Answer + Sync,
 ) -> Result<Answer, Failure> {
-    enabled(context)?;
-    if !context.holds_keys() {
+    require_enabled(context)?;
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
     let topics = vec![Topic::Access];
@@ -92,7 +92,7 @@ pub(crate) async fn write(
     row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
 ) -> Result<Answer, Failure> {
     let written = context.propose(request, Command::Access(command)).await?;
-    show_written(context, request, written.outcome, row)
+    answer_write(context, request, written.outcome, row)
 }
 
 /// As [`write()`], with this server's credential instead of the caller's.
@@ -109,10 +109,10 @@ pub(crate) async fn write_as_server(
         context.reads.ensure(Mode::Leader).await?;
         written = context.backend.write(command, &context.authority.own_credential()).await;
     }
-    show_written(context, request, written?.outcome, row)
+    answer_write(context, request, written?.outcome, row)
 }
 
-fn show_written(
+fn answer_write(
     context: &Context,
     request: &Request,
     outcome: Outcome,
@@ -121,8 +121,8 @@ fn show_written(
     if let Outcome::Refused(refusal) = outcome {
         return Err(refusal.into());
     }
-    let shown = row(&context.reader.load_full(), &Rows::wanted(request, None)?);
-    Ok(Answer::json(shown.ok_or_else(|| Failure::Rejected("it has already been deleted".into()))?))
+    let body = row(&context.reader.load_full(), &Rows::for_request(request, None)?);
+    Ok(Answer::json(body.ok_or_else(|| Failure::Rejected("it has already been deleted".into()))?))
 }
 
 pub(crate) fn done(_: &State, rows: &Rows) -> Option<Bytes> {
@@ -137,7 +137,7 @@ pub(crate) async fn delete(
     gone: AccessRow,
     exists: impl Fn(&State) -> bool,
 ) -> Result<Answer, Failure> {
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
     if let Err(missing) = context.delete_missing(object) {
@@ -154,7 +154,7 @@ pub(crate) async fn removed(context: &Context, request: &Request) -> Result<Answ
     if context.has(Change::UnknownPaths) {
         return Err(Failure::NoEndpoint);
     }
-    enabled(context)?;
+    require_enabled(context)?;
     let path = request.target.split('?').next().unwrap_or_default();
     let text = format!("Endpoint {path} for the legacy ACL system was removed in Consul 1.11.");
     Ok(Answer::text(text).with_status(StatusCode::GONE))
@@ -162,9 +162,9 @@ pub(crate) async fn removed(context: &Context, request: &Request) -> Result<Answ
 
 pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    enabled(context)?;
-    in_primary(context)?;
-    if !context.holds_keys() {
+    require_enabled(context)?;
+    require_primary(context)?;
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
     context.reads.ensure(Mode::Leader).await?;
@@ -189,6 +189,7 @@ pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<An
         Some(rows.value(&FirstTokenRow::new(TokenRow::new(state.access_token(accessor)?, state, true))))
     })
     .await?;
+
     if let (Some(dir), Some(_)) = (&context.settings.data_dir, reset)
         && let Err(error) = fs::remove_file(dir.join(RESET_FILE))
     {
@@ -225,8 +226,8 @@ pub(crate) fn new_secret() -> Secret {
 }
 
 pub(crate) async fn replication(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
-    if !context.holds_keys() {
+    require_enabled(context)?;
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
     let settings = context.authority.settings();
@@ -236,7 +237,7 @@ pub(crate) async fn replication(context: &Context, request: &Request) -> Result<
 }
 
 pub(crate) async fn policies(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let unused = builtin::unused(state).filter(|_| context.has(Change::ReadOnlyPolicyListed));
         let policies = state.access_policies().map(|policy| &**policy).chain(unused);
         rows.value(&policies.map(PolicyListRow::new).collect::<Vec<_>>()).into()
@@ -245,14 +246,14 @@ pub(crate) async fn policies(context: &Context, request: &Request) -> Result<Ans
 }
 
 pub(crate) async fn policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let id = request.required_parameter("Missing policy ID")?;
     let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl policy lookup: {reason}")))?;
     show_policy(context, request, |state| state.access_policy(id?)).await
 }
 
 pub(crate) async fn policy_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let name = request.required_parameter("Missing policy Name")?;
     show_policy(context, request, |state| state.access_policy_named(name)).await
 }
@@ -262,7 +263,7 @@ async fn show_policy(
     request: &Request,
     find: impl Fn(&State) -> Option<&Arc<Policy>> + Sync,
 ) -> Result<Answer, Failure> {
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let policy = find(state).map(|policy| &**policy).or_else(|| builtin::find(&request.parameter));
         policy.map_or_else(
             || context.missing(AclObject::Policy).into(),
@@ -273,8 +274,8 @@ async fn show_policy(
 }
 
 pub(crate) async fn create_policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let policy = policy_body(&request.body, context.strictness())?;
     if !policy.id.is_nil() {
         return Err(Failure::BadRequest("Cannot specify the ID when creating a new policy".into()));
@@ -286,8 +287,8 @@ pub(crate) async fn change_policy(context: &Context, request: &Request) -> Resul
     if request.parameter.is_empty() {
         return create_policy(context, request).await;
     }
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let id = uuid(&request.parameter).map_err(|reason| Failure::BadRequest(format!("Invalid policy ID: {reason}")))?;
     let policy = policy_body(&request.body, context.strictness())?;
     if !policy.id.is_nil() && policy.id != id {
@@ -303,7 +304,7 @@ async fn put_policy(
     presence: Presence,
 ) -> Result<Answer, Failure> {
     builtin::check_change(&policy)?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
     spellings::check_portable(context, &policy).await?;
@@ -313,7 +314,7 @@ async fn put_policy(
 }
 
 pub(crate) async fn delete_policy(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     Uuid::try_parse(&request.parameter).map_or(Ok(()), builtin::check_removal)?;
     let id = id_to_delete(context, request, "Missing policy ID")?;
     delete(context, request, AclObject::Policy, AccessRow::PolicyGone(id), |state| state.access_policy(id).is_some())
@@ -321,16 +322,16 @@ pub(crate) async fn delete_policy(context: &Context, request: &Request) -> Resul
 }
 
 fn id_to_delete(context: &Context, request: &Request, missing: &str) -> Result<Uuid, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let id = request.required_parameter(missing)?;
-    in_primary(context)?;
+    require_primary(context)?;
     // No policy or role has the nil ID.
     lookup_id(id).map(Option::unwrap_or_default).map_err(|reason| Failure::BadRequest(format!("Invalid ID: {reason}")))
 }
 
 pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let policy = request.query.filled("policy").and_then(|text| Uuid::try_parse(text).ok());
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let has = |role: &&Arc<Role>| policy.is_none_or(|policy| role.grants.policies.contains(&policy));
         let roles = state.access_roles().filter(has);
         rows.value(&roles.map(|role| RoleRow::new(role, state)).collect::<Vec<_>>()).into()
@@ -339,10 +340,10 @@ pub(crate) async fn roles(context: &Context, request: &Request) -> Result<Answer
 }
 
 pub(crate) async fn role(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let id = request.required_parameter("Missing role ID")?;
     let id = lookup_id(id).map_err(|reason| Failure::Rejected(format!("failed acl role lookup: {reason}")))?;
-    ask(context, request, |state, rows| match id.and_then(|id| state.access_role(id)) {
+    read_acl(context, request, |state, rows| match id.and_then(|id| state.access_role(id)) {
         Some(role) => rows.value(&RoleRow::new(role, state)).into(),
         None => context.missing(AclObject::Role).into(),
     })
@@ -350,9 +351,9 @@ pub(crate) async fn role(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn role_named(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let name = request.required_parameter("Missing role Name")?;
-    ask(context, request, |state, rows| match state.access_role_named(name) {
+    read_acl(context, request, |state, rows| match state.access_role_named(name) {
         Some(role) => rows.value(&RoleRow::new(role, state)).into(),
         None => context.missing(AclObject::Role).into(),
     })
@@ -360,8 +361,8 @@ pub(crate) async fn role_named(context: &Context, request: &Request) -> Result<A
 }
 
 pub(crate) async fn create_role(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let (role, named) = role_body(&request.body, context.strictness())?;
     if !role.id.is_nil() {
         return Err(Failure::BadRequest("Cannot specify the ID when creating a new role".into()));
@@ -373,8 +374,8 @@ pub(crate) async fn change_role(context: &Context, request: &Request) -> Result<
     if request.parameter.is_empty() {
         return create_role(context, request).await;
     }
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let id = uuid(&request.parameter).map_err(|reason| Failure::BadRequest(format!("Invalid role ID: {reason}")))?;
     let (role, named) = role_body(&request.body, context.strictness())?;
     if !role.id.is_nil() && role.id != id {
@@ -390,10 +391,10 @@ async fn put_role(
     named: Named,
     presence: Presence,
 ) -> Result<Answer, Failure> {
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
-    builtin::provide(context, request, &role.grants, &named).await?;
+    builtin::create_if_referenced(context, request, &role.grants, &named).await?;
     let id = role.id;
     let command = AccessCommand::Put { row: AccessRow::Role(Arc::new(role)), named, presence };
     write(context, request, command, |state, rows| Some(rows.value(&RoleRow::new(state.access_role(id)?, state)))).await

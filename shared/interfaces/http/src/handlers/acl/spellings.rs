@@ -33,7 +33,7 @@ pub(super) async fn check_portable(context: &Context, policy: &Policy) -> Result
     )))
 }
 
-/// A symptom for each stored policy that some agent cannot parse. Only a caller who may read policies learns which.
+/// A symptom for each stored policy that some agent cannot parse. The policies' names require `acl:read`.
 pub(crate) fn unparsable_policies(context: &Context, state: &State, rights: &Rights) -> Vec<Symptom> {
     let older = older_agent(context);
     let symptom = |policy: &Policy| {

@@ -13,11 +13,11 @@ use lictor_registry::{
 };
 use serde_json::Value;
 
-use super::enabled;
+use super::require_enabled;
 use crate::{Context, Failure, answer::Answer, route::Request};
 
 pub(crate) async fn templates(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let rows: BTreeMap<_, _> = TEMPLATES.iter().map(|template| (template.name, TemplateRow::new(template))).collect();
     Ok(request.json_answer(&rows))
 }
@@ -40,7 +40,7 @@ pub(crate) async fn preview(context: &Context, request: &Request) -> Result<Answ
 }
 
 fn named(context: &Context, request: &Request) -> Result<&'static Template, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     Template::named(&request.parameter).ok_or_else(|| {
         let known = TEMPLATES.map(|template| template.name).join(", ");
         Failure::BadRequest(format!("Invalid templated policy Name: {:?} (there are {known})", request.parameter))

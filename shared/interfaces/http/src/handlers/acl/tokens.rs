@@ -1,7 +1,7 @@
 //! `/v1/acl/token...`: reads, creates, changes, clones and deletes tokens.
 //!
 //! A token's secret, scope, auth method and expiration are fixed when it is created. A request that would change
-//! one of them is rejected here with Consul's messages. The state machine would silently ignore the change.
+//! any of them is rejected here with Consul's messages. The state machine would silently ignore the change.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,11 +23,11 @@ use lictor_registry::{
 };
 use uuid::Uuid;
 
-use super::{ask, builtin, done, enabled, in_primary, new_secret, write};
+use super::{builtin, done, new_secret, read_acl, require_enabled, require_primary, write};
 use crate::{Context, Failure, answer::Answer, read::Rows, remote, route::Request, versions::AclObject};
 
 /// Minimum lifetime of a token that expires, as in Consul.
-pub(crate) const LIFE_MIN: Duration = Duration::from_secs(60);
+pub(crate) const MIN_LIFETIME: Duration = Duration::from_secs(60);
 
 pub(crate) async fn tokens(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = |name: &str| request.query.filled(name).and_then(|text| Uuid::try_parse(text).ok());
@@ -42,13 +42,14 @@ pub(crate) async fn tokens(context: &Context, request: &Request) -> Result<Answe
             "can only filter by one of policy, role, serviceName, or methodName at a time".into(),
         ));
     }
+
     let has = |token: &AccessToken| {
         policy.is_none_or(|policy| token.grants.policies.contains(&policy))
             && role.is_none_or(|role| token.grants.roles.contains(&role))
             && method.is_none_or(|method| token.auth_method == method)
             && service.is_none_or(|service| token.grants.services.iter().any(|own| own.service == service))
     };
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let tokens = state.access_tokens().filter(|token| has(token) && token.is_valid_at(Time::now()));
         let shows_secrets = sees_secrets(rows);
         rows.value(&tokens.map(|token| TokenRow::listed(token, state, shows_secrets)).collect::<Vec<_>>()).into()
@@ -62,13 +63,13 @@ fn sees_secrets(rows: &Rows) -> bool {
 }
 
 pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let accessor = lookup_id(request.required_parameter("Missing token ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl token lookup: {reason}")))?;
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let token = accessor.and_then(|id| state.access_token(id)).filter(|token| token.is_valid_at(Time::now()));
         let Some(token) = token else { return context.missing(AclObject::Token).into() };
-        show(context, request, token, state, rows, sees_secrets(rows))
+        token_answer(context, request, token, state, rows, sees_secrets(rows))
     })
     .await
 }
@@ -77,28 +78,28 @@ pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer
 pub(crate) async fn own_token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let is_here = request.caller.accessor.is_none_or(|accessor| context.reader.load().access_token(accessor).is_some());
     // A secondary datacenter may have no copy of it.
-    let remote = if context.holds_keys() && !is_here {
+    let remote = if context.is_server() && !is_here {
         context.authority.rows_for(&request.token, false, request.claimant).await?
     } else {
         None
     };
     let remote = remote.map(|rows| rows.state());
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let state = remote.as_ref().unwrap_or(state);
         match rows.caller.accessor.and_then(|accessor| state.access_token(accessor)) {
             Some(token) if remote.is_some() && !request.token.is_none() => {
                 // The primary datacenter sends no secrets, but the caller has this one.
                 let token = AccessToken { secret: Secret::new(request.token.expose()), ..AccessToken::clone(token) };
-                show(context, request, &token, state, rows, true)
+                token_answer(context, request, &token, state, rows, true)
             }
-            Some(token) => show(context, request, token, state, rows, true),
+            Some(token) => token_answer(context, request, token, state, rows, true),
             None => context.missing(AclObject::Token).into(),
         }
     })
     .await
 }
 
-fn show(
+fn token_answer(
     context: &Context,
     request: &Request,
     token: &AccessToken,
@@ -114,13 +115,13 @@ fn show(
 }
 
 pub(crate) async fn create_token(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let body = token_body(&request.body, context.strictness())?;
     if !body.is_local {
-        in_primary(context)?;
+        require_primary(context)?;
     }
-    let (token, named) = made(body)?;
-    if !context.holds_keys() {
+    let (token, named) = new_token(body)?;
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
     let token = token.at_level(context.reader.load().level());
@@ -128,7 +129,7 @@ pub(crate) async fn create_token(context: &Context, request: &Request) -> Result
 }
 
 /// Creates a token from a request body.
-fn made(body: TokenBody) -> Result<(AccessToken, Named), Failure> {
+fn new_token(body: TokenBody) -> Result<(AccessToken, Named), Failure> {
     let refuse = |problem: &str| Err(Failure::Rejected(problem.into()));
     if !body.auth_method.is_empty() {
         return refuse("AuthMethod field is disallowed outside of Login");
@@ -137,17 +138,19 @@ fn made(body: TokenBody) -> Result<(AccessToken, Named), Failure> {
         // A secret that can be guessed gives no protection.
         uuid(&body.secret).map_err(|reason| Failure::Rejected(format!("Invalid Token: SecretID: {reason}")))?;
     }
+
     let expires = match (body.ttl, body.expires) {
         (Duration::ZERO, expires) => expires,
         (ttl, None) => {
-            check_life(ttl)?;
+            check_lifetime(ttl)?;
             Some(Time(Time::now().0.saturating_add(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX))))
         }
         _ => return refuse("Token Expiration TTL and Expiration Time cannot both be set"),
     };
     if body.ttl.is_zero() {
-        expires.map_or(Ok(()), check_end)?;
+        expires.map_or(Ok(()), check_expiration)?;
     }
+
     let secret = if body.secret.is_empty() { new_secret() } else { Secret::new(body.secret) };
     let token = AccessToken {
         accessor_capitals: body.accessor_capitals,
@@ -161,20 +164,20 @@ fn made(body: TokenBody) -> Result<(AccessToken, Named), Failure> {
 }
 
 /// Checks the expiration time of a new token.
-fn check_end(expires: Time) -> Result<(), Failure> {
+fn check_expiration(expires: Time) -> Result<(), Failure> {
     match expires.0.checked_sub(Time::now().0) {
-        Some(left_ms) => check_life(Duration::from_millis(left_ms)),
+        Some(left_ms) => check_lifetime(Duration::from_millis(left_ms)),
         None => Err(Failure::Rejected("ExpirationTime cannot be before CreateTime".into())),
     }
 }
 
-fn check_life(life: Duration) -> Result<(), Failure> {
-    if life >= LIFE_MIN {
+fn check_lifetime(lifetime: Duration) -> Result<(), Failure> {
+    if lifetime >= MIN_LIFETIME {
         return Ok(());
     }
-    let limit = duration::show(LIFE_MIN);
-    let life = duration::show(life);
-    Err(Failure::Rejected(format!("ExpirationTime cannot be less than {limit} in the future (was {life})")))
+    let limit = duration::show(MIN_LIFETIME);
+    let lifetime = duration::show(lifetime);
+    Err(Failure::Rejected(format!("ExpirationTime cannot be less than {limit} in the future (was {lifetime})")))
 }
 
 async fn put_token(
@@ -184,7 +187,7 @@ async fn put_token(
     named: Named,
     presence: Presence,
 ) -> Result<Answer, Failure> {
-    builtin::provide(context, request, &token.grants, &named).await?;
+    builtin::create_if_referenced(context, request, &token.grants, &named).await?;
     let accessor = token.accessor;
     let command = AccessCommand::Put { row: AccessRow::Token(Arc::new(token)), named, presence };
     write(context, request, command, |state, rows| {
@@ -198,7 +201,7 @@ pub(crate) async fn change_token(context: &Context, request: &Request) -> Result
     if request.parameter.is_empty() {
         return create_token(context, request).await;
     }
-    enabled(context)?;
+    require_enabled(context)?;
     let (text, clones) = match request.parameter.strip_suffix("/clone") {
         Some(text) => (text, true),
         None => (request.parameter.as_str(), false),
@@ -206,9 +209,10 @@ pub(crate) async fn change_token(context: &Context, request: &Request) -> Result
     let accessor = uuid(text).map_err(|reason| Failure::BadRequest(format!("Invalid AccessorID: {reason}")))?;
     let body =
         if clones && request.body.is_empty() { None } else { Some(token_body(&request.body, context.strictness())?) };
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
+
     let token = load_token(context, accessor).await?.filter(|token| token.is_valid_at(Time::now()));
     if clones {
         let description = body.map(|body| body.description).filter(|text| !text.is_empty());
@@ -216,12 +220,13 @@ pub(crate) async fn change_token(context: &Context, request: &Request) -> Result
         let clone = cloned(&token, description.as_deref())?;
         return put_token(context, request, clone, Named::default(), Presence::Absent).await;
     }
+
     let Some(body) = body else { return Err(Failure::BadRequest("the body is empty".into())) };
     if body.accessor.is_some_and(|other| other != accessor) {
         return Err(Failure::BadRequest("Token Accessor ID in URL and payload do not match".into()));
     }
     let token = token.ok_or_else(|| Failure::Rejected(format!("Cannot find token {:?}", accessor.to_string())))?;
-    refuse_fixed(&token, &body)?;
+    refuse_immutable_changes(&token, &body)?;
     let changed = AccessToken { description: body.description, grants: body.grants, ..(*token).clone() };
     put_token(context, request, changed, body.named, Presence::Present).await
 }
@@ -234,7 +239,7 @@ fn cloned(token: &AccessToken, description: Option<&str>) -> Result<AccessToken,
     if !token.auth_method.is_empty() {
         return Err(Failure::Rejected("Cannot clone a token created from an auth method".into()));
     }
-    token.expires.map_or(Ok(()), check_end)?;
+    token.expires.map_or(Ok(()), check_expiration)?;
     Ok(AccessToken {
         description: description.map_or_else(|| token.description.clone(), Into::into),
         grants: token.grants.clone(),
@@ -244,8 +249,8 @@ fn cloned(token: &AccessToken, description: Option<&str>) -> Result<AccessToken,
     })
 }
 
-/// Rejects a body that would change a fixed field. A client may send back what it has read.
-fn refuse_fixed(token: &AccessToken, body: &TokenBody) -> Result<(), Failure> {
+/// Rejects a body that would change a fixed field. A client may send back the values of a response.
+fn refuse_immutable_changes(token: &AccessToken, body: &TokenBody) -> Result<(), Failure> {
     let refuse = |problem: String| Err(Failure::Rejected(problem));
     // After a restore, the servers have only the secrets' digests, and responses have this placeholder instead.
     let repeats_hidden = token.secret.text().is_none() && body.secret == Token::HIDDEN;
@@ -259,8 +264,8 @@ fn refuse_fixed(token: &AccessToken, body: &TokenBody) -> Result<(), Failure> {
         return refuse(format!("Cannot change AuthMethod of {}", token.accessor));
     }
     // Responses have the time in whole seconds.
-    let keeps_end = body.expires.is_none_or(|given| token.expires.map(moment) == Some(moment(given)));
-    if !body.ttl.is_zero() || !keeps_end {
+    let keeps_expiration = body.expires.is_none_or(|given| token.expires.map(moment) == Some(moment(given)));
+    if !body.ttl.is_zero() || !keeps_expiration {
         return refuse(format!("Cannot change expiration time of {}", token.accessor));
     }
     Ok(())
@@ -272,16 +277,16 @@ async fn load_token(context: &Context, accessor: Uuid) -> Result<Option<Arc<Acce
     context.reads.ensure(Mode::Leader).await?;
     let token = context.reader.load().access_token(accessor).cloned();
     if token.as_ref().is_none_or(|token| !token.is_local) {
-        in_primary(context)?;
+        require_primary(context)?;
     }
     Ok(token)
 }
 
 pub(crate) async fn delete_token(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let accessor = uuid(request.required_parameter("Missing token ID")?)
         .map_err(|reason| Failure::BadRequest(format!("Invalid AccessorID: {reason}")))?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
     if load_token(context, accessor).await?.is_none() {

@@ -22,6 +22,7 @@ impl ConsulMetrics {
         let alive: Vec<&Member> = members.iter().filter(|member| member.status == MemberStatus::Alive).collect();
         let servers = alive.iter().copied().filter(is_server).count();
         let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
+
         let mut computed = vec![
             Series::gauge("members.servers", "Servers in the LAN pool.", as_f64(servers as u64)),
             Series::gauge("members.clients", "Sidecars in the LAN pool.", as_f64((alive.len() - servers) as u64)),
@@ -30,6 +31,7 @@ impl ConsulMetrics {
         ];
         computed.push(Series::gauge("memberlist.size.local", "Members of the LAN pool.", as_f64(members.len() as u64)));
         computed.extend(certificate_expiry(own));
+
         for (name, path) in [
             ("catalog.service.not-found", "/v1/catalog/service/*"),
             ("health.service.not-found", "/v1/health/service/*"),
@@ -37,6 +39,7 @@ impl ConsulMetrics {
             let count = as_f64(route::metrics::empty_lists(path));
             computed.push(Series::counter(name, "Lookups of services that returned no instance.", count));
         }
+
         for (endpoint, durations) in route::metrics::durations() {
             let series = |name: String| Series {
                 name: name.into(),

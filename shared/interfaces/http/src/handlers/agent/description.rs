@@ -8,26 +8,27 @@ use lictor_gossip::Pool;
 use crate::{
     Context, Failure,
     answer::Answer,
-    json::agent_self::{AgentSelf, PoolNumbers},
+    json::agent_self::{AgentSelf, PoolStats},
     route::Request,
 };
 
 /// Timeout for the leader to report this server's replication progress. Afterwards, the agent's own data is used.
-const REPORT_LIMIT: Duration = Duration::from_millis(250);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(crate) async fn describe_self(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let own = context.members.own();
     let services = context.agent.services();
     let checks = context.agent.checks();
-    let report = match context.holds_keys() {
-        true => tokio::time::timeout(REPORT_LIMIT, context.backend.servers(false, &request.token)).await,
+    let report = match context.is_server() {
+        true => tokio::time::timeout(REPORT_TIMEOUT, context.backend.servers(false, &request.token)).await,
         false => Ok(Ok(Default::default())),
     };
     let wan = match &context.wan {
-        Some(pool) => Some(numbers(pool, 0).await),
+        Some(pool) => Some(pool_stats(pool, 0).await),
         None => None,
     };
     let last_event = context.events.recent().last().map_or(0, |event| event.time);
+
     let answer = AgentSelf {
         settings: &context.settings,
         max_stale: context.reads.settings.max_stale,
@@ -43,15 +44,15 @@ pub(crate) async fn describe_self(context: &Context, request: &Request) -> Resul
         report: report.ok().and_then(Result::ok).unwrap_or_default(),
         applied: context.reader.load().index(),
         datacenters: context.wan.as_ref().map_or(1, |pool| by_distance(pool).len()),
-        lan: numbers(&context.members, last_event).await,
+        lan: pool_stats(&context.members, last_event).await,
         wan,
         tasks: tokio::runtime::Handle::current().metrics().num_alive_tasks(),
     };
     Ok(request.json_answer(&answer.row()))
 }
 
-async fn numbers(pool: &Pool, last_event: u64) -> PoolNumbers {
-    PoolNumbers {
+async fn pool_stats(pool: &Pool, last_event: u64) -> PoolStats {
+    PoolStats {
         members: pool.members(),
         encrypted: !pool.keys(true).await.keys.is_empty(),
         health_score: pool.health_score(),

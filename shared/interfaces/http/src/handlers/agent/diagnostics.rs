@@ -63,21 +63,22 @@ pub(crate) async fn version(context: &Context, request: &Request) -> Result<Answ
 }
 
 pub(crate) async fn host(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let rows = Rows::wanted(request, None)?;
+    let rows = Rows::for_request(request, None)?;
     let path = context.settings.data_dir.clone().unwrap_or_else(|| Path::new("/").into());
     // This may block on the disk.
-    let look = tokio::task::spawn_blocking(move || {
+    let collecting = tokio::task::spawn_blocking(move || {
         let disk = host::disk(&path);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now_ns = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
         json::host::host(&host::memory(), &host::cpus(), &host::system(), &path, &disk, now_ns)
     });
-    let answer = look.await.map_err(|error| Failure::Rejected(format!("Cannot read the host's data: {error}")))?;
+    let answer =
+        collecting.await.map_err(|error| Failure::Rejected(format!("Cannot read the host's data: {error}")))?;
     Ok(Answer::json(rows.value(&answer)))
 }
 
 pub(crate) async fn metrics(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let sources = Sources::of(context);
+    let sources = MetricSources::of(context);
     match request.query.filled("format") {
         Some("prometheus") => {
             let kind = HeaderValue::from_static(metrics::CONTENT_TYPE);
@@ -85,13 +86,13 @@ pub(crate) async fn metrics(context: &Context, request: &Request) -> Result<Answ
             all.extend(sources.consul.for_prometheus(|| sources.read_consul(&all)));
             Ok(Answer::text(metrics::exposition(&all)).with_header(header::CONTENT_TYPE, kind))
         }
-        _ => Ok(Answer::json(Rows::wanted(request, None)?.value(&sources.summary()))),
+        _ => Ok(request.json_answer(&sources.summary())),
     }
 }
 
 /// Returns a function that reads the metrics under Consul's names.
 pub fn metrics_reader(context: &Context) -> impl Fn() -> Vec<Series> + Send + use<> {
-    let sources = Sources::of(context);
+    let sources = MetricSources::of(context);
     move || sources.read_consul(&sources.read())
 }
 
@@ -99,7 +100,7 @@ pub fn metrics_reader(context: &Context) -> impl Fn() -> Vec<Series> + Send + us
 pub(crate) async fn metrics_stream(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let mut ticks = tokio::time::interval(METRICS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let begin = (ticks, Sources::of(context), request.stopping.clone());
+    let begin = (ticks, MetricSources::of(context), request.stopping.clone());
     let pieces = stream::unfold(begin, |(mut ticks, sources, stopping)| async move {
         stopping.run_until_cancelled(ticks.tick()).await?;
         let piece = [&encode(&sources.summary(), false)[..], b"\n"].concat();
@@ -149,13 +150,14 @@ async fn next_line(watch: &mut Watch, as_json: bool) -> (Bytes, bool) {
 /// Replaces a token of this node, with the body `{"Token": "..."}`; the path has its type. Stores it in
 /// the data directory if that is enabled.
 pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    acl::enabled(context)?;
+    acl::require_enabled(context)?;
     let body = lictor_consul_json::parse(&request.body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let token = Credential::new(&fields.text("token")?);
     fields.finish()?;
+
     let mut own = OwnTokens::clone(&context.authority.own());
-    let place = match request.parameter.as_str() {
+    let slot = match request.parameter.as_str() {
         "default" | "acl_token" => &mut own.default,
         "agent" | "acl_agent_token" => &mut own.agent,
         "agent_master" | "agent_recovery" | "recovery" | "acl_agent_master_token" => &mut own.recovery,
@@ -167,10 +169,11 @@ pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer
             return Err(Failure::NotFound(format!("Unknown token type {kind:?} (available: {known})")));
         }
     };
-    *place = token;
+    *slot = token;
+
     if let Some(data_dir) = context.settings.token_dir.clone() {
-        let kept = own.clone();
-        let stored = tokio::task::spawn_blocking(move || own_tokens::keep(&data_dir, &kept)).await;
+        let tokens = own.clone();
+        let stored = tokio::task::spawn_blocking(move || own_tokens::keep(&data_dir, &tokens)).await;
         let stored = stored.unwrap_or_else(|error| Err(std::io::Error::other(error)));
         stored.map_err(|error| Failure::Rejected(format!("Cannot store the tokens; they are unchanged: {error}")))?;
     }
@@ -180,7 +183,7 @@ pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer
 }
 
 /// The sources of metrics that are computed on request.
-struct Sources {
+struct MetricSources {
     reader: Reader,
     backend: Arc<dyn Backend>,
     members: Pool,
@@ -192,14 +195,14 @@ struct Sources {
     names_host: bool,
 }
 
-impl Sources {
+impl MetricSources {
     fn of(context: &Context) -> Self {
         Self {
             reader: context.reader.clone(),
             backend: context.backend.clone(),
             members: context.members.clone(),
             version: context.settings.versions.own.clone(),
-            role: if context.holds_keys() { "server" } else { "sidecar" },
+            role: if context.is_server() { "server" } else { "sidecar" },
             datacenter: context.datacenter().to_owned(),
             consul: context.settings.consul_metrics.clone(),
             names_host: context.has(Change::GaugesNameTheHost),
@@ -227,6 +230,7 @@ impl Sources {
         all.extend(self.view());
         let build = Series::gauge(metrics::BUILD, "Version and role of this program; always 1.", 1.0);
         all.push(build.with("version", self.version.clone()).with("role", self.role));
+
         let process = host::process();
         all.extend([
             Series::gauge(metrics::RESIDENT_BYTES, "Memory in RAM.", as_f64(process.resident_bytes)),
@@ -278,6 +282,7 @@ impl Sources {
             )
             .with("kind", kind)
         });
+
         let others = [
             Series::gauge(metrics::VIEW_INDEX, "The index of this node's view.", as_f64(state.index().0)),
             Series::gauge(metrics::KNOWS_LEADER, "Whether a leader is known.", knows),

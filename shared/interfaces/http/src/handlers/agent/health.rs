@@ -7,7 +7,7 @@ use http::StatusCode;
 use lictor_acl::{Level, Resource};
 use lictor_registry::model::{Check, Service, Status};
 
-use super::{checks_with_drains, know_service};
+use super::{checks_with_drains, wait_until_service_known};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -24,19 +24,19 @@ pub(crate) async fn by_name(context: &Context, request: &Request) -> Result<Answ
     }
     let mut services = context.agent.services();
     services.retain(is_named);
-    let local = Local { checks: checks_with_drains(context), datacenter: context.datacenter() };
+    let local = LocalChecks { checks: checks_with_drains(context), datacenter: context.datacenter() };
     let worst = services.iter().map(|service| local.health(service)).max();
     answer(request, worst, |rows| rows.value(&services.iter().map(|service| local.row(service)).collect::<Vec<_>>()))
 }
 
 pub(crate) async fn by_id(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing serviceID")?;
-    know_service(context, id).await?;
+    wait_until_service_known(context, id).await?;
     let service = context.agent.service(id);
     // Check the permission even if there is no such service, to avoid revealing that.
     let name = service.as_deref().map_or(id, |service| &service.name);
     request.caller.rights.require(Resource::Service, Level::Read, name)?;
-    let local = Local { checks: checks_with_drains(context), datacenter: context.datacenter() };
+    let local = LocalChecks { checks: checks_with_drains(context), datacenter: context.datacenter() };
     answer(request, service.as_deref().map(|service| local.health(service)), |rows| {
         rows.value(&service.as_deref().map_or(AgentHealthRow::UNKNOWN, |service| local.row(service)))
     })
@@ -56,29 +56,29 @@ fn answer(
     let answer = if request.query.get("format") == Some("text") {
         Answer::text(health.map_or(Status::Critical.as_str(), AgentHealth::as_str))
     } else {
-        Answer::json(body(&Rows::wanted(request, None)?))
+        Answer::json(body(&Rows::for_request(request, None)?))
     };
     Ok(answer.with_status(code))
 }
 
 /// The checks of this agent.
-struct Local<'a> {
+struct LocalChecks<'a> {
     checks: Vec<Arc<Check>>,
     datacenter: &'a str,
 }
 
-impl Local<'_> {
+impl LocalChecks<'_> {
     /// The checks of a service and of the node.
-    fn about(&self, service: &Service) -> Vec<&Check> {
-        let about = |check: &&Check| check.service_id.is_empty() || check.service_id.key() == service.id.key();
-        self.checks.iter().map(|check| &**check).filter(about).collect()
+    fn affecting(&self, service: &Service) -> Vec<&Check> {
+        let affecting = |check: &&Check| check.service_id.is_empty() || check.service_id.key() == service.id.key();
+        self.checks.iter().map(|check| &**check).filter(affecting).collect()
     }
 
     fn health(&self, service: &Service) -> AgentHealth {
-        AgentHealth::of(&self.about(service))
+        AgentHealth::of(&self.affecting(service))
     }
 
     fn row<'s>(&'s self, service: &'s Service) -> AgentHealthRow<'s> {
-        AgentHealthRow::new(service, &self.about(service), self.datacenter)
+        AgentHealthRow::new(service, &self.affecting(service), self.datacenter)
     }
 }

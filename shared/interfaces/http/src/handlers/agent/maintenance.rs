@@ -2,23 +2,23 @@
 
 use lictor_registry::model::ServiceId;
 
-use super::writes_known_service;
+use super::require_existing_service_write;
 use crate::{Context, Failure, answer::Answer, route::Request};
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.agent.set_node_maintenance(wanted(request)?).await?;
+    context.agent.set_node_maintenance(requested_reason(request)?).await?;
     Ok(Answer::empty())
 }
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing service ID")?;
-    writes_known_service(context, request, id)?;
-    context.agent.set_service_maintenance(&ServiceId::from(id), wanted(request)?).await?;
+    require_existing_service_write(context, request, id)?;
+    context.agent.set_service_maintenance(&ServiceId::from(id), requested_reason(request)?).await?;
     Ok(Answer::empty())
 }
 
 /// Returns the reason, which may be empty, if maintenance mode is to be enabled, and `None` if it is to be disabled.
-fn wanted(request: &Request) -> Result<Option<&str>, Failure> {
+fn requested_reason(request: &Request) -> Result<Option<&str>, Failure> {
     let Some(enable) = request.query.filled("enable") else {
         return Err(Failure::BadRequest("Missing value for enable".into()));
     };

@@ -42,7 +42,7 @@ const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash")
 /// The members of a pool; empty for the WAN pool if this node is not in it.
 pub(crate) async fn members(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let members = context.pool(wants_wan(request)).map(Pool::members).unwrap_or_default();
-    let rows = Rows::wanted(request, Some(&schema::MEMBER))?;
+    let rows = Rows::for_request(request, Some(&schema::MEMBER))?;
     Ok(rows.mark_filtered(rows.list(members.iter().map(MemberRow::new))))
 }
 
@@ -98,20 +98,21 @@ pub(crate) async fn flush_dns(context: &Context, _: &Request) -> Result<Answer, 
 }
 
 pub(crate) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let rows = Rows::wanted(request, Some(&schema::AGENT_SERVICE))?;
+    let rows = Rows::for_request(request, Some(&schema::AGENT_SERVICE))?;
     context.agent.loaded().await?;
     let services = context.agent.services();
     let all = services.iter().map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter())));
-    let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.keeps(row)).collect();
+    let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.includes(row)).collect();
     Ok(rows.mark_filtered(rows.value(&by_id)))
 }
 
 /// Returns a service. With `?hash=`, waits until the hash of its content differs.
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing service ID")?;
-    let rows = Rows::wanted(request, None)?;
+    let rows = Rows::for_request(request, None)?;
     let options = Options::parse(&request.query)?;
-    know_service(context, id).await?;
+    wait_until_service_known(context, id).await?;
+
     // Every change is written to the registry, so a change of the node there is the signal to check again.
     let changes = context.reader.wait_for(&Topic::Node(context.agent.node().name.key()));
     let time_out = tokio::time::sleep(with_jitter(options.wait));
@@ -136,7 +137,7 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 }
 
 pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let rows = Rows::wanted(request, Some(&schema::AGENT_CHECK))?;
+    let rows = Rows::for_request(request, Some(&schema::AGENT_CHECK))?;
     context.agent.loaded().await?;
     let checks = checks_with_drains(context);
     let services = context.agent.services();
@@ -145,7 +146,7 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
         let tags = services.get(&check.service_id.key()).map_or(&[][..], |service| &service.tags);
         (check.id.as_str(), CheckRow::of_agent(check, tags))
     });
-    let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.keeps(row)).collect();
+    let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.includes(row)).collect();
     Ok(rows.mark_filtered(rows.value(&by_id)))
 }
 
@@ -159,65 +160,66 @@ fn checks_with_drains(context: &Context) -> Vec<Arc<Check>> {
 }
 
 /// Fails if the agent cannot tell yet whether it has a service with this ID.
-pub(crate) async fn know_service(context: &Context, id: &str) -> Result<(), Failure> {
+pub(crate) async fn wait_until_service_known(context: &Context, id: &str) -> Result<(), Failure> {
     if id.is_empty() || context.agent.service(id).is_some() { Ok(()) } else { Ok(context.agent.loaded().await?) }
 }
 
-/// The same for a check.
-async fn know_check(context: &Context, id: &str) -> Result<(), Failure> {
+/// Fails if the agent cannot tell yet whether it has a check with this ID.
+async fn wait_until_check_known(context: &Context, id: &str) -> Result<(), Failure> {
     if context.agent.check(id).is_some() { Ok(()) } else { Ok(context.agent.loaded().await?) }
 }
 
-fn writes_service(request: &Request, name: &str) -> Result<(), Failure> {
+fn require_service_write(request: &Request, name: &str) -> Result<(), Failure> {
     Ok(request.caller.rights.require(Resource::Service, Level::Write, name)?)
 }
 
 /// Checks that the caller may write the service with this ID on this agent, or the node if the ID is empty. If there is
 /// no such service, the write is allowed.
-pub(crate) fn writes_service_of(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+pub(crate) fn require_owner_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
     if id.is_empty() {
         let node = &context.settings.identity.node_name;
         return Ok(request.caller.rights.require(Resource::Node, Level::Write, node)?);
     }
-    context.agent.service(id).map_or(Ok(()), |service| writes_service(request, &service.name))
+    context.agent.service(id).map_or(Ok(()), |service| require_service_write(request, &service.name))
 }
 
-/// As [`writes_service_of`], for a service that must exist.
-pub(crate) fn writes_known_service(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
-    if context.refuses_unknown() && context.agent.service(id).is_none() {
+/// As [`require_owner_write`], for a service that must exist.
+pub(crate) fn require_existing_service_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+    if context.refuses_unknown_ids() && context.agent.service(id).is_none() {
         return Err(context.unknown_at_agent("service", id));
     }
-    writes_service_of(context, request, id)
+    require_owner_write(context, request, id)
 }
 
-/// As [`writes_check`], for a check that must exist.
-fn writes_known_check(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
-    if context.refuses_unknown() && context.agent.check(id).is_none() {
+/// As [`require_check_write`], for a check that must exist.
+fn require_existing_check_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+    if context.refuses_unknown_ids() && context.agent.check(id).is_none() {
         return Err(context.unknown_at_agent("check", id));
     }
-    writes_check(context, request, id)
+    require_check_write(context, request, id)
 }
 
 /// Checks that the caller may write the service or the node that a check belongs to.
-fn writes_check(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+fn require_check_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
     let check = context.agent.check(id);
-    check.map_or(Ok(()), |check| writes_service_of(context, request, &check.service_id))
+    check.map_or(Ok(()), |check| require_owner_write(context, request, &check.service_id))
 }
 
 pub(crate) async fn register_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let definition = ServiceDefinition::from_json(&parse(&request.body)?)?;
     for definition in definition.with_sidecar() {
-        writes_service(request, &definition.service.name)?;
+        require_service_write(request, &definition.service.name)?;
         authorize_destination(&request.caller.rights, &definition.service)?;
-        writes_service_of(context, request, &definition.service.id)?;
+        require_owner_write(context, request, &definition.service.id)?;
         // The registration would take over a check that belongs to another service.
         let own = &definition.service.id;
         for check in &definition.checks {
             if context.agent.check(&check.id).is_some_and(|old| old.service_id.key() != own.key()) {
-                writes_check(context, request, &check.id)?;
+                require_check_write(context, request, &check.id)?;
             }
         }
     }
+
     let replace = switch(&request.query, "replace-existing-checks")?;
     context.agent.register_service(definition, replace, &request.token).await?;
     Ok(Answer::empty())
@@ -226,24 +228,24 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
 /// An agent removes rows with its own token. So a caller that may not write the node must wait until the agent knows the
 /// row, and can check the permission for it.
 fn must_know_before_removal(context: &Context, request: &Request) -> bool {
-    context.refuses_unknown() || writes_service_of(context, request, "").is_err()
+    context.refuses_unknown_ids() || require_owner_write(context, request, "").is_err()
 }
 
 pub(crate) async fn deregister_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing service ID")?;
     if must_know_before_removal(context, request) {
-        know_service(context, id).await?;
+        wait_until_service_known(context, id).await?;
     }
-    writes_known_service(context, request, id)?;
+    require_existing_service_write(context, request, id)?;
     context.agent.deregister_service(&ServiceId::from(id)).await?;
     Ok(Answer::empty())
 }
 
 pub(crate) async fn register_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let registration = CheckRegistration::from_json(&parse(&request.body)?)?;
-    know_service(context, &registration.service_id).await?;
-    writes_check(context, request, &registration.id)?;
-    writes_service_of(context, request, &registration.service_id)?;
+    wait_until_service_known(context, &registration.service_id).await?;
+    require_check_write(context, request, &registration.id)?;
+    require_owner_write(context, request, &registration.service_id)?;
     context.agent.register_check(registration, &request.token).await?;
     Ok(Answer::empty())
 }
@@ -251,9 +253,9 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
 pub(crate) async fn deregister_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing check ID")?;
     if must_know_before_removal(context, request) {
-        know_check(context, id).await?;
+        wait_until_check_known(context, id).await?;
     }
-    writes_known_check(context, request, id)?;
+    require_existing_check_write(context, request, id)?;
     context.agent.deregister_check(&CheckId::from(id)).await?;
     Ok(Answer::empty())
 }
@@ -272,16 +274,17 @@ pub(crate) async fn fail(context: &Context, request: &Request) -> Result<Answer,
 
 async fn report(context: &Context, request: &Request, status: Status) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing check ID")?;
-    know_check(context, id).await?;
-    writes_known_check(context, request, id)?;
+    wait_until_check_known(context, id).await?;
+    require_existing_check_write(context, request, id)?;
     context.agent.report(&CheckId::from(id), status, request.query.get("note").unwrap_or_default()).await?;
     Ok(Answer::empty())
 }
 
 pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing check ID")?;
-    know_check(context, id).await?;
-    writes_known_check(context, request, id)?;
+    wait_until_check_known(context, id).await?;
+    require_existing_check_write(context, request, id)?;
+
     let body = parse(&request.body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let status = fields.text("status")?;

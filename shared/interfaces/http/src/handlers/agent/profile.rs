@@ -39,13 +39,13 @@ const NOT_ENABLED: &str = "Profiles require enable_debug = true, or access contr
 /// Takes profiles of this process, one at a time.
 pub struct Profiler {
     take: Option<TakeProfile>,
-    place: Arc<Semaphore>,
+    permit: Arc<Semaphore>,
 }
 
 impl Profiler {
     /// Creates a profiler. `None` means that this program cannot take profiles.
     pub fn new(take: Option<TakeProfile>) -> Self {
-        Self { take, place: Arc::new(Semaphore::new(1)) }
+        Self { take, permit: Arc::new(Semaphore::new(1)) }
     }
 }
 
@@ -55,13 +55,14 @@ pub(crate) async fn profile(context: &Context, request: &Request) -> Result<Answ
     if !context.settings.debug && !context.authority.settings().enabled {
         return Err(Failure::Forbidden(NOT_ENABLED));
     }
-    let span = span(request.query.filled("seconds"))?;
-    let place = context.profiler.place.clone().try_acquire_owned().map_err(|_| Failure::ProfileUnderWay)?;
-    let (end, ended) = mpsc::channel();
-    // The permit is held until the profiler has finished, even if the client disconnects, which drops `end`.
+    let duration = duration(request.query.filled("seconds"))?;
+    let permit = context.profiler.permit.clone().try_acquire_owned().map_err(|_| Failure::ProfileInProgress)?;
+
+    let (stop, stopped) = mpsc::channel();
+    // The permit is held until the profiler has finished, even if the client disconnects, which drops `stop`.
     let mut taken = tokio::task::spawn_blocking(move || {
-        let _place = place;
-        let taken = take(span, &ended);
+        let _permit = permit;
+        let taken = take(duration, &stopped);
         // Profiling loads the symbols of the whole program; return that memory to the system.
         lictor_sys::heap::release_free_memory();
         taken
@@ -70,10 +71,11 @@ pub(crate) async fn profile(context: &Context, request: &Request) -> Result<Answ
         Some(taken) => taken,
         None => {
             // An error means that the profiler has just finished.
-            let _ = end.send(());
+            let _ = stop.send(());
             taken.await
         }
     };
+
     let profile = taken
         .unwrap_or_else(|error| Err(std::io::Error::other(error)))
         .map_err(|reason| Failure::Rejected(format!("Cannot take a profile: {reason}")))?;
@@ -88,7 +90,7 @@ pub(crate) async fn other(_: &Context, _: &Request) -> Result<Answer, Failure> {
     Err(Failure::NoSuchProfile)
 }
 
-fn span(seconds: Option<&str>) -> Result<Duration, Failure> {
+fn duration(seconds: Option<&str>) -> Result<Duration, Failure> {
     let seconds = seconds.map_or(Ok(SECONDS), str::parse);
     match seconds {
         Ok(seconds @ 1..=MAX_SECONDS) => Ok(Duration::from_secs(seconds)),

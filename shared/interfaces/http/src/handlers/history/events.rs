@@ -73,16 +73,17 @@ impl Selection {
 pub(crate) async fn events(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let selection = Selection::parse(&request.query)?;
     let paging = Paging::parse(&request.query)?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
+
     let question = Read {
         headers_on_failure: false,
         requires_leader: true,
         uses_index: |rows| !sees_any_event(rows.rights()),
         ..Read::uncached(vec![Topic::Timeline])
     };
-    // The shown state may have this agent's unsent changes, which are no events yet.
+    // The view may have this agent's unsent changes, which are no events yet.
     let encode = |rows: &Rows| page(&context.reader.base_with_keys(), rows, &selection, paging);
     read(context, request, question, |_, rows| encode(rows).unwrap_or_else(Answer::from)).await
 }
@@ -100,10 +101,12 @@ fn page(state: &StateWithKeys, rows: &Rows, selection: &Selection, paging: Pagin
     let instances = instances.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
     let hosts = instances.map(|instance| instance.node.name.key()).collect();
     let is_wanted = |event: &Event| selection.has(event, &hosts) && allows(rights, Level::Read, event);
-    rows.sees(selection.is_wholly_visible(rights));
+    rows.record_visibility(selection.is_wholly_visible(rights));
+
     let after = paging.after(state, Log::Events)?;
     let entries = sees_any_event(rights).then(|| state.events(paging.from, after, is_wanted)).into_iter().flatten();
     let (entries, next) = paging.take(entries, |entry| entry.event().map_or(0, |event| event.detail.len()));
+
     let page = Changes {
         entries: entries
             .iter()
@@ -133,7 +136,7 @@ pub(crate) async fn health(context: &Context, request: &Request) -> Result<Answe
     answer(context, request, sees_any, |state, rows| {
         let mut instances = if sees_any { state.health_over(service, (start, end), SLOTS)? } else { Vec::new() };
         instances.retain(|health| rights.sees_instance(&health.instance.node.name, service));
-        rows.sees(
+        rows.record_visibility(
             rights.allow_all_below(Resource::Node, Level::Read, "")
                 && rights.allow(Resource::Service, Level::Read, service),
         );

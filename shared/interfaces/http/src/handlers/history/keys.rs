@@ -1,5 +1,5 @@
-//! The versions of keys. Seeing that a key has changed requires `key:read`, and seeing an earlier value `key:write`: whoever may only
-//! read a key today was perhaps never meant to see what it had before.
+//! The versions of keys. Seeing that a key has changed requires `key:read`. An earlier value requires `key:write`,
+//! because a caller that may only read a key today was perhaps never meant to see its earlier values.
 
 use lictor_acl::{Level, Resource, Rights};
 use lictor_backend::BackendError;
@@ -36,7 +36,7 @@ fn scope_of_values(context: &Context, request: &Request) -> Result<Scope, Failur
     let scope = scope(context, request)?;
     let rights = &request.caller.rights;
     match scope.is_prefix {
-        true => kv::require(context, request, true, rights)?,
+        true => kv::require_read(context, request, true, rights)?,
         false => rights.require(Resource::Key, Level::Write, &scope.key)?,
     }
     Ok(scope)
@@ -67,7 +67,7 @@ impl VisibleKeys for Granted<'_> {
 
 /// The keys that the caller may see. Marks the response if these are not all of the scope.
 fn visibility<'a>(rows: &'a Rows, level: Level, scope: &Scope) -> Granted<'a> {
-    rows.sees(!scope.is_prefix || rows.rights().allow_all_below(Resource::Key, level, &scope.key));
+    rows.record_visibility(!scope.is_prefix || rows.rights().allow_all_below(Resource::Key, level, &scope.key));
     Granted { rights: rows.rights(), level }
 }
 
@@ -78,8 +78,9 @@ fn sees_any(request: &Request, level: Level, scope: &Scope) -> bool {
 pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let scope = scope(context, request)?;
     let paging = Paging::parse(&request.query)?;
-    kv::require(context, request, scope.is_prefix, &request.caller.rights)?;
+    kv::require_read(context, request, scope.is_prefix, &request.caller.rights)?;
     let sees_any = sees_any(request, Level::Read, &scope);
+
     answer(context, request, sees_any, |state, rows| {
         let after = paging.after(state, Log::Versions)?;
         let visible = visibility(rows, Level::Read, &scope);
@@ -89,6 +90,7 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
             Some(Past::Row(row)) => row.value.len(),
             _ => 0,
         });
+
         let gaps = if paging.from == Place::END { state.gaps(&scope, after, &visible) } else { Vec::new() };
         let entries =
             entries.iter().filter_map(|entry| Some(KeyChangeRow::new(&entry.stamp, entry.version()?, rows.rights())));
@@ -108,6 +110,7 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
 pub(crate) async fn values(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let scope = scope_of_values(context, request)?;
     let at = required_point(&request.query, "at")?;
+
     answer(context, request, sees_any(request, Level::Write, &scope), |state, rows| {
         let at = state.keys_index_at(at)?;
         let visible = visibility(rows, Level::Write, &scope);
@@ -128,6 +131,7 @@ pub(crate) async fn differences(context: &Context, request: &Request) -> Result<
     let scope = scope_of_values(context, request)?;
     let from = required_point(&request.query, "from")?;
     let to = point(&request.query, "to")?;
+
     answer(context, request, sees_any(request, Level::Write, &scope), |state, rows| {
         let from = state.keys_index_at(from)?;
         let to = to.map_or(Ok(state.index()), |to| state.keys_index_at(to))?;

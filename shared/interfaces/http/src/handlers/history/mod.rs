@@ -1,8 +1,8 @@
 //! `/v1/lictor/history/...`: past changes. Only servers have them, so a sidecar forwards every read.
 //!
-//! `keys` has the versions of keys, `restore` writes them back, and `events` has the timeline. This file has what they share: points
-//! in time, paging, and the way to a server's state. Every read may scan the whole history, so it runs as a scan, unless
-//! the caller can see nothing of it.
+//! `keys` has the versions of keys, `restore` writes them back, and `events` has the timeline. This file has their
+//! common parts: points in time, paging, and access to a server's state. Every read may scan the whole history, so it
+//! runs as a scan, unless the caller can see nothing of it.
 //!
 //! The header for filtered results depends only on the caller's permissions. If it depended on the entries, it would give away the names of
 //! deleted keys letter by letter.
@@ -50,16 +50,16 @@ async fn answer(
 ) -> Result<Answer, Failure> {
     let mode = Options::parse(&request.query)?.mode;
     context.require_local_datacenter(request)?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch(context, request).await;
     }
-    let rows = Rows::wanted(request, None)?;
+    let rows = Rows::for_request(request, None)?;
     let freshness = context.reads.require(mode).await?;
     let answer = scans::run_if(sees_any, request.claimant, || {
         let state = context.reader.base_with_keys();
         encode(&state, &rows).map(|answer| rows.mark_filtered(answer).with_header(INDEX, state.index().0))
     });
-    Ok(read::finish(answer.await?, mode, freshness))
+    Ok(read::with_freshness(answer.await?, mode, freshness))
 }
 
 /// Parses a point: an index, a time in RFC 3339, or a duration before now.

@@ -1,7 +1,8 @@
 //! Brings keys back to an earlier point, one page for each request, with ordinary writes.
 //!
-//! Each write requires the modify index that its key had when the page was planned. So a key that is written or locked meanwhile stays
-//! as it is. The writes go in small transactions, between which other clients get their turn. Repeating a restore is harmless.
+//! Each write requires the modify index that its key had when the page was planned. So a key written or locked since
+//! then stays unchanged. The writes go in small transactions, between which other clients get their turn.
+//! Repeating a restore is harmless.
 
 use std::collections::HashSet;
 
@@ -28,9 +29,9 @@ use crate::{
 };
 
 /// The most writes in a transaction.
-const WRITES_AT_ONCE: usize = 128;
+const BATCH_WRITES: usize = 128;
 /// A transaction ends after this many bytes of values.
-const BYTES_AT_ONCE: usize = 512 << 10;
+const BATCH_BYTES: usize = 512 << 10;
 
 pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let scope = scope(context, request)?;
@@ -38,6 +39,7 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
     let rights = &request.caller.rights;
     let to = required_point(query, "to")?;
     let is_dry_run = switch(query, "dry-run")?;
+
     let may_write = match scope.is_prefix {
         true => rights.allow_all_below(Resource::Key, Level::Write, &scope.key),
         false => rights.allow(Resource::Key, Level::Write, &scope.key),
@@ -45,11 +47,12 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
     if !may_write {
         return Err(Denial::missing(Resource::Key, Level::Write, &scope.key).into());
     }
-    if !context.holds_keys() {
+    if !context.is_server() {
         let answer = remote::fetch_once(context, request).await;
-        context.key_copies.restart("");
+        context.key_copies.invalidate("");
         return answer;
     }
+
     context.reads.require(Mode::Leader).await?;
     let plan = scans::run(request.claimant, || {
         let state = context.reader.base_with_keys();
@@ -60,11 +63,13 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
         Ok::<_, Failure>((to, page))
     });
     let (to, page) = plan.await?;
+
     let is_held = |difference: &&KeyDifference| difference.after.as_ref().is_some_and(|row| row.session.is_some());
     let (held, mut writes): (Vec<_>, Vec<_>) = page.rows.iter().partition(is_held);
     let conflicts = if is_dry_run { Vec::new() } else { write_all(context, request, &writes).await? };
     let skipped: HashSet<&str> = conflicts.iter().copied().collect();
     writes.retain(|write| !skipped.contains(write.key.as_str()));
+
     let gaps = (page.gaps.iter().map(GapRow::from))
         .chain(held.iter().map(|held| GapRow::skipped(&held.key, "locked", "a session holds it")))
         .chain(conflicts.iter().map(|key| GapRow::skipped(key, "conflict", "it was written during the restore")));
@@ -94,6 +99,7 @@ async fn write_all<'a>(
         if batch.is_empty() {
             return Ok(conflicts);
         }
+
         let transaction = Command::Transaction(batch.iter().copied().map(operation).collect());
         match context.propose_for(Cause::KeyRestore, request, transaction).await?.outcome {
             Outcome::Aborted(errors) => {
@@ -108,8 +114,8 @@ async fn write_all<'a>(
 /// Splits the writes for one transaction off the beginning.
 fn take_batch<'w, 'a>(writes: &mut &'w [&'a KeyDifference]) -> &'w [&'a KeyDifference] {
     let mut bytes = 0;
-    let batch = writes.iter().take(WRITES_AT_ONCE).take_while(|write| {
-        let has_room = bytes < BYTES_AT_ONCE;
+    let batch = writes.iter().take(BATCH_WRITES).take_while(|write| {
+        let has_room = bytes < BATCH_BYTES;
         bytes += write.before.as_ref().map_or(0, |row| row.value.len());
         has_room
     });

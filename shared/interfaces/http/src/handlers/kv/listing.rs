@@ -30,7 +30,7 @@ pub(crate) const PIECE_LIMIT: Duration = Duration::from_secs(60);
 /// The time in which the client must take all pieces.
 const STREAM_LIMIT: Duration = Duration::from_secs(10 * 60);
 
-/// What is listed for each key.
+/// The form of a listing's entries.
 #[derive(Clone)]
 pub(crate) enum Form {
     /// The key with its value and its indexes.
@@ -40,7 +40,7 @@ pub(crate) enum Form {
     Names { separator: SmolStr },
 }
 
-/// Lists the keys with this prefix that the caller may see. `None` if there are none.
+/// Lists the keys with this prefix that the caller may see. `None` if the list is empty.
 pub(crate) fn answer(
     state: &StateWithKeys,
     rows: &Rows,
@@ -58,6 +58,7 @@ pub(crate) fn answer(
         has_begun: false,
         has_hidden: false,
     };
+
     let mut whole = Vec::new();
     let mut length = 0;
     for piece in listing.by_ref() {
@@ -66,23 +67,25 @@ pub(crate) fn answer(
             whole.extend_from_slice(&piece);
         }
     }
-    rows.sees(!listing.has_hidden);
+    rows.record_visibility(!listing.has_hidden);
     if length <= MAX_WHOLE_BYTES {
         return (length > 0).then(|| Answer::json(whole.into()));
     }
-    let again = Listing { start: Some(prefix.into()), has_begun: false, ..listing };
-    Some(Answer::json_stream(spawn_encoder(again, length, claimant), length as u64))
+
+    let second_pass = Listing { start: Some(prefix.into()), has_begun: false, ..listing };
+    Some(Answer::json_stream(spawn_encoder(second_pass, length, claimant), length as u64))
 }
 
-/// Encodes the pieces in a task of their own, which drops the state in time even if nobody polls the stream.
+/// Encodes the pieces in a separate task, which drops the state in time even if the stream is never polled.
 fn spawn_encoder(mut listing: Listing, length: usize, claimant: Claimant) -> impl Stream<Item = io::Result<Bytes>> {
     let (sender, pieces) = mpsc::channel(1);
     tokio::spawn(timeout(STREAM_LIMIT, async move {
-        while let Ok(Ok(place)) = timeout(PIECE_LIMIT, sender.reserve()).await {
+        while let Ok(Ok(permit)) = timeout(PIECE_LIMIT, sender.reserve()).await {
             let Some(piece) = scans::run(claimant, || listing.next()).await else { break };
-            place.send(piece);
+            permit.send(piece);
         }
     }));
+
     stream::try_unfold((pieces, length), |(mut pieces, missing_bytes)| async move {
         if missing_bytes == 0 {
             return Ok(None);
@@ -94,7 +97,7 @@ fn spawn_encoder(mut listing: Listing, length: usize, claimant: Claimant) -> imp
     })
 }
 
-/// The pieces of a JSON list. An empty list has none.
+/// The pieces of a JSON list. An empty list yields no piece.
 struct Listing {
     state: StateWithKeys,
     caller: Arc<AuthenticatedCaller>,
@@ -184,6 +187,7 @@ impl Iterator for Listing {
         if list == "[]" {
             return None;
         }
+
         let mut piece = Vec::from(list);
         if std::mem::replace(&mut self.has_begun, true) {
             piece[0] = b',';

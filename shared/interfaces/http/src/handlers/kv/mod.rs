@@ -40,13 +40,14 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         name(request)?;
     }
     context.require_local_datacenter(request)?;
-    let below = lists_keys || recurses;
-    require(context, request, below, &request.caller.rights)?;
-    if !context.holds_keys() {
+    let is_prefix = lists_keys || recurses;
+    require_read(context, request, is_prefix, &request.caller.rights)?;
+    if !context.is_server() {
         return KeyCopies::read(context, request).await;
     }
+
     let sees_any = |rights: &Rights| rights.allow_any_below(Resource::Key, Level::Read, key);
-    let topic = match below {
+    let topic = match is_prefix {
         false => Topic::Key(key.into()),
         true if sees_any(&request.caller.rights) => Topic::Prefix(key.into()),
         // The index of the prefix would cost a scan, and reveal the names of keys letter by letter.
@@ -55,15 +56,17 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
     let question = Read { headers_on_failure: false, requires_leader: true, ..Read::uncached(vec![topic]) };
     let separator = query.get("separator").unwrap_or_default();
     let raw = query.has("raw");
+
     read_keys(context, request, question, |state, rows| {
         // Check the permission again, since a blocking query may have waited for a long time.
-        if let Err(denied) = require(context, request, below, rows.rights()) {
+        if let Err(denied) = require_read(context, request, is_prefix, rows.rights()) {
             return denied.into();
         }
-        if below {
+        if is_prefix {
             let form = if lists_keys { Form::Names { separator: separator.into() } } else { Form::Rows };
-            let listing =
-                rows.sees(sees_any(rows.rights())).then(|| listing::answer(state, rows, key, form, request.claimant));
+            let listing = rows
+                .record_visibility(sees_any(rows.rights()))
+                .then(|| listing::answer(state, rows, key, form, request.claimant));
             return match listing.flatten() {
                 Some(answer) => answer,
                 None if lists_keys && key.is_empty() => rows.value(&[(); 0]).into(),
@@ -72,7 +75,7 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         }
         match state.key(key) {
             None => not_found(),
-            Some(row) if raw => as_it_is(&row),
+            Some(row) if raw => raw_value(&row),
             Some(row) => rows.value(&[KeyRow::new(&row)]).into(),
         }
     })
@@ -81,8 +84,13 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
 
 /// Checks whether the caller may read this key, or list keys with this prefix. Keys that it may not see are omitted,
 /// unless listing requires its own permission.
-pub(super) fn require(context: &Context, request: &Request, below: bool, rights: &Rights) -> Result<(), Failure> {
-    let level = match (below, context.authority.settings().key_list_policy) {
+pub(super) fn require_read(
+    context: &Context,
+    request: &Request,
+    is_prefix: bool,
+    rights: &Rights,
+) -> Result<(), Failure> {
+    let level = match (is_prefix, context.authority.settings().key_list_policy) {
         (true, true) => Level::List,
         (true, false) => return Ok(()),
         (false, _) => Level::Read,
@@ -95,7 +103,7 @@ fn not_found() -> Answer {
 }
 
 /// The value without metadata. Its type is unknown, so the headers prevent browsers from guessing it.
-fn as_it_is(row: &KeyValue) -> Answer {
+fn raw_value(row: &KeyValue) -> Answer {
     Answer::plain(row.value.clone())
         .with_header(CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"))
         .with_header(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"))
@@ -105,6 +113,7 @@ pub(crate) async fn put(context: &Context, request: &Request) -> Result<Answer, 
     let key = name(request)?;
     refuse_conflict(request, &["cas", "acquire", "release"])?;
     context.require_local_datacenter(request)?;
+
     let number = |name| request.query.get(name).map(unsigned).transpose();
     let flags = number("flags")?;
     let cas = number("cas")?;
@@ -112,6 +121,7 @@ pub(crate) async fn put(context: &Context, request: &Request) -> Result<Answer, 
     if request.body.len() > limit {
         return Err(Failure::TooLarge(limit));
     }
+
     let entry = KeyEntry { key: key.into(), value: request.body.clone(), flags: flags.unwrap_or_default() };
     let session = |name| request.query.get(name).map(session_id).transpose();
     let command = match (cas, session("acquire")?, session("release")?) {

@@ -13,7 +13,6 @@ use super::{authenticators::published_keys, published_keys::PublishedKeys};
 /// The name of the issuer in the log and in errors.
 const NAME: &str = "auto_config";
 
-/// Verifies introductions.
 pub struct IntroductionVerifier {
     introductions: Introductions,
     /// `None` if the configuration contains the keys.

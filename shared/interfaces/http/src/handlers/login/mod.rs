@@ -44,31 +44,33 @@ use lictor_consul_json::{
 };
 use lictor_reads::Mode;
 
-use super::acl::{LIFE_MIN, ask, delete, done, enabled, in_primary, new_secret, write, write_as_server};
+use super::acl::{
+    MIN_LIFETIME, delete, done, new_secret, read_acl, require_enabled, require_primary, write, write_as_server,
+};
 use crate::{Context, Failure, answer::Answer, remote, route::Request, versions::AclObject};
 
 /// The response to all failed logins, whatever the reason.
 const DENIED: Failure = Failure::Forbidden(PERMISSION_DENIED.as_str());
 /// How long a response waits until this node's view shows the new or deleted token.
-const KNOWN_LIMIT: Duration = Duration::from_secs(2);
+const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The conditions for login and logout: access control is enabled, and the request is for this datacenter.
-fn here(context: &Context, request: &Request) -> Result<(), Failure> {
-    enabled(context)?;
+fn require_enabled_and_local(context: &Context, request: &Request) -> Result<(), Failure> {
+    require_enabled(context)?;
     context.require_local_datacenter(request)
 }
 
 pub(crate) async fn methods(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         rows.value(&state.auth_methods().map(|method| AuthMethodListRow::new(method)).collect::<Vec<_>>()).into()
     })
     .await
 }
 
 pub(crate) async fn method(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let name = request.required_parameter("Missing auth method name")?;
-    ask(context, request, |state, rows| match state.auth_method(name) {
+    read_acl(context, request, |state, rows| match state.auth_method(name) {
         Some(method) => rows.value(&AuthMethodRow::new(method)).into(),
         None => context.missing(AclObject::AuthMethod).into(),
     })
@@ -77,13 +79,14 @@ pub(crate) async fn method(context: &Context, request: &Request) -> Result<Answe
 
 /// Creates or updates an auth method. As in Consul, its name may be in the path or in the body.
 pub(crate) async fn put_method(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let mut method = auth_method(&request.body, &request.parameter, context.strictness())?;
-    check_life(Duration::from_nanos(method.max_token_ttl_ns))?;
-    if !context.holds_keys() {
+    check_lifetime(Duration::from_nanos(method.max_token_ttl_ns))?;
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
+
     context.reads.ensure(Mode::Leader).await?;
     let old = context.reader.load().auth_method(&method.name).cloned();
     if method.kind.is_empty() {
@@ -92,6 +95,7 @@ pub(crate) async fn put_method(context: &Context, request: &Request) -> Result<A
     let parsed = Method::parse(&method.kind, &method.config).map_err(invalid)?;
     let outbound = context.agent.outbound();
     authenticators::check_source(&method.name, &parsed, old.as_deref(), outbound).await?;
+
     let presence = if old.is_some() { Presence::Present } else { Presence::Absent };
     let name = method.name.clone();
     let row = AccessRow::AuthMethod(Arc::new(method));
@@ -105,27 +109,27 @@ fn invalid(error: MethodError) -> Failure {
 }
 
 /// Validates the lifetime of a method's tokens. Zero means that they do not expire.
-fn check_life(life: Duration) -> Result<(), Failure> {
-    if life >= LIFE_MIN || life.is_zero() {
+fn check_lifetime(lifetime: Duration) -> Result<(), Failure> {
+    if lifetime >= MIN_LIFETIME || lifetime.is_zero() {
         return Ok(());
     }
-    let life = duration::show(life);
-    let limit = duration::show(LIFE_MIN);
-    Err(Failure::Rejected(format!("MaxTokenTTL {life} cannot be less than {limit}")))
+    let lifetime = duration::show(lifetime);
+    let limit = duration::show(MIN_LIFETIME);
+    Err(Failure::Rejected(format!("MaxTokenTTL {lifetime} cannot be less than {limit}")))
 }
 
 /// Also deletes the tokens that the auth method has created.
 pub(crate) async fn delete_method(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let name = request.required_parameter("Missing auth method name")?;
-    in_primary(context)?;
+    require_primary(context)?;
     let gone = AccessRow::AuthMethodGone(name.into());
     delete(context, request, AclObject::AuthMethod, gone, |state| state.auth_method(name).is_some()).await
 }
 
 pub(crate) async fn rules(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let method = request.query.filled("authmethod");
-    ask(context, request, |state, rows| {
+    read_acl(context, request, |state, rows| {
         let rules = state.binding_rules().filter(|rule| method.is_none_or(|method| rule.auth_method == method));
         rows.value(&rules.map(|rule| BindingRuleRow::new(rule)).collect::<Vec<_>>()).into()
     })
@@ -133,10 +137,10 @@ pub(crate) async fn rules(context: &Context, request: &Request) -> Result<Answer
 }
 
 pub(crate) async fn rule(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
+    require_enabled(context)?;
     let id = lookup_id(request.required_parameter("Missing binding rule ID")?)
         .map_err(|reason| Failure::Rejected(format!("failed acl binding rule lookup: {reason}")))?;
-    ask(context, request, |state, rows| match id.and_then(|id| state.binding_rule(id)) {
+    read_acl(context, request, |state, rows| match id.and_then(|id| state.binding_rule(id)) {
         Some(rule) => rows.value(&BindingRuleRow::new(rule)).into(),
         None => context.missing(AclObject::BindingRule).into(),
     })
@@ -144,8 +148,8 @@ pub(crate) async fn rule(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn create_rule(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let rule = binding_rule(&request.body, context.strictness())?;
     if !rule.id.is_nil() {
         return Err(Failure::BadRequest("Cannot specify the ID when creating a new binding rule".into()));
@@ -157,8 +161,8 @@ pub(crate) async fn change_rule(context: &Context, request: &Request) -> Result<
     if request.parameter.is_empty() {
         return create_rule(context, request).await;
     }
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let id = rule_id(request)?;
     let rule = binding_rule(&request.body, context.strictness())?;
     if !rule.id.is_nil() && rule.id != id {
@@ -181,9 +185,10 @@ async fn put_rule(
     mut rule: BindingRule,
     presence: Presence,
 ) -> Result<Answer, Failure> {
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
+
     context.reads.ensure(Mode::Leader).await?;
     let state = context.reader.load_full();
     if rule.auth_method.is_empty() {
@@ -194,6 +199,7 @@ async fn put_rule(
     let method = state.auth_method(&rule.auth_method).ok_or_else(unknown)?;
     let method = Method::parse(&method.kind, &method.config).map_err(invalid)?;
     check_rule(&rule, &method).map_err(|error| Failure::Rejected(error.to_string()))?;
+
     let id = rule.id;
     let row = AccessRow::BindingRule(Arc::new(rule));
     let command = AccessCommand::Put { row, named: Named::default(), presence };
@@ -202,27 +208,29 @@ async fn put_rule(
 }
 
 pub(crate) async fn delete_rule(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    enabled(context)?;
-    in_primary(context)?;
+    require_enabled(context)?;
+    require_primary(context)?;
     let id = rule_id(request)?;
     let gone = AccessRow::BindingRuleGone(id);
     delete(context, request, AclObject::BindingRule, gone, |state| state.binding_rule(id).is_some()).await
 }
 
 pub(crate) async fn login(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    here(context, request)?;
+    require_enabled_and_local(context, request)?;
     let body = login_body(&request.body, context.strictness())?;
-    if !context.holds_keys() {
-        return known_here(context, remote::fetch_once(context, request).await?).await;
+    if !context.is_server() {
+        return wait_for_new_token(context, remote::fetch_once(context, request).await?).await;
     }
+
     context.reads.ensure(Mode::Leader).await?;
     let state = context.reader.load_full();
     let unknown = || Failure::NotAllowed(format!("{}: auth method {:?} not found", Denial::NotFound, body.method));
     let method = state.auth_method(&body.method).ok_or_else(unknown)?;
     if method.makes_global_tokens {
-        in_primary(context)?;
+        require_primary(context)?;
     }
-    let token = match token_of(context, &state, method, body).await {
+
+    let token = match authenticate(context, &state, method, body).await {
         Ok(token) => token,
         // The log already has the outage.
         Err(LoginError::Unavailable(_)) => return Err(Failure::NoIssuer),
@@ -231,6 +239,7 @@ pub(crate) async fn login(context: &Context, request: &Request) -> Result<Answer
             return Err(DENIED);
         }
     };
+
     let accessor = token.accessor;
     let row = AccessRow::Token(Arc::new(token));
     let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
@@ -249,7 +258,7 @@ async fn wait_for_servers_secret(context: &Context) -> Result<(), Failure> {
 }
 
 /// Creates the token for a login with this auth method.
-async fn token_of(
+async fn authenticate(
     context: &Context,
     state: &State,
     method: &AuthMethod,
@@ -264,13 +273,13 @@ async fn token_of(
     }
     let rules = state.binding_rules().filter(|rule| rule.auth_method == method.name).map(|rule| &**rule);
     let grants = grants(&identity, rules, &state, context.datacenter())?;
-    let life_ms = method.max_token_ttl_ns.div_ceil(1_000_000);
+    let lifetime_ms = method.max_token_ttl_ns.div_ceil(1_000_000);
     Ok(AccessToken {
         description: body.description,
         grants,
         is_local: !method.makes_global_tokens,
         auth_method: method.name.clone(),
-        expires: (life_ms > 0).then(|| Time(Time::now().0.saturating_add(life_ms))),
+        expires: (lifetime_ms > 0).then(|| Time(Time::now().0.saturating_add(lifetime_ms))),
         ..AccessToken::new(Uuid::new_v4(), new_secret())
     })
 }
@@ -287,14 +296,15 @@ fn log_refused(method: &str, reason: &LoginError) {
 
 /// Deletes the caller's token, which must have been created by a login.
 pub(crate) async fn logout(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    here(context, request)?;
-    if !context.holds_keys() {
+    require_enabled_and_local(context, request)?;
+    if !context.is_server() {
         let answer = remote::fetch_once(context, request).await?;
         if let Some(accessor) = request.caller.accessor.filter(|_| answer.status().is_success()) {
             wait_until(context, |state| state.access_token(accessor).is_none()).await;
         }
         return Ok(answer);
     }
+
     context.reads.ensure(Mode::Leader).await?;
     let accessor = context.authority.identify(&request.token).await?.accessor.ok_or(DENIED)?;
     let state = context.reader.load_full();
@@ -303,21 +313,22 @@ pub(crate) async fn logout(context: &Context, request: &Request) -> Result<Answe
     }
     let Some(token) = state.access_token(accessor) else {
         // This datacenter has no copy of it.
-        return in_primary(context).and(Err(Denial::NotFound.into()));
+        return require_primary(context).and(Err(Denial::NotFound.into()));
     };
     if token.auth_method.is_empty() {
         return Err(DENIED);
     }
     if !token.is_local {
-        in_primary(context)?;
+        require_primary(context)?;
     }
+
     let gone = AccessCommand::Remove(vec![AccessRow::TokenGone(accessor)]);
     wait_for_servers_secret(context).await?;
     write_as_server(context, request, gone, done).await
 }
 
 /// Returns a server's response to a login once this node knows the token, because the client will use it here next.
-async fn known_here(context: &Context, answer: Answer) -> Result<Answer, Failure> {
+async fn wait_for_new_token(context: &Context, answer: Answer) -> Result<Answer, Failure> {
     if !answer.status().is_success() {
         return Ok(answer);
     }
@@ -336,8 +347,8 @@ async fn known_here(context: &Context, answer: Answer) -> Result<Answer, Failure
 }
 
 /// Waits for a short time until the condition holds in this node's view.
-async fn wait_until(context: &Context, is_so: impl Fn(&State) -> bool) {
-    if !context.wait_until(Topic::Access, KNOWN_LIMIT, is_so).await {
+async fn wait_until(context: &Context, condition: impl Fn(&State) -> bool) {
+    if !context.wait_until(Topic::Access, VIEW_TIMEOUT, condition).await {
         tracing::debug!("login or logout: this node's view did not change in time");
     }
 }

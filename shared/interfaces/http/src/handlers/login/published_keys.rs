@@ -84,6 +84,7 @@ impl PublishedKeys {
         if !needs_request {
             return result;
         }
+
         let request = self.refresh();
         if result.is_ok() && fetched.error.is_some() {
             // During an outage, clients with valid JWTs do not wait.

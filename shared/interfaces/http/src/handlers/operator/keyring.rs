@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Time limit of another datacenter, whose server asks every member.
-const REMOTE_LIMIT: Duration = Duration::from_secs(60);
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size limit of its response, in bytes.
 const REMOTE_BYTES: usize = 1 << 20;
 
@@ -52,9 +52,10 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
         return Err(Failure::BadRequest("Invalid use of local-only: it is valid only with GET".into()));
     }
     let change = change(request, context.strictness())?;
-    if !local_only && !context.holds_keys() {
+    if !local_only && !context.is_server() {
         return remote::fetch(context, request).await;
     }
+
     let mut reports = Vec::new();
     for (wan, pool) in [(true, context.wan.as_ref()), (false, Some(&context.members))] {
         let Some(pool) = pool else { continue };
@@ -64,9 +65,10 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
         reports.iter().flat_map(|(wan, report)| errors(*wan, context.datacenter(), report)).collect();
     let mut rows: Vec<Value> =
         reports.iter().map(|(wan, report)| json!(row(*wan, context.datacenter(), report))).collect();
+
     if errors.is_empty() && !local_only && request.origin != Origin::OtherDatacenter {
         let others = other_datacenters(context);
-        let answers = join_all(others.iter().map(|datacenter| ask(context, request, datacenter))).await;
+        let answers = join_all(others.iter().map(|datacenter| repeat_in(context, request, datacenter))).await;
         for (datacenter, answer) in others.iter().zip(answers) {
             match answer {
                 Ok(theirs) => rows.extend(theirs.into_iter().filter(|row| row["WAN"] == false)),
@@ -74,6 +76,7 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
             }
         }
     }
+
     if !errors.is_empty() {
         let lines: String = errors.iter().map(|error| format!("\t* {error}\n")).collect();
         return Err(Failure::Rejected(format!("{} errors occurred:\n{lines}\n", errors.len())));
@@ -106,15 +109,15 @@ enum DatacenterError {
 /// Repeats the request in another datacenter, and returns the rows of its response. It includes the WAN pool again, which
 /// changes nothing there.
 ///
-/// Unlike [`remote::pass_on`], it omits the client's query string, allows retries, and has a longer timeout.
-async fn ask(context: &Context, request: &Request, datacenter: &str) -> Result<Vec<Value>, DatacenterError> {
+/// Unlike [`remote::forward_to_datacenter`], it omits the query string, allows retries, and has a longer timeout.
+async fn repeat_in(context: &Context, request: &Request, datacenter: &str) -> Result<Vec<Value>, DatacenterError> {
     let fetch = Fetch {
         method: request.method.to_string(),
         path_and_query: "/v1/operator/keyring".into(),
         body: request.body.clone(),
         token: request.token.clone(),
         datacenter: datacenter.to_owned(),
-        limit: REMOTE_LIMIT,
+        limit: REMOTE_TIMEOUT,
         claimant: request.claimant,
         ..Fetch::default()
     };

@@ -61,7 +61,7 @@ pub(crate) async fn remove_peer(context: &Context, request: &Request) -> Result<
 /// Replaces the secret that the servers share, and with it the CA of sidecars.
 pub(crate) async fn rotate_secret(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
     if !context.authority.is_enabled() && context.reader.load().servers_secret().is_none() {

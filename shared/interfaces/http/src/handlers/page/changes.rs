@@ -4,7 +4,7 @@
 //! Nothing is queued for slow clients: each line describes the difference between the last snapshot sent and the
 //! current one. Each line has the index, the leader and the last contact with it. `Touched` lists the changed
 //! tables, `Nodes` and `Services` the changed objects, and `Changes` the details. If there are more than
-//! [`MOST`], `Touched` contains `all`. The first line also has `Indexes`, the index of each table: a response
+//! [`MAX_CHANGES`], `Touched` contains `all`. The first line also has `Indexes`, the index of each table: a response
 //! with a lower index may be outdated. A node with a partial view does not have the changed objects: its lines have
 //! `Partial`, and `all` after each change.
 //!
@@ -43,13 +43,13 @@ use crate::{
 };
 
 /// Limit on the changes of each type that a line describes individually.
-const MOST: usize = 100;
+const MAX_CHANGES: usize = 100;
 /// Maximum time between two lines.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// Interval at which to check for a change of the leader, which causes no notification.
-const LOOK: Duration = Duration::from_millis(200);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Minimum time between two lines. Changes during this time are combined.
-const BREATH: Duration = Duration::from_millis(100);
+const DEBOUNCE: Duration = Duration::from_millis(100);
 
 /// The values of `Touched`. `access` is only sent to callers with `acl:read`.
 const TABLES: [(&str, Topic); 5] = [
@@ -61,7 +61,6 @@ const TABLES: [(&str, Topic); 5] = [
 ];
 const ACCESS: &str = "access";
 
-/// One line.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Line<'a> {
@@ -95,10 +94,10 @@ struct VisibleChanges<'a> {
     changes: Vec<ChangeRow<'a>>,
     /// Whether there are more changes than listed.
     #[serde(skip)]
-    is_all: bool,
+    is_truncated: bool,
     /// The nodes whose services were already added.
     #[serde(skip)]
-    done: BTreeSet<&'a str>,
+    expanded_nodes: BTreeSet<&'a str>,
 }
 
 /// One change. For a check, `was` and `is` are its statuses; for a node or an instance, `registered` or `changed`. They
@@ -125,14 +124,15 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
             "Changes are available for this agent's own datacenter only; use an agent in that datacenter".into(),
         )
     })?;
-    let place = context.connection_limiter.watch(request.peer)?;
+    let permit = context.connection_limiter.watch(request.peer)?;
     let memory = context.memory.handler(request.claimant, &request.target, true)?;
+
     let reads_access = request.caller.rights.allow(Resource::Acl, Level::Read, "");
     let tables: Vec<_> = TABLES.into_iter().filter(|(name, _)| reads_access || *name != ACCESS).collect();
-    let follower = Follower {
+    let feed = ChangeFeed {
         waiting: tables.iter().map(|(_, topic)| context.reader.wait_for(topic)).collect(),
         tables,
-        _place: place,
+        _permit: permit,
         _memory: memory,
         before: context.reader.load_full(),
         leader: None,
@@ -142,21 +142,22 @@ pub(crate) async fn changes(context: &Context, request: &Request) -> Result<Answ
         stopping: request.stopping.clone(),
         is_first: true,
     };
-    let lines = stream::unfold(follower, |mut follower| async move {
-        let stopping = follower.stopping.clone();
-        let line = stopping.run_until_cancelled(follower.next()).await?;
-        Some((line, follower))
+
+    let lines = stream::unfold(feed, |mut feed| async move {
+        let stopping = feed.stopping.clone();
+        let line = stopping.run_until_cancelled(feed.next()).await?;
+        Some((line, feed))
     });
     Ok(Answer::stream(lines.take_until(until_revoked(context, request))))
 }
 
-struct Follower {
+struct ChangeFeed {
     reader: Reader,
     backend: Arc<dyn Backend>,
     /// The tables that the caller may see.
     tables: Vec<(&'static str, Topic)>,
     waiting: Vec<Waiting>,
-    _place: Lease,
+    _permit: Lease,
     _memory: Lease,
     /// The last snapshot sent.
     before: Arc<State>,
@@ -167,27 +168,29 @@ struct Follower {
     is_first: bool,
 }
 
-impl Follower {
+impl ChangeFeed {
     /// Returns the next line. The first one is returned immediately.
     async fn next(&mut self) -> Bytes {
         let is_first = std::mem::take(&mut self.is_first);
         // Subscribe before reading the state, so that no change is missed.
         let woken = select_all(self.waiting.iter().map(|waiting| waiting.next().boxed()));
-        if !is_first && (self.is_due() || self.is_woken(woken).await) {
-            tokio::time::sleep(BREATH).await;
+        if !is_first && (self.has_unsent_changes() || self.wait_for_change(woken).await) {
+            tokio::time::sleep(DEBOUNCE).await;
         }
+
         let after = self.reader.load_full();
         let before = std::mem::replace(&mut self.before, after.clone());
         let contact = self.backend.contact();
         self.leader = leader(&*self.backend);
         let mut touched = self.touched(&before, &after);
         let reported = match before.is_partial() || after.is_partial() {
-            true => VisibleChanges { is_all: !touched.is_empty(), ..VisibleChanges::default() },
+            true => VisibleChanges { is_truncated: !touched.is_empty(), ..VisibleChanges::default() },
             false => VisibleChanges::between(&before, &after, &self.caller.rights),
         };
-        if reported.is_all {
+        if reported.is_truncated {
             touched.push("all");
         }
+
         let indexes = self.tables.iter().map(|(name, topic)| (*name, after.index_of(topic).0));
         let indexes: BTreeMap<_, _> = indexes.collect();
         let line = Line {
@@ -203,19 +206,19 @@ impl Follower {
         [&encode(&line, false)[..], b"\n"].concat().into()
     }
 
-    fn is_due(&self) -> bool {
+    fn has_unsent_changes(&self) -> bool {
         !self.touched(&self.before, &self.reader.load()).is_empty()
     }
 
     /// Waits for a change, at most for the time between heartbeats. Ends early if the leader changes.
-    async fn is_woken(&self, mut woken: impl Future + Unpin) -> bool {
+    async fn wait_for_change(&self, mut woken: impl Future + Unpin) -> bool {
         let until = Instant::now() + HEARTBEAT;
         loop {
-            let look = until.min(Instant::now() + LOOK);
-            if tokio::time::timeout_at(look, &mut woken).await.is_ok() {
+            let next_poll = until.min(Instant::now() + LEADER_POLL_INTERVAL);
+            if tokio::time::timeout_at(next_poll, &mut woken).await.is_ok() {
                 return true;
             }
-            if look == until || leader(&*self.backend) != self.leader {
+            if next_poll == until || leader(&*self.backend) != self.leader {
                 return false;
             }
         }
@@ -232,11 +235,11 @@ fn leader(backend: &dyn Backend) -> Option<String> {
     backend.leader().filter(|_| backend.contact().known_leader)
 }
 
-/// Returns the first [`MOST`] rows, and sets `is_all` if there are more.
-fn first<T>(rows: impl Iterator<Item = T>, is_all: &mut bool) -> impl Iterator<Item = T> {
+/// Returns the first [`MAX_CHANGES`] rows, and sets `is_truncated` if there are more.
+fn truncated<T>(rows: impl Iterator<Item = T>, is_truncated: &mut bool) -> impl Iterator<Item = T> {
     let fits = move |(count, _): &(usize, T)| {
-        *is_all |= *count == MOST;
-        *count < MOST
+        *is_truncated |= *count == MAX_CHANGES;
+        *count < MAX_CHANGES
     };
     rows.enumerate().take_while(fits).map(|(_, row)| row)
 }
@@ -246,12 +249,12 @@ impl<'a> VisibleChanges<'a> {
     /// the limit, too, which bounds the work.
     fn between(before: &'a State, after: &'a State, rights: &Rights) -> Self {
         let mut reported = Self::default();
-        let mut is_all = false;
+        let mut is_truncated = false;
         let states = [before, after];
-        first(after.changed_nodes(before), &mut is_all).for_each(|row| reported.node(row, states, rights));
-        first(after.changed_services(before), &mut is_all).for_each(|row| reported.service(row, rights));
-        first(after.changed_checks(before), &mut is_all).for_each(|row| reported.check(row, states, rights));
-        reported.is_all |= is_all;
+        truncated(after.changed_nodes(before), &mut is_truncated).for_each(|row| reported.node(row, states, rights));
+        truncated(after.changed_services(before), &mut is_truncated).for_each(|row| reported.service(row, rights));
+        truncated(after.changed_checks(before), &mut is_truncated).for_each(|row| reported.check(row, states, rights));
+        reported.is_truncated |= is_truncated;
         reported
     }
 
@@ -298,14 +301,15 @@ impl<'a> VisibleChanges<'a> {
     }
 
     /// Adds all services on a node, because responses about them include the node's data. Runs once per
-    /// node, for at most [`MOST`] services.
+    /// node, for at most [`MAX_CHANGES`] services.
     fn services_on(&mut self, node: &'a str, states: [&'a State; 2], rights: &Rights) {
-        if !self.done.insert(node) {
+        if !self.expanded_nodes.insert(node) {
             return;
         }
         for services in states.map(|state| state.node_services(node)) {
-            let names = first(services, &mut self.is_all).filter(|own| rights.sees_instance(&own.node, &own.name));
-            self.services.extend(names.map(|own| &*own.name));
+            let names = truncated(services, &mut self.is_truncated)
+                .filter(|service| rights.sees_instance(&service.node, &service.name));
+            self.services.extend(names.map(|service| &*service.name));
         }
     }
 }

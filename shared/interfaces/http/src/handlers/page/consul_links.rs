@@ -2,11 +2,11 @@
 
 use lictor_base::query::encode;
 
-/// The first segments of this page's own addresses. A datacenter with such a name cannot be told from them.
+/// The first segments of this page's own addresses. A datacenter with such a name is ambiguous.
 const OWN_VIEWS: [&str; 8] = ["services", "map", "nodes", "kv", "sessions", "queries", "access", "numbers"];
 
 /// The address of the matching view, relative to the page; `None` if `path` is no address of Consul's. A path of one segment
-/// is one only if `is_datacenter` says so.
+/// counts as Consul's only if `is_datacenter` accepts it.
 pub(super) fn translated(path: &str, is_datacenter: impl Fn(&str) -> bool) -> Option<String> {
     let segments: Vec<&str> = path.trim_end_matches('/').split('/').collect();
     let (datacenter, rest) = segments.split_first().filter(|(first, _)| !OWN_VIEWS.contains(first))?;

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::{
     Context, Failure,
     answer::Answer,
-    handlers::{catalog::seen, health::SINCE},
+    handlers::{catalog::visible_node, health::SINCE},
     json::ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
     read::{Read, read},
     route::Request,
@@ -34,20 +34,21 @@ pub(crate) async fn agent(context: &Context, request: &Request) -> Result<Answer
 
 /// The number of services, instances, nodes and checks with each status.
 pub(crate) async fn overview(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let question = Read { topics: everything(), ..Read::unfiltered(Topic::Nodes) };
+    let question = Read { topics: catalog_topics(), ..Read::unfiltered(Topic::Nodes) };
     read(context, request, question, |state, rows| rows.value(&Overview::new(state, rows))).await
 }
 
 /// All nodes with their services and checks; with `?summary`, only their number and status.
 pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let question = Read { topics: everything(), ..Read::about(Topic::Nodes, &schema::NODE_DUMP) };
+    let question = Read { topics: catalog_topics(), ..Read::about(Topic::Nodes, &schema::NODE_DUMP) };
     let is_summary = request.query.has("summary");
     let since = request.query.has(SINCE);
     read(context, request, question, |state, rows| match is_summary {
         // Filters use the same fields with `summary` as without it.
         true => {
-            let kept = state.nodes().filter(|node| rows.keeps(&NodeDumpRow::new(node, state, rows.rights(), since)));
-            let summaries = kept.map(|node| NodeSummaryRow::new(node, state, rows.rights()));
+            let visible =
+                state.nodes().filter(|node| rows.includes(&NodeDumpRow::new(node, state, rows.rights(), since)));
+            let summaries = visible.map(|node| NodeSummaryRow::new(node, state, rows.rights()));
             rows.value(&summaries.collect::<Vec<_>>())
         }
         false => rows.list(state.nodes().map(|node| NodeDumpRow::new(node, state, rows.rights(), since))),
@@ -59,7 +60,7 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
     let name = request.required_parameter("Missing node name")?;
     let since = request.query.has(SINCE);
     let question = Read::unfiltered(Topic::Node(Key::new(name)));
-    read(context, request, question, |state, rows| match seen(state, rows, name) {
+    read(context, request, question, |state, rows| match visible_node(state, rows, name) {
         Some(node) => Answer::json(rows.value(&NodeDumpRow::new(node, state, rows.rights(), since))),
         None => Answer::empty().with_status(StatusCode::NOT_FOUND),
     })
@@ -67,15 +68,15 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
 }
 
 pub(crate) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let question = Read { topics: everything(), ..Read::about(Topic::Services, &schema::HEALTH_SERVICE) };
+    let question = Read { topics: catalog_topics(), ..Read::about(Topic::Services, &schema::HEALTH_SERVICE) };
     read(context, request, question, |state, rows| {
-        let kept = |instance: &&_| rows.keeps(&InstanceRow::new(instance, context.datacenter()));
-        let instances = state.all_instances().map(|instance| &**instance).filter(kept);
+        let visible = |instance: &&_| rows.includes(&InstanceRow::new(instance, context.datacenter()));
+        let instances = state.all_instances().map(|instance| &**instance).filter(visible);
         rows.value(&ServiceSummaryRow::all(instances, state, context.datacenter()))
     })
     .await
 }
 
-fn everything() -> Vec<Topic> {
+fn catalog_topics() -> Vec<Topic> {
     vec![Topic::Nodes, Topic::Services, Topic::Checks]
 }

@@ -16,7 +16,7 @@ use lictor_config::http::Page;
 
 use crate::{
     Context, Failure,
-    answer::{Answer, Fixed},
+    answer::{Answer, StaticAnswer},
     route::Request,
 };
 
@@ -43,7 +43,7 @@ const HEADERS: [(HeaderName, HeaderValue); 4] = [
 
 /// Converts a path for the table of endpoints, which always has the page at `/ui/`. If it is configured
 /// elsewhere, requests for `/ui/` find nothing.
-pub(crate) fn own_path<'a>(page: &Page, path: &'a str) -> Cow<'a, str> {
+pub(crate) fn table_path<'a>(page: &Page, path: &'a str) -> Cow<'a, str> {
     if page.path == PATH {
         return path.into();
     }
@@ -83,24 +83,24 @@ pub(crate) async fn file(context: &Context, request: &Request) -> Result<Answer,
     // a service's name may contain a dot.
     let name = request.parameter.as_str();
     if let Some(file) = files.get(name) {
-        return file.again();
+        return file.try_clone();
     }
     let view = consul_links::translated(name, |first| context.is_own_datacenter(first));
     match view.and_then(|view| HeaderValue::try_from(format!("{}{view}", page.path)).ok()) {
         Some(view) => Ok(Answer::empty().with_status(StatusCode::FOUND).with_header(header::LOCATION, view)),
-        None => files.get(INDEX).ok_or(Failure::NoEndpoint)?.again(),
+        None => files.get(INDEX).ok_or(Failure::NoEndpoint)?.try_clone(),
     }
 }
 
 /// The responses for all files, compressed once. All listeners of an agent have the page at the same path.
-fn answers(files: &[(&'static str, &'static str)], path: &str) -> &'static BTreeMap<&'static str, Fixed> {
-    static ANSWERS: OnceLock<BTreeMap<&str, Fixed>> = OnceLock::new();
+fn answers(files: &[(&'static str, &'static str)], path: &str) -> &'static BTreeMap<&'static str, StaticAnswer> {
+    static ANSWERS: OnceLock<BTreeMap<&str, StaticAnswer>> = OnceLock::new();
     ANSWERS.get_or_init(|| {
         let content = |name: &str, text: &'static str| match name {
             INDEX => text.replace(BASE, &format!("<base href=\"{path}\">")).into(),
             _ => Bytes::from(text),
         };
-        files.iter().map(|(name, text)| (*name, Fixed::new(answer(name, content(name, text))))).collect()
+        files.iter().map(|(name, text)| (*name, StaticAnswer::new(answer(name, content(name, text))))).collect()
     })
 }
 

@@ -13,7 +13,7 @@ use crate::{
     Context, Failure,
     answer::{Answer, encode},
     params::{Options, switch},
-    read::finish,
+    read::with_freshness,
     remote,
     route::{Origin, Request},
 };
@@ -29,11 +29,12 @@ pub(crate) async fn failover(
     if !query.service.failover.names_others() || request.origin == Origin::OtherDatacenter {
         return None;
     }
-    if !context.holds_keys() {
+    if !context.is_server() {
         let answer = remote::fetch_from_any(context, request).await.ok();
         let answer = answer.filter(|answer| answer.status() == StatusCode::OK)?;
         return answer.map_body(|body| context.reads.with_wan_addresses_of_others(body)).await.ok();
     }
+
     let question = FailoverRequest {
         passing: switch(&request.query, "passing").ok()?,
         connect: switch(&request.query, "connect").ok()?,
@@ -56,7 +57,8 @@ pub(crate) async fn answer(context: &Context, body: &[u8], token: &Credential) -
     let mode = if question.stale { Mode::Stale(None) } else { Mode::Leader };
     context.reads.usage.count(&question.service.service, lictor_usage::Interface::Wan, caller.accessor);
     let freshness = context.reads.ensure(mode).await?;
-    let asked = ExecutionOptions {
+
+    let options = ExecutionOptions {
         passing: question.passing,
         connect: question.connect,
         limit: question.limit,
@@ -67,10 +69,11 @@ pub(crate) async fn answer(context: &Context, body: &[u8], token: &Credential) -
     // The agent from which the query measures distances is in another datacenter.
     let service = ServiceQuery { near: SmolStr::default(), ..question.service };
     let query = PreparedQuery { service, dns_ttl: question.dns_ttl, ..PreparedQuery::default() };
+
     let state = context.reader.load_full();
-    let instances = execute(&state, &query, &asked, &mut rand::rng());
+    let instances = execute(&state, &query, &options, &mut rand::rng());
     let instances = instances.into_iter().map(|instance| &**instance);
     let row = FreshnessRow::new(Index(state.index().0.max(1)), freshness.contact, freshness.consistency.name());
     let body = encode(&ExecutionRow::new(&query, instances, context.datacenter(), row), false);
-    Ok(finish(Answer::json(body), mode, freshness))
+    Ok(with_freshness(Answer::json(body), mode, freshness))
 }

@@ -32,7 +32,7 @@ use crate::{
     memory,
     params::{Options, switch},
     partial_view,
-    read::{INDEX, Rows, finish, read},
+    read::{INDEX, Rows, read, with_freshness},
     remote,
     route::{Origin, Request},
 };
@@ -111,21 +111,23 @@ async fn execute_query(context: &Context, request: &Request, name: &str) -> Resu
     if let Some(answer) = answer_from_server(context, request, name).await {
         return answer;
     }
+
     let parameters = &request.query;
     let limit = parameters.filled("limit").map(limit).transpose()?;
     let passing = switch(parameters, "passing")?;
     let connect = switch(parameters, "connect")?;
-    let mut unanswered = None;
-    let mut is_secret = false;
+
+    let mut needs_failover = None;
+    let mut needs_server = false;
     resolve_token(context, request, name).await?;
     let answer = find(context, request, name, |state, rows, query, freshness| {
-        let Some(caller) = by_own_token(context, request, query)? else {
-            is_secret = true;
+        let Some(caller) = effective_caller(context, request, query)? else {
+            needs_server = true;
             return Ok(Bytes::new());
         };
-        let asked = ExecutionOptions {
+        let options = ExecutionOptions {
             near: parameters.get("near").unwrap_or_default(),
-            own_node: context.agent_asked(request),
+            own_node: context.receiving_agent(request),
             requester: request.client,
             passing,
             connect,
@@ -133,16 +135,17 @@ async fn execute_query(context: &Context, request: &Request, name: &str) -> Resu
             protection: context.reads.settings.protection,
             rights: Some(&caller.rights),
         };
-        let instances = execute(state, query, &asked, &mut rand::rng());
-        unanswered = instances.is_empty().then(|| query.clone());
+        let instances = execute(state, query, &options, &mut rand::rng());
+        needs_failover = instances.is_empty().then(|| query.clone());
         let instances = instances.into_iter().map(|instance| &**instance);
         Ok(rows.value(&ExecutionRow::new(query, instances, context.datacenter(), freshness)))
     })
     .await?;
-    if is_secret {
+
+    if needs_server {
         return remote::fetch_from_any(context, request).await;
     }
-    let Some(query) = unanswered else { return Ok(answer) };
+    let Some(query) = needs_failover else { return Ok(answer) };
     let mut lease = context.memory.call(request, false)?;
     memory::count_body(&mut lease, 2 * encode(&query.service, false).len())?;
     Ok(failover(context, request, &query, limit.unwrap_or_default()).await.unwrap_or(answer))
@@ -201,15 +204,17 @@ async fn find(
 ) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
     context.require_local_datacenter(request)?;
-    let rows = Rows::wanted(request, None)?;
+    let rows = Rows::for_request(request, None)?;
     let freshness = context.reads.ensure(options.mode).await?;
+
     let found = context.reader.load_full().find_query(name).map_err(|error| Failure::Rejected(error.to_string()))?;
     let query = found.ok_or_else(not_found)?;
     let state = context.backend.copy(&context.reader, &Topic::Service(Key::new(&query.service.service))).await?;
+
     let index = index(&state, &query);
     let body =
         encode(&state, &rows, &query, FreshnessRow::new(index, freshness.contact, freshness.consistency.name()))?;
-    Ok(finish(rows.mark_filtered(body).with_header(INDEX, index.0), options.mode, freshness))
+    Ok(with_freshness(rows.mark_filtered(body).with_header(INDEX, index.0), options.mode, freshness))
 }
 
 /// The index at which the query or its service last changed.
@@ -220,7 +225,7 @@ fn index(state: &State, query: &PreparedQuery) -> Index {
 
 /// The permissions for executing a query: those of the query's own token, or else the caller's. `None` if the query
 /// has a token that only servers know.
-fn by_own_token(
+fn effective_caller(
     context: &Context,
     request: &Request,
     query: &PreparedQuery,
@@ -228,7 +233,7 @@ fn by_own_token(
     if query.token.0.is_empty() || !context.authority.is_enabled() {
         return Ok(Some(request.caller.clone()));
     }
-    if !context.holds_keys() {
+    if !context.is_server() {
         return Ok(None);
     }
     Ok(Some(context.authority.recall(&Credential::new(&query.token.0)).ok_or(Denial::NotFound)?))
@@ -236,7 +241,7 @@ fn by_own_token(
 
 /// Gets the token of a query from the primary datacenter, if this server has no copy of it.
 async fn resolve_token(context: &Context, request: &Request, name: &str) -> Result<(), Failure> {
-    if !context.holds_keys() || !context.authority.settings().has_other_primary() {
+    if !context.is_server() || !context.authority.settings().has_other_primary() {
         return Ok(());
     }
     let Ok(Some(query)) = context.reader.load().find_query(name) else { return Ok(()) };

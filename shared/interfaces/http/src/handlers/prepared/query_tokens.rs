@@ -27,7 +27,7 @@ pub(crate) async fn answer(
     has_token: impl Fn(&State) -> bool,
     from_view: impl Future<Output = Result<Answer, Failure>>,
 ) -> Result<Answer, Failure> {
-    if context.holds_keys() || !are_shown(context, &request.caller.rights) {
+    if context.is_server() || !are_shown(context, &request.caller.rights) {
         return from_view.await;
     }
     if has_token(&context.reader.load_full()) {

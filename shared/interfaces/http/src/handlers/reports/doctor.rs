@@ -1,4 +1,4 @@
-//! `/v1/lictor/doctor`: what is wrong with the datacenter. The leader answers. Without one, the agent says what it knows itself.
+//! `/v1/lictor/doctor`: diagnoses the datacenter. The leader answers. Without one, the agent reports its own findings.
 
 use std::{sync::Arc, time::Instant};
 
@@ -26,6 +26,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
             Err(failure) => return Err(failure),
         }
     }
+
     let report = if leads(context) { Some(context.backend.servers(false, &request.token).await?) } else { None };
     let mut members = context.members.members();
     let now = Instant::now();
@@ -33,7 +34,8 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     let state = context.reader.load_full();
     let autopilot = state.autopilot().cloned().unwrap_or_default();
     let servers = report.as_ref().map(|report| HealthRow::new(report, &members, &autopilot).for_doctor());
-    // Those of an earlier time as the leader may be outdated.
+
+    // Checkups from an earlier term as the leader may be outdated.
     let is_current = |checkup: &Arc<Checkup>| {
         (servers.is_some() || checkup.node == context.settings.identity.node_name)
             && checkup.token.is_none_or(|id| state.access_token(id).is_some())
@@ -47,6 +49,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         checkup: context.checkups.of(&member.name, now).filter(is_current),
     });
     let members = members.collect();
+
     let levels = report.as_ref().map(upgrade::for_doctor).unwrap_or_default();
     let diagnosis = scans::run(request.claimant, || {
         let symptoms = unparsable_policies(context, &state, &request.caller.rights);
@@ -66,6 +69,7 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
     if !leads(context) {
         return Err(BackendError::NoLeader.into());
     }
+
     // The token of another datacenter may be unknown to the registry.
     let token =
         context.authority.accessor(&request.token).filter(|id| context.reader.load().access_token(*id).is_some());

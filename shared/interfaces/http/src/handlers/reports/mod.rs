@@ -1,4 +1,4 @@
-//! Requests about what agents report to the leader, which keeps it in memory and outside Raft.
+//! Requests about the agents' reports to the leader, which keeps them in memory and outside Raft.
 
 pub mod doctor;
 pub mod usage;
@@ -14,7 +14,7 @@ const PASSED_ON: &str = "passed-on";
 /// The leader's response; `None` if this server leads, or knows no leader that responds.
 async fn ask_leader(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {
     context.require_local_datacenter(request)?;
-    if !context.holds_keys() {
+    if !context.is_server() {
         return remote::fetch(context, request).await.map(Some);
     }
     if context.backend.leader().is_some() && !leads(context) {
@@ -33,7 +33,7 @@ async fn ask_leader(context: &Context, request: &Request) -> Result<Option<Answe
 
 /// Whether this agent is the leader.
 fn leads(context: &Context) -> bool {
-    context.holds_keys() && context.backend.leader() == context.settings.identity.server_address
+    context.is_server() && context.backend.leader() == context.settings.identity.server_address
 }
 
 /// Reads a report. Unknown fields are ignored, because a later release may add some.

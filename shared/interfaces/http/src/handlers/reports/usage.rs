@@ -1,7 +1,7 @@
 //! `/v1/lictor/usage/...`: who looks up which service, and what clients cost the servers.
 //!
 //! The leader has the reports, so other nodes pass requests on to it. Without a leader, each server answers with the reports
-//! that reach it: an overloaded cluster may have none, and that is when `lictor top` is needed.
+//! that reach it: an overloaded cluster may have no leader, and that is when `lictor top` is needed.
 
 use std::time::Duration;
 

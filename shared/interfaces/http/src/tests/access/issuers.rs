@@ -211,7 +211,7 @@ async fn the_last_keys_stay_valid_while_the_issuer_is_down() {
         "BindVars": {"Name": "${value.name}"}});
     assert_eq!(put(&server, "/v1/acl/binding-rule", &rule).await["BindVars"], rule["BindVars"]);
 
-    // Without any keys, clients are told to try again.
+    // Without any keys, the response asks clients to try again.
     is_up.store(false, Relaxed);
     let token = issuer.sign_with(&json!({"alg": "ES256", "kid": "a"}), &claims(&json!({"sub": "web"})));
     let reply = log_in(&server, "ci", &token).await;

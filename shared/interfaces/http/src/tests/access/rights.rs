@@ -1,5 +1,5 @@
 //! Every endpoint without a token, with a token without the permission,
-//! with one that has it, and with an expired and a deleted one.
+//! with a token that has it, and with an expired and a deleted one.
 //!
 //! A new endpoint without a row here fails [`every_endpoint_enforces_its_permission`].
 

@@ -103,7 +103,7 @@ impl Desk {
             sender: None,
             token: Credential::none(),
             caller: self.context.authority.denied_caller(),
-            pieces: parking_lot::Mutex::default(),
+            body_stream: parking_lot::Mutex::default(),
             stopping: CancellationToken::new(),
             answers: self.answers.clone(),
         };
@@ -183,11 +183,11 @@ async fn compare(server: &TestServer, kept: &Desk, known: &mut [Option<Answer>])
     for (target, known) in QUESTIONS.iter().zip(known) {
         let fresh = Desk::new(&server.context).ask(target).await;
         let fresh = seen(fresh).await;
-        if let Some(answer) = known.as_ref().and_then(|answer| cached_response(&server.context, answer.repeat()?)) {
+        if let Some(answer) = known.as_ref().and_then(|answer| cached_response(&server.context, answer.cache_ref()?)) {
             assert_eq!(seen(answer).await, fresh, "{target}, given again as a known target");
         }
         let answer = kept.ask(target).await;
-        let copy = answer.again().unwrap();
+        let copy = answer.try_clone().unwrap();
         assert_eq!(seen(copy).await, fresh, "{target}, given as kept");
         *known = Some(answer);
     }
@@ -263,7 +263,7 @@ async fn distinct_questions_do_not_grow_what_is_kept() {
         let wide = number % 16 == 0;
         let target = if wide { format!("/v1/health/service/a?stale&x={number}") } else { target };
         let answer = desk.ask(&target).await;
-        desk.answers.remember(&[], &target, 0, answer.repeat().unwrap());
+        desk.answers.remember(&[], &target, 0, answer.cache_ref().unwrap());
         if number % 100 == 0 {
             let (entries, bytes) = desk.answers.size();
             assert!(entries <= 12 * 1024 && bytes <= 34 * 1024 * 1024, "{entries} entries, {bytes} bytes");
