@@ -54,7 +54,8 @@ impl Bucket {
         variable: &dyn Fn(&str) -> Option<String>,
         retries: RetryConfig,
     ) -> Result<Self, BucketError> {
-        let access = BucketAccess::open(settings, variable).map_err(BucketError::Settings)?;
+        let access =
+            BucketAccess::open(settings, variable).map_err(|error| BucketError::Settings(error.to_string()))?;
         let folder = if access.path().is_empty() { String::new() } else { format!("{}/", access.path()) };
 
         // Google's storage has no request that deletes several files.

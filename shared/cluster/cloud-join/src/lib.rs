@@ -107,6 +107,20 @@ impl From<UrlError> for DiscoveryError {
     }
 }
 
+/// An entry of `retry_join` that cannot be used. The message contains none of its values.
+#[derive(Debug, thiserror::Error)]
+#[error("provider={provider} is ignored: {problem}")]
+pub struct UnusableEntry {
+    provider: String,
+    problem: String,
+}
+
+impl UnusableEntry {
+    fn new(provider: String, problem: impl fmt::Display) -> Self {
+        Self { provider, problem: problem.to_string() }
+    }
+}
+
 /// An entry of `retry_join` with a provider. `Debug` shows only the provider's name.
 #[derive(Clone)]
 pub struct Source {
@@ -126,27 +140,27 @@ impl Source {
 
     /// Parses an entry such as `provider=k8s label_selector="app=lictor"`. `variable` reads an environment variable.
     /// Also returns warnings about keys and values that are not used.
-    ///
-    /// # Errors
-    /// The name of the provider, and why the entry cannot be used. The message contains no values.
-    pub fn parse(
-        entry: &str,
-        variable: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<(Self, Vec<String>), (String, String)> {
+    pub fn parse(entry: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<(Self, Vec<String>), UnusableEntry> {
         let mut arguments =
-            Arguments::parse(entry, variable).map_err(|problem| (written_name(entry), problem.to_string()))?;
+            Arguments::parse(entry, variable).map_err(|problem| UnusableEntry::new(written_name(entry), problem))?;
         let name = arguments.get("provider").unwrap_or_default();
         if !cfg!(feature = "providers") {
-            return Err((name, "this program was built without the feature `cloud` (set addresses instead)".into()));
+            return Err(UnusableEntry::new(
+                name,
+                "this program was built without the feature `cloud` (set addresses instead)",
+            ));
         }
         let Some(kind) = KINDS.iter().find(|kind| kind.names.contains(&name.as_str())) else {
             let known: Vec<&str> = KINDS.iter().map(|kind| kind.names[0]).collect();
-            return Err((name, format!("this provider is not supported (use {}, or set addresses)", known.join(", "))));
+            return Err(UnusableEntry::new(
+                name,
+                format!("this provider is not supported (use {}, or set addresses)", known.join(", ")),
+            ));
         };
 
         let unknown = arguments.keys().filter(|key| *key != "provider" && !kind.keys.contains(key));
         let unknown: Vec<String> = unknown.map(|key| unknown_key(key, kind.keys)).collect();
-        let provider = (kind.open)(&mut arguments).map_err(|problem| (name, problem.to_string()))?;
+        let provider = (kind.open)(&mut arguments).map_err(|problem| UnusableEntry::new(name, problem))?;
         let (warnings, secrets) = arguments.into_warnings_and_secrets();
         let source = Self { name: kind.names[0], text: entry.into(), provider, secrets };
         Ok((source, unknown.into_iter().chain(warnings).collect()))
@@ -202,7 +216,7 @@ fn unknown_key(key: &str, known: &[&'static str]) -> String {
 mod tests {
     use super::*;
 
-    fn parse(entry: &str) -> Result<(Source, Vec<String>), (String, String)> {
+    fn parse(entry: &str) -> Result<(Source, Vec<String>), UnusableEntry> {
         Source::parse(entry, &|_| None)
     }
 
@@ -225,9 +239,9 @@ mod tests {
         assert_eq!(warnings, ["label_selektor is not a key of this provider (did you mean label_selector?)"]);
         assert_eq!(format!("{source:?}"), "provider=k8s");
 
-        let (name, problem) = parse("provider=linode api_token=5ecre7").unwrap_err();
+        let UnusableEntry { provider: name, problem } = parse("provider=linode api_token=5ecre7").unwrap_err();
         assert!(name == "linode" && problem.starts_with("this provider is not supported (use "), "{problem}");
-        let (name, problem) = parse("provider=k8s namespace").unwrap_err();
+        let UnusableEntry { provider: name, problem } = parse("provider=k8s namespace").unwrap_err();
         assert_eq!((name.as_str(), problem.as_str()), ("k8s", "namespace has no value (write namespace=VALUE)"));
     }
 

@@ -206,8 +206,8 @@ async fn sources_of_credentials() {
     let remedy = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an agent's access_key_id and secret_access_key";
     assert_eq!(error, format!("no AWS credentials ({remedy})"));
     let entry = "provider=aws tag_key=a tag_value=b";
-    let (_, error) = Source::parse(entry, &|name| (name == disabled[0].0).then(|| "true".into())).unwrap_err();
-    assert_eq!(error, "region is missing (add region=REGION)");
+    let error = Source::parse(entry, &|name| (name == disabled[0].0).then(|| "true".into())).unwrap_err();
+    assert_eq!(error.problem, "region is missing (add region=REGION)");
 }
 
 #[tokio::test]

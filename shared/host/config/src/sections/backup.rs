@@ -47,7 +47,8 @@ pub(crate) fn backup(given: &Partial, dev: bool, host: Host) -> Resolved<Option<
     let invalid = |problem: String| ConfigError::setting("backup.path", problem);
     let path = bucket.url.as_str();
     let place = if path.starts_with("s3://") {
-        BucketAccess::open(&bucket, &host.variable).map_err(|problem| ConfigError::setting("backup", problem))?;
+        BucketAccess::open(&bucket, &host.variable)
+            .map_err(|problem| ConfigError::setting("backup", problem.to_string()))?;
         BackupPlace::Bucket(bucket)
     } else if path.contains("://") {
         let path = lictor_net::outbound::without_passwords(path);
@@ -70,7 +71,7 @@ pub(crate) fn backup(given: &Partial, dev: bool, host: Host) -> Resolved<Option<
 fn bucket(given: &Partial) -> Resolved<BucketSettings> {
     let text = |text: &Option<SmolStr>| text.as_deref().filter(|text| !text.is_empty()).map(str::to_owned);
     let style = text(&given.backup_addressing_style).map(|style| style.parse::<AddressingStyle>()).transpose();
-    let style = style.map_err(|problem| ConfigError::setting("backup.s3.addressing_style", problem))?;
+    let style = style.map_err(|problem| ConfigError::setting("backup.s3.addressing_style", problem.to_string()))?;
     Ok(BucketSettings {
         url: text(&given.backup_path).unwrap_or_default(),
         endpoint: text(&given.backup_endpoint),

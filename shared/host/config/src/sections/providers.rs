@@ -31,7 +31,7 @@ pub fn warnings(given: &Partial, host: Host) -> impl Iterator<Item = String> {
             Ok((source, warnings)) => {
                 warnings.into_iter().map(|warning| format!("{setting}: {source:?}: {warning}")).collect()
             }
-            Err((name, problem)) => vec![format!("{setting}: provider={name} is ignored: {problem}")],
+            Err(error) => vec![format!("{setting}: {error}")],
         })
     });
     once.chain(retried)
