@@ -18,7 +18,7 @@ use std::{
 
 use futures_util::{Stream, stream};
 use lictor_net::{
-    limits::{Acceptor, Claimant, Paced, Place, Proof},
+    limits::{Acceptor, Claimant, ConnectionPermit, Paced, Proof},
     tls::{IncomingConnection, Peer, PeerCell, Port, Tls},
 };
 use tokio::{
@@ -65,7 +65,7 @@ pub struct Connection {
     pending_preface: Option<(usize, Pin<Box<Sleep>>)>,
     closed: CancellationToken,
     _close_guard: DropGuard,
-    place: Place,
+    place: ConnectionPermit,
 }
 
 /// The peer of a connection, available to its requests.
@@ -102,7 +102,12 @@ pub fn accept(
 
 impl Connection {
     /// Wraps a connection that `acceptor` has accepted. The time limits for its handshake and its preface begin now.
-    pub fn new(stream: TcpStream, place: Place, tls: Option<&(Arc<Tls>, Port)>, acceptor: &Acceptor) -> Self {
+    pub fn new(
+        stream: TcpStream,
+        place: ConnectionPermit,
+        tls: Option<&(Arc<Tls>, Port)>,
+        acceptor: &Acceptor,
+    ) -> Self {
         // Fails if the peer has already disconnected, which the connection will notice.
         let _ = stream.set_nodelay(true);
         let remote = stream.peer_addr().ok();
@@ -112,7 +117,7 @@ impl Connection {
         };
         let seen = match &stream {
             Either::Left(_) => PeerCell::default(),
-            Either::Right(secured) => secured.seen(),
+            Either::Right(secured) => secured.peer_cell(),
         };
 
         let needs_certificate = matches!(tls, Some((tls, Port::Rpc)) if tls.rpc_verifies());

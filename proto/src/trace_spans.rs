@@ -11,7 +11,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use lictor_telemetry::traces::{HEADER, Kind, Span};
+use lictor_telemetry::traces::{HEADER, Span, SpanKind};
 use tonic::{
     Code, Status,
     codegen::{
@@ -50,7 +50,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Q>) -> Self::Future {
-        let mut span = Span::inside(Kind::Client, "");
+        let mut span = Span::inside(SpanKind::Client, "");
         if let Some(span_context) = span.span_context() {
             describe(&mut span, method(request.uri().path()));
             span.server(&self.server);
@@ -121,7 +121,7 @@ where
     fn call(&mut self, request: Request<Q>) -> Self::Future {
         let header = request.headers().get(HEADER).and_then(|value| value.to_str().ok());
         let begin = if self.may_start_trace { Span::arrival } else { Span::continued };
-        let mut span = begin(Kind::Server, header);
+        let mut span = begin(SpanKind::Server, header);
         if !span.is_recorded() {
             return self.service.call(request);
         }

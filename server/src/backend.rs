@@ -86,7 +86,7 @@ impl Servers for ClusterServers {
     }
 
     /// Only this server: no other one knows more about the leader than Raft reports here.
-    fn to_ask(&self) -> Vec<String> {
+    fn candidates(&self) -> Vec<String> {
         vec![self.own.address.clone()]
     }
 

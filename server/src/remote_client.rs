@@ -67,7 +67,7 @@ impl RemoteServers for RemoteDatacenterClient {
         self.client(server, &fetch.datacenter).fetch(server, fetch).await
     }
 
-    async fn is_there(&self, server: &str, datacenter: &str) -> bool {
+    async fn is_reachable(&self, server: &str, datacenter: &str) -> bool {
         // Any response proves that the server is reachable, whether or not it is the leader.
         match self.client(server, datacenter).servers(server, false, &Credential::none()).await {
             Ok(_) | Err(AskError::NotLeader { .. } | AskError::Rejected(_) | AskError::Denied(..) | AskError::Shed) => {

@@ -83,13 +83,13 @@ impl Servers for KnownServers {
         self.long_requests.close_all_except(target);
     }
 
-    fn to_ask(&self) -> Vec<String> {
+    fn candidates(&self) -> Vec<String> {
         self.alive.borrow().iter().map(ToString::to_string).collect()
     }
 
     fn peers(&self) -> Vec<String> {
         let voters = self.contact.peers();
-        if voters.is_empty() { self.to_ask() } else { voters }
+        if voters.is_empty() { self.candidates() } else { voters }
     }
 
     fn contact(&self) -> Contact {

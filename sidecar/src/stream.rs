@@ -370,7 +370,7 @@ impl StreamTask {
     }
 
     fn handle_watch_event(&mut self, event: WatchEvent, server: &mut FollowedServer) -> Result<(), StreamEnd> {
-        match self.decoder.take(event)? {
+        match self.decoder.apply(event)? {
             AppliedMessage::Part => Ok(()),
             AppliedMessage::State => {
                 self.needs_whole_state = false;

@@ -51,7 +51,7 @@ pub enum AbsorbError {
     TooLarge,
 }
 
-/// The result of [`StreamDecoder::take`].
+/// The result of [`StreamDecoder::apply`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum AppliedMessage {
     Heartbeat(Box<Heartbeat>),
@@ -109,7 +109,7 @@ impl StreamDecoder {
     ///
     /// # Errors
     /// [`AbsorbError`]. The view is then unchanged.
-    pub fn take(&mut self, event: WatchEvent) -> Result<AppliedMessage, AbsorbError> {
+    pub fn apply(&mut self, event: WatchEvent) -> Result<AppliedMessage, AbsorbError> {
         match event.event {
             Some(Event::Heartbeat(heartbeat)) => return Ok(AppliedMessage::Heartbeat(Box::new(heartbeat))),
             Some(Event::InitBegin(_)) => self.loading = Some((Loader::default(), 0)),

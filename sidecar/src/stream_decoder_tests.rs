@@ -118,7 +118,7 @@ fn open(server: &mut Server, decoder: &mut StreamDecoder, told_again: u64) {
 fn deliver(server: &mut Server, decoder: &mut StreamDecoder, count: usize) {
     for event in server.stream.iter_mut().flat_map(|stream| stream.drain(..count.min(stream.len()))) {
         let before = decoder.index();
-        decoder.take(WatchEvent { event: Some(event) }).unwrap();
+        decoder.apply(WatchEvent { event: Some(event) }).unwrap();
         assert!(decoder.index() >= before, "the index went back from {before}");
     }
 }

@@ -186,7 +186,7 @@ impl Agent {
 
     /// Sends this token with the test's own requests to the agent.
     #[must_use]
-    pub fn shown(mut self, token: &'static str) -> Self {
+    pub fn with_token(mut self, token: &'static str) -> Self {
         self.token = Some(token);
         self
     }

@@ -98,7 +98,7 @@ impl Source for WatchSource {
 /// # Errors
 /// Invalid flags, an agent that cannot be reached at the start, or a failed program.
 pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let subject = Subject::of(&parameters(&flags)).map_err(|problem| anyhow!("-type={}: {problem}", flags.kind))?;
+    let subject = Subject::new(&parameters(&flags)).map_err(|problem| anyhow!("-type={}: {problem}", flags.kind))?;
     let handler = handler(&flags)?;
     let agent = target::agent(&flags.http)?;
     // Checks the address first: the watch itself would retry forever.
@@ -152,7 +152,7 @@ fn parameters(flags: &WatchFlags) -> WatchParameters {
 /// The handler that the flags select, or `None`.
 fn handler(flags: &WatchFlags) -> anyhow::Result<Option<Handler>> {
     if let Some(url) = &flags.http_handler {
-        let post = Post::to(url).map_err(|problem| anyhow!("-http-handler: {problem}"))?;
+        let post = Post::new(url).map_err(|problem| anyhow!("-http-handler: {problem}"))?;
         return Ok(Some(Handler::Server(Box::new(post))));
     }
     match flags.program.as_slice() {

@@ -17,7 +17,7 @@ use lictor_config::{Config, Traces};
 use lictor_net::outbound::{Outbound, Protocol, Stream, Trust};
 use lictor_telemetry::{
     metrics::SpanExport,
-    traces::{self, FinishedSpan, Kind, Record, SpanContext, Value},
+    traces::{self, FinishedSpan, Record, SpanContext, SpanKind, Value},
 };
 use opentelemetry_proto::tonic::{
     collector::trace::v1::{ExportTraceServiceRequest, trace_service_client::TraceServiceClient},
@@ -229,9 +229,9 @@ fn attribute(key: &str, value: Value) -> KeyValue {
 
 fn encode(finished: FinishedSpan) -> Span {
     let kind = match finished.kind {
-        Kind::Server => span::SpanKind::Server,
-        Kind::Client => span::SpanKind::Client,
-        Kind::Internal => span::SpanKind::Internal,
+        SpanKind::Server => span::SpanKind::Server,
+        SpanKind::Client => span::SpanKind::Client,
+        SpanKind::Internal => span::SpanKind::Internal,
     };
     let link = |span_context: SpanContext| span::Link {
         trace_id: span_context.trace.to_be_bytes().into(),

@@ -48,7 +48,7 @@ impl RemoteServers for RemoteLookups {
         self.client.fetch(server, replaced.as_ref().unwrap_or(fetch)).await
     }
 
-    async fn is_there(&self, server: &str, datacenter: &str) -> bool {
-        self.client.is_there(server, datacenter).await
+    async fn is_reachable(&self, server: &str, datacenter: &str) -> bool {
+        self.client.is_reachable(server, datacenter).await
     }
 }

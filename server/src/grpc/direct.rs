@@ -8,7 +8,7 @@ use std::{
 
 use futures_util::{FutureExt, Stream};
 use lictor_net::{
-    limits::{Acceptor, Claimant, Place},
+    limits::{Acceptor, Claimant, ConnectionPermit},
     tls::{Port, Tls},
 };
 use lictor_proto::connection::Connection;
@@ -91,7 +91,7 @@ impl Dispatcher {
         }
     }
 
-    async fn dispatch(self: Arc<Self>, stream: TcpStream, place: Place, grpc: GrpcConnections) {
+    async fn dispatch(self: Arc<Self>, stream: TcpStream, place: ConnectionPermit, grpc: GrpcConnections) {
         let peer = stream.peer_addr().ok().map(|peer| peer.ip().to_canonical());
         let is_server = peer.is_some_and(|peer| self.raft.has_peer_at(peer));
         if !is_server && !self.handshakes.wait_unless(Claimant::client(peer), || is_abandoned(&stream)).await {

@@ -65,7 +65,7 @@ use lictor_registry::{
     view::Reader,
 };
 use lictor_telemetry::metrics::{
-    WITNESSED_NODES,
+    CONNECTED_SUSPECTS,
     consul::{AUTOPILOT_HEALTHY, FAILURE_TOLERANCE, RECONCILE},
 };
 use tokio::{
@@ -263,7 +263,7 @@ impl DutyLoop {
         let suspects = reconcile::failing(members, &reader.base(), datacenter, missing, &self.gossip_permission());
 
         let connected = self.with_watch_stream(&suspects, members).await;
-        WITNESSED_NODES.set(connected.len());
+        CONNECTED_SUSPECTS.set(connected.len());
         if !connected.is_empty() && !self.has_deferred_failures {
             tracing::warn!(nodes = ?connected, "failed in gossip, but their watch streams are open: not marked \
                 critical");
@@ -318,7 +318,7 @@ impl DutyLoop {
     /// Returns a test of whether a member's gossip may change the node with a given name. Gossip may change the nodes
     /// that an anonymous caller may write, and a proven voter may change its own.
     fn gossip_permission(&self) -> impl Fn(&Member, &str) -> bool + use<> {
-        let anonymous = self.duties.authority.recall(&Credential::none());
+        let anonymous = self.duties.authority.identify_locally(&Credential::none());
         let servers = self.duties.raft.servers();
         move |member, node| {
             anonymous.as_ref().is_some_and(|caller| caller.rights.allow(Resource::Node, Level::Write, node))

@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use lictor_base::backoff::slowdown;
 use lictor_proto::client::Client;
 use lictor_registry::model::{Key, NodeName};
-use lictor_telemetry::metrics::{HELD_BACK_NODES, WITNESSED_NODES};
+use lictor_telemetry::metrics::{CONNECTED_SUSPECTS, HELD_BACK_NODES};
 use tokio::time::timeout;
 
 use crate::grpc::Watchers;
@@ -117,7 +117,7 @@ fn share_of(nodes: usize, share: f64) -> usize {
 
 /// Resets the metrics, because only the leader maintains them.
 pub fn reset_metrics() {
-    WITNESSED_NODES.set(0);
+    CONNECTED_SUSPECTS.set(0);
     HELD_BACK_NODES.set(0);
 }
 

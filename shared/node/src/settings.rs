@@ -41,7 +41,7 @@ pub(super) fn pool_config(
     let bind = SocketAddr::new(config.listen.serf_lan_bind, config.listen.serf_lan);
     Ok(PoolConfig {
         label: format!("lan {}", config.datacenter),
-        shows_health: true,
+        exports_health: true,
         advertise: Some(SocketAddr::new(config.advertise, config.listen.serf_lan)),
         tags,
         cluster: Some(cluster.clone()),
@@ -121,6 +121,6 @@ pub(super) fn http_settings(config: &Config, node_id: Uuid) -> lictor_http::Sett
             naming: config.telemetry.naming.clone(),
             in_prometheus: !config.values.prometheus_retention_time.is_zero(),
         },
-        shown: debug_config(config),
+        debug_config: debug_config(config),
     }
 }

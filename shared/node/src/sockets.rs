@@ -65,7 +65,10 @@ impl Sockets {
         for listener in self.http {
             tasks.spawn("HTTP", lictor_http::serve(http.clone(), listener, tasks.clone()));
         }
-        tasks.spawn("kept answers", lictor_http::evict_unused_periodically(http.answers.clone(), tasks.stopping()));
+        tasks.spawn(
+            "kept answers",
+            lictor_http::evict_unused_periodically(http.response_cache.clone(), tasks.stopping()),
+        );
 
         lictor_grpc::serve(Applications {
             listeners: self.grpc,

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use lictor_base::{backoff::Backoff, tasks::Tasks};
-use lictor_usage::{REPORT_PATH, Receipt, SILENCE, Usage};
+use lictor_usage::{MAX_REPORT_INTERVAL, REPORT_PATH, Receipt, Usage};
 use tokio::time::{Instant, sleep};
 
 use super::leader_link::LeaderLink;
@@ -56,16 +56,17 @@ impl Reporter {
                     // A new ledger lacks the earlier lookups, unless this report had all of them.
                     let is_new_ledger = ledger.replace(receipt.ledger) != Some(receipt.ledger);
                     needs_full_report = is_new_ledger && !needs_full_report;
-                    interval = Duration::from_millis(receipt.interval_ms.into()).clamp(FIRST_INTERVAL, SILENCE);
+                    interval =
+                        Duration::from_millis(receipt.interval_ms.into()).clamp(FIRST_INTERVAL, MAX_REPORT_INTERVAL);
                     failures = 0;
-                    due = now + SILENCE - interval;
+                    due = now + MAX_REPORT_INTERVAL - interval;
                     last_was_empty = report.is_empty();
                 }
                 Err(error) => {
                     tracing::debug!(%error, "cannot report usage");
                     failures += 1;
                     needs_full_report = true;
-                    due = now + Backoff::new(FIRST_INTERVAL / 2, SILENCE / 2).after(failures);
+                    due = now + Backoff::new(FIRST_INTERVAL / 2, MAX_REPORT_INTERVAL / 2).after(failures);
                 }
             }
         }

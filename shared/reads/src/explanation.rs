@@ -28,13 +28,13 @@ pub enum Standing {
     /// Its address is neither an IP address nor a host name.
     InvalidAddress,
     /// Its health and the service's policies decide.
-    Judged(Verdict),
+    Evaluated(Verdict),
 }
 
 impl Standing {
     #[must_use]
     pub fn is_served(self) -> bool {
-        matches!(self, Self::Judged(verdict) if verdict.is_served())
+        matches!(self, Self::Evaluated(verdict) if verdict.is_served())
     }
 }
 

@@ -51,7 +51,7 @@ impl Reads {
         }
 
         let service = Topic::Service(Key::new(&query.service.service));
-        let rights = self.authority.recall(token).map(|caller| caller.rights.clone());
+        let rights = self.authority.identify_locally(token).map(|caller| caller.rights.clone());
         if rights.is_some()
             && Source::of(&self.reader.load(), std::slice::from_ref(&service), rights.as_deref()) == Source::Copy
         {

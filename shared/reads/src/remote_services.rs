@@ -210,7 +210,7 @@ impl CachedService {
         if !self.authority.is_enabled() {
             return (is_own || (content.is_complete && content.allows)).then(|| local.clone());
         }
-        let remote = self.authority.recall_in(&self.name.datacenter, content.allows, token)?;
+        let remote = self.authority.identify_in(&self.name.datacenter, content.allows, token)?;
         (is_own || content.is_complete).then(|| remote.rights.clone())
     }
 }
@@ -330,7 +330,7 @@ impl Updater {
 
         // Release 0.1.0 sends no terms. Its settings are probably like this node's.
         let (sees_all, allows) = CopyTerms::take(&mut headers).map_or_else(
-            || (self.authority.recall(&token).is_some_and(|caller| caller.rights.sees_all_instances()), true),
+            || (self.authority.identify_locally(&token).is_some_and(|caller| caller.rights.sees_all_instances()), true),
             |terms| (terms.sees_all, terms.allows),
         );
         // Anonymous callers are not told about omitted rows.

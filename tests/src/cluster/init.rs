@@ -62,7 +62,7 @@ impl InitFiles {
         let address = self.servers[number - 1];
         Agent::with_default_ports(&format!("server-{number}"), address)
             .argument(format!("-config-dir={}", self.directory().join(address.to_string()).display()))
-            .shown(self.token)
+            .with_token(self.token)
     }
 
     /// A sidecar with a new invitation. It has not been started. Flags give it the name and the address that a real host has.
@@ -77,7 +77,7 @@ impl InitFiles {
             .argument(format!("-node={name}"))
             .argument(format!("-bind={address}"))
             .argument(format!("-client={address}"))
-            .shown(self.token)
+            .with_token(self.token)
     }
 
     /// The command `lictor` in a shell that has read `admin.env`. It talks to the first server.

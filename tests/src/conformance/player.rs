@@ -81,7 +81,7 @@ pub fn start(config: &Value, program: Option<&Path>, is_used: &dyn Fn(&str) -> b
     }
     // This token is used to query the agent's state. The steps send their own tokens.
     if let Some(token) = config.pointer("/acl/tokens/master").and_then(Value::as_str) {
-        agent = agent.shown(token.to_owned().leak());
+        agent = agent.with_token(token.to_owned().leak());
     }
     let mut file = json!({"datacenter": "dc1", "node_id": "11111111-2222-3333-4444-555555555555"});
     for (name, value) in config.as_object().into_iter().flatten() {

@@ -35,7 +35,7 @@ fn guarded(agent: Agent) -> Agent {
     agent
         .argument(format!("-hcl={acl}"))
         .argument("-encrypt=pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=")
-        .shown(MANAGEMENT)
+        .with_token(MANAGEMENT)
 }
 
 /// A server and its sidecars, with access control enabled.

@@ -18,7 +18,7 @@ fn server(name: &str, datacenter: &str, tokens: &str) -> Agent {
         r#"-hcl=primary_datacenter = "one" acl {{ enabled = true default_policy = "deny" enable_token_replication = true
             tokens {{ {tokens} agent = "{MANAGEMENT}" replication = "{REPLICATION}" }} }}"#
     );
-    Agent::server(name, 1).argument(format!("-datacenter={datacenter}")).argument(acl).shown(MANAGEMENT)
+    Agent::server(name, 1).argument(format!("-datacenter={datacenter}")).argument(acl).with_token(MANAGEMENT)
 }
 
 fn put(agent: &Agent, path: &str, body: &Value) -> Value {

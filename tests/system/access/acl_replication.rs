@@ -18,7 +18,7 @@ fn server(datacenter: &str) -> Agent {
         r#"-hcl=primary_datacenter = "one" acl {{ enabled = true default_policy = "deny" enable_token_replication = true
             tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" replication = "{REPLICATION}" }} }}"#
     );
-    Agent::server(datacenter, 1).argument(format!("-datacenter={datacenter}")).argument(acl).shown(MANAGEMENT)
+    Agent::server(datacenter, 1).argument(format!("-datacenter={datacenter}")).argument(acl).with_token(MANAGEMENT)
 }
 
 /// The primary datacenter, with the tokens `REPLICATION`, `APP` and `LEAKED`.

@@ -15,7 +15,7 @@ const LIMIT: Duration = Duration::from_secs(40);
 /// An agent that denies by default. The test's requests have the management token.
 fn denying(agent: Agent) -> Agent {
     let tokens = format!(r#"tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }}"#);
-    agent.argument(format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#)).shown(MANAGEMENT)
+    agent.argument(format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#)).with_token(MANAGEMENT)
 }
 
 fn ready(agent: Agent) -> Agent {

@@ -23,7 +23,7 @@ const OBJECTS: [(&str, &str, &str); 4] = [
 fn guarded(server: Agent) -> Agent {
     server
         .argument(format!(r#"-hcl=acl {{ enabled = true tokens {{ initial_management = "{TOKEN}" }} }}"#))
-        .shown(TOKEN)
+        .with_token(TOKEN)
 }
 
 fn send(client: &Client, method: &str, path: &str, body: &[u8]) -> Vec<u8> {

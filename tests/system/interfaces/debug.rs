@@ -142,7 +142,7 @@ fn hidden_rows_are_omitted_and_reported() {
     let rule =
         format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{SECRET}\" }} }}");
     agent.write_file("acl.hcl", &rule);
-    let agent = agent.shown(SECRET).started();
+    let agent = agent.with_token(SECRET).started();
     let rules = json!({"Name": "sees-agents", "Rules": "agent_prefix \"\" { policy = \"read\" }"});
     wait::until("the first token counts", LIMIT, || agent.http().put("/v1/acl/policy", &rules));
     let token = json!({"Policies": [{"Name": "sees-agents"}]});

@@ -39,7 +39,7 @@ fn an_agent_does_what_its_description_says() {
 fn access_control_does_what_its_description_says() {
     let acl =
         format!(r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
-    let agent = Agent::dev("guarded").argument(format!("-hcl={acl}")).shown(MANAGEMENT).started();
+    let agent = Agent::dev("guarded").argument(format!("-hcl={acl}")).with_token(MANAGEMENT).started();
     let known = grant(&agent);
     let token = format!("X-Consul-Token: {MANAGEMENT}");
     ask(agent, &known, &["--include-path-regex", ACCESS, "--header", &token]);

@@ -34,7 +34,7 @@ fn with_access_control(agent: Agent) -> Agent {
         r#"acl {{ enabled = true default_policy = "deny" policy_ttl = "2s"
             tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}"#
     );
-    agent.argument(format!("-hcl={acl}")).shown(MANAGEMENT)
+    agent.argument(format!("-hcl={acl}")).with_token(MANAGEMENT)
 }
 
 /// Runs one part of the scripts against a server and a sidecar, started with `configure` and the UI at `path`.

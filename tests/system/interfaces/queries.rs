@@ -111,7 +111,7 @@ fn only_acl_write_reads_the_token_of_a_query_and_can_write_it_back() {
         r#"-hcl=acl {{ enabled = true default_policy = "deny"
             tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }} }}"#
     );
-    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(&acl).shown(MANAGEMENT));
+    let mut cluster = Cluster::start_with(1, 1, |agent| agent.argument(&acl).with_token(MANAGEMENT));
     let sidecar = &cluster.sidecars[0];
     let rules = r#"acl = "read" query_prefix "" { policy = "write" }"#;
     send(sidecar, "PUT", "/v1/acl/policy", &json!({"Name": "weaker", "Rules": rules}));

@@ -20,7 +20,7 @@ fn server() -> Agent {
     let acl = format!(
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{TOKEN}" agent = "{TOKEN}" }} }}"#
     );
-    let agent = Agent::server(NAME, 1).argument(acl).shown(TOKEN);
+    let agent = Agent::server(NAME, 1).argument(acl).with_token(TOKEN);
     let data = agent.data_directory();
     fs::create_dir_all(&data).unwrap();
     succeeded(child::command("tar").args(["-xzf", FORMER, "--strip-components=1", "-C"]).arg(&data));

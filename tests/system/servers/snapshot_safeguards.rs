@@ -16,7 +16,7 @@ fn ready(agent: Agent) -> Agent {
 
 fn with_access_control(agent: Agent) -> Agent {
     let tokens = format!(r#"tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }}"#);
-    agent.argument(format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#)).shown(MANAGEMENT)
+    agent.argument(format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#)).with_token(MANAGEMENT)
 }
 
 /// Runs `lictor snapshot`, which must succeed with one line of output. Returns its standard error.

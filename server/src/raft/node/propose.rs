@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use lictor_registry::command::{Command, Written};
 use lictor_telemetry::{
     metrics::{RAFT_COMMIT_SECONDS, consul},
-    traces::{Kind, Span},
+    traces::{Span, SpanKind},
 };
 use openraft::{
     errors::RaftError,
@@ -83,7 +83,7 @@ impl RaftNode {
         }
 
         let _timer = RAFT_COMMIT_SECONDS.time();
-        let mut span = Span::inside(Kind::Internal, "raft.commit");
+        let mut span = Span::inside(SpanKind::Internal, "raft.commit");
         span.set("lictor.commands", count);
         let mut outcomes = Vec::with_capacity(count);
         let end = Instant::now() + limit;

@@ -12,7 +12,7 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use lictor_base::tasks::Tasks;
-use lictor_telemetry::traces::{self, Kind, Span, SpanContext};
+use lictor_telemetry::traces::{self, Span, SpanContext, SpanKind};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, oneshot},
@@ -123,7 +123,7 @@ impl<Q: SharedRequest> SenderTask<Q> {
                 std::mem::take(&mut queue.waiting)
             };
 
-            let span = Span::of(callers.iter().filter_map(|(_, span)| *span), Kind::Internal, Q::NAME);
+            let span = Span::of(callers.iter().filter_map(|(_, span)| *span), SpanKind::Internal, Q::NAME);
             let answer = span.around(self.shared.question.ask()).await;
             drop(span);
 

@@ -10,7 +10,7 @@ use lictor_telemetry::{
         BARRIER_SECONDS, BARRIERS, WRITE_SECONDS, WRITES,
         consul::{CLIENT_RPC, CLIENT_RPC_FAILED},
     },
-    traces::{Kind, Span},
+    traces::{Span, SpanKind},
 };
 
 use crate::{Backend, BackendError, Request, Response};
@@ -27,7 +27,7 @@ impl Backend for MeasuredBackend {
             _ => return counted(self.0.send(request, by).await),
         };
         let timer = seconds.time();
-        let mut span = Span::inside(Kind::Internal, name);
+        let mut span = Span::inside(SpanKind::Internal, name);
         let response = counted(span.around(self.0.send(request, by)).await);
         span.note(&response);
         drop(timer);

@@ -9,7 +9,7 @@
 use std::{collections::VecDeque, future::Future, sync::Arc, time::Duration};
 
 use lictor_registry::command::Written;
-use lictor_telemetry::traces::{self, Kind, Span, SpanContext};
+use lictor_telemetry::traces::{self, Span, SpanContext, SpanKind};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     sync::{Notify, oneshot},
@@ -164,7 +164,8 @@ impl<R: Recipient> SenderTask<R> {
             self.writes.gather(callers_seen).await;
             let Some(waiting) = self.writes.next() else { break };
 
-            let mut span = Span::of(waiting.iter().filter_map(|waiting| waiting.span), Kind::Internal, "write.round");
+            let mut span =
+                Span::of(waiting.iter().filter_map(|waiting| waiting.span), SpanKind::Internal, "write.round");
             span.set("lictor.commands", waiting.len());
             let (writes, callers): (Vec<_>, Vec<_>) =
                 waiting.into_iter().map(|waiting| (waiting.write, waiting.caller)).unzip();

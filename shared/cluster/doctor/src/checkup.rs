@@ -97,7 +97,7 @@ struct Latest {
 
 impl Records {
     /// Stores a checkup, and removes old ones from time to time.
-    pub fn take(&self, checkup: Checkup, now: Instant) {
+    pub fn record(&self, checkup: Checkup, now: Instant) {
         let mut latest = self.0.lock();
         if latest.pruned.is_none_or(|pruned| now.duration_since(pruned) > REPEAT) {
             latest.checkups.retain(|_, (received_at, _)| now.duration_since(*received_at) <= AGE_MAX);
@@ -125,7 +125,7 @@ mod tests {
         for (repeat_s, lifetime_s) in [(None, 150), (Some(10), 25), (Some(u64::MAX), 150)] {
             let records = Records::default();
             let now = Instant::now();
-            records.take(Checkup { repeat_s, ..Checkup::default() }, now);
+            records.record(Checkup { repeat_s, ..Checkup::default() }, now);
             let is_kept = |age_s| records.of("", now + Duration::from_secs(age_s)).is_some();
             assert!(is_kept(lifetime_s) && !is_kept(lifetime_s + 1), "{repeat_s:?}");
         }
@@ -139,12 +139,12 @@ mod tests {
         let mut symptoms = vec![Symptom::warning(SymptomKind::Disk, &long, &long).with(&long); 100];
         symptoms.push(Symptom::error(SymptomKind::Clock, "late", ""));
         let settings = (0..100).map(|number| (number.to_string(), long.clone())).collect();
-        records.take(Checkup { node: "Host".into(), symptoms, settings, ..Checkup::default() }, now);
+        records.record(Checkup { node: "Host".into(), symptoms, settings, ..Checkup::default() }, now);
         let kept = records.of("hosT", now + AGE_MAX).unwrap();
         assert_eq!((kept.symptoms.len(), kept.settings.len()), (ENTRIES_MAX, ENTRIES_MAX));
         assert_eq!((kept.symptoms[0].severity, kept.symptoms[1].detail.len()), (Severity::Error, TEXT_BYTES));
         assert!(records.of("host", now + AGE_MAX * 2).is_none());
-        records.take(Checkup::default(), now + AGE_MAX * 2);
+        records.record(Checkup::default(), now + AGE_MAX * 2);
         assert_eq!(records.0.lock().checkups.len(), 1);
     }
 }

@@ -22,7 +22,7 @@ pub struct PoolConfig {
     /// Distinguishes pools that must not mix, such as `lan dc1` and `wan`. Members with another label are rejected.
     pub label: String,
     /// Whether this pool exports its health score as a metric. Only one pool does.
-    pub shows_health: bool,
+    pub exports_health: bool,
     /// The address to listen on, for UDP and TCP. Port 0 selects a port that is free for both.
     pub bind: SocketAddr,
     /// The address that other members use; `None`: [`PoolConfig::bind`], which must not be
@@ -48,7 +48,7 @@ impl PoolConfig {
         Self {
             name: name.into(),
             label: String::new(),
-            shows_health: false,
+            exports_health: false,
             bind,
             advertise: None,
             tags: BTreeMap::new(),

@@ -17,7 +17,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ALL_SERVICES, Cost, Interface, Receipt, Report, SILENCE,
+    ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, Receipt, Report,
     counters::{MAX_KNOWN, PREFIX_BYTES, REPORTED_SPENDERS, REPORTED_UNKNOWN},
     report::{Lookup, LookupRow, RETENTION, Spender},
 };
@@ -35,7 +35,7 @@ const INTERVAL_MS_PER_NODE: usize = 8;
 const MIN_INTERVAL_MS: usize = 2000;
 const MAX_INTERVAL_MS: usize = 40_000;
 /// A host without a report for this long no longer reports.
-const OVERDUE: Duration = SILENCE.saturating_mul(2);
+const OVERDUE: Duration = MAX_REPORT_INTERVAL.saturating_mul(2);
 /// The time between two searches for rows to forget.
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 
@@ -149,7 +149,7 @@ impl Default for Ledger {
 
 impl Ledger {
     /// Takes the report of an agent whose right to speak for its node is checked.
-    pub fn take(&self, report: Report, state: &State, now: Time) -> Receipt {
+    pub fn record(&self, report: Report, state: &State, now: Time) -> Receipt {
         let mut inner = self.inner.lock();
         if std::mem::replace(&mut inner.last_report, now) < before(now, OVERDUE) {
             inner.since = now;

@@ -19,5 +19,5 @@ pub mod top;
 pub use self::{
     counters::{Tally, Usage, Watching},
     ledger::{Coverage, Ledger, Reports},
-    report::{ALL_SERVICES, Cost, Interface, REPORT_PATH, Receipt, Report, SILENCE},
+    report::{ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, REPORT_PATH, Receipt, Report},
 };

@@ -13,7 +13,7 @@ pub const REPORT_PATH: &str = "/v1/lictor/usage/report";
 /// The name under which a proxy counts that follows all services.
 pub const ALL_SERVICES: &str = "*";
 /// The longest time between two reports of an agent without news.
-pub const SILENCE: Duration = Duration::from_secs(60);
+pub const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a lookup is remembered.
 pub(crate) const RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 

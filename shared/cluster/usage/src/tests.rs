@@ -58,7 +58,7 @@ impl World {
     fn report_after(&mut self, seconds: u64, is_whole: bool) {
         self.seconds += seconds;
         let report = self.usage.report("a", is_whole, self.start + Duration::from_secs(self.seconds));
-        self.ledger.take(report, &self.state, self.now());
+        self.ledger.record(report, &self.state, self.now());
     }
 
     fn reports(&self) -> Reports<'_> {
@@ -181,7 +181,7 @@ fn the_report_of_one_host_cannot_make_the_figures_infinite() {
         let world = World::new();
         let mut report = world.usage.report("a", false, world.start);
         report.costs = vec![(Default::default(), Cost { reads: rate, writes: rate, bytes: rate }); 2];
-        world.ledger.take(report, &world.state, world.now());
+        world.ledger.record(report, &world.state, world.now());
         let top = world.reports().top(2, true);
         assert!(top.total.load().is_finite() && top.tokens.iter().all(|entry| entry.share.is_finite()), "{rate}");
     }

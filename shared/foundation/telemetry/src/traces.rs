@@ -113,7 +113,7 @@ fn is_digit(byte: u8) -> bool {
 
 /// The role of a span in a call between processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum SpanKind {
     /// It handles a request.
     Server,
     /// It sends a request.
@@ -167,7 +167,7 @@ pub struct FinishedSpan {
     pub has_remote_parent: bool,
     /// Other spans that this one does work for.
     pub links: Vec<SpanContext>,
-    pub kind: Kind,
+    pub kind: SpanKind,
     /// Its name, from a small set.
     pub name: Cow<'static, str>,
     pub began: SystemTime,
@@ -189,7 +189,7 @@ struct OpenSpan {
 
 impl Span {
     /// Starts the span of a request from outside, given the value of its [`HEADER`].
-    pub fn arrival(kind: Kind, header: Option<&str>) -> Self {
+    pub fn arrival(kind: SpanKind, header: Option<&str>) -> Self {
         let Some(recorder) = RECORDER.get() else { return Self(None) };
         match header.and_then(SpanContext::read) {
             Some((parent, true)) => Self::begin(kind, "", parent.trace, Some(parent.span), true),
@@ -204,17 +204,17 @@ impl Span {
 
     /// As [`Span::arrival`], for a request from another node. Without a header the caller does not
     /// record the trace, so the span is empty.
-    pub fn continued(kind: Kind, header: Option<&str>) -> Self {
+    pub fn continued(kind: SpanKind, header: Option<&str>) -> Self {
         if header.is_some() { Self::arrival(kind, header) } else { Self(None) }
     }
 
     /// Starts a child of the current span.
-    pub fn inside(kind: Kind, name: &'static str) -> Self {
+    pub fn inside(kind: SpanKind, name: &'static str) -> Self {
         Self::of([current()].into_iter().flatten(), kind, name)
     }
 
     /// Starts a span for work that is shared by several spans: a child of the first, linked to the others.
-    pub fn of(spans: impl IntoIterator<Item = SpanContext>, kind: Kind, name: &'static str) -> Self {
+    pub fn of(spans: impl IntoIterator<Item = SpanContext>, kind: SpanKind, name: &'static str) -> Self {
         let mut spans = spans.into_iter();
         let Some(first) = spans.next() else { return Self(None) };
         let mut span = Self::begin(kind, name, first.trace, Some(first.span), false);
@@ -224,7 +224,7 @@ impl Span {
         span
     }
 
-    fn begin(kind: Kind, name: &'static str, trace: u128, parent: Option<u64>, has_remote_parent: bool) -> Self {
+    fn begin(kind: SpanKind, name: &'static str, trace: u128, parent: Option<u64>, has_remote_parent: bool) -> Self {
         let span_context = SpanContext { trace, span: not_zero(rand::random) };
         let now = SystemTime::now();
         let data = FinishedSpan {
@@ -395,22 +395,22 @@ mod tests {
     #[tokio::test]
     async fn a_trace_has_what_was_done_inside_and_nothing_else() {
         let recorded = Recorded::begin();
-        let mut arrival = Span::arrival(Kind::Server, Some(&recorded.header()));
+        let mut arrival = Span::arrival(SpanKind::Server, Some(&recorded.header()));
         arrival.name("x".repeat(TEXT_BYTES_MAX + 1));
         arrival.set("long", "x".repeat(TEXT_BYTES_MAX + 1));
         let others = [SpanContext { trace: 1, span: 2 }, SpanContext { trace: 3, span: 4 }];
         arrival
             .around(async {
-                let mut wait = Span::inside(Kind::Internal, "wait");
+                let mut wait = Span::inside(SpanKind::Internal, "wait");
                 wait.fail("in vain");
                 let elsewhere = current();
                 // A new task has no current span unless it is given one.
-                let alone = tokio::spawn(async { Span::inside(Kind::Client, "lost").is_recorded() });
+                let alone = tokio::spawn(async { Span::inside(SpanKind::Client, "lost").is_recorded() });
                 assert!(!alone.await.unwrap());
-                drop(Span::of(elsewhere.into_iter().chain(others), Kind::Client, "ask"));
+                drop(Span::of(elsewhere.into_iter().chain(others), SpanKind::Client, "ask"));
             })
             .await;
-        assert!(!Span::inside(Kind::Internal, "after").is_recorded());
+        assert!(!Span::inside(SpanKind::Internal, "after").is_recorded());
         let own = arrival.span_context().unwrap().span;
         drop(arrival);
         let spans = recorded.spans();
@@ -431,7 +431,7 @@ mod tests {
             ("host.example", "host.example", None),
         ];
         for (address, _, _) in expected {
-            Span::arrival(Kind::Client, Some(&recorded.header())).server(address);
+            Span::arrival(SpanKind::Client, Some(&recorded.header())).server(address);
         }
         let spans = recorded.spans();
         assert_eq!(spans.len(), expected.len());
@@ -447,9 +447,9 @@ mod tests {
         let recorded = Recorded::begin();
         let unwanted = recorded.header().replace("-01", "-00");
         for header in [Some(&*unwanted), Some("nonsense"), None] {
-            assert!(!Span::arrival(Kind::Server, header).is_recorded(), "{header:?}");
+            assert!(!Span::arrival(SpanKind::Server, header).is_recorded(), "{header:?}");
         }
-        assert!(!Span::continued(Kind::Server, None).is_recorded());
-        assert!(Span::continued(Kind::Server, Some(&recorded.header())).is_recorded());
+        assert!(!Span::continued(SpanKind::Server, None).is_recorded());
+        assert!(Span::continued(SpanKind::Server, Some(&recorded.header())).is_recorded());
     }
 }

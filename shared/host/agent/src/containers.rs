@@ -79,7 +79,8 @@ impl Agent {
     ) -> Vec<(&'a ContainerService, ContainerError)> {
         // The servers check this too, but without them this host would serve the service.
         let has_leader = self.inner.backend.contact().known_leader;
-        let is_denied = |definition: &ServiceDefinition| match self.inner.authority.recall(&definition.token) {
+        let is_denied = |definition: &ServiceDefinition| match self.inner.authority.identify_locally(&definition.token)
+        {
             _ if definition.token.is_none() => false,
             Some(caller) => !caller.rights.allow(Resource::Service, Level::Write, &definition.service.name),
             None => !has_leader,

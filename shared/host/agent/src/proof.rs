@@ -72,7 +72,7 @@ impl Prover {
     pub fn set_registrant(&self, definition: &mut CheckDefinition, token: &Credential) {
         definition.header.remove(REGISTRANT);
         let is_alias = !definition.alias_node.is_empty() || !definition.alias_service.is_empty();
-        if is_alias && let Some(accessor) = self.authority.recall(token).and_then(|caller| caller.accessor) {
+        if is_alias && let Some(accessor) = self.authority.identify_locally(token).and_then(|caller| caller.accessor) {
             definition.header.insert(REGISTRANT.into(), vec![accessor.to_string().into()]);
         }
     }

@@ -193,7 +193,7 @@ impl Agent {
 
     /// Saves the table before the node leaves, which removes its registrations from the registry. Returns whether it may
     /// leave: not if the registry would lose the only copy. Call it after the agent's tasks have ended.
-    pub async fn keep_for_return(&self) -> bool {
+    pub async fn save_for_return(&self) -> bool {
         let Some(saver) = self.inner.saver.get() else { return true };
         if !*self.inner.adopted.borrow() {
             tracing::warn!("not leaving the pool: registrations not loaded from the registry yet");
@@ -211,13 +211,13 @@ impl Agent {
     }
 
     /// Saves the table of a node that stops without leaving. Call it after the agent's tasks have ended.
-    pub async fn keep_for_next_start(&self) {
+    pub async fn save_for_next_start(&self) {
         self.inner.local().suspend_containers();
         self.save_at_end(WriteReason::Compaction).await;
     }
 
     /// Saves the table for a restart in place, after which checks keep their status. Call it after the agent's tasks have ended.
-    pub async fn keep_for_restart(&self) {
+    pub async fn save_for_restart(&self) {
         self.save_at_end(WriteReason::Restart).await;
     }
 

@@ -28,7 +28,7 @@ impl Definition {
         let mut fields = Fields::of(value, Strictness::File)?;
         let handler = handler(&mut fields)?;
         let subject =
-            Subject::of(&parameters(&mut fields)?).map_err(|error| DefinitionError::invalid(error.to_string()))?;
+            Subject::new(&parameters(&mut fields)?).map_err(|error| DefinitionError::invalid(error.to_string()))?;
         fields.finish()?;
         Ok(Self { subject, handler })
     }
@@ -88,7 +88,7 @@ fn handler(fields: &mut Fields<'_>) -> Result<Handler, DefinitionError> {
 
 fn post(mut fields: Fields<'_>) -> Result<Handler, DefinitionError> {
     let invalid = DefinitionError::invalid;
-    let mut post = Post::to(&fields.text("path")?).map_err(|problem| invalid(format!("path: {problem}")))?;
+    let mut post = Post::new(&fields.text("path")?).map_err(|problem| invalid(format!("path: {problem}")))?;
     let method = fields.text("method")?;
     if !method.is_empty() {
         post = post.with_method(&method).map_err(|problem| invalid(format!("method: {problem}")))?;
@@ -130,7 +130,7 @@ mod tests {
                     "tls_skip_verify": true}}),
                 "/v1/catalog/nodes?dc=dc2",
                 {
-                    let post = Post::to("https://a/b").unwrap().with_method("PUT").unwrap().without_tls_verification();
+                    let post = Post::new("https://a/b").unwrap().with_method("PUT").unwrap().without_tls_verification();
                     let post = post.with_headers(&[("X-A".into(), vec!["b".into()])].into()).unwrap();
                     Handler::Server(Box::new(post.with_timeout(std::time::Duration::from_secs(3))))
                 },

@@ -131,7 +131,7 @@ fn describe_exit(status: &ExitStatus) -> String {
 
 impl Post {
     /// Creates a POST request to an `http://` or `https://` URL.
-    pub fn to(url: &str) -> Result<Self, InvalidPost> {
+    pub fn new(url: &str) -> Result<Self, InvalidPost> {
         let url = HttpUrl::parse(url).map_err(|cause| InvalidPost::Url { url: without_passwords(url), cause })?;
         let mut headers = HeaderMap::new();
         headers.insert(USER_AGENT, HeaderValue::from_static("Lictor Watch"));
@@ -245,7 +245,7 @@ mod tests {
     #[tokio::test]
     async fn a_change_follows_a_redirect() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let post = Post::to(&format!("http://{}/a", listener.local_addr().unwrap())).unwrap();
+        let post = Post::new(&format!("http://{}/a", listener.local_addr().unwrap())).unwrap();
         let server = tokio::spawn(async move {
             respond(&listener, "HTTP/1.1 307 Moved\r\nLocation: /a/\r\n\r\n").await;
             respond(&listener, "HTTP/1.1 204 No Content\r\n\r\n").await
@@ -260,7 +260,7 @@ mod tests {
     async fn a_password_is_sent_and_not_shown() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let post = Post::to(&format!("http://user:5ecret@{address}/a")).unwrap();
+        let post = Post::new(&format!("http://user:5ecret@{address}/a")).unwrap();
         let post = post.with_headers(&[("X-Key".into(), vec!["5ecret".into()])].into()).unwrap();
         assert!(!format!("{post:?}").contains("5ecret"), "{post:?}");
         let handler = Handler::Server(Box::new(post));
@@ -276,7 +276,7 @@ mod tests {
         let bound = TcpSocket::new_v4().unwrap();
         bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap();
-        let handler = Handler::Server(Box::new(Post::to(&format!("http://user:5ecret@{address}/a")).unwrap()));
+        let handler = Handler::Server(Box::new(Post::new(&format!("http://user:5ecret@{address}/a")).unwrap()));
         let refused = handler.handle(&change, &outbound).await.unwrap_err().to_string();
         let expected = format!(
             "Error posting the change with index 42: Post \"http://user:***@{address}/a\": dial tcp {address}: connect: \
@@ -288,13 +288,13 @@ mod tests {
     #[test]
     fn addresses_to_send_to() {
         for url in ["http://127.0.0.1:1/a/b?c", "http://127.0.0.1:1", "https://a/b"] {
-            assert!(Post::to(url).is_ok(), "{url}");
+            assert!(Post::new(url).is_ok(), "{url}");
         }
         for invalid in ["127.0.0.1:1", "unix:///a", "http:///b", "ftp://a/", "", "/a", "ftp://a:5ecret@b/"] {
-            let error = Post::to(invalid).unwrap_err().to_string();
+            let error = Post::new(invalid).unwrap_err().to_string();
             assert!(!error.contains("5ecret"), "{error}");
         }
-        let post = Post::to("http://a/").unwrap();
+        let post = Post::new("http://a/").unwrap();
         assert!(post.clone().with_method("P UT").is_err());
         assert!(post.with_headers(&[("a b".into(), vec![])].into()).is_err());
     }

@@ -72,7 +72,7 @@ impl Subject {
     ///
     /// # Errors
     /// The type is unknown, or a parameter does not apply to it. Such a parameter is never ignored silently.
-    pub fn of(parameters: &WatchParameters) -> Result<Self, SubjectError> {
+    pub fn new(parameters: &WatchParameters) -> Result<Self, SubjectError> {
         let kind = parameters.kind.as_str();
         let known: &[&str] = match kind {
             "" => return Err(SubjectError::MissingType),
@@ -245,7 +245,7 @@ mod tests {
                 "/v1/event/list?name=deploy",
             ),
         ] {
-            assert_eq!(Subject::of(&parameters).unwrap().path, expected);
+            assert_eq!(Subject::new(&parameters).unwrap().path, expected);
         }
     }
 
@@ -261,7 +261,7 @@ mod tests {
             (WatchParameters { state: some("any"), service: some("web"), ..of("checks") }, "Cannot specify"),
             (WatchParameters { service: some("web"), ..of("nodes") }, "service is not valid for a watch of type nodes"),
         ] {
-            let error = Subject::of(&parameters).unwrap_err().to_string();
+            let error = Subject::new(&parameters).unwrap_err().to_string();
             assert!(error.contains(part), "{error}");
         }
     }
@@ -276,7 +276,7 @@ mod tests {
             ("keyprefix", "", "null"),
         ] {
             let parameters = WatchParameters { key: Some("a".into()), ..of("key") };
-            let subject = Subject { kind: kind.into(), ..Subject::of(&parameters).unwrap() };
+            let subject = Subject { kind: kind.into(), ..Subject::new(&parameters).unwrap() };
             assert_eq!(subject.extract_document(Bytes::from(body), 1).unwrap(), document);
             assert!(subject.may_be_absent());
         }
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn only_new_events_are_news() {
-        let subject = Subject::of(&of("event")).unwrap();
+        let subject = Subject::new(&of("event")).unwrap();
         let first = "00000000-0000-0001-0000-000000000003";
         let events = format!(r#"[{{"ID":"{first}"}},{{"ID":"00000000-0000-0001-0000-000000000004"}}]"#);
         let count_new = |last_index| {

@@ -146,7 +146,7 @@ impl Inquiry<'_> {
             rights.allow(resource, Level::Read, name) && rights.allow_all_below(Resource::Node, Level::Read, "")
         };
         let Some(datacenter) = &self.facts.datacenter else { return sees_all(self.rights) };
-        let caller = self.responder.reads.authority.recall_in(datacenter, true, self.token);
+        let caller = self.responder.reads.authority.identify_in(datacenter, true, self.token);
         caller.is_some_and(|caller| sees_all(&caller.rights))
     }
 

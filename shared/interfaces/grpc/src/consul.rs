@@ -24,7 +24,7 @@ use lictor_proto::{
 use lictor_registry::{
     model::{self, ANONYMOUS, Key, SERVER_SERVICE},
     state::{Instance, State, Topic},
-    view::Waiting,
+    view::TopicWatch,
 };
 use serde_json::{Value, json};
 use tonic::{Code, Request, Response, Status};
@@ -112,8 +112,10 @@ impl AclService for ConsulServices {
 
 /// Any token may ask, except the anonymous one.
 fn require_token(authorization: &Authorization) -> Result<(), Status> {
-    let is_anonymous =
-        authorization.authority.recall(&authorization.token).is_some_and(|caller| caller.accessor == Some(ANONYMOUS));
+    let is_anonymous = authorization
+        .authority
+        .identify_locally(&authorization.token)
+        .is_some_and(|caller| caller.accessor == Some(ANONYMOUS));
     if is_anonymous { Err(Status::unauthenticated("a token is required (x-consul-token)")) } else { Ok(()) }
 }
 
@@ -161,8 +163,8 @@ impl ServerDiscoveryService for ConsulServices {
 /// The state of a `WatchServers` stream.
 struct ServersWatch {
     registry: RegistryService,
-    changes: Waiting,
-    access: Waiting,
+    changes: TopicWatch,
+    access: TopicWatch,
     authorization: Authorization,
     _stream_permits: StreamPermits,
     in_wan: bool,

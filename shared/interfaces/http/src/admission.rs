@@ -58,14 +58,17 @@ pub(super) async fn authorize_request(
 ) -> Result<Arc<AuthenticatedCaller>, Failure> {
     if guard == Guard::Open {
         // Open endpoints do not report an invalid token.
-        return Ok(context.authority.recall(&request.token).unwrap_or_else(|| context.authority.denied_caller()));
+        return Ok(context
+            .authority
+            .identify_locally(&request.token)
+            .unwrap_or_else(|| context.authority.denied_caller()));
     }
     if is_for_other_datacenter(context, request) {
         return Ok(context.authority.denied_caller());
     }
 
     let resolving = context.authority.is_enabled().then(|| RESOLVE_TOKEN.time());
-    let caller = match context.authority.recall(&request.token) {
+    let caller = match context.authority.identify_locally(&request.token) {
         Some(caller) => caller,
         None => {
             let _lease = context.memory.call(request, false)?;

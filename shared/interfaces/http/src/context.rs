@@ -95,7 +95,7 @@ pub struct Settings {
     /// The metrics with Consul's names.
     pub consul_metrics: ConsulMetrics,
     /// Additional settings in the response of `agent/self`, by Consul's names.
-    pub shown: Map<String, Value>,
+    pub debug_config: Map<String, Value>,
 }
 
 /// The shared context of all handlers.
@@ -128,7 +128,7 @@ pub struct Context {
     /// The forwarded reads in progress.
     pub shared_reads: SharedReads,
     /// The response cache, shared by all listeners of this node.
-    pub answers: Arc<ResponseCache>,
+    pub response_cache: Arc<ResponseCache>,
     /// Authorizes requests.
     pub authority: Arc<Authority>,
     /// Authenticates clients that log in.
@@ -140,7 +140,7 @@ pub struct Context {
     /// Explains DNS answers.
     pub explainer: Option<Arc<dyn Explainer>>,
     /// The certificates of a server that creates invitations.
-    pub inviting: Option<Arc<Tls>>,
+    pub invitation_tls: Option<Arc<Tls>>,
     /// The usage reports of all agents, while this node leads.
     pub ledger: Ledger,
     /// This agent's checkup, and those of all agents while it leads.
@@ -164,13 +164,13 @@ pub struct Host {
     /// Explains DNS answers, if the node has that interface.
     pub explainer: Option<Arc<dyn Explainer>>,
     /// The certificates of a server that creates invitations.
-    pub inviting: Option<Arc<Tls>>,
+    pub invitation_tls: Option<Arc<Tls>>,
 }
 
 impl Context {
     /// Creates the context, whose tasks end with `tasks`.
     pub fn new(settings: Settings, reads: Arc<Reads>, host: Host, tasks: &Tasks) -> Arc<Self> {
-        let Host { agent, members, control, monitor, profiler, audit, explainer, inviting } = host;
+        let Host { agent, members, control, monitor, profiler, audit, explainer, invitation_tls } = host;
         Arc::new(Self {
             reader: reads.reader.clone(),
             backend: reads.backend.clone(),
@@ -181,7 +181,7 @@ impl Context {
             memory: RequestMemory::new(settings.limits.memory_per_client),
             key_copies: KeyCopies::new(tasks.clone()),
             shared_reads: SharedReads::new(tasks.clone()),
-            answers: Arc::default(),
+            response_cache: Arc::default(),
             authenticators: Authenticators::default(),
             profiler: Profiler::new(profiler),
             settings,
@@ -192,7 +192,7 @@ impl Context {
             monitor,
             audit,
             explainer,
-            inviting,
+            invitation_tls,
             ledger: Ledger::default(),
             checkups: Records::default(),
         })

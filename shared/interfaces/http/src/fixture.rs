@@ -58,7 +58,7 @@ impl Default for Fixture {
             data_dir: None,
             token_dir: None,
             consul_metrics: ConsulMetrics::default(),
-            shown: serde_json::Map::new(),
+            debug_config: serde_json::Map::new(),
         };
         let max_stale = Duration::from_secs(72 * 3600);
         let leader_wait = Duration::ZERO;
@@ -97,7 +97,7 @@ impl Fixture {
             profiler,
             audit: None,
             explainer: None,
-            inviting: None,
+            invitation_tls: None,
         };
         let context = Context::new(http, reads, host, tasks);
         let listener = bind("127.0.0.1:0".parse().unwrap(), &mut Listeners::default()).await.unwrap();

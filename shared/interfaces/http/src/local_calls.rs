@@ -81,7 +81,7 @@ impl HttpInterface {
                 caller: self.context.authority.denied_caller(),
                 body_stream: Mutex::new(body_stream),
                 stopping: self.stopping.clone(),
-                answers: self.context.answers.clone(),
+                response_cache: self.context.response_cache.clone(),
             };
             route::handle(&self.context, request).await
         };

@@ -31,11 +31,11 @@ use lictor_reads::{
 use lictor_registry::{
     model::Index,
     state::{State, StateWithKeys, Topic},
-    view::{Contact, Waiting},
+    view::{Contact, TopicWatch},
 };
 use lictor_telemetry::{
     metrics::{BLOCKED_READERS, LeaderlessAnswer, WakeUp},
-    traces::{Kind, Span},
+    traces::{Span, SpanKind},
 };
 use serde::Serialize;
 
@@ -347,10 +347,16 @@ async fn answer_from_view(
     let key = question_key(request, &rows.caller);
     let (answer, slot) = match is_large_scan {
         true => {
-            Box::pin(request.answers.answer_scan(&key, request.claimant, reader, all_topics.collect(), &respond_from))
-                .await?
+            Box::pin(request.response_cache.answer_scan(
+                &key,
+                request.claimant,
+                reader,
+                all_topics.collect(),
+                &respond_from,
+            ))
+            .await?
         }
-        false => request.answers.answer(&key, reader, all_topics, respond_from)?,
+        false => request.response_cache.answer(&key, reader, all_topics, respond_from)?,
     };
 
     // The listener may repeat the response only if the request needs neither the leader nor a wait.
@@ -415,7 +421,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
     loop {
         // Subscribe before reading the state, so that no change is missed.
         let next = next_of(&waiting);
-        let revoked = access.as_ref().map(Waiting::next);
+        let revoked = access.as_ref().map(TopicWatch::next);
         if access.is_some() && (context.reader.is_withheld() || reauthorize(context, request).await.is_err()) {
             return true;
         }
@@ -431,7 +437,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
         }
 
         has_waited = true;
-        blocked_guards.get_or_insert_with(|| (BLOCKED_READERS.hold(), Span::inside(Kind::Internal, "wait")));
+        blocked_guards.get_or_insert_with(|| (BLOCKED_READERS.hold(), Span::inside(SpanKind::Internal, "wait")));
         tokio::select! {
             _ = next => {}
             Some(()) = OptionFuture::from(revoked) => {}
@@ -443,7 +449,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
 
 /// The next change of any of these topics. Most reads have one topic, for which nothing is allocated; there may
 /// be ten thousand such reads waiting.
-fn next_of(waiting: &[Waiting]) -> impl Future<Output = ()> + use<> {
+fn next_of(waiting: &[TopicWatch]) -> impl Future<Output = ()> + use<> {
     match waiting {
         [only] => Either::Left(only.next()),
         many => Either::Right(select_all(many.iter().map(|topic| topic.next().boxed())).map(drop)),

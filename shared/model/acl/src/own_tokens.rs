@@ -58,7 +58,7 @@ pub fn load(configured: &OwnTokens, data_dir: Option<&Path>) -> Result<OwnTokens
 ///
 /// # Errors
 /// The file cannot be written; see [`durable_files::replace`].
-pub fn keep(data_dir: &Path, tokens: &OwnTokens) -> io::Result<()> {
+pub fn store(data_dir: &Path, tokens: &OwnTokens) -> io::Result<()> {
     let text = |credential: &Credential| credential.expose().to_owned();
     let stored = StoredTokens {
         default: text(&tokens.default),
@@ -87,7 +87,7 @@ mod tests {
         let above = tempfile::tempdir().unwrap();
         let dir = above.path().join("not there yet");
         let tokens = OwnTokens { agent: Credential::new("secret"), ..OwnTokens::default() };
-        assert!(recorder::is_durable(|| keep(&dir, &tokens).unwrap()));
+        assert!(recorder::is_durable(|| store(&dir, &tokens).unwrap()));
         let path = dir.join(FILE);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         let stored: StoredTokens = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();

@@ -64,7 +64,7 @@ impl Examiner {
         let mut failures = 0;
         loop {
             let checkup = self.examine().await;
-            self.context.checkups.take(checkup.clone(), Instant::now().into_std());
+            self.context.checkups.record(checkup.clone(), Instant::now().into_std());
 
             let current = self.link.backend.leader().map(|leader| (leader, checkup));
             if let Some((_, checkup)) = current.as_ref().filter(|_| current != last || Instant::now() >= due) {

@@ -50,6 +50,6 @@ pub(super) fn symptoms(config: &Config, context: &Context, tls: &Tls) -> Vec<Sym
 /// Whether a request without a token may write services, nodes or keys of any name, or manage the cluster.
 fn allows_anonymous_writes(context: &Context) -> bool {
     let resources = [Resource::Service, Resource::Node, Resource::Key, Resource::Acl, Resource::Operator];
-    let caller = context.authority.recall(&context.authority.own().default);
+    let caller = context.authority.identify_locally(&context.authority.own().default);
     caller.is_some_and(|caller| resources.into_iter().any(|resource| caller.rights.allow(resource, Level::Write, "")))
 }

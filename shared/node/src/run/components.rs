@@ -176,7 +176,7 @@ impl Components<'_> {
             profiler,
             audit,
             explainer: Some(lictor_dns::explainer(responder.clone())),
-            inviting: self.config.enrollment.accepts_invitations.then(|| self.tls.clone()),
+            invitation_tls: self.config.enrollment.accepts_invitations.then(|| self.tls.clone()),
         };
 
         let context = Context::new(http_settings(self.config, self.id), reads, host, self.tasks);

@@ -34,7 +34,7 @@ impl<R: Role> Running<R> {
         // This is the last step that can fail, and the first that changes the node.
         self.agent.load_files(&new.services, &new.checks)?;
 
-        self.tls.take(certificates);
+        self.tls.apply(certificates);
         self.dns.apply(dns);
         self.authority.set_own(tokens);
         self.watches.set(&new.watches);

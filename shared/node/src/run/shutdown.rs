@@ -58,7 +58,7 @@ impl<R: Role> Running<R> {
         self.role.hand_over().await;
         self.groups.requests.shutdown(DRAIN_LIMIT).await;
         self.groups.agent.shutdown(DRAIN_LIMIT).await;
-        self.agent.keep_for_restart().await;
+        self.agent.save_for_restart().await;
         self.groups.dns.shutdown(DRAIN_LIMIT).await;
     }
 
@@ -73,11 +73,11 @@ impl<R: Role> Running<R> {
         self.groups.agent.shutdown(DRAIN_LIMIT).await;
         self.role.hand_over().await;
 
-        let leaves = leave && self.agent.keep_for_return().await;
+        let leaves = leave && self.agent.save_for_return().await;
         let outcome = if leaves {
             self.leave().await
         } else {
-            self.agent.keep_for_next_start().await;
+            self.agent.save_for_next_start().await;
             Ok(())
         };
 

@@ -56,7 +56,7 @@ fn guarded(agent: Agent) -> Agent {
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{MANAGEMENT}"
             agent = "{MANAGEMENT}" dns = "{READER}" }} }}"#
     );
-    agent.argument(acl).shown(MANAGEMENT)
+    agent.argument(acl).with_token(MANAGEMENT)
 }
 
 fn give_token(agent: &Agent) {

@@ -54,7 +54,7 @@ fn stream(mut bytes: &[u8]) {
         let (message, rest) = rest.split_at(usize::from(u16::from_be_bytes(*length)).min(rest.len()));
         let before = absorber.index();
         if let Ok(event) = WatchEvent::decode(message) {
-            let taken = absorber.take(event);
+            let taken = absorber.apply(event);
             assert!(absorber.index() >= before, "the view went back: {taken:?}");
         }
         bytes = rest;

@@ -30,7 +30,7 @@ pub fn own_token(kind: &str, secret: &str) -> String {
 /// A server that denies by default. The test's requests have the management token.
 fn unstarted_server(name: &str) -> Agent {
     let tokens = [own_token("initial_management", MANAGEMENT), own_token("agent", MANAGEMENT)];
-    tokens.into_iter().fold(Agent::server(name, 1).argument(DENY).shown(MANAGEMENT), Agent::argument)
+    tokens.into_iter().fold(Agent::server(name, 1).argument(DENY).with_token(MANAGEMENT), Agent::argument)
 }
 
 pub fn server() -> Agent {
@@ -39,7 +39,7 @@ pub fn server() -> Agent {
 
 /// A sidecar of `server` without any setting of access control. It stays in the catalog when it stops.
 pub fn bare_sidecar(name: &str, server: &Agent) -> Agent {
-    Agent::sidecar(name).joining([&server.ports]).argument("-hcl=leave_on_terminate = false").shown(MANAGEMENT)
+    Agent::sidecar(name).joining([&server.ports]).argument("-hcl=leave_on_terminate = false").with_token(MANAGEMENT)
 }
 
 /// The same with the server's settings, and a token for its node.

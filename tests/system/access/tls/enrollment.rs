@@ -25,7 +25,7 @@ pub(super) fn server(authority: &Authority, settings: &Value) -> Agent {
     }});
     server.write_file("tls.json", &tls.to_string());
     server.write_file("settings.json", &settings.to_string());
-    server.shown("root").started()
+    server.with_token("root").started()
 }
 
 /// A sidecar without its own certificate, with gRPC over TLS on the returned port.

@@ -62,7 +62,7 @@ impl Server {
 
 fn with_files_of(server: Agent, folder: &Path, token: &'static str) -> Agent {
     let server = server.argument(format!("-config-dir={}", folder.display())).argument("-grpc-tls-port=-1");
-    server.argument(format!("-https-port={}", ports::free())).shown(token)
+    server.argument(format!("-https-port={}", ports::free())).with_token(token)
 }
 
 fn give(host: &Agent, invitation: &str) {

@@ -39,7 +39,7 @@ fn introduced(server: &Agent, authority: &Authority, issuer: &Ed25519KeyPair) ->
     let addresses = [server.address(server.ports.server).to_string()];
     let request = json!({"enabled": true, "intro_token_file": file, "server_addresses": addresses});
     host.write_file("settings.json", &json!({"ca_file": authority.ca(), "auto_config": request}).to_string());
-    let host = host.shown(ROOT).started();
+    let host = host.with_token(ROOT).started();
     fs::remove_file(file).unwrap();
     wait_until_passing(&host, "sidecar-1");
     host
@@ -154,7 +154,7 @@ fn secret_on_disk(server: &Agent) -> String {
 
 #[test]
 fn a_former_secret_of_the_servers_writes_nothing() {
-    let server = Agent::server("server-1", 1).with_config_directory().shown(ROOT);
+    let server = Agent::server("server-1", 1).with_config_directory().with_token(ROOT);
     server.write_file("acl.json", &json!({"acl": access_control()}).to_string());
     let mut server = server.started();
     wait::until("the management token works", LIMIT, || server.http().json("/v1/acl/token/self"));

@@ -165,7 +165,7 @@ fn the_token_limits_what_containers_register() {
     let engine = MockEngine::start();
     let tokens = format!(r#"tokens {{ initial_management = "{MANAGEMENT}" agent = "{MANAGEMENT}" }}"#);
     let acl = format!(r#"-hcl=acl {{ enabled = true default_policy = "deny" {tokens} }}"#);
-    let agent = Agent::dev("host").with_config_directory().argument(acl).shown(MANAGEMENT).started();
+    let agent = Agent::dev("host").with_config_directory().argument(acl).with_token(MANAGEMENT).started();
     let token = json!({"SecretID": CONTAINERS, "ServiceIdentities": [{"ServiceName": "web"}]});
     wait::until("the token is created", LIMIT, || agent.http().put("/v1/acl/token", &token));
     reload(&agent, &engine.stanza(&format!("token = {CONTAINERS:?}")));

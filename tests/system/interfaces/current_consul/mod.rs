@@ -21,7 +21,7 @@ fn secured(version: &str) -> Agent {
         r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }} }}"#
     );
     let agent =
-        Agent::dev("server").argument(format!(r#"-hcl=consul_version = "{version}" {acl}"#)).shown(ROOT).started();
+        Agent::dev("server").argument(format!(r#"-hcl=consul_version = "{version}" {acl}"#)).with_token(ROOT).started();
     wait::until("the token is valid", LIMIT, || agent.http().require("PUT", "/v1/kv/ready", b""));
     agent
 }

@@ -18,7 +18,7 @@ fn enable_access_control(server: &Agent) {
 #[test]
 fn leave_succeeds_after_the_removal_is_committed() {
     let mut cluster = Cluster::start_with(3, 0, |agent| {
-        let agent = agent.with_config_directory().shown(TOKEN);
+        let agent = agent.with_config_directory().with_token(TOKEN);
         enable_access_control(&agent);
         agent
     });
@@ -60,7 +60,7 @@ fn a_server_that_the_quorum_needs_stays_a_voter_after_leave() {
 
 #[test]
 fn a_removed_server_returns_without_the_secret_of_the_servers() {
-    let mut cluster = Cluster::start_with(2, 0, |agent| agent.with_config_directory().shown(TOKEN));
+    let mut cluster = Cluster::start_with(2, 0, |agent| agent.with_config_directory().with_token(TOKEN));
     cluster.servers.iter().for_each(|server| drop(cluster_id(server)));
     assert!(cluster.servers[1].command(&["leave"]).status.success());
     cluster.servers[1].wait_for_end();

@@ -60,7 +60,7 @@ pub trait RemoteServers: Send + Sync + 'static {
     async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError>;
 
     /// Probes whether the server answers and belongs to this datacenter. The caller sets the timeout.
-    async fn is_there(&self, server: &str, datacenter: &str) -> bool;
+    async fn is_reachable(&self, server: &str, datacenter: &str) -> bool;
 }
 
 /// The connections to other datacenters. Cheap to clone.
@@ -182,8 +182,8 @@ impl Inner {
 /// Probes all servers and returns those that answer.
 async fn probe(remote: &dyn RemoteServers, servers: &[String], datacenter: &str, limit: Duration) -> Vec<String> {
     let probes = servers.iter().map(async |server| {
-        let is_there = timeout(limit, remote.is_there(server, datacenter)).await.unwrap_or(false);
-        is_there.then(|| server.clone())
+        let is_reachable = timeout(limit, remote.is_reachable(server, datacenter)).await.unwrap_or(false);
+        is_reachable.then(|| server.clone())
     });
     join_all(probes).await.into_iter().flatten().collect()
 }

@@ -73,7 +73,7 @@ impl RemoteServers for World {
         Ok(Fetched { status: 200, body: server.to_owned().into(), ..Fetched::default() })
     }
 
-    async fn is_there(&self, server: &str, _: &str) -> bool {
+    async fn is_reachable(&self, server: &str, _: &str) -> bool {
         self.looks.fetch_add(1, Relaxed);
         match self.manner(server) {
             ServerBehavior::Silent => std::future::pending().await,

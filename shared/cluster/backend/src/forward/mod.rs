@@ -152,7 +152,7 @@ pub trait Servers: Send + Sync + 'static {
     fn close_all_except(&self, _target: &str) {}
 
     /// RPC addresses to try while no leader is known; may be empty.
-    fn to_ask(&self) -> Vec<String>;
+    fn candidates(&self) -> Vec<String>;
 
     /// The RPC addresses of the voting servers.
     fn peers(&self) -> Vec<String>;

@@ -131,7 +131,7 @@ impl<S: Servers> Route<S> {
 
     /// The servers to try. Those that the last probe has found silent are left out.
     fn candidates(&self) -> Vec<String> {
-        let all = self.servers.to_ask();
+        let all = self.servers.candidates();
         let last_probe = self.router.last_probe.borrow();
         let answering: Vec<String> = all.iter().filter(|server| !last_probe.silent.contains(server)).cloned().collect();
         if answering.is_empty() { all } else { answering }
@@ -172,7 +172,7 @@ impl<S: Servers> Route<S> {
         in_turn(all.iter().filter(|server| !tried.avoids(server)).collect())
             .or_else(|| in_turn(all.iter().filter(|server| !tried.unreachable.contains(server)).collect()))
             .or_else(|| {
-                in_turn(self.servers.to_ask().iter().filter(|server| !tried.unreachable.contains(server)).collect())
+                in_turn(self.servers.candidates().iter().filter(|server| !tried.unreachable.contains(server)).collect())
             })
             .or_else(|| in_turn(all.iter().collect()))
             .or(known)
@@ -218,11 +218,11 @@ impl<S: Servers> Route<S> {
     }
 
     pub(super) fn knows_no_server(&self) -> bool {
-        self.servers.leader().is_none() && self.servers.to_ask().is_empty()
+        self.servers.leader().is_none() && self.servers.candidates().is_empty()
     }
 
     pub(super) fn all_unreachable(&self, tried: &FailedAttempts) -> bool {
-        self.servers.to_ask().iter().all(|server| tried.unreachable.contains(server))
+        self.servers.candidates().iter().all(|server| tried.unreachable.contains(server))
     }
 
     pub(super) fn unavailable_error(&self, tried: &FailedAttempts) -> BackendError {

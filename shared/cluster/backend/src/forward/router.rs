@@ -132,7 +132,7 @@ impl Router {
 
     /// Updates the target. Returns false if the probe must be repeated after [`RECHECK`].
     async fn probe(&self, servers: &impl Servers) -> bool {
-        let asked = servers.to_ask();
+        let asked = servers.candidates();
         let changes = self.target.subscribe();
         let answers = ask_all(servers, &asked).await;
 

@@ -77,7 +77,7 @@ impl Servers for Scripted {
         self.pool_size
     }
 
-    fn to_ask(&self) -> Vec<String> {
+    fn candidates(&self) -> Vec<String> {
         self.all.clone()
     }
 

@@ -167,7 +167,7 @@ impl Protocol {
             envelope: Envelope::new(&config.label, config.keyring.clone()),
             replay: ReplayGuard::default(),
             tcp_probe: TcpProbe::default(),
-            health: Health::with_gauge(config.shows_health.then_some(&GOSSIP_HEALTH)),
+            health: Health::with_gauge(config.exports_health.then_some(&GOSSIP_HEALTH)),
             suspicions: Suspicions::default(),
             received,
             timers: BinaryHeap::new(),

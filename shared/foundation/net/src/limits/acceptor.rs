@@ -33,7 +33,7 @@ pub struct Acceptor {
 
 /// A connection's part of the limits.
 #[derive(Debug)]
-pub struct Place {
+pub struct ConnectionPermit {
     peer: IpAddr,
     is_reserved: bool,
     lease: Lease,
@@ -81,7 +81,7 @@ impl Acceptor {
     }
 
     /// Returns the next connection within the limits.
-    pub async fn next(&self, listener: &TcpListener) -> (TcpStream, Place) {
+    pub async fn next(&self, listener: &TcpListener) -> (TcpStream, ConnectionPermit) {
         loop {
             match listener.accept().await {
                 Ok((stream, peer)) => {
@@ -98,7 +98,7 @@ impl Acceptor {
     }
 
     /// Counts a connection for the peer that it has proven to be. Returns `None` if that peer's share is full.
-    pub fn identify(&self, place: Place, proof: Proof) -> Option<Place> {
+    pub fn identify(&self, place: ConnectionPermit, proof: Proof) -> Option<ConnectionPermit> {
         let is_proven = proof.identity.is_some() || (proof.is_server && (self.is_server_address)(place.peer));
         if !is_proven && !place.is_reserved {
             return Some(place);
@@ -109,18 +109,18 @@ impl Acceptor {
         self.take(place.peer, Claimant::client(place.peer).part(proof), may_be_server)
     }
 
-    fn connection_permit(&self, peer: IpAddr) -> Option<Place> {
+    fn connection_permit(&self, peer: IpAddr) -> Option<ConnectionPermit> {
         self.take(peer.to_canonical(), Claimant::client(peer), true)
     }
 
-    fn take(&self, peer: IpAddr, claimant: Claimant, may_be_server: bool) -> Option<Place> {
+    fn take(&self, peer: IpAddr, claimant: Claimant, may_be_server: bool) -> Option<ConnectionPermit> {
         if let Some(lease) = self.places.take_if_free(claimant, 1) {
-            return Some(Place { peer, is_reserved: false, lease });
+            return Some(ConnectionPermit { peer, is_reserved: false, lease });
         }
 
         let is_reserved = may_be_server && (self.is_server_address)(peer);
         let pool = if is_reserved { &self.reserve } else { &self.places };
-        Some(Place { peer, is_reserved, lease: pool.take(claimant, 1).ok()? })
+        Some(ConnectionPermit { peer, is_reserved, lease: pool.take(claimant, 1).ok()? })
     }
 }
 
@@ -139,7 +139,7 @@ mod tests {
             .with_servers(|peer| peer == SERVER)
     }
 
-    fn open(acceptor: &Acceptor, peer: IpAddr, proof: Proof) -> Option<Place> {
+    fn open(acceptor: &Acceptor, peer: IpAddr, proof: Proof) -> Option<ConnectionPermit> {
         acceptor.identify(acceptor.connection_permit(peer)?, proof)
     }
 
@@ -183,7 +183,7 @@ mod tests {
         assert!(acceptor.connection_permit(client(1)).is_some());
         drop(others);
         let narrow = Acceptor::new(Port::Rpc, 4, Connections { per_client: 100, ..limits });
-        let held: Vec<Place> = (0..3).map(|_| narrow.connection_permit(client(1)).unwrap()).collect();
+        let held: Vec<ConnectionPermit> = (0..3).map(|_| narrow.connection_permit(client(1)).unwrap()).collect();
         assert!(
             narrow.connection_permit(client(1)).is_none() && narrow.connection_permit(client(2)).is_some(),
             "the last is for others"

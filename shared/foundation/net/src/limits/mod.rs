@@ -19,7 +19,7 @@ use std::{
 
 pub(crate) use self::claimant::digest;
 pub use self::{
-    acceptor::{Acceptor, Place, Proof},
+    acceptor::{Acceptor, ConnectionPermit, Proof},
     buckets::{Buckets, RateLimiter},
     capacity::{Capacity, Exhausted, Lease},
     claimant::{Claimant, Duty},

@@ -57,7 +57,7 @@ impl IncomingConnection {
     }
 
     /// A handle that provides the peer after the handshake.
-    pub fn seen(&self) -> PeerCell {
+    pub fn peer_cell(&self) -> PeerCell {
         self.peer.clone()
     }
 

@@ -171,7 +171,7 @@ impl Tls {
     }
 
     /// Uses these files for new handshakes. Interfaces with TLS keep it, and others do not get it.
-    pub fn take(&self, loaded: LoadedCertificates) {
+    pub fn apply(&self, loaded: LoadedCertificates) {
         let mut inputs = self.inputs.lock();
         // The issued certificates may have changed since the files were read. The result is the same for the files.
         let is_current = Arc::ptr_eq(&inputs.issued, &loaded.inputs.issued);
@@ -205,7 +205,7 @@ impl Tls {
 
         match self.read(&settings) {
             Ok(loaded) => {
-                self.take(loaded);
+                self.apply(loaded);
                 tracing::info!("TLS: reloaded changed certificates");
             }
             Err(error) => {

@@ -101,7 +101,7 @@ async fn meet(asking: &Arc<Tls>, asked: &Arc<Tls>) -> (io::Result<()>, io::Resul
         arrival.read_exact(&mut byte).await?;
         arrival.write_all(&byte).await?;
         arrival.flush().await?;
-        Ok(arrival.seen().peer())
+        Ok(arrival.peer_cell().peer())
     };
     timeout(LIMIT, async { tokio::join!(ask, answer) }).await.unwrap()
 }
@@ -203,7 +203,7 @@ async fn without_tls_only_where_certificates_are_not_demanded() {
         let mut bytes = [0; 3];
         let read = arrival.read_exact(&mut bytes).await;
         assert_eq!(read.is_ok(), !verifies);
-        assert_eq!((arrival.seen().peer(), &bytes == b"PRI"), (Peer::Plain, !verifies));
+        assert_eq!((arrival.peer_cell().peer(), &bytes == b"PRI"), (Peer::Plain, !verifies));
     }
 }
 
@@ -238,16 +238,16 @@ async fn reload_neither_enables_nor_disables_tls() {
     let strict = authority.server();
     let bare = Settings { datacenter: "dc1".into(), domain: "consul".into(), ..Settings::default() };
     let with = tls(&strict);
-    with.take(with.read(&bare).unwrap());
+    with.apply(with.read(&bare).unwrap());
     assert!(with.secures_rpc() && with.connects_with_tls() && with.rpc_verifies());
     meet(&tls(&strict), &with).await.1.unwrap();
     let without = tls(&bare);
-    without.take(without.read(&strict).unwrap());
+    without.apply(without.read(&strict).unwrap());
     assert!(!without.is_on());
     // A new `verify_incoming` takes effect without a restart.
     let mut lenient = strict.clone();
     lenient.internal_rpc.verify_incoming = false;
-    with.take(with.read(&lenient).unwrap());
+    with.apply(with.read(&lenient).unwrap());
     assert!(!with.rpc_verifies());
 }
 

@@ -215,7 +215,7 @@ pub static STALE_COPIES: Gauge =
     Gauge::new("lictor_stale_copies", "Copies of services of other datacenters that cannot be updated at the moment.");
 
 /// Nodes that gossip reports as failed, but that still have a watch stream.
-pub static WITNESSED_NODES: Gauge = Gauge::new(
+pub static CONNECTED_SUSPECTS: Gauge = Gauge::new(
     "lictor_witnessed_nodes",
     "Nodes that gossip reports as failed and that stay passing because of their watch streams.",
 );
@@ -456,7 +456,7 @@ pub fn read() -> Vec<Series> {
     all.extend(super::recursors::read());
     all.extend([&UNSENT_GROUPS, &PROTECTED_INSTANCES, &BLOCKED_READERS].map(Gauge::read));
     all.extend(
-        [&WITNESSED_NODES, &HELD_BACK_NODES, &UNREACHABLE_DATACENTERS, &STALE_COPIES, &UNREACHABLE_SINKS]
+        [&CONNECTED_SUSPECTS, &HELD_BACK_NODES, &UNREACHABLE_DATACENTERS, &STALE_COPIES, &UNREACHABLE_SINKS]
             .map(Gauge::read),
     );
     all.extend(raft());

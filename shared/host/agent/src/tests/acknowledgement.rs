@@ -132,7 +132,7 @@ async fn host_that_leaves_has_its_registrations_when_it_returns() {
     agent.adopted().await;
     register(&agent, &json!({"Name": "web", "Port": 80})).await;
     assert!(tasks.shutdown(Duration::from_secs(5)).await);
-    assert!(agent.keep_for_return().await);
+    assert!(agent.save_for_return().await);
     registry.apply(&Command::Deregister(Deregistration::Node("here".into())));
 
     let (agent, _tasks) = process(&registry, data_dir.path());
@@ -148,7 +148,7 @@ async fn token_of_a_registration_outlives_a_restart() {
     agent.adopted().await;
     agent.register_service(service(&json!({"Name": "web"})), false, &Credential::new("own-token")).await.unwrap();
     assert!(tasks.shutdown(Duration::from_secs(5)).await);
-    agent.keep_for_restart().await;
+    agent.save_for_restart().await;
 
     let (agent, _tasks) = process(&registry, data_dir.path());
     agent.adopted().await;
@@ -182,7 +182,7 @@ async fn host_that_has_not_read_its_registrations_does_not_leave() {
     registry.leads.store(false, Ordering::SeqCst);
     let (agent, tasks) = process(&registry, data_dir.path());
     assert!(tasks.shutdown(Duration::from_secs(5)).await);
-    assert!(!agent.keep_for_return().await);
+    assert!(!agent.save_for_return().await);
 }
 
 fn shown_port(registry: &Registry, id: &str) -> Option<u16> {

@@ -29,7 +29,7 @@ impl<R: Rng> Search<'_, R> {
                 let all = Selection { service, tag: None, port: None, rights: self.context.rights.as_deref() };
                 // A distant instance is served under a tag that the nearby ones lack.
                 let is_available = |standing| match standing {
-                    Standing::Judged(verdict) => verdict != Verdict::Unhealthy,
+                    Standing::Evaluated(verdict) => verdict != Verdict::Unhealthy,
                     other => other == Standing::InvalidAddress,
                 };
                 let has_longer = |instance: &Instance| instance.service.tags.iter().any(|longer| is_below(longer, tag));

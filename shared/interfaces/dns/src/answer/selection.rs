@@ -52,7 +52,7 @@ impl Selection<'_> {
         let standings = all.into_iter().map(|(instance, mismatch, is_healthy)| {
             let by_policy = || match steering.verdict(instance, is_healthy) {
                 Verdict::LastResort if !address::is_valid(instance) => Standing::InvalidAddress,
-                verdict => Standing::Judged(verdict),
+                verdict => Standing::Evaluated(verdict),
             };
             (instance, mismatch.unwrap_or_else(by_policy))
         });

@@ -20,7 +20,7 @@ use lictor_reads::SubscribedInstances;
 use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
-    view::{RequiresWhole, Waiting},
+    view::{RequiresWhole, TopicWatch},
 };
 use lictor_usage::{ALL_SERVICES, Interface, Watching};
 use tokio::{
@@ -113,7 +113,7 @@ struct Session<V: Variant> {
 
 /// What a stream waits for.
 struct Watched {
-    waiting: Vec<Waiting>,
+    waiting: Vec<TopicWatch>,
     whole: Option<RequiresWhole>,
 }
 

@@ -268,7 +268,9 @@ impl Updater {
 
     /// Whether the token still stands for the copy's callers.
     fn is_same_caller(&self) -> bool {
-        self.authority.recall(self.follower.token()).is_some_and(|now| now.sharing_key() == self.caller.sharing_key())
+        self.authority
+            .identify_locally(self.follower.token())
+            .is_some_and(|now| now.sharing_key() == self.caller.sharing_key())
     }
 
     /// The response to keep. `None` if the server has made it with other permissions than the callers have here.

@@ -81,7 +81,7 @@ impl AgentSelf<'_> {
         let is_server = identity.server_address.is_some();
         let primary = &self.access.primary_datacenter;
         let primary = if primary.is_empty() { identity.datacenter.as_str() } else { primary };
-        let mut debug = self.settings.shown.clone();
+        let mut debug = self.settings.debug_config.clone();
         let own = json!({
             "Datacenter": identity.datacenter,
             "PrimaryDatacenter": primary,
@@ -160,7 +160,10 @@ impl AgentSelf<'_> {
         let mut consul = section([("server", is_server.to_string()), ("acl", acl.into())]);
         if is_server {
             consul.extend(section([
-                ("bootstrap", self.settings.shown.get("Bootstrap").is_some_and(|value| *value == true).to_string()),
+                (
+                    "bootstrap",
+                    self.settings.debug_config.get("Bootstrap").is_some_and(|value| *value == true).to_string(),
+                ),
                 ("known_datacenters", self.datacenters.to_string()),
                 ("leader", self.leads().to_string()),
                 ("leader_addr", self.leader.clone()),

@@ -200,7 +200,7 @@ fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation
             let summary = format!("Its address {:?} is neither an IP address nor a host name", instance.address());
             Some(reason("address", summary, "Register it with a valid address"))
         }
-        Standing::Judged(Verdict::Distant) => {
+        Standing::Evaluated(Verdict::Distant) => {
             let near =
                 if facts.policies.prefer == Some(Vicinity::Node) { "on this node" } else { "in this agent's zone" };
             Some(reason(
@@ -209,17 +209,17 @@ fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation
                 "",
             ))
         }
-        Standing::Judged(Verdict::LastResort) => Some(reason(
+        Standing::Evaluated(Verdict::LastResort) => Some(reason(
             "last-resort",
             format!("No instance is healthy, so it is served nevertheless ({WHEN_UNHEALTHY})"),
             "",
         )),
-        Standing::Judged(Verdict::Served) if instance.is_protected(worst) => Some(reason(
+        Standing::Evaluated(Verdict::Served) if instance.is_protected(worst) => Some(reason(
             "protected",
             "Many nodes have vanished together, so it is served nevertheless (protection)",
             "",
         )),
-        Standing::Judged(Verdict::Served | Verdict::Unhealthy) => None,
+        Standing::Evaluated(Verdict::Served | Verdict::Unhealthy) => None,
     }
 }
 

@@ -60,7 +60,7 @@ impl AuditedRequest {
     pub fn new(head: &Parts, peer: Option<IpAddr>, context: &Context) -> Self {
         let query = Query::parse(head.uri.query().unwrap_or_default());
         let Caller { forwarded_for, token, .. } = Caller::new(&head.headers, &query, peer, &context.authority);
-        let accessor = context.authority.recall(&token).and_then(|known| known.accessor);
+        let accessor = context.authority.identify_locally(&token).and_then(|known| known.accessor);
         let path = redaction::path(head.uri.path(), &context.reader);
         Self { accessor, address: peer, forwarded_for, method: head.method.clone(), path }
     }

@@ -303,10 +303,10 @@ impl Server {
             if may_have_token_parameter(head) {
                 return None;
             }
-            let caller = authority.recall(&self.token_in_headers(head))?;
-            (self.context.answers.target(&caller.sharing_key(), text)?, caller.accessor)
+            let caller = authority.identify_locally(&self.token_in_headers(head))?;
+            (self.context.response_cache.target(&caller.sharing_key(), text)?, caller.accessor)
         } else {
-            (self.context.answers.target(&[], text)?, None)
+            (self.context.response_cache.target(&[], text)?, None)
         };
 
         let answer = cached_response(&self.context, &target.cache_ref)?;
@@ -414,7 +414,7 @@ impl Server {
             token: head.caller.token,
             caller: context.authority.denied_caller(),
             stopping: self.stopping.clone(),
-            answers: context.answers.clone(),
+            response_cache: context.response_cache.clone(),
         };
         let answer = route::handle(context, request).await;
 
@@ -422,7 +422,7 @@ impl Server {
         if let Some(cache_ref) = answer.as_ref().ok().and_then(Answer::cache_ref) {
             let key = cache_ref.caller.sharing_key();
             let sharing_key: &[u8] = if context.authority.is_enabled() { &key } else { &[] };
-            context.answers.remember(sharing_key, &head.target, endpoint, cache_ref);
+            context.response_cache.remember(sharing_key, &head.target, endpoint, cache_ref);
         }
         answer
     }

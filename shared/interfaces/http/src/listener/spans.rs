@@ -9,7 +9,7 @@ use http::{
     request::Parts,
 };
 use lictor_registry::view::Reader;
-use lictor_telemetry::traces::{HEADER, Kind, Span};
+use lictor_telemetry::traces::{HEADER, Span, SpanKind};
 
 use super::redaction;
 
@@ -25,7 +25,7 @@ pub(crate) fn arrival(
     route: impl FnOnce() -> Option<&'static str>,
 ) -> Span {
     let text = |name: HeaderName| head.headers.get(name).and_then(|value| value.to_str().ok());
-    let mut span = Span::arrival(Kind::Server, text(HeaderName::from_static(HEADER)));
+    let mut span = Span::arrival(SpanKind::Server, text(HeaderName::from_static(HEADER)));
     if !span.is_recorded() {
         return span;
     }

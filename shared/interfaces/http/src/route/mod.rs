@@ -67,7 +67,7 @@ pub(super) struct Request {
     pub body_stream: Mutex<Option<ByteStream>>,
     /// Cancelled when this node stops. Blocking queries then return.
     pub stopping: CancellationToken,
-    pub answers: Arc<ResponseCache>,
+    pub response_cache: Arc<ResponseCache>,
 }
 
 impl Request {
@@ -127,7 +127,7 @@ pub(super) async fn handle(context: &Context, mut request: Request) -> Result<An
 
 fn adapt_to_version(context: &Context, request: &Request, failure: Failure) -> Failure {
     context.adapt_to_version(failure, || {
-        request.caller.accessor.or_else(|| context.authority.recall(&request.token)?.accessor)
+        request.caller.accessor.or_else(|| context.authority.identify_locally(&request.token)?.accessor)
     })
 }
 

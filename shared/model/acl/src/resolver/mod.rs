@@ -5,7 +5,7 @@
 //! changes, and equal permissions are shared. The cache is limited and does not store unknown secrets.
 //!
 //! A token that the view lacks may exist nevertheless: the view may lag, be empty or withheld, or belong to a secondary
-//! datacenter. [`Authority::recall`] uses only local data. [`Authority::identify`] also asks other nodes
+//! datacenter. [`Authority::identify_locally`] uses only local data. [`Authority::identify`] also asks other nodes
 //! (`remote_tokens`), and distinguishes "no such token" from "cannot be checked".
 //!
 //! A sidecar that has had no contact with a leader for longer than [`Settings::policy_ttl`] applies the `down_policy`.
@@ -22,7 +22,7 @@ use lictor_registry::{
     command::Command,
     model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, Secret, SecretDigest},
     state::{State, Topic},
-    view::{Reader, Waiting},
+    view::{Reader, TopicWatch},
 };
 use parking_lot::Mutex;
 use smol_str::SmolStr;
@@ -192,7 +192,7 @@ impl Authority {
 
     /// Subscribes to everything that can change a caller's permissions, also the enabling of access control.
     #[must_use]
-    pub fn changes(&self) -> Waiting {
+    pub fn changes(&self) -> TopicWatch {
         self.reader.wait_for(&Topic::Access)
     }
 
@@ -240,7 +240,7 @@ impl Authority {
         credential: &Credential,
         claimant: Claimant,
     ) -> Result<Arc<AuthenticatedCaller>, Denial> {
-        match self.recall(credential) {
+        match self.identify_locally(credential) {
             Some(caller) => Ok(caller),
             // Boxed, because this is rare and many futures contain this one.
             None => Box::pin(self.resolve_remotely(credential, claimant)).await,
@@ -248,7 +248,7 @@ impl Authority {
     }
 
     /// The permissions of a credential, if this node knows them. `None` does not mean that the token does not exist.
-    pub fn recall(&self, credential: &Credential) -> Option<Arc<AuthenticatedCaller>> {
+    pub fn identify_locally(&self, credential: &Credential) -> Option<Arc<AuthenticatedCaller>> {
         let settings = self.settings();
         if !settings.enabled {
             return Some(self.all.clone());
@@ -263,7 +263,7 @@ impl Authority {
         }
 
         if self.reader.is_withheld() {
-            return self.remote.recall(credential, &settings);
+            return self.remote.identify_locally(credential, &settings);
         }
         let state = self.reader.load();
         let version =
@@ -277,7 +277,7 @@ impl Authority {
                 self.remote.forget(credential);
                 self.cache.put(credential.expose(), version, token, &state, &settings.datacenter)
             }
-            None => self.remote.recall(credential, &settings).or_else(|| {
+            None => self.remote.identify_locally(credential, &settings).or_else(|| {
                 // The anonymous token has not been created yet. With an empty view, its permissions beyond the default
                 // are unknown.
                 let is_known = state.index() > Index(0) || settings.allows_by_default || self.source.get().is_none();
@@ -288,13 +288,13 @@ impl Authority {
 
     /// The permissions of a credential in another datacenter, whose default policy may deny more than this one's.
     /// `None` if this node does not know them, or the token is local.
-    pub fn recall_in(
+    pub fn identify_in(
         &self,
         datacenter: &str,
         allows: bool,
         credential: &Credential,
     ) -> Option<Arc<AuthenticatedCaller>> {
-        let caller = self.recall(credential)?;
+        let caller = self.identify_locally(credential)?;
         let Some(accessor) = caller.accessor else { return Some(caller) };
         let state = self.reader.load();
         let allows = allows && self.settings().allows_by_default;
@@ -312,7 +312,7 @@ impl Authority {
 
     /// The accessor ID of an authorized credential. `None` without access control, and for the servers' secret.
     pub fn accessor(&self, credential: &Credential) -> Option<Uuid> {
-        self.recall(credential)?.accessor
+        self.identify_locally(credential)?.accessor
     }
 
     /// The permissions of the token with this accessor ID, if the view has it.
@@ -361,7 +361,7 @@ impl Authority {
 
     /// Whether the credential still has exactly these permissions.
     pub fn still_has(&self, credential: &Credential, rights: &Rights) -> bool {
-        self.recall(credential).is_some_and(|caller| caller.rights.fingerprint() == rights.fingerprint())
+        self.identify_locally(credential).is_some_and(|caller| caller.rights.fingerprint() == rights.fingerprint())
     }
 
     fn is_server(&self, credential: &Credential) -> bool {

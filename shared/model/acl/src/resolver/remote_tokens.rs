@@ -135,7 +135,7 @@ struct RemoteToken {
 }
 
 impl RemoteTokens {
-    pub fn recall(&self, credential: &Credential, settings: &Settings) -> Option<Arc<AuthenticatedCaller>> {
+    pub fn identify_locally(&self, credential: &Credential, settings: &Settings) -> Option<Arc<AuthenticatedCaller>> {
         let tokens = self.tokens.read();
         let cached =
             tokens.get(credential.expose()).filter(|cached| cached.allows_by_default == settings.allows_by_default)?;
@@ -225,7 +225,7 @@ impl Authority {
         if caught_up.is_ok() && !self.settings().is_sidecar {
             let _ = timeout(INITIAL_TOKENS_LIMIT, self.wait_for_initial_tokens()).await;
         }
-        if let Some(caller) = self.recall(credential) {
+        if let Some(caller) = self.identify_locally(credential) {
             return Ok(caller);
         }
 
@@ -259,7 +259,7 @@ impl Authority {
         };
 
         self.remote.put(credential, rows, &settings);
-        self.recall(credential).ok_or(Denial::NotFound)
+        self.identify_locally(credential).ok_or(Denial::NotFound)
     }
 
     /// The leader of a new or restored registry serves requests shortly before it has created the tokens of its
@@ -300,7 +300,7 @@ impl Authority {
     /// The caller of DNS queries. It has no permissions if its token does not exist. `None` if that is not known.
     pub fn dns_caller(&self) -> Option<Arc<AuthenticatedCaller>> {
         let credential = self.dns_credential();
-        self.recall(&credential).or_else(|| {
+        self.identify_locally(&credential).or_else(|| {
             let has_all = !self.reader.is_withheld() && !self.settings().has_other_primary();
             let missing = self.remote.missing_for_dns.read();
             (has_all || missing.as_ref() == Some(&credential)).then(|| self.denied_caller())

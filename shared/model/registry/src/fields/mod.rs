@@ -29,7 +29,7 @@ pub struct DecodedKeys {
 
 thread_local! {
     /// The record of this thread, if it is wanted.
-    pub static ASKED: RefCell<Option<DecodedKeys>> = const { RefCell::new(None) };
+    pub static DECODED_KEYS: RefCell<Option<DecodedKeys>> = const { RefCell::new(None) };
 }
 
 /// Fields that any request body may have and that have no effect: those of Consul's
@@ -172,7 +172,7 @@ impl<'a> Fields<'a> {
 
     /// Takes a field's value and its key as written. Null counts as absent.
     pub fn take(&mut self, name: &str) -> Option<(&'a str, &'a Value)> {
-        ASKED.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.taken.push(name.into())));
+        DECODED_KEYS.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.taken.push(name.into())));
         if !self.remaining.is_empty() {
             self.known.push(name.into());
         }
@@ -329,7 +329,7 @@ impl<'a> Fields<'a> {
     /// Drops the fields with these names and returns the keys of those present, as written.
     pub fn ignore(&mut self, names: &[&str]) -> Vec<&'a str> {
         let ignored = || names.iter().map(|name| String::from(*name));
-        ASKED.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.ignored.extend(ignored())));
+        DECODED_KEYS.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.ignored.extend(ignored())));
         names.iter().filter_map(|name| self.remaining.remove(*name)).map(|(key, _)| key).collect()
     }
 

@@ -80,7 +80,7 @@ struct Shared {
     layers: Mutex<Layers>,
     /// Records the use of whole states, if that is needed.
     use_marks: OnceLock<Arc<UseMarks>>,
-    /// Wakes the readers that wait for a topic. An entry is removed with its last [`Waiting`].
+    /// Wakes the readers that wait for a topic. An entry is removed with its last [`TopicWatch`].
     subscribers: Mutex<BTreeMap<Topic, Arc<Notify>>>,
     /// The callers of [`Reader::reach`].
     index_waiters: Mutex<BTreeMap<Index, Vec<oneshot::Sender<()>>>>,
@@ -436,9 +436,9 @@ impl Reader {
 
     /// Subscribes to changes of a topic until the returned handle is dropped.
     #[must_use]
-    pub fn wait_for(&self, topic: &Topic) -> Waiting {
+    pub fn wait_for(&self, topic: &Topic) -> TopicWatch {
         let notify = self.shared.subscribers.lock().entry(topic.clone()).or_default().clone();
-        Waiting { shared: self.shared.clone(), topic: topic.clone(), notify: Some(notify) }
+        TopicWatch { shared: self.shared.clone(), topic: topic.clone(), notify: Some(notify) }
     }
 
     /// Whether a topic has subscribers.
@@ -467,14 +467,14 @@ impl Drop for RequiresWhole {
 }
 
 /// A subscription to one topic.
-pub struct Waiting {
+pub struct TopicWatch {
     shared: Arc<Shared>,
     topic: Topic,
     /// `None` only during `drop`, which must release it under the lock.
     notify: Option<Arc<Notify>>,
 }
 
-impl Waiting {
+impl TopicWatch {
     /// Resolves at the next change after this call, even if it is awaited later.
     pub fn next(&self) -> impl Future<Output = ()> + use<> {
         let next: Option<OwnedNotified> = self.notify.as_ref().map(|notify| notify.clone().notified_owned());
@@ -486,7 +486,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for TopicWatch {
     fn drop(&mut self) {
         let mut topics = self.shared.subscribers.lock();
         self.notify = None;

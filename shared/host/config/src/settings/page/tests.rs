@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, env, fs, path::Path};
 
 use clap::{Args, Command};
-use lictor_registry::fields::{ASKED, DecodedKeys, fold};
+use lictor_registry::fields::{DECODED_KEYS, DecodedKeys, fold};
 
 use super::*;
 use crate::{AgentFlags, needs_restart};
@@ -59,9 +59,9 @@ fn within(keys: &[String], stanza: &str) -> BTreeSet<String> {
 
 /// The names that the decoder requests for a document.
 fn asked(document: &Value) -> DecodedKeys {
-    ASKED.set(Some(DecodedKeys::default()));
+    DECODED_KEYS.set(Some(DecodedKeys::default()));
     let read = read(document);
-    let asked = ASKED.take().unwrap();
+    let asked = DECODED_KEYS.take().unwrap();
     assert!(read.is_ok(), "{document}: {}", read.unwrap_err().explain());
     asked
 }

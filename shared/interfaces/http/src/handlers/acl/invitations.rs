@@ -67,7 +67,7 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
 
     let invitee = invitee(request)?;
     let ttl = lifetime(&request.query, "ttl", DEFAULT_TTL)?;
-    let tls = context.inviting.as_ref().filter(|tls| tls.secures_rpc() && !tls.server_authorities().is_empty());
+    let tls = context.invitation_tls.as_ref().filter(|tls| tls.secures_rpc() && !tls.server_authorities().is_empty());
     let tls = tls.ok_or_else(|| Failure::Conflict(NOT_ENABLED.into()))?;
 
     context.reads.ensure(Mode::Leader).await?;

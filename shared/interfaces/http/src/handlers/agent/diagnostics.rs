@@ -173,7 +173,7 @@ pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer
 
     if let Some(data_dir) = context.settings.token_dir.clone() {
         let tokens = own.clone();
-        let stored = tokio::task::spawn_blocking(move || own_tokens::keep(&data_dir, &tokens)).await;
+        let stored = tokio::task::spawn_blocking(move || own_tokens::store(&data_dir, &tokens)).await;
         let stored = stored.unwrap_or_else(|error| Err(std::io::Error::other(error)));
         stored.map_err(|error| Failure::Rejected(format!("Cannot store the tokens; they are unchanged: {error}")))?;
     }

@@ -29,7 +29,7 @@ use lictor_net::limits::Lease;
 use lictor_registry::{
     model::{Check, Node, Service},
     state::{Difference, State, Topic},
-    view::{Reader, Waiting},
+    view::{Reader, TopicWatch},
 };
 use serde::Serialize;
 use tokio::time::Instant;
@@ -156,7 +156,7 @@ struct ChangeFeed {
     backend: Arc<dyn Backend>,
     /// The tables that the caller may see.
     tables: Vec<(&'static str, Topic)>,
-    waiting: Vec<Waiting>,
+    waiting: Vec<TopicWatch>,
     _permit: Lease,
     _memory: Lease,
     /// The last snapshot sent.

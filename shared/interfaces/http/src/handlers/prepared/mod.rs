@@ -236,7 +236,7 @@ fn effective_caller(
     if !context.is_server() {
         return Ok(None);
     }
-    Ok(Some(context.authority.recall(&Credential::new(&query.token.0)).ok_or(Denial::NotFound)?))
+    Ok(Some(context.authority.identify_locally(&Credential::new(&query.token.0)).ok_or(Denial::NotFound)?))
 }
 
 /// Gets the token of a query from the primary datacenter, if this server has no copy of it.

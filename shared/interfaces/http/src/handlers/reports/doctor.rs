@@ -73,7 +73,7 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
     // The token of another datacenter may be unknown to the registry.
     let token =
         context.authority.accessor(&request.token).filter(|id| context.reader.load().access_token(*id).is_some());
-    context.checkups.take(Checkup { token, ..checkup }, Instant::now());
+    context.checkups.record(Checkup { token, ..checkup }, Instant::now());
     let receipt = Receipt { time_ms: Time::now().0, datacenters: context.reads.known_datacenters() };
     Ok(Answer::json(encode(&receipt, false)))
 }

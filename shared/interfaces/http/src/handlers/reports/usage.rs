@@ -86,5 +86,5 @@ pub(crate) async fn report(context: &Context, request: &Request) -> Result<Answe
     let report: Report = decode(request)?;
     admit(context, request, &report.node).await?;
     let state = context.reader.load_full();
-    Ok(Answer::json(encode(&context.ledger.take(report, &state, Time::now()), false)))
+    Ok(Answer::json(encode(&context.ledger.record(report, &state, Time::now()), false)))
 }

@@ -78,12 +78,12 @@ const QUESTIONS: [&str; 42] = [
 struct Desk {
     context: Arc<Context>,
     router: Router,
-    answers: Arc<ResponseCache>,
+    response_cache: Arc<ResponseCache>,
 }
 
 impl Desk {
     fn new(context: &Arc<Context>) -> Self {
-        Self { context: context.clone(), router: Router::new(), answers: Arc::default() }
+        Self { context: context.clone(), router: Router::new(), response_cache: Arc::default() }
     }
 
     async fn ask(&self, target: &str) -> Answer {
@@ -105,7 +105,7 @@ impl Desk {
             caller: self.context.authority.denied_caller(),
             body_stream: parking_lot::Mutex::default(),
             stopping: CancellationToken::new(),
-            answers: self.answers.clone(),
+            response_cache: self.response_cache.clone(),
         };
         route::handle(&self.context, request).await.unwrap_or_else(Answer::from)
     }
@@ -257,15 +257,15 @@ async fn distinct_questions_do_not_grow_what_is_kept() {
     let long = "x".repeat(100_000);
     desk.ask(&format!("/v1/health/service/{long}?stale")).await;
     desk.ask(&format!("/v1/health/service/a?stale&x={long}")).await;
-    assert_eq!(desk.answers.size(), (0, 0));
+    assert_eq!(desk.response_cache.size(), (0, 0));
     for number in 0..9_000 {
         let target = format!("/v1/health/service/none-{number}?stale");
         let wide = number % 16 == 0;
         let target = if wide { format!("/v1/health/service/a?stale&x={number}") } else { target };
         let answer = desk.ask(&target).await;
-        desk.answers.remember(&[], &target, 0, answer.cache_ref().unwrap());
+        desk.response_cache.remember(&[], &target, 0, answer.cache_ref().unwrap());
         if number % 100 == 0 {
-            let (entries, bytes) = desk.answers.size();
+            let (entries, bytes) = desk.response_cache.size();
             assert!(entries <= 12 * 1024 && bytes <= 34 * 1024 * 1024, "{entries} entries, {bytes} bytes");
         }
     }
