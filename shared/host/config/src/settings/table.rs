@@ -485,8 +485,8 @@ settings! {
         /// 0: no limit.
         rpc_max_conns_per_client: Option<usize>, "limits.rpc_max_conns_per_client", limit(), RESTART,
             of(|config| code(config.rpc_limits.per_client));
-        /// The time limit for the first data on a new connection to a server's port, including the TLS handshake. `0s`:
-        /// the default.
+        /// The time limit for the first data on a new connection to a server's port, including the TLS handshake. A busy
+        /// server queues new connections, and the time begins after that queue. `0s`: the default.
         rpc_handshake_timeout: Option<Duration>, "limits.rpc_handshake_timeout", TIME, RESTART,
             of(|config| time(config.rpc_limits.first_data_timeout));
         /// Requests from this agent to the servers. 0 or less: no limit.
