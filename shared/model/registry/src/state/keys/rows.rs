@@ -131,7 +131,7 @@ impl ChangedKey {
 impl KeyRows {
     /// Drops the references to all rows.
     pub fn detach(&mut self) {
-        let has_rows = self.stored.is_some() || !self.changed.is_empty();
+        let has_rows = self.is_detached || self.stored.is_some() || !self.changed.is_empty();
         *self = Self { is_detached: has_rows, ..Self::default() };
     }
 
