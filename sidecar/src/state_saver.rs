@@ -216,7 +216,8 @@ impl StateSaver {
         let contact = self.sources.contact.contact();
         let current = FileSummary::new(&state, &self.sources.authority);
         let due = self.written.as_ref().is_none_or(|written| {
-            written.indexes != current.indexes
+            self.is_failing
+                || written.indexes != current.indexes
                 || written.replacements != current.replacements
                 || written.settings != current.settings
                 || state.revokes_access_since(&written.access)
@@ -252,5 +253,36 @@ impl StateSaver {
         }
         self.written = Some(current);
         true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_registry::{state::Loader, view};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_write_is_repeated_without_a_change() {
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("data");
+        let (mut writer, reader) = view::new();
+        let sources = StateSources {
+            authority: Arc::new(Authority::open(reader.clone())),
+            reader,
+            contact: Arc::new(ServerContact::new(SPACING)),
+            server_ids: Arc::default(),
+            last_uses: LastUses::default(),
+        };
+        let mut saver = StateSaver::new(directory.clone(), &SidecarSettings::new("web-1", "dc1"), sources);
+        writer.replace(Loader::default().finish(Index(5)));
+
+        std::fs::write(&directory, "not a directory").unwrap();
+        assert!(saver.save_if_due(REFRESH).await);
+        std::fs::remove_file(&directory).unwrap();
+
+        assert!(saver.save_if_due(REFRESH).await);
+        assert_eq!(last_good::load(&directory, "dc1").unwrap().1.index(), Index(5));
+        assert!(!saver.save_if_due(REFRESH).await);
     }
 }
