@@ -57,8 +57,8 @@ pub struct Journal {
     items: Memories,
     lines: usize,
     unwritten: Vec<u8>,
-    /// Whether the file is still that of a former journal.
-    is_replaced: bool,
+    /// Whether the file is still that of a former journal, or has a partial write.
+    needs_rewrite: bool,
 }
 
 impl Journal {
@@ -81,7 +81,7 @@ impl Journal {
             items: Memories::new(),
             lines: 0,
             unwritten: Vec::new(),
-            is_replaced: false,
+            needs_rewrite: false,
         };
 
         let complete_bytes = text.rfind('\n').map_or(0, |end| end + 1);
@@ -137,7 +137,7 @@ impl Journal {
     pub fn replace(&mut self, origins: Origins, items: Memories) -> anyhow::Result<()> {
         self.origins = origins;
         self.items = items;
-        self.is_replaced = true;
+        self.needs_rewrite = true;
         self.write()
     }
 
@@ -174,12 +174,13 @@ impl Journal {
 
     /// Writes to the file. This survives the end of the process, but not a power loss.
     pub fn write(&mut self) -> anyhow::Result<()> {
-        if self.is_replaced {
+        if self.needs_rewrite {
             self.unwritten.clear();
             return self.rewrite();
         }
         let written = self.file.write_all(&self.unwritten);
         self.unwritten.clear();
+        self.needs_rewrite = written.is_err();
         written.with_context(|| format!("cannot write {:?}", self.path))?;
         if self.lines > 2 * self.items.len() + SUPERFLUOUS_MAX { self.rewrite() } else { Ok(()) }
     }
@@ -191,6 +192,9 @@ impl Journal {
     }
 
     fn rewrite(&mut self) -> anyhow::Result<()> {
+        // After a failure, `self.file` may be the replaced file.
+        self.needs_rewrite = true;
+
         let lines = self.items.iter().map(|(name, memory)| Line::Item(name.clone(), *memory));
         let lines = std::iter::once(Line::Registries(self.origins.clone())).chain(lines);
         let write = |file: &mut File| {
@@ -206,7 +210,7 @@ impl Journal {
         durable_files::replace_with(&self.path, write).with_context(failed)?;
         self.file = durable_files::options().append(true).open(&self.path).with_context(failed)?;
         self.lines = self.items.len() + 1;
-        self.is_replaced = false;
+        self.needs_rewrite = false;
         Ok(())
     }
 }
@@ -279,5 +283,23 @@ mod tests {
         journal.write().unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap().lines().count(), 3);
         assert_eq!(Journal::open(&path).unwrap().items().count(), 2);
+    }
+
+    #[test]
+    fn a_partial_write_loses_no_item() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys");
+        let mut journal = Journal::open(&path).unwrap();
+        let mut writable = std::mem::replace(&mut journal.file, File::open(&path).unwrap());
+        journal.set("a", agreed("1"));
+        writable.write_all(&journal.unwritten[..5]).unwrap();
+        journal.write().unwrap_err();
+
+        journal.file = writable;
+        journal.set("b", agreed("2"));
+        journal.write().unwrap();
+
+        let reopened = Journal::open(&path).unwrap();
+        assert_eq!([reopened.memory("a"), reopened.memory("b")], [agreed("1"), agreed("2")]);
     }
 }
