@@ -30,16 +30,17 @@ pub(crate) async fn nodes(context: &Context, request: &Request) -> Result<Answer
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing node name")?;
-    let found = AtomicBool::new(false);
+    // Stays false if another node answers.
+    let is_absent = AtomicBool::new(false);
     // Not cached, because the status is determined after the response was created.
     let question = Read { uses_index: |_| true, ..Read::uncached(vec![Topic::Coordinates]) };
     let answer = read(context, request, question, |state, rows| {
         let row = state.coordinate(name);
-        found.store(row.is_some(), Ordering::Relaxed);
+        is_absent.store(row.is_none(), Ordering::Relaxed);
         rows.list(row.into_iter().map(|row| NodeCoordinateRow::new(&row.node, row.coordinate)))
     })
     .await?;
-    if answer.status().is_success() && !found.load(Ordering::Relaxed) {
+    if answer.status().is_success() && is_absent.load(Ordering::Relaxed) {
         Err(Failure::NotFound(String::new()))
     } else {
         Ok(answer)

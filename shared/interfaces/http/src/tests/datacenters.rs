@@ -19,6 +19,9 @@ async fn world() -> (TestServer, TestServer, TestServer) {
 async fn dc_parameter_selects_the_datacenter() {
     let (server, sidecar, remote) = world().await;
     remote.register("far", 1);
+    let coordinate = lictor_registry::model::NodeCoordinate { node: "on-far".into(), coordinate: Default::default() };
+    remote.backend.apply(&Command::UpdateCoordinates(vec![coordinate]));
+    assert_eq!(remote.get("/v1/coordinate/node/on-far").await.status, 200);
     server.register("near", 1);
     for (number, asked) in [&server, &sidecar].into_iter().enumerate() {
         for path in [
@@ -33,6 +36,7 @@ async fn dc_parameter_selects_the_datacenter() {
             "/v1/status/leader?dc=dc2",
             "/v1/operator/usage?dc=dc2",
             "/v1/coordinate/nodes?dc=dc2",
+            "/v1/coordinate/node/on-far?dc=dc2",
             "/v1/session/list?dc=dc2",
             "/v1/query?dc=dc2",
         ] {
