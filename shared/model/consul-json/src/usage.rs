@@ -45,7 +45,8 @@ impl<'a> UsageRow<'a> {
     /// Creates the response for one datacenter at `index`.
     pub fn new(datacenter: &'a str, state: &'a State, index: Index, known_leader: bool, level: &'static str) -> Self {
         let service_instances = state.services().map(|service| service.instances).sum::<usize>();
-        let server_instances = state.service(SERVER_SERVICE).map_or(0, |servers| servers.instances);
+        let server_instances =
+            state.instances(SERVER_SERVICE).filter(|instance| instance.service.mesh.kind.is_empty()).count();
 
         let mut in_mesh = BTreeMap::from(CONNECT_KINDS.map(|kind| (kind, 0)));
         let mut without_kind = 0;

@@ -96,6 +96,10 @@ async fn usage_counts_what_is_registered() {
     let next = format!("/v1/operator/usage?index={}", reply.index());
     let (later, ()) = tokio::join!(server.get(&next), async { server.register("db", 81) });
     assert_eq!(later.json()["Usage"]["dc1"]["BillableServiceInstances"], json!(2));
+
+    let gateway = json!({"Node": "n", "Address": "10.0.0.9", "Service": {"Service": "consul", "Kind": "mesh-gateway", "Port": 1}});
+    assert_eq!(server.send(Method::PUT, "/v1/catalog/register", &gateway.to_string()).await.status, 200);
+    assert_eq!(server.get("/v1/operator/usage").await.json()["Usage"]["dc1"]["BillableServiceInstances"], json!(2));
 }
 
 #[tokio::test]
