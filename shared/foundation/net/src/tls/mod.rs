@@ -173,11 +173,19 @@ impl Tls {
     /// Uses these files for new handshakes. Interfaces with TLS keep it, and others do not get it.
     pub fn apply(&self, loaded: LoadedCertificates) {
         let mut inputs = self.inputs.lock();
-        // The issued certificates may have changed since the files were read. The result is the same for the files.
-        let is_current = Arc::ptr_eq(&inputs.issued, &loaded.inputs.issued);
-        let reloaded =
-            (!is_current).then(|| LoadedCertificates::read(&loaded.inputs.settings, inputs.issued.clone()).ok());
-        self.replace(&mut inputs, reloaded.flatten().unwrap_or(loaded));
+        if Arc::ptr_eq(&inputs.issued, &loaded.inputs.issued) {
+            return self.replace(&mut inputs, loaded);
+        }
+
+        // The issued certificates have changed since the files were read.
+        match LoadedCertificates::read(&loaded.inputs.settings, inputs.issued.clone()) {
+            Ok(reloaded) => self.replace(&mut inputs, reloaded),
+            // Without stamps, the monitor of the files reads them again, and reports their error.
+            Err(_) => {
+                inputs.settings = loaded.inputs.settings;
+                inputs.stamps.clear();
+            }
+        }
     }
 
     fn replace(&self, inputs: &mut Inputs, loaded: LoadedCertificates) {

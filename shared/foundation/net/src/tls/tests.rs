@@ -324,3 +324,17 @@ fn files_that_cannot_be_used_are_named() {
         assert!(!error.contains('\n'), "{error}");
     }
 }
+
+#[test]
+fn a_reload_never_undoes_a_renewal() {
+    let authority = Authority::new();
+    let settings = authority.server();
+    let tls = tls(&settings);
+    let loaded = tls.read(&settings).unwrap();
+    tls.set_issued(Issued::default()).unwrap();
+    let renewed = tls.inputs.lock().issued.clone();
+
+    overwrite(&settings.internal_rpc.pair.as_ref().unwrap().certificate.path, "");
+    tls.apply(loaded);
+    assert!(Arc::ptr_eq(&tls.inputs.lock().issued, &renewed));
+}
