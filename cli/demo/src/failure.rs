@@ -1,6 +1,6 @@
 //! The errors of demo steps, with the process whose log may explain them.
 
-use std::{io, process::ExitStatus, time::Duration};
+use std::{io, path::PathBuf, process::ExitStatus, time::Duration};
 
 /// The last observation before a condition was met.
 #[derive(Clone, Debug)]
@@ -38,6 +38,8 @@ pub enum Failure {
         total: u64,
         first: ConditionPending,
     },
+    #[error("cannot write {path:?}")]
+    File { path: PathBuf, source: io::Error },
     /// The output cannot be written.
     #[error("cannot print")]
     Output(#[from] io::Error),
@@ -50,7 +52,7 @@ impl Failure {
             Self::TimedOut { pending, .. } => Some(&pending.process),
             Self::Exited { process, .. } | Self::Process { process, .. } => Some(process),
             Self::Lookups { first, .. } => Some(&first.process),
-            Self::Output(_) => None,
+            Self::File { .. } | Self::Output(_) => None,
         }
     }
 }

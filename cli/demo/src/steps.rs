@@ -54,7 +54,7 @@ async fn sidecars_join(demo: &mut Demo) -> Result<(), Failure> {
     let first = &demo.plan.sidecars[0];
     let by_file = &demo.plan.instances[0];
     let file = first.config_directory().join("hello.json");
-    fs::write(&file, by_file.file())?;
+    fs::write(&file, by_file.file()).map_err(|source| Failure::File { path: file.clone(), source })?;
     for sidecar in &demo.plan.sidecars {
         demo.processes.start(&sidecar.name, &demo.plan.agent_arguments(sidecar))?;
     }

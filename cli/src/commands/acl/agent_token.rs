@@ -60,7 +60,7 @@ impl Purpose {
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct SetFlags {
-    /// Description
+    /// Which of the agent's tokens to set
     #[arg(value_enum, value_name = "KIND")]
     purpose: Purpose,
     /// The secret; - reads standard input, @FILE a file

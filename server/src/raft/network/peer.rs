@@ -232,7 +232,7 @@ pub(in crate::raft) enum CallError {
 impl CallError {
     /// Whether one side has refused the other. That is already logged, with a rate limit.
     pub fn is_refusal(&self) -> bool {
-        matches!(self, Self::Failed(status) if status.code() == NOT_ADMITTED)
+        matches!(self, Self::Failed(status) if matches!(status.code(), NOT_ADMITTED | TOO_OLD))
     }
 }
 

@@ -47,7 +47,12 @@ pub(crate) fn arrival(
 
     span.set("http.request.method", method);
     span.set("url.scheme", if secured { "https" } else { "http" });
-    span.set("network.protocol.version", if head.version == http::Version::HTTP_10 { "1.0" } else { "1.1" });
+    let version = match head.version {
+        http::Version::HTTP_10 => "1.0",
+        http::Version::HTTP_2 => "2",
+        _ => "1.1",
+    };
+    span.set("network.protocol.version", version);
     if let Some(peer) = peer {
         span.set("client.address", peer.to_string());
     }
