@@ -1,8 +1,8 @@
 //! Applies the servers' settings of access control, and keeps a sidecar useful if they refuse its stream.
 //!
-//! Only a token that can write the node gets the stream. Without one, the view is *withheld*: the sidecar keeps nothing, and
-//! passes every question to the servers with the caller's token. A host whose token was deleted is excluded instead. It keeps
-//! answering from its last copy, which ages as if there were no servers.
+//! Only a token that can write the node gets the stream. Without one, the view is *withheld*: the sidecar keeps
+//! nothing, and passes every question to the servers with the caller's token. A host whose token was deleted is locked
+//! out instead. It keeps answering from its last copy, which ages as if there were no servers.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -41,8 +41,8 @@ impl StreamTask {
             follow_settings(&self.authority, access.into());
         }
 
-        let is_excluded = cause == DenialCause::UnknownToken && self.decoder.index() > Index(0);
-        if is_excluded && !self.decoder.writer.reader().is_withheld() {
+        let is_locked_out = cause == DenialCause::UnknownToken && self.decoder.index() > Index(0);
+        if is_locked_out && !self.decoder.writer.reader().is_withheld() {
             return false;
         }
 

@@ -10,10 +10,12 @@
 //!   do.
 //! - **It failed early, or the server stayed behind the view.** The round continues. After a whole round of failures,
 //!   the pauses grow, with jitter.
-//! - **The server has another lineage.** It is followed only after all others have been tried again. If a recovery has
-//!   excluded it, they must also have been away for five minutes.
+//! - **The server has another lineage.** Its log does not continue the view (`lictor_registry::lineage`). It is
+//!   followed only after all others have been tried again. If its cluster has a server that this process saw leave
+//!   ours, as after a recovery by `peers.json`, our servers must also have been away for five minutes.
 //! - **The copy mode has changed.** The same server gets the other kind of stream: one for everything, as here, or one
-//!   for some services and nodes (`subscriptions`). `copy_policy` decides by the registry's size in each heartbeat.
+//!   for some services and nodes (`subscriptions`). At each heartbeat, `copy_policy` decides by its mode and the
+//!   registry's size, unless a reader needs everything or the server reports no size.
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -59,7 +61,8 @@ const LOST_QUORUM: Duration = Duration::from_secs(10);
 /// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
 /// reboot, and lets an operator choose the excluded servers after all.
 const EXCLUSION: Duration = Duration::from_secs(300);
-/// Log an error after this many consecutive streams whose servers were behind the view, and again after as many more.
+/// Log an error after more than this many consecutive streams whose servers were behind the view, and again after as
+/// many more.
 const BEHIND_STREAMS: u32 = 8;
 
 /// Why the sidecar stopped following a server.
@@ -79,7 +82,7 @@ pub(super) enum StreamEnd {
     Absorb(#[from] AbsorbError),
     #[error("the server's state, with index {0}, stayed older than this node's")]
     Behind(Index),
-    #[error("the registry's size has changed what this node copies")]
+    #[error("this node switches between a whole and a partial copy")]
     CopyModeChanged,
     #[error("the server has another lineage, and other servers have not been tried yet")]
     OtherLineage,
@@ -264,7 +267,8 @@ impl StreamTask {
         self.round.restart(Some(server));
         if let StreamEnd::Leaderless(with_leader) = ended {
             self.round.restrict_to(with_leader);
-            // They may have been recovered without this server, which would continue the view forever.
+            // The others may have been recovered into a new lineage. Accept it without trying this server again, which
+            // still has the view's lineage and would be preferred forever.
             self.round.may_end_in_other_lineage = self.contact.contact().last >= LOST_QUORUM;
         }
         sleep(self.limits.delay(MIN_BACKOFF)).await;
@@ -371,7 +375,7 @@ impl StreamTask {
 
     fn handle_watch_event(&mut self, event: WatchEvent, server: &mut FollowedServer) -> Result<(), StreamEnd> {
         match self.decoder.apply(event)? {
-            AppliedMessage::Part => Ok(()),
+            AppliedMessage::Progress => Ok(()),
             AppliedMessage::State => {
                 self.needs_whole_state = false;
                 self.remember_servers(server);

@@ -58,7 +58,7 @@ pub enum AppliedMessage {
     /// The end of a whole state, which the view now shows.
     State,
     /// Changes, or a part of a whole state.
-    Part,
+    Progress,
 }
 
 /// Why the next whole state does not simply follow the view.
@@ -121,7 +121,7 @@ impl StreamDecoder {
             Some(Event::Changes(changes)) => self.apply_changes(&changes)?,
             None => return Err(DecodeError::Missing { field: "WatchEvent.event" }.into()),
         }
-        Ok(AppliedMessage::Part)
+        Ok(AppliedMessage::Progress)
     }
 
     fn load_records(&mut self, records: &Records) -> Result<(), AbsorbError> {

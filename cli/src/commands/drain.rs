@@ -68,7 +68,7 @@ pub struct DrainFlags {
     /// Drain even the last healthy instances, or instances that are not registered yet
     #[arg(long)]
     force: bool,
-    /// List the drains: all, or those within the selectors
+    /// List the drains: all, or those that name the given service, node and ID
     #[arg(long, conflicts_with_all = ["reason", "duration", "weight"])]
     list: bool,
     #[command(flatten)]
@@ -80,7 +80,7 @@ pub struct DrainFlags {
 /// Flags of `undrain`.
 #[derive(Args, Debug)]
 #[command(
-    after_long_help = "It ends all drains within the selectors.\n\nExample:\n  lictor undrain -service=web -node=host-1"
+    after_long_help = "It ends all drains that name the given service, node and ID. A wider drain stays.\n\nExample:\n  lictor undrain -service=web -node=host-1"
 )]
 pub struct UndrainFlags {
     #[command(flatten)]

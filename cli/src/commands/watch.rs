@@ -1,7 +1,8 @@
 //! `lictor watch`: at each change, prints the new state or passes it to a program or an HTTP server.
 //!
-//! This module contains only the flags. `lictor_watch` implements watches, also for those in an agent's
-//! configuration. Without a handler the command prints the current state and exits, as in Consul.
+//! This module has the flags, and the loop that calls the handler and decides which failures end the command.
+//! `lictor_watch` implements watches, also for those in an agent's configuration. Without a handler the command prints
+//! the current state and exits, as in Consul.
 
 use std::{io, process::ExitCode, time::Duration};
 

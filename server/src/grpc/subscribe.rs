@@ -50,7 +50,7 @@ const MAX_TOPICS: usize = 65_536;
 const MAX_PREFIXES: usize = 256;
 /// A message is complete when it has at least this many bytes. Each stream keeps a buffer as large as its largest message.
 const MESSAGE_BYTES: usize = 16 << 10;
-/// The longest time between two messages with an index.
+/// After this time without an index, the next wake-up sends one, even if nothing has changed.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between two heartbeats while a leader is known. It is longer than in a watch stream, because heartbeats are most
 /// of this stream's cost. It keeps `X-Consul-Lastcontact` below 2 s.
@@ -128,7 +128,7 @@ struct Subscriber {
     requests: Streaming<SubscribeRequest>,
     executed_requests: u64,
     sender: mpsc::Sender<Result<SubscribeEvent, Status>>,
-    /// The subscribed topics, and those of the common tables.
+    /// The subscribed topics, and those of the common tables (which every sidecar has).
     tracker: ChangeTracker,
     /// The topics subscribed to after `sent`, with the index of the subscriber's copy, or 0 without a copy.
     added: BTreeMap<Topic, Index>,
@@ -144,7 +144,7 @@ struct Subscriber {
     wanted_index: Index,
     /// The time of the next heartbeat.
     heartbeat_at: Instant,
-    /// The time of the next message with an index, even if nothing has changed.
+    /// From when the next wake-up sends an index, even if nothing has changed.
     progress_at: Instant,
 }
 
@@ -226,7 +226,8 @@ impl Subscriber {
             // After the last subscription, so that every change is either in this state or tracked.
             let (state, changed) = self.tracker.take();
             if self.sent.as_ref().is_none_or(|sent| sent.restored() != state.restored()) {
-                // A restored state may lack the host's tokens. Its former copy still answers its lookups.
+                // A restore may have removed the host's token. Then the stream ends before it sends that state, so that
+                // the host keeps answering from its copy.
                 self.inner.executor.authority.authorize_node(&self.token, &self.node).await?;
             }
             let has_parts = self.add_parts(&mut event, &state, changed).await?;

@@ -1,4 +1,4 @@
-//! Tracks and limits the watch streams of this server. A stream also proves that its node is alive.
+//! Tracks and limits the watch or subscription streams of this server. A stream also proves that its node is alive.
 
 use std::{collections::HashMap, sync::Arc};
 

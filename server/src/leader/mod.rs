@@ -104,7 +104,8 @@ pub struct Duties {
     pub expect: usize,
     /// Where a cluster may exist already.
     pub join_targets: JoinTargets,
-    /// The data directory, which stores an agreement. `None` with `-dev`.
+    /// The data directory, which stores with whom this server has agreed to form a cluster (`agreed.json`). `None` with
+    /// `-dev`.
     pub data_dir: Option<PathBuf>,
     pub datacenter: String,
     /// This server's tags in the pool, without those for formation.
@@ -118,9 +119,9 @@ pub struct Duties {
     /// Provides this server's token, and the permissions of anonymous callers.
     pub authority: Arc<Authority>,
     pub reader: Reader,
-    /// Confirms that nodes are alive by their watch streams.
+    /// Confirms that nodes are alive by their watch or subscription streams.
     pub stream_monitor: WatchStreamMonitor,
-    /// The share of all nodes that may turn critical together. 1 disables the limit.
+    /// The share of all nodes that may turn critical in 10 seconds; ten nodes always may. 1 disables the limit.
     pub failing_nodes_share: f64,
     /// How long a critical node that is missing from the pool stays in the catalog.
     pub forget_after: Duration,
@@ -134,8 +135,7 @@ pub struct Duties {
 impl Duties {
     /// Starts the loop.
     ///
-    /// # Errors
-    /// If the data directory contains an agreement that cannot be read.
+    /// # Errors If the data directory contains an `agreed.json` that cannot be read.
     pub fn start(self, tasks: &Tasks) -> io::Result<()> {
         let duty_loop = DutyLoop {
             bootstrap: Bootstrap::load(self.data_dir.as_deref())?,
@@ -256,8 +256,8 @@ impl DutyLoop {
         self.run_autopilot(&members).await;
     }
 
-    /// Returns the nodes that turn critical now: they are failed in the pool or `missing` from it, no server has a
-    /// watch stream from them, and the limit for mass failures allows it.
+    /// Returns the nodes that turn critical now: they are failed in the pool or have been `missing` from it for
+    /// `DISCOVERY_GRACE`, no server has a watch stream from them, and the limit for mass failures allows it.
     async fn confirm_failures(&mut self, members: &[Member], missing: &[NodeName]) -> HashSet<Key> {
         let Duties { reader, datacenter, failing_nodes_share, .. } = &self.duties;
         let suspects = reconcile::failing(members, &reader.base(), datacenter, missing, &self.gossip_permission());

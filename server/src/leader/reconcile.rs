@@ -30,7 +30,7 @@ use lictor_registry::{
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-/// How long a new leader waits for a node that is in the catalog but not in the pool.
+/// How long the leader waits for a node that is in the catalog but not in the pool.
 const DISCOVERY_GRACE: Duration = Duration::from_secs(15);
 
 /// The rows of a renamed node that one command moves. The size of a command is limited to 8

@@ -1,5 +1,5 @@
-//! Confirms failures: a node that gossip reports as failed does not turn critical while any
-//! server has a watch stream from it.
+//! Confirms failures: a node that gossip reports as failed does not turn critical while any server has a watch or
+//! subscription stream from it.
 //!
 //! While there are unconfirmed failures, the leader checks its own streams and sends one small request (`Watching`) to
 //! every other live server. A server that does not answer in time is ignored. The stream of a host that disappeared

@@ -12,7 +12,7 @@ use lictor_registry::{
     state::State,
 };
 
-use crate::local_table::LocalTable;
+use crate::local_table::{LocalTable, is_node_group};
 
 impl LocalTable {
     /// The tokens to try, in order, for these commands of a group.
@@ -29,7 +29,7 @@ impl LocalTable {
             registrant = registrant.or(&own.registration);
         }
 
-        let is_node = group.as_str().is_empty();
+        let is_node = is_node_group(group);
         let takes_node_health =
             !is_node && self.checks_of(group).any(|check| check.row.id.eq_ignore_ascii_case(SERF_HEALTH));
         if takes_node_health || (self.is_new(group, base) && !registrant.is_none()) {

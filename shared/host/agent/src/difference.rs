@@ -15,6 +15,7 @@ use lictor_registry::{
 use tokio::time::Instant;
 
 use super::local_table::{LocalCheck, LocalTable, group_of};
+use crate::local_table::is_node_group;
 
 impl LocalTable {
     /// The groups that differ from the view.
@@ -67,8 +68,8 @@ impl LocalTable {
             .collect();
 
         // Groups are written concurrently, so the first write must create a missing node.
-        let update_node = state.node(node).is_none() || (group.as_str().is_empty() && self.node_differs(state));
-        let writes_node = update_node && group.as_str().is_empty();
+        let update_node = state.node(node).is_none() || (is_node_group(group) && self.node_differs(state));
+        let writes_node = update_node && is_node_group(group);
         if writes_node || service.is_some() || !checks.is_empty() {
             let registration =
                 Registration { node: self.node.clone(), skip_node_update: !update_node, service, checks };
@@ -79,7 +80,7 @@ impl LocalTable {
 
     /// The commands that give a group its wanted state, whatever state it has. They remove no single check.
     pub(super) fn unconditional_commands(&self, group: &Key, now: Instant) -> Vec<Command> {
-        if group.as_str().is_empty() || self.services.contains_key(group) {
+        if is_node_group(group) || self.services.contains_key(group) {
             return self.commands(group, &State::default(), now);
         }
         vec![Command::Deregister(Deregistration::Service(self.node.name.clone(), group.as_str().into()))]

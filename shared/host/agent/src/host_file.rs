@@ -23,7 +23,8 @@ const SIGNS_OF_USE: [&str; 3] = ["node-id", "server.json", "gossip"];
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Registered {
     /// Those with at least this index.
-    Until(Index),
+    #[serde(rename = "until")]
+    Since(Index),
     /// That is not known: the agent is changing them.
     #[default]
     Changing,
@@ -66,8 +67,8 @@ impl HostFile {
             Ok(Ok(content)) => content,
             Ok(Err(_)) => new(Leniency::NewKey, Registered::Changing)?,
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Err(_) if was_used => new(Leniency::Upgrade, Registered::Until(Index(1)))?,
-            Err(_) => new(Leniency::NewKey, Registered::Until(Index(0)))?,
+            Err(_) if was_used => new(Leniency::Upgrade, Registered::Since(Index(1)))?,
+            Err(_) => new(Leniency::NewKey, Registered::Since(Index(0)))?,
         };
         Ok((Self { path, content: Mutex::new(content.clone()) }, content))
     }

@@ -307,7 +307,7 @@ impl Agent {
             return Ok(());
         }
         match inner.host_file.get() {
-            Some((_, Registered::Until(index))) if inner.reader.base().index() >= *index => Ok(()),
+            Some((_, Registered::Since(index))) if inner.reader.base().index() >= *index => Ok(()),
             _ => Err(AgentError::NotLoaded),
         }
     }

@@ -29,7 +29,7 @@ fn pool_config(
 ) -> Result<PoolConfig, KeyringError> {
     let bind = SocketAddr::new(config.listen.serf_wan_bind, config.listen.serf_wan);
     let advertised = config.tagged_addresses.get("wan").and_then(|address| address.parse().ok());
-    // This tag is for servers that have not joined the WAN pool yet.
+    // Only the LAN pool needs this tag: `wan_flood_join` reads it there.
     tags.remove(lictor_gossip::tags::WAN_PORT);
     Ok(PoolConfig {
         label: "wan".into(),

@@ -28,7 +28,7 @@ impl<'a> Parser<'a> {
         Self { is_lenient: true, ..Self::new(text, Repeats::KeepAll) }
     }
 
-    /// Parses the whole text.
+    /// Parses the whole text, as JSON if it begins with `{`.
     pub fn body(mut self) -> Result<Map<String, Value>, SyntaxError> {
         if *self.peek()? == Token::Symbol('{') {
             return match self.repeats {
@@ -64,7 +64,7 @@ impl<'a> Parser<'a> {
         let mut object = Map::new();
         while !matches!(self.peek()?, Token::End | Token::Symbol('}' | ']' | '[' | '{' | '=' | ',')) {
             let (key, value) = self.item(depth)?;
-            // HCL has no null: it stands for a missing value.
+            // Null comes only from a last `name =` without a value in lenient mode. That setting is dropped.
             if !value.is_null() {
                 self.repeats.put(&mut object, key, value);
             }

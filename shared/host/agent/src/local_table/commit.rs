@@ -3,7 +3,7 @@
 use lictor_registry::model::{Key, Origin};
 use tokio::sync::oneshot;
 
-use super::{CommitOutcome, LocalTable, PendingCommit};
+use super::{CommitOutcome, LocalTable, PendingCommit, is_node_group};
 
 impl LocalTable {
     /// Subscribes to the outcome of a group's current changes.
@@ -29,8 +29,7 @@ impl LocalTable {
         self.rejections.remove(group);
         self.uncommitted.remove(group);
 
-        let is_bare_node =
-            group.as_str().is_empty() && self.checks_of(group).all(|check| check.row.origin != Origin::Agent);
+        let is_bare_node = is_node_group(group) && self.checks_of(group).all(|check| check.row.origin != Origin::Agent);
         if self.is_deregistered(group) || is_bare_node {
             self.refreshed.insert(group.clone());
             self.tokens.remove(group);

@@ -183,6 +183,11 @@ pub(super) fn group_of(check: &Check) -> Key {
     check.service_id.key()
 }
 
+/// Whether this is the group of the node and its own checks. The other groups have the key of their service.
+pub(crate) fn is_node_group(group: &Key) -> bool {
+    group.as_str().is_empty()
+}
+
 impl LocalTable {
     pub(super) fn new(
         node: Node,
@@ -254,7 +259,7 @@ impl LocalTable {
 
     /// Whether the group is that of a service which the table does not have.
     fn is_deregistered(&self, group: &Key) -> bool {
-        !group.as_str().is_empty() && !self.services.contains_key(group)
+        !is_node_group(group) && !self.services.contains_key(group)
     }
 
     /// Marks a group as changed, so that it is written to the servers.

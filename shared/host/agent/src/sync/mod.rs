@@ -1,8 +1,8 @@
 //! Anti-entropy: keeps this node's rows in the registry equal to the local table.
 //!
-//! The unit of work is a *group*: a service with its checks, or the node with its own checks. One task runs a loop,
-//! which does a *pass* after each event. A pass queues groups, starts the writes of those that differ from the view,
-//! and updates the overlay. A group is queued in two ways:
+//! The unit of work is a *group*: a service with its checks, or the node with its own checks. Its key is the service's
+//! ID, or empty for the node. One task runs a loop, which does a *pass* after each event. A pass queues groups, starts
+//! the writes of those that differ from the view, and updates the overlay. A group is queued in two ways:
 //!
 //! - immediately, when it changes in the local table;
 //! - by a *full comparison* of the table with the view. That runs periodically, and shortly after this node's rows
@@ -145,8 +145,8 @@ impl AntiEntropy {
         self.adopt_last_known();
         loop {
             // Subscribes before the pass, so that no change is missed during it.
-            let view_changed = own_node.next();
-            let token_changed = access.next();
+            let own_rows_changed = own_node.next();
+            let access_changed = access.next();
             self.pass();
             if self.checkpoint_at.is_some_and(|at| at <= Instant::now()) {
                 self.checkpoint().await;
@@ -156,8 +156,8 @@ impl AntiEntropy {
             let wake_at = self.checkpoint_at.into_iter().fold(self.next_wakeup(), Instant::min);
             tokio::select! {
                 () = inner.changed.notified() => {}
-                () = token_changed => {}
-                () = view_changed => {
+                () = access_changed => {}
+                () = own_rows_changed => {
                     self.next_full_comparison = self.next_full_comparison.min(Instant::now() + COMPARISON_DELAY);
                 }
                 () = inner.reader.reach(self.written_index), if view_is_behind => {}
@@ -240,6 +240,7 @@ impl AntiEntropy {
     fn observe_token(&mut self, local: &mut LocalTable) {
         let previous = mem::replace(&mut self.token, local.prover.token());
         if previous != self.token {
+            // Check definitions are signed with the token (`crate::proof`).
             local.renew_proofs();
             // The new token may have the permission that rejected writes lacked.
             self.delays.retain(|_, delay| !delay.follows_failure());

@@ -20,7 +20,7 @@ use lictor_registry::{
 use tokio::time::Instant;
 
 use super::{AntiEntropy, InFlight};
-use crate::local_table::LocalTable;
+use crate::local_table::{LocalTable, is_node_group};
 
 /// Minimum interval between two updates of the overlay.
 const UPDATE_SPACING: Duration = Duration::from_millis(50);
@@ -101,9 +101,8 @@ impl AntiEntropy {
     fn overlay_commands(&self, group: &Key, local: &LocalTable, base: &State, now: Instant) -> Vec<Command> {
         let commands = local.commands(group, base, now);
         // A change may undo one whose write is on its way. That write must not appear in the view when it arrives.
-        let undoes_write = commands.is_empty()
-            && self.in_flight.get(group) == Some(&InFlight::Superseded)
-            && !group.as_str().is_empty();
+        let undoes_write =
+            commands.is_empty() && self.in_flight.get(group) == Some(&InFlight::Superseded) && !is_node_group(group);
         if undoes_write { local.unconditional_commands(group, now) } else { commands }
     }
 

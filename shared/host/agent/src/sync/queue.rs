@@ -28,21 +28,22 @@ use super::{
     retry::{OUTAGE_WAIT_MAX, REFUSED_WAIT_MAX, RetryDelay},
     write::{GroupWrite, WriteError},
 };
-use crate::local_table::LocalTable;
+use crate::local_table::{LocalTable, is_node_group};
 
 /// Maximum number of concurrent writes.
 const WRITES_IN_FLIGHT: usize = 64;
 /// Minimum interval between two writes of a group without a local change.
 /// It protects the registry if two agents use the same node name.
 const REPAIR_SPACING: Duration = Duration::from_millis(500);
-/// How long the servers may still commit a write that had no response: the hold times of this node and of a server.
+/// How long the servers may still commit a write that had no response: the default `rpc_hold_timeout` of this node and
+/// of a server, and a second.
 const LATE_WRITE_LIMIT: Duration = Duration::from_secs(15);
 
 impl AntiEntropy {
     /// Queues the groups that have changed in the local table since the last pass.
     pub(super) fn queue_local_changes(&mut self, local: &mut LocalTable) {
         for group in local.take_dirty() {
-            // A local change need not wait because its group was just written, or was rejected with another token.
+            // A local change ends its group's delay, unless a rejection still stands. A new token clears that.
             let is_paused = self.delays.get(&group).is_some_and(|delay| !delay.follows_failure());
             if is_paused || !local.rejections.contains_key(&group) {
                 self.delays.remove(&group);
@@ -190,5 +191,5 @@ impl AntiEntropy {
 }
 
 fn group_name(group: &Key) -> &str {
-    if group.as_str().is_empty() { "the node" } else { group.as_str() }
+    if is_node_group(group) { "the node" } else { group.as_str() }
 }

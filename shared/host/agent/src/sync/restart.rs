@@ -48,7 +48,7 @@ impl AntiEntropy {
             return;
         }
 
-        let registered = Registered::Until(base.index_of(&Topic::Node(inner.node.name.key())).min(base.index()));
+        let registered = Registered::Since(base.index_of(&Topic::Node(inner.node.name.key())).min(base.index()));
         file.update(|content| {
             content.leniency = Leniency::Strict;
             content.registered = registered;

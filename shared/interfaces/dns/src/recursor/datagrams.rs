@@ -12,7 +12,7 @@ use tokio::{net::UdpSocket, time::timeout};
 
 use super::{
     question::ForwardedQuery,
-    response::{RawResponse, is_bare_refusal},
+    response::{RawResponse, is_bare_error},
 };
 
 /// Number of UDP packets per query and recursor: the first one and one retry.
@@ -33,7 +33,8 @@ pub(super) async fn ask(recursor: SocketAddr, query: &ForwardedQuery, limit: Dur
     Err(ErrorKind::TimedOut.into())
 }
 
-/// Returns the first matching response. Other packets may be forged or late.
+/// Returns the first matching response. Fails on an error response with this ID and no question. Ignores other packets,
+/// which may be forged or late.
 async fn answer(socket: &UdpSocket, query: &ForwardedQuery, id: u16) -> io::Result<RawResponse> {
     let mut buffer = Vec::with_capacity(RESPONSE_BYTES);
     loop {
@@ -45,7 +46,7 @@ async fn answer(socket: &UdpSocket, query: &ForwardedQuery, id: u16) -> io::Resu
         {
             return Ok(received);
         }
-        if is_bare_refusal(packet, id) {
+        if is_bare_error(packet, id) {
             return Err(ErrorKind::ConnectionRefused.into());
         }
         tracing::debug!(recursor = ?socket.peer_addr(), length, "DNS: ignoring unexpected datagram from recursor");

@@ -268,7 +268,7 @@ impl RawResponse {
 }
 
 /// Whether a packet refuses the query with this ID without repeating its question, as unbound does.
-pub(super) fn is_bare_refusal(packet: &[u8], id: u16) -> bool {
+pub(super) fn is_bare_error(packet: &[u8], id: u16) -> bool {
     let Some(header) = packet.first_chunk::<HEADER_BYTES>() else { return false };
     let is_error = !matches!(header[3] & 0xf, NO_ERROR | NX_DOMAIN);
     header[..2] == id.to_be_bytes() && header[2] & QR != 0 && is_error && header[4..6] == [0, 0]

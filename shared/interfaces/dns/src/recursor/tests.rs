@@ -12,7 +12,7 @@ use hickory_proto::{
 use proptest::prelude::*;
 
 use super::{
-    response::{RawResponse, is_bare_refusal},
+    response::{RawResponse, is_bare_error},
     *,
 };
 
@@ -275,7 +275,7 @@ fn only_an_error_may_omit_the_question() {
     for (id, code, expected) in
         [(7, ResponseCode::Refused, true), (8, ResponseCode::Refused, false), (7, ResponseCode::NXDomain, false)]
     {
-        assert_eq!(is_bare_refusal(&Message::error_msg(id, OpCode::Query, code).to_vec().unwrap(), 7), expected);
+        assert_eq!(is_bare_error(&Message::error_msg(id, OpCode::Query, code).to_vec().unwrap(), 7), expected);
     }
 }
 

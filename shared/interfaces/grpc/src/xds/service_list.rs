@@ -36,6 +36,7 @@ impl ServiceLists {
     pub(super) fn at(&self, state: &State) -> ServiceList {
         let index = state.index_of(&Topic::Services);
         let mut newest = self.newest.lock();
+        // A topic's index never decreases in the view, even with another lineage.
         if newest.index < index {
             let names = state.services().map(|service| service.name.key());
             if !names.eq(newest.list.names.iter().cloned()) {

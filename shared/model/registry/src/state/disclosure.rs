@@ -1,5 +1,5 @@
-//! What a sidecar's host and an archive may hold. Everything that servers send to a host, and that it stores, passes
-//! through here.
+//! What a sidecar's host and an archive may hold. Whole states are filtered here. Changes and parts lose only check
+//! definitions here: their secrets are removed where their rows are made (`access::commands`, `queries`, `parts`).
 //!
 //! `tables` defines which tables they get. Of these, a host gets no secrets of tokens and queries, and only the
 //! definitions of its own checks: they may contain credentials. An archive gets no secrets of tokens.
@@ -50,7 +50,7 @@ impl StateWithKeys {
 }
 
 impl State {
-    /// The records for the host of `node`, or for every host if that is empty.
+    /// The records for the host of `node`, or without any check definitions if `node` is empty.
     pub fn records_for<'a>(&'a self, node: &'a Key) -> impl Iterator<Item = Record> + 'a {
         self.records_of(|table| !matches!(table.sidecars(), Sidecars::None)).filter_map(|record| match record {
             Record::Check(check) => Some(Record::Check(check_for(&check, node))),
@@ -97,7 +97,7 @@ impl Change {
         })
     }
 
-    /// The change for the host of `node`, or for every host if that is empty.
+    /// The change for the host of `node`, or without any check definitions if `node` is empty.
     pub fn for_host(&self, node: &Key) -> Self {
         let row =
             |row: &Row| if let Row::Check(check) = row { Row::Check(check_for(check, node)) } else { row.clone() };
@@ -106,8 +106,8 @@ impl Change {
 }
 
 impl Part {
-    /// The part for the host of `node`, or for every host if that is empty. A host reads its definitions from its
-    /// node's part.
+    /// The part for the host of `node`, or without any check definitions if `node` is empty. A host reads its
+    /// definitions from its node's part.
     #[must_use]
     pub fn for_host(mut self, node: &Key) -> Self {
         match &mut self {
