@@ -17,6 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use lictor_acl::Credential;
+use lictor_config::MAX_PREFETCHED;
 use lictor_proto::{
     encode_epoch, encode_part,
     internal::{Heartbeat, SubscribeEvent, SubscribeRequest, Subscription},
@@ -46,8 +47,6 @@ use super::{
 pub(super) const FIRST_REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Limit on the services and nodes of one stream.
 const MAX_TOPICS: usize = 65_536;
-/// Limit on the name prefixes of one stream.
-const MAX_PREFIXES: usize = 256;
 /// A message is complete when it has at least this many bytes. Each stream keeps a buffer as large as its largest message.
 const MESSAGE_BYTES: usize = 16 << 10;
 /// After this time without an index, the next wake-up sends one, even if nothing has changed.
@@ -92,7 +91,7 @@ pub(super) fn start(
         tracker: ChangeTracker::new(&inner.reader),
         added: BTreeMap::new(),
         common_index: Index(first.common_index),
-        prefixes: first.service_prefixes.iter().take(MAX_PREFIXES).cloned().collect(),
+        prefixes: first.service_prefixes.iter().take(MAX_PREFETCHED).cloned().collect(),
         beginning,
         sent: None,
         sent_index: Index(0),

@@ -63,7 +63,7 @@ pub use self::{
     sections::{
         acl::Acl,
         backup::{Backup, BackupPlace},
-        catalog_copy::{CatalogCopy, CopyMode},
+        catalog_copy::{CatalogCopy, CopyMode, MAX_PREFETCHED},
         docker::Docker,
         enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof},
         gossip::Gossip,

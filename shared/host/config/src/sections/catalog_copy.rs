@@ -5,7 +5,7 @@ use smol_str::SmolStr;
 use crate::{error::ConfigError, layer::Partial};
 
 /// Limit on the entries of `catalog_copy.prefetch`.
-const MAX_PREFETCHED: usize = 1024;
+pub const MAX_PREFETCHED: usize = 1024;
 
 /// How much of the catalog a sidecar copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
