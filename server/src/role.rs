@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration}
 use async_trait::async_trait;
 use lictor_acl::Authority;
 use lictor_backend::{Backend, datacenters::Datacenters, tokens::ServerTokens};
-use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
+use lictor_base::{cluster::OwnCluster, tasks::Tasks, threads::Threads, time::Time};
 use lictor_config::{Config, RoleConfig};
 use lictor_doctor::Notices;
 use lictor_gossip::Pool;
@@ -33,7 +33,7 @@ use crate::{
         watch_streams::WatchStreamMonitor,
     },
     raft::{
-        RaftNode, RaftSettings, RaftThreads, ServerAddress,
+        RaftNode, RaftSettings, ServerAddress,
         data_dir::{DataDir, Owner, new_raft_id},
     },
     remote_client::RemoteDatacenterClient,
@@ -57,7 +57,7 @@ pub struct ServerRole {
     running: Option<Running>,
     executor: Option<Arc<Executor>>,
     /// Dropped before the lock, because these threads write to the directory.
-    raft_threads: Option<RaftThreads>,
+    raft_threads: Option<Threads>,
     /// Locks the directory until the process ends.
     data_dir: Option<DataDir>,
 }
@@ -85,7 +85,10 @@ impl ServerRole {
         fanout: Arc<Fanout>,
         tasks: Tasks,
     ) -> Result<RaftNode, RoleError> {
-        let threads = RaftThreads::start().map_err(|error| format!("cannot start the threads of Raft: {error}"))?;
+        // Among the tasks of thousands of sidecars, a busy leader's heartbeats would be late. One thread sends them while
+        // the other applies a large command.
+        let threads =
+            Threads::start("raft", 2).map_err(|error| format!("cannot start the threads of Raft: {error}"))?;
         let threads = self.raft_threads.insert(threads);
         Ok(threads.run(async move { RaftNode::start(settings, writer, fanout, &tasks).await }).await??)
     }

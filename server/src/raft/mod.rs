@@ -23,7 +23,6 @@
 //! | `data_dir` | identity, format and lock of the data directory |
 //! | `migration` | moves the data of the former format over |
 //! | `fail_point` | places where a test can abort the process (debug builds only) |
-//! | `threads` | a runtime that Raft shares with no client |
 //! | `environment` | runtime, clock and connections, replaceable by the simulation |
 //! | `recovery` | restores a cluster that has permanently lost its quorum, from the operator's `peers.json` |
 //!
@@ -49,7 +48,6 @@ mod snapshot;
 mod store;
 #[cfg(test)]
 mod tests;
-mod threads;
 
 use lictor_registry::{command::Written, model::NodeName};
 use serde::{Deserialize, Serialize};
@@ -66,7 +64,6 @@ pub use self::{
     proposal::MAX_PROPOSAL_BYTES,
     recovery::RecoveryError,
     store::StoreError,
-    threads::RaftThreads,
 };
 
 openraft::declare_raft_types!(

@@ -23,6 +23,7 @@ mod follower;
 mod lookup;
 mod prepared;
 mod remote_services;
+mod service_settings;
 mod shared_lookups;
 mod source;
 mod subscribed_services;
@@ -47,6 +48,7 @@ pub use self::{
     follower::{FollowError, Followed, Follower, JITTER_PART, Pace},
     lookup::{Lookup, LookupError, LookupSubject},
     remote_services::{CachedInstance, CachedInstances, CachedService, MAX_CACHED_SERVICES, RemoteService},
+    service_settings::{Balance, ServiceSettings},
     source::Source,
     subscribed_services::{MAX_SUBSCRIBED_SERVICES, SubscribedInstances},
 };

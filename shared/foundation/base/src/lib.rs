@@ -18,5 +18,6 @@ pub mod reason;
 pub mod suggestion;
 pub mod tasks;
 pub mod text;
+pub mod threads;
 pub mod ticks;
 pub mod time;

@@ -1,5 +1,6 @@
 //! A node's connections: listening sockets, TLS, name resolution, other nodes, requests to other hosts, and limits for clients.
 
+pub mod cross_site;
 pub mod limits;
 pub mod listeners;
 pub mod outbound;

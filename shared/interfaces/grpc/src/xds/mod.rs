@@ -3,7 +3,7 @@
 //! Every service is a *cluster* with its *endpoints*. A proxy also gets a *listener* with *routes* for requests to
 //! `http://NAME.service.consul/`; a gRPC client gets a listener for each `xds:///NAME` that it uses.
 //!
-//! `cluster_name` defines what names select, `client` the settings of a client, and `service_settings` what the
+//! `cluster_name` defines what names select, `client` the settings of a client, and `lictor_reads::ServiceSettings` what the
 //! metadata of a service sets. `resources` and `endpoints` make the messages. `subscription` knows what a client has,
 //! `request` unites both variants of the protocol, and `stream` sends the changes.
 //!
@@ -15,7 +15,6 @@ mod endpoints;
 mod request;
 mod resources;
 mod service_list;
-mod service_settings;
 mod stream;
 mod subscription;
 

@@ -10,9 +10,10 @@ use lictor_proto::discovery::{
     UInt32Value, UpgradeConfig, VirtualHost, explicit_http_config::ProtocolConfig,
     http_connection_manager::RouteSpecifier, route_match::PathSpecifier,
 };
+use lictor_reads::{Balance, ServiceSettings};
 use prost::Message;
 
-use super::{client::ClientSettings, service_settings::ServiceSettings};
+use super::client::ClientSettings;
 
 /// The name of a proxy's listener and of its routes.
 pub(super) const SERVICES: &str = "services";
@@ -91,7 +92,12 @@ pub(super) fn cluster(name: &str, settings: ServiceSettings, client: &ClientSett
         explicit_http_config: Some(ExplicitHttpConfig { protocol_config: Some(protocol) }),
     };
     // gRPC clients know no other.
-    let balance = if client.is_grpc { LbPolicy::RoundRobin } else { settings.balance };
+    let balance = match settings.balance {
+        _ if client.is_grpc => LbPolicy::RoundRobin,
+        Balance::RoundRobin => LbPolicy::RoundRobin,
+        Balance::LeastRequest => LbPolicy::LeastRequest,
+        Balance::Random => LbPolicy::Random,
+    };
     Cluster {
         name: name.to_owned(),
         r#type: WITH_ENDPOINTS,

@@ -16,7 +16,7 @@ use futures_util::{
 use lictor_acl::{Credential, Level, Resource};
 use lictor_net::limits::Claimant;
 use lictor_proto::{connection::ConnectInfo, discovery::Any, metering::Meter};
-use lictor_reads::SubscribedInstances;
+use lictor_reads::{ServiceSettings, SubscribedInstances};
 use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
@@ -38,7 +38,6 @@ use super::{
     request::{NamedResource, Update, Variant, XdsRequest},
     resources::{ResourceType, SERVICES, client_listener, cluster, proxy_listener, routes},
     service_list::ServiceList,
-    service_settings::ServiceSettings,
     subscription::{MAX_NAMES, Subscription, Version},
 };
 use crate::{

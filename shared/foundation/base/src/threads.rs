@@ -1,26 +1,28 @@
-//! The threads that run only Raft: its core, its timers, its connections and the state machine.
+//! Threads for one kind of work, apart from the node's other tasks.
 //!
-//! Tasks have no priorities. Among those of thousands of sidecars, each step of a heartbeat would wait for all of them, and a busy
-//! leader would be taken for dead. The system schedules these threads independently of that queue.
+//! Tasks have no priorities, so each of their steps waits for all other ready tasks of its runtime. The system
+//! schedules these threads independently of that queue.
 
 use std::{io, thread};
 
-use tokio::runtime::{Builder, Handle, Runtime};
-
-/// One thread sends heartbeats while the other applies a large command.
-const WORKERS: usize = 2;
+use tokio::runtime::{Builder, EnterGuard, Handle, Runtime};
 
 /// A runtime. Dropping it ends its tasks, and waits for their work on the disk.
-pub struct RaftThreads {
+pub struct Threads {
     /// `None` only while it is dropped.
     runtime: Option<Runtime>,
     handle: Handle,
 }
 
-impl RaftThreads {
-    pub fn start() -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread().worker_threads(WORKERS).thread_name("raft").enable_all().build()?;
+impl Threads {
+    pub fn start(name: &str, workers: usize) -> io::Result<Self> {
+        let runtime = Builder::new_multi_thread().worker_threads(workers).thread_name(name).enable_all().build()?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+    }
+
+    /// Until the guard is dropped, new tasks and sockets belong to these threads.
+    pub fn enter(&self) -> EnterGuard<'_> {
+        self.handle.enter()
     }
 
     /// Runs `work` on these threads. The tasks that it starts stay there.
@@ -32,7 +34,7 @@ impl RaftThreads {
     }
 }
 
-impl Drop for RaftThreads {
+impl Drop for Threads {
     fn drop(&mut self) {
         // A runtime cannot be dropped on a thread of another one.
         let runtime = self.runtime.take();

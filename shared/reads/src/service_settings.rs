@@ -1,17 +1,24 @@
-//! How clients use a service, according to the metadata of its instances.
+//! How proxies and gRPC clients use a service, according to the metadata of its instances.
 
 use std::time::Duration;
 
 use lictor_base::duration;
-use lictor_proto::discovery::LbPolicy;
 use lictor_registry::state::Instance;
 
 /// The time for a connection to an instance, if the metadata does not set it.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How requests are spread over the instances, in proportion to their weights.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Balance {
+    RoundRobin,
+    LeastRequest,
+    Random,
+}
+
 /// The settings of a service. Instances may differ while a service is updated; the last registration decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ServiceSettings {
+pub struct ServiceSettings {
     /// `proxy-protocol`: whether the instances use HTTP/2 without TLS, as gRPC does.
     pub is_http2: bool,
     /// `proxy-timeout`: the time for a whole request; `None`: any.
@@ -19,7 +26,7 @@ pub(super) struct ServiceSettings {
     /// `proxy-connect-timeout`
     pub connect_timeout: Duration,
     /// `proxy-balance`
-    pub balance: LbPolicy,
+    pub balance: Balance,
     /// `proxy-retry`: whether gRPC clients may repeat a call that the instance may have executed.
     pub repeats_calls: bool,
 }
@@ -30,7 +37,7 @@ impl Default for ServiceSettings {
             is_http2: false,
             timeout: None,
             connect_timeout: CONNECT_TIMEOUT,
-            balance: LbPolicy::RoundRobin,
+            balance: Balance::RoundRobin,
             repeats_calls: false,
         }
     }
@@ -50,9 +57,9 @@ impl ServiceSettings {
             connect_timeout: time("proxy-connect-timeout").unwrap_or(CONNECT_TIMEOUT),
             repeats_calls: text("proxy-retry") == Some("unavailable"),
             balance: match text("proxy-balance") {
-                Some("least-request") => LbPolicy::LeastRequest,
-                Some("random") => LbPolicy::Random,
-                _ => LbPolicy::RoundRobin,
+                Some("least-request") => Balance::LeastRequest,
+                Some("random") => Balance::Random,
+                _ => Balance::RoundRobin,
             },
         }
     }
