@@ -10,13 +10,14 @@
 //!
 //! [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other
 //! datacenters (`cache.remote`), and `subscribed_services` for those that streams ask for. [`explanation`] has the
-//! facts by which DNS explains an answer to the HTTP interface.
+//! facts by which DNS explains an answer to the HTTP interface, and [`destination`] those that it gives the proxy.
 //!
 //! Nodes forward reads as requests of Consul's HTTP API, so a server needs no second implementation of them, and nodes
 //! of different releases work together. DNS and gRPC ask typed questions, and only this crate writes them as paths.
 
 mod consistency;
 pub mod copy_terms;
+pub mod destination;
 pub mod explanation;
 mod failover;
 mod follower;

@@ -11,6 +11,7 @@
 //! - `server` binds and serves the sockets, `responder` answers the packets from all of them, and `follow` resolves the targets of aliases.
 //! - `interface` holds the current `setup`, which follows from the settings and their `files`.
 //! - `explain` finds out why a name has an answer or not, for `lictor why`.
+//! - `destinations` resolves names for the service proxy.
 //!
 //! `hickory-proto` parses messages; the socket loops are our own. The listener of `hickory-server` spawns a task per packet, accepts
 //! any number of TCP connections, spins when file descriptors run out, allocates by a packet's question count before
@@ -30,6 +31,7 @@ mod access_limits;
 mod address;
 mod answer;
 mod client;
+mod destinations;
 mod explain;
 mod files;
 mod follow;

@@ -1,0 +1,70 @@
+//! Where calls of a name go. The DNS interface selects the instances as for its answers, and the proxy calls them.
+
+use async_trait::async_trait;
+use lictor_acl::{Credential, Denial};
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+use crate::{LookupError, ServiceSettings};
+
+/// A name with this suffix may omit the domain, and `service`: `web.localhost`.
+pub const SHORT_SUFFIX: &str = ".localhost";
+
+/// Resolves the names of services and prepared queries.
+#[async_trait]
+pub trait Resolver: Send + Sync + 'static {
+    /// The DNS name that a host name in lower case stands for. `None` if it is no name of a service or a query.
+    fn dns_name(&self, host: &str) -> Option<String>;
+
+    /// Selects among the instances that `token` may read. The caller sets the time limit.
+    async fn resolve(&self, dns_name: &str, token: &Credential) -> Result<Destination, ResolveError>;
+}
+
+/// The instances behind a name.
+#[derive(Clone, Debug, Default)]
+pub struct Destination {
+    /// Empty for an unknown prepared query.
+    pub service: SmolStr,
+    /// The datacenter of the instances, if it is another one.
+    pub datacenter: Option<SmolStr>,
+    /// Whether the token sees an instance of the service, healthy or not.
+    pub exists: bool,
+    /// Whether a server has answered. The view then does not report changes.
+    pub is_from_server: bool,
+    /// The accessor ID of the token.
+    pub accessor: Option<Uuid>,
+    pub settings: ServiceSettings,
+    pub targets: Vec<Target>,
+}
+
+/// An instance that may be called.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// An IP address or a host name.
+    pub host: SmolStr,
+    pub port: u16,
+    /// At least 1.
+    pub weight: u32,
+    /// It is called only if no target of a lower rank accepts connections.
+    pub rank: u32,
+}
+
+/// Why the instances behind a name are not known.
+#[derive(Debug, thiserror::Error)]
+pub enum ResolveError {
+    #[error("this agent has not received the catalog yet")]
+    NoState,
+    #[error("this agent's copy of the catalog is older than discovery_max_stale")]
+    TooOld,
+    #[error("the proxy's token is not accepted: {0} (see service_proxy.token)")]
+    Token(Denial),
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+}
+
+impl ResolveError {
+    /// Whether servers are needed and do not answer. An earlier result may then still be right.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Lookup(LookupError::Unavailable(_) | LookupError::Refused(429 | 500.., _)))
+    }
+}
