@@ -11,6 +11,7 @@ const PAGE: &str = include_str!("../../../docs/src/metrics.md");
 /// The files that contain the name of every metric.
 const TABLE: &str = concat!(
     include_str!("../../../shared/foundation/telemetry/src/metrics/table.rs"),
+    include_str!("../../../shared/foundation/telemetry/src/metrics/proxy.rs"),
     include_str!("../../../shared/foundation/telemetry/src/metrics/recursors.rs")
 );
 /// Files that mention metrics.

@@ -16,7 +16,7 @@ use lictor_terminal::{
 };
 use lictor_usage::{
     Coverage,
-    consumers::{Consumer, Consumers, Missing, Unused},
+    consumers::{Consumer, Consumers, Missing, ProxyTraffic, Unused},
 };
 use serde_json::Value;
 
@@ -80,8 +80,13 @@ pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Res
         return Ok(ExitCode::SUCCESS);
     }
 
+    let mut proxies = Vec::new();
     let Listing { header, rows, if_empty, remark, coverage } = match &flags.service {
-        Some(service) => consumers(service, get(&agent, &query).await?),
+        Some(service) => {
+            let found: Consumers = get(&agent, &query).await?;
+            proxies.extend(found.proxies.iter().map(proxy_row));
+            consumers(service, found)
+        }
         None if flags.missing => missing(get(&agent, &query).await?),
         None => unused(get(&agent, &query).await?),
     };
@@ -90,13 +95,16 @@ pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Res
     } else {
         write!(out, "{}", aligned(header, rows.iter().map(|row| row.iter().map(|field| one_line(field)).collect())))?;
     }
+    if !proxies.is_empty() {
+        write!(out, "\n{}", aligned(&["Proxy on", "Requests/s", "Errors/s", "Mean latency"], proxies.into_iter()))?;
+    }
 
     let since = format!("Lookups are known since {} ({})", coverage.since, relative(&coverage.since));
     [remark, Some(since), silent_agents(&coverage)].into_iter().flatten().for_each(|message| warn(&one_line(&message)));
     Ok(ExitCode::SUCCESS)
 }
 
-fn consumers(service: &str, Consumers { coverage, exists, consumers }: Consumers) -> Listing {
+fn consumers(service: &str, Consumers { coverage, exists, consumers, .. }: Consumers) -> Listing {
     let row = |entry: Consumer| {
         let interface =
             format!("{}{}", entry.interface.as_str(), if entry.follows_all { " (all services)" } else { "" });
@@ -124,6 +132,10 @@ fn consumers(service: &str, Consumers { coverage, exists, consumers }: Consumers
         remark: (!exists).then(|| format!("No service {service:?} is registered")),
         coverage,
     }
+}
+
+fn proxy_row(ProxyTraffic { node, traffic }: &ProxyTraffic) -> Vec<String> {
+    vec![one_line(node), rate(traffic.requests), rate(traffic.errors), format!("{:.1} ms", traffic.latency_ms)]
 }
 
 fn unused(Unused { coverage, services }: Unused) -> Listing {

@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::{ALL_SERVICES, Coverage, Interface, Reports, ledger::Host, report::Lookup};
+use crate::{ALL_SERVICES, Coverage, Interface, Reports, Traffic, ledger::Host, report::Lookup};
 
 /// The most names in a list of missing ones.
 const MAX_MISSING: usize = 200;
@@ -50,6 +50,18 @@ pub struct Consumers {
     /// Whether the service is registered.
     pub exists: bool,
     pub consumers: Vec<Consumer>,
+    /// The hosts that call it through their proxies, the busiest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proxies: Vec<ProxyTraffic>,
+}
+
+/// The calls of a service through the proxy of one host.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyTraffic {
+    pub node: String,
+    #[serde(flatten)]
+    pub traffic: Traffic,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -178,7 +190,15 @@ impl Reports<'_> {
         }
 
         consumers.sort_by(|one, other| other.rate.total_cmp(&one.rate).then_with(|| other.last_use.cmp(&one.last_use)));
-        Consumers { coverage: self.coverage(), exists, consumers }
+        Consumers { coverage: self.coverage(), exists, consumers, proxies: self.proxies(&name) }
+    }
+
+    fn proxies(&self, service: &Key) -> Vec<ProxyTraffic> {
+        let of_host =
+            |host: &Host| Some(ProxyTraffic { traffic: *host.traffic.get(service)?, node: host.name.to_string() });
+        let mut proxies: Vec<_> = self.hosts().filter(|host| self.is_current(host)).filter_map(of_host).collect();
+        proxies.sort_by(|one, other| other.traffic.requests.total_cmp(&one.traffic.requests));
+        proxies
     }
 
     fn services_on(&self, host: &Host) -> BTreeSet<&str> {

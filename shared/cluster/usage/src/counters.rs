@@ -12,7 +12,7 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use crate::{
-    ALL_SERVICES, Cost, Interface, Report,
+    ALL_SERVICES, Cost, Interface, Report, Traffic,
     report::{Lookup, LookupRow, RETENTION, Spender},
     table::{Counter, Interval, Table},
 };
@@ -28,6 +28,8 @@ pub(crate) const REPORTED_UNKNOWN: usize = 64;
 const MAX_SPENDERS: usize = 1024;
 /// The most of these in a report. The others are summed up.
 pub(crate) const REPORTED_SPENDERS: usize = 64;
+/// Limit on the services with traffic through the proxy.
+pub(crate) const MAX_PROXIED: usize = 1024;
 /// The longest key prefix, in bytes.
 pub(crate) const PREFIX_BYTES: usize = 128;
 /// The period of lookup rates.
@@ -43,6 +45,8 @@ pub struct Usage {
     pub(crate) unknown: Table<Lookup, 1>,
     /// Reads, writes and bytes.
     costs: Table<Spender, 3>,
+    /// Requests, errors and microseconds of the proxy.
+    traffic: Table<Key, 3>,
     started: Instant,
     last_report: Mutex<Instant>,
 }
@@ -57,6 +61,7 @@ impl Usage {
             known: Table::new(MAX_KNOWN, LOOKUP_PERIOD, RETENTION),
             unknown: Table::new(MAX_UNKNOWN, LOOKUP_PERIOD, RETENTION),
             costs: Table::new(MAX_SPENDERS, COST_PERIOD, 2 * COST_PERIOD),
+            traffic: Table::new(MAX_PROXIED, LOOKUP_PERIOD, 2 * LOOKUP_PERIOD),
             started,
             last_report: Mutex::new(started),
         })
@@ -91,6 +96,24 @@ impl Usage {
     fn exists(&self, Lookup(service, interface, _): &Lookup) -> bool {
         let is_all = (service.as_str(), *interface) == (ALL_SERVICES, Interface::Xds);
         is_all || self.reader.load().service(service.as_str()).is_some()
+    }
+
+    /// Counts a call of a registered service through the proxy.
+    pub fn count_call(&self, service: &Key, latency: Duration) {
+        self.add_traffic(service, [1, 0, u64::try_from(latency.as_micros()).unwrap_or_default()]);
+    }
+
+    /// Counts the failure of such a call.
+    pub fn count_call_error(&self, service: &Key) {
+        self.add_traffic(service, [0, 1, 0]);
+    }
+
+    fn add_traffic(&self, service: &Key, amounts: [u64; 3]) {
+        if self.is_enabled
+            && let Some(counter) = self.traffic.get(service).or_else(|| self.traffic.insert(service.clone()))
+        {
+            counter.add(amounts);
+        }
     }
 
     /// Counts a read that the servers have answered or confirmed. `key` is empty unless it reads keys.
@@ -128,7 +151,17 @@ impl Usage {
             age: seconds(now - self.started),
             lookups: lookups.collect(),
             costs: self.costs(interval),
+            traffic: self.traffic(interval),
         }
+    }
+
+    fn traffic(&self, interval: Interval) -> Vec<(Key, Traffic)> {
+        let active = self.traffic.read(interval).into_iter().filter(|(_, reading)| reading.is_active());
+        let traffic = |[requests, errors, microseconds]: [f32; 3]| {
+            let latency_ms = if requests > 0.0 { microseconds / requests / 1000.0 } else { 0.0 };
+            Traffic { requests, errors, latency_ms }
+        };
+        active.map(|(service, reading)| (service, traffic(reading.rates))).collect()
     }
 
     fn costs(&self, interval: Interval) -> Vec<(Spender, Cost)> {

@@ -17,8 +17,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, Receipt, Report,
-    counters::{MAX_KNOWN, PREFIX_BYTES, REPORTED_SPENDERS, REPORTED_UNKNOWN},
+    ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, Receipt, Report, Traffic,
+    counters::{MAX_KNOWN, MAX_PROXIED, PREFIX_BYTES, REPORTED_SPENDERS, REPORTED_UNKNOWN},
     report::{Lookup, LookupRow, RETENTION, Spender},
 };
 
@@ -56,6 +56,7 @@ pub(crate) struct Host {
     pub name: NodeName,
     pub lookups: BTreeMap<Lookup, LookupStats>,
     pub costs: Vec<(Spender, Cost)>,
+    pub traffic: BTreeMap<Key, Traffic>,
     /// Since when its lookups are known.
     since: Time,
     last_report: Time,
@@ -73,6 +74,12 @@ impl Host {
             (spender, Cost { reads: bounded(reads), writes: bounded(writes), bytes: bounded(bytes) })
         });
         self.costs = costs.take(2 * REPORTED_SPENDERS + 1).collect();
+
+        let traffic = report.traffic.into_iter().filter(|(service, _)| state.service(service.as_str()).is_some());
+        let traffic = traffic.map(|(service, Traffic { requests, errors, latency_ms })| {
+            (service, Traffic { requests: bounded(requests), errors: bounded(errors), latency_ms: bounded(latency_ms) })
+        });
+        self.traffic = traffic.take(MAX_PROXIED).collect();
 
         let mut has_grown = false;
         for LookupRow(lookup, rate, watches, idle) in report.lookups {

@@ -19,5 +19,5 @@ pub mod top;
 pub use self::{
     counters::{Tally, Usage, Watching},
     ledger::{Coverage, Ledger, Reports},
-    report::{ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, REPORT_PATH, Receipt, Report},
+    report::{ALL_SERVICES, Cost, Interface, MAX_REPORT_INTERVAL, REPORT_PATH, Receipt, Report, Traffic},
 };

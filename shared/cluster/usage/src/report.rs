@@ -84,6 +84,18 @@ impl AddAssign for Cost {
     }
 }
 
+/// The calls of a service through a host's proxy, over the last one to two minutes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "PascalCase")]
+pub struct Traffic {
+    /// Requests and TCP connections per second.
+    pub requests: f32,
+    /// Per second.
+    pub errors: f32,
+    /// The mean time until a response begins.
+    pub latency_ms: f32,
+}
+
 /// An agent's report.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -94,12 +106,15 @@ pub struct Report {
     /// The lookups of the last minutes, or all that the agent remembers.
     pub(crate) lookups: Vec<LookupRow>,
     pub(crate) costs: Vec<(Spender, Cost)>,
+    /// By service. Leaders up to 0.2.0 ignore it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) traffic: Vec<(Key, Traffic)>,
 }
 
 impl Report {
     /// Whether nothing has happened lately.
     pub fn is_empty(&self) -> bool {
-        self.lookups.is_empty() && self.costs.is_empty()
+        self.lookups.is_empty() && self.costs.is_empty() && self.traffic.is_empty()
     }
 }
 

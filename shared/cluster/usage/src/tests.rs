@@ -8,7 +8,7 @@ use std::{
 use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, Registration},
-    model::{Check, Index, Node, SERF_HEALTH, Service, Status},
+    model::{Check, Index, Key, Node, SERF_HEALTH, Service, Status},
     state::StateWithKeys,
     view,
 };
@@ -217,4 +217,23 @@ fn nothing_is_counted_if_it_is_switched_off() {
     let _watch = usage.watch("db", Interface::Grpc, None);
     usage.spend_write(None, "a", 1);
     assert!(usage.report("a", true, Instant::now()).is_empty());
+}
+
+#[test]
+fn the_traffic_of_a_proxy_is_shown_while_it_lasts() {
+    let mut world = World::new();
+    let service = Key::new("db");
+    for milliseconds in [10, 30].repeat(20) {
+        world.usage.count_call(&service, Duration::from_millis(milliseconds));
+    }
+    (0..10).for_each(|_| world.usage.count_call_error(&service));
+    world.report_after(10, false);
+
+    let proxies = world.reports().consumers("DB", false).proxies;
+    let Traffic { requests, errors, latency_ms } = proxies[0].traffic;
+    assert_eq!([requests, errors, latency_ms].map(f32::round), [4.0, 1.0, 20.0]);
+    assert!(world.reports().consumers("shop", false).proxies.is_empty());
+
+    (0..3).for_each(|_| world.report_after(60, false));
+    assert!(world.reports().consumers("db", false).proxies.is_empty());
 }

@@ -61,6 +61,8 @@ limits! {
     RpcStreams: "rpc_streams", "watch streams", FIXED;
     DnsQueries: "dns_queries", "open queries", FIXED;
     GossipConnections: "gossip_connections", "connections", FIXED;
+    ProxyConnections: "proxy_connections", "connections", OPEN_FILES;
+    ProxyMemory: "proxy_memory", "bytes for open requests at the proxy", MEMORY;
 }
 
 impl ExceededLimit {

@@ -5,13 +5,14 @@
 //! Names follow Prometheus' conventions: the prefix `lictor_`, base units, the suffix `_total`. `consul` has the same
 //! metrics under Consul's names.
 //!
-//! Label values come from fixed lists, so clients cannot increase the number of series.
+//! Label values come from fixed lists or, in `proxy`, from the catalog, so clients cannot increase the number of series.
 
 pub mod consul;
 mod exceeded_limit;
 mod instrument;
 mod labels;
 mod prometheus;
+pub mod proxy;
 pub mod recursors;
 mod series;
 mod table;

@@ -454,6 +454,7 @@ pub fn read() -> Vec<Series> {
     let mut all: Vec<Series> = counters.into_iter().chain(reads).chain(tls).chain(limits).flatten().collect();
     all.extend([&DNS_SECONDS, &HTTP_SECONDS, &WRITE_SECONDS, &BARRIER_SECONDS].map(Histogram::read));
     all.extend(super::recursors::read());
+    all.extend(super::proxy::read());
     all.extend([&UNSENT_GROUPS, &PROTECTED_INSTANCES, &BLOCKED_READERS].map(Gauge::read));
     all.extend(
         [&CONNECTED_SUSPECTS, &HELD_BACK_NODES, &UNREACHABLE_DATACENTERS, &STALE_COPIES, &UNREACHABLE_SINKS]

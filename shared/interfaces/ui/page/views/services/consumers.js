@@ -21,6 +21,15 @@ const cells = (row) => [
   age(row.LastUse),
 ];
 
+const PROXY_COLUMNS = ["Proxy on", "Requests", "Errors", "Mean latency"];
+
+const proxyCells = (row) => [
+  h("a", { href: to("nodes", row.Node) }, row.Node),
+  rate(row.Requests),
+  [rate(row.Errors), h("span", { class: "narrow-only" }, " errors")],
+  `${row.LatencyMs.toFixed(1)} ms`,
+];
+
 class ServiceConsumers extends Part {
   name = "";
   #usage = null;
@@ -31,16 +40,18 @@ class ServiceConsumers extends Part {
   }
 
   show() {
-    return this.#usage.show(({ Consumers: all }) => {
+    return this.#usage.show(({ Consumers: all, Proxies: proxies = [] }) => {
       if (all.length === 0) return empty("No lookups of this service are known.");
       const filter = place.value.query.get("filter") ?? "";
       const rows = all.filter((row) => matches(filter, [row.Node, interfaceName(row.Interface), row.AccessorID, row.Description, ...row.Services]));
+      const calling = proxies.filter((row) => matches(filter, [row.Node]));
       const hosts = new Set(all.map((row) => row.Node)).size;
       return [
         h("div", { class: "bar", key: "bar" },
           search(filter, (text) => look({ filter: text }), "Host, service, interface or token"),
           h("span", { class: "hint" }, `${some(all.length, "consumer")} on ${some(hosts, "host")}`),
           h("a", { href: mapOf(this.name) }, "Show in the map")),
+        calling.length > 0 && h("div", { key: "proxies" }, table("Traffic", PROXY_COLUMNS, calling, (row) => row.Node, proxyCells, "proxies")),
         rows.length === 0 ? empty("No matching consumers.")
           : table("Consumers", COLUMNS, rows, (row) => `${row.Node} ${row.Interface} ${row.AccessorID} ${row.FollowsAll}`, cells, "consumers"),
       ];
