@@ -19,6 +19,7 @@ mod notify;
 mod pid_file;
 mod protection;
 mod run;
+mod service_proxy;
 mod settings;
 mod signals;
 mod sockets;

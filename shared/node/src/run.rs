@@ -20,6 +20,7 @@ use lictor_containers::Containers;
 use lictor_dns::DnsInterface;
 use lictor_http::{HttpInterface, control};
 use lictor_net::{listeners::Listeners, tls::Tls};
+use lictor_proxy::Proxy;
 use lictor_watch::Watches;
 
 use self::{main_loop::EventSources, shutdown::StopReason, startup::Startup};
@@ -75,9 +76,9 @@ pub async fn run(
     notifier.report(State::Stopping);
     drop(requests);
     if matches!(reason, StopReason::Restart) {
-        handover::store_sockets(&mut listeners, &notifier);
+        handover::store_sockets(&mut running.listeners, &notifier);
     }
-    running.stop(reason, listeners).await
+    running.stop(reason).await
 }
 
 /// Waits for `starting`. Returns the signal if the operator stops the process first (because a join
@@ -106,6 +107,8 @@ struct Running<R> {
     agent: Agent,
     containers: Containers,
     dns: Arc<DnsInterface>,
+    proxy: Proxy,
+    listeners: Listeners,
     watches: Watches<HttpInterface>,
     groups: TaskGroups,
     authority: Arc<Authority>,

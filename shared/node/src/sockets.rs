@@ -6,16 +6,19 @@ use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
 use lictor_config::Config;
 use lictor_grpc::Applications;
+use lictor_http::{HttpInterface, LocalReads};
 use lictor_net::{listeners::Listeners, tls::Tls};
+use lictor_proxy::Proxy;
 use tokio::net::TcpListener;
 
-use super::{RoleError, applications};
+use super::{RoleError, applications, service_proxy};
 
 pub(super) struct Sockets {
     http: Vec<lictor_http::Listener>,
     dns: Vec<lictor_dns::Bound>,
     grpc: Vec<TcpListener>,
     grpc_tls: Vec<TcpListener>,
+    proxy: lictor_proxy::Sockets,
 }
 
 /// The handlers of the requests on the sockets, with their settings.
@@ -30,7 +33,9 @@ pub(super) struct Interfaces<'a> {
 impl Sockets {
     pub(super) async fn bind(config: &Config, tls: &Arc<Tls>, listeners: &mut Listeners) -> Result<Self, RoleError> {
         let [grpc, grpc_tls] = applications::bind(&config.listen, listeners).await?;
-        let mut sockets = Self { http: Vec::new(), dns: Vec::new(), grpc, grpc_tls };
+        service_proxy::check_feature(config)?;
+        let proxy = lictor_proxy::Sockets::bind(&config.service_proxy, listeners).await?;
+        let mut sockets = Self { http: Vec::new(), dns: Vec::new(), grpc, grpc_tls, proxy };
 
         for address in &config.listen.http {
             sockets.http.push(lictor_http::bind(*address, listeners).await?.into());
@@ -59,7 +64,8 @@ impl Sockets {
         Ok(sockets)
     }
 
-    pub(super) fn serve(self, interfaces: Interfaces<'_>, tasks: &Tasks) {
+    /// Returns the proxy, whose ports a reload can change.
+    pub(super) fn serve(self, interfaces: Interfaces<'_>, listeners: &mut Listeners, tasks: &Tasks) -> Proxy {
         let Interfaces { config, tls, http, local_http, dns } = interfaces;
 
         for listener in self.http {
@@ -84,5 +90,17 @@ impl Sockets {
         });
 
         lictor_dns::serve(self.dns, dns);
+
+        let mut proxy = Proxy::new(lictor_proxy::Node {
+            reads: http.reads.clone(),
+            resolver: dns.clone(),
+            http: Box::new(LocalReads(HttpInterface::new(http.clone(), tasks.stopping()))),
+            tasks: tasks.clone(),
+            memory_per_client: config.http_limits.memory_per_client,
+        });
+        if service_proxy::IS_BUILT {
+            proxy.apply(&config.service_proxy, self.proxy, listeners);
+        }
+        proxy
     }
 }

@@ -7,7 +7,7 @@ use lictor_base::tasks::Tasks;
 
 #[derive(Default)]
 pub(super) struct TaskGroups {
-    /// Serve the sockets of HTTP and gRPC.
+    /// Serve the sockets of HTTP, gRPC and the service proxy.
     pub requests: Tasks,
     /// Run the checks, and write this host's registrations.
     pub agent: Tasks,

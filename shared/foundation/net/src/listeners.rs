@@ -124,6 +124,16 @@ impl Listeners {
         TcpListener::from_std(socket)
     }
 
+    /// Adds the descriptor of a socket that this process has opened after its start.
+    pub fn add(&mut self, descriptor: OwnedFd) {
+        self.sockets.push(Socket { address: Address::of(&descriptor), descriptor, owner: Owner::Agent, is_used: true });
+    }
+
+    /// Closes the descriptor of a socket that is no longer served.
+    pub fn close_tcp(&mut self, address: SocketAddr) {
+        self.sockets.retain(|socket| socket.address != Address::Tcp(address));
+    }
+
     /// Listens for datagrams. The socket is blocking.
     pub async fn udp(&mut self, address: SocketAddr) -> io::Result<UdpSocket> {
         let socket = self.open(Address::Udp(address), || UdpSocket::bind(address)).await?;

@@ -68,6 +68,7 @@ pub use self::{
         enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof},
         gossip::Gossip,
         limits::RequestLimits,
+        service_proxy,
         telemetry::Telemetry,
         traces::Traces,
     },
@@ -160,6 +161,7 @@ pub struct Config {
     pub watches: Vec<lictor_watch::Definition>,
     /// The registration of containers.
     pub docker: Docker,
+    pub service_proxy: service_proxy::ServiceProxy,
     pub log: Log,
     /// The file for the process ID.
     pub pid_file: Option<PathBuf>,

@@ -15,7 +15,7 @@ use crate::sections::{
     dns::dns_settings,
     docker, enrollment, gossip, http, limits,
     listen::{advertise, bind_address, listen, sidecar_ports, tagged_addresses},
-    providers, syslog, telemetry, tls, traces,
+    providers, service_proxy, syslog, telemetry, tls, traces,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -79,6 +79,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         remote_copies: remote_copies(&given, &datacenter)?,
         catalog_copy: catalog_copy::catalog_copy(&given)?,
         docker: docker::docker(&given)?,
+        service_proxy: service_proxy::service_proxy(&given)?,
         log: log(&given)?,
         join: join_lan(&given, host)?,
         join_wan: join_wan(&given, in_wan_pool, host)?,

@@ -47,5 +47,5 @@ pub use self::{
         serve,
         socket::{BindError, Listener, bind, bind_path},
     },
-    local_calls::HttpInterface,
+    local_calls::{HttpInterface, LocalReads},
 };

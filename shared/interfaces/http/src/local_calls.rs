@@ -6,12 +6,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use lictor_acl::Credential;
-use lictor_backend::{ByteStream, Fetch};
+use lictor_backend::{ByteStream, Fetch, FetchHandler, Fetched};
 use lictor_base::query::Query;
 use lictor_registry::model::Index;
 use lictor_watch::{QueryError, QueryResponse, Source};
@@ -86,6 +87,16 @@ impl HttpInterface {
             route::handle(&self.context, request).await
         };
         answer.await.unwrap_or_else(Answer::from)
+    }
+}
+
+/// Executes the reads of another interface of this node, such as the service proxy.
+pub struct LocalReads(pub HttpInterface);
+
+#[async_trait]
+impl FetchHandler for LocalReads {
+    async fn fetch(&self, fetch: Fetch) -> Option<Fetched> {
+        self.0.read(&fetch.path_and_query, fetch.token).await.into_fetched()
     }
 }
 

@@ -9,6 +9,7 @@ use super::Running;
 use crate::{
     Role, RoleError,
     notify::{Notifier, State},
+    service_proxy,
     tokens::own_tokens,
 };
 
@@ -30,6 +31,8 @@ impl<R: Role> Running<R> {
         let certificates = self.tls.read(&new.tls)?;
         let tokens = own_tokens(&new)?;
         let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns))?;
+        service_proxy::check_feature(&new)?;
+        let proxy_sockets = self.proxy.bind_new(&new.service_proxy)?;
 
         // This is the last step that can fail, and the first that changes the node.
         self.agent.load_files(&new.services, &new.checks)?;
@@ -41,6 +44,9 @@ impl<R: Role> Running<R> {
         self.agent.set_docker_socket(new.docker.socket.clone());
         self.containers.set(new.docker.clone());
         self.level.set(&new.log.level);
+        if service_proxy::IS_BUILT {
+            self.proxy.apply(&new.service_proxy, proxy_sockets, &mut self.listeners);
+        }
 
         for setting in needs_restart(&self.configs.started, &new) {
             tracing::warn!(setting, "changed setting requires a restart");

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use lictor_gossip::MemberStatus;
 use lictor_http::control::Reply;
-use lictor_net::listeners::Listeners;
 
 use super::Running;
 use crate::{Role, RoleError, membership::rejoin_addresses};
@@ -28,7 +27,7 @@ pub(super) enum StopReason {
 
 impl<R: Role> Running<R> {
     /// Returns an error only for [`StopReason::Failed`].
-    pub(super) async fn stop(mut self, reason: StopReason, listeners: Listeners) -> Result<(), RoleError> {
+    pub(super) async fn stop(mut self, reason: StopReason) -> Result<(), RoleError> {
         let mut has_left = false;
         let mut result = Ok(());
         match reason {
@@ -40,7 +39,7 @@ impl<R: Role> Running<R> {
             }
         }
 
-        drop(listeners);
+        drop(self.listeners);
         if !self.groups.shutdown(DRAIN_LIMIT).await {
             tracing::warn!(limit = ?DRAIN_LIMIT, "some tasks did not stop in time");
         }

@@ -41,7 +41,7 @@ pub(super) struct Startup<R> {
     pub control: Control,
 }
 
-/// Returns when the node serves its clients.
+/// Returns when the node serves its clients. It then owns the `listeners`.
 pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listeners) -> Result<Running<R>, RoleError> {
     let Startup { flags, config, level, mut role, profiler, control } = startup;
 
@@ -108,11 +108,26 @@ pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listener
 
     // Serve the clients.
     let watches = node.start_watches(&http);
-    sockets.serve(node.interfaces(&http, &responder), &groups.requests);
+    let proxy = sockets.serve(node.interfaces(&http, &responder), listeners, &groups.requests);
     node.examiner(http, dns.clone(), servers.leader_link).start(R::CONNECTION_PROBE, tasks);
 
     let configs = Configs { flags, started: config.clone(), current: config };
-    Ok(Running { configs, level, role, tls, pools, agent, containers, dns, watches, groups, authority })
+    let listeners = std::mem::take(listeners);
+    Ok(Running {
+        configs,
+        level,
+        role,
+        tls,
+        pools,
+        agent,
+        containers,
+        dns,
+        proxy,
+        listeners,
+        watches,
+        groups,
+        authority,
+    })
 }
 
 /// Starts the recursors and the local names, which the agent's own lookups may need from now on.

@@ -1,4 +1,4 @@
-//! Accepts connections to a port that uses HTTP/2, with limits on their total number and on those of one client. Excess
+//! Accepts connections to a port that may not speak HTTP/1, with limits on their total number and on those of one client. Excess
 //! connections are closed without a response, because the client has not sent a request yet.
 //!
 //! Accepting never waits for a permit, so clients learn of the rejection immediately
@@ -52,7 +52,11 @@ impl Acceptor {
     /// Creates an acceptor for at most `max` connections, or fewer if the process has fewer file descriptors.
     pub fn new(port: Port, max: usize, limits: Connections) -> Self {
         let Connections { per_client, first_data_timeout } = limits;
-        let limit = if port == Port::Rpc { ExceededLimit::RpcConnections } else { ExceededLimit::GrpcConnections };
+        let limit = match port {
+            Port::Rpc => ExceededLimit::RpcConnections,
+            Port::Proxy => ExceededLimit::ProxyConnections,
+            _ => ExceededLimit::GrpcConnections,
+        };
         let total = share(port, max);
         let reserved = if port == Port::Rpc { MAX_RESERVE.min(total / 8) } else { 0 };
         Self {

@@ -24,6 +24,8 @@ pub enum Port {
     Dns,
     /// The DNS interface over TLS and HTTPS.
     EncryptedDns,
+    /// The clients of the service proxy. It has as many for instances: together the share that a sidecar needs no RPC port for.
+    Proxy,
 }
 
 /// The limit on open file descriptors of this process; `u64::MAX` means no limit.
@@ -42,7 +44,7 @@ fn share_of(descriptors: Option<u64>, port: Port) -> usize {
     let tenths = match port {
         Port::Http => 5,
         Port::Rpc => 2,
-        Port::Grpc | Port::Dns | Port::EncryptedDns => 1,
+        Port::Grpc | Port::Dns | Port::EncryptedDns | Port::Proxy => 1,
     };
     usize::try_from(free / 10 * tenths).unwrap_or(usize::MAX)
 }

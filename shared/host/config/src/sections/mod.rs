@@ -14,6 +14,7 @@ pub mod limits;
 pub mod listen;
 pub mod providers;
 mod recursors;
+pub mod service_proxy;
 pub mod syslog;
 pub mod telemetry;
 pub mod tls;

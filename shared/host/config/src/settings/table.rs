@@ -605,6 +605,18 @@ settings! {
         usage_enabled: Option<bool> = true, "usage.enabled", SWITCH.format_as("true or false", "false"), RESTART;
     }
 
+    section SERVICE_PROXY {
+        /// Whether the agent proxies HTTP. `false` also closes the forwarded ports.
+        proxy_enabled: Option<bool>, "service_proxy.enabled", SWITCH, RELOAD, words("only the forwarded ports are open");
+        /// The address for HTTP. Every client that reaches it can call the services.
+        proxy_address: Option<SmolStr>, "service_proxy.address",
+            TEXT.format_as("`IP:PORT`", "\"127.0.0.1:8581\""), RELOAD, words("`127.0.0.1:8580`");
+        /// The service or prepared query for each TCP address. A port alone is on 127.0.0.1.
+        proxy_forward: Meta, "service_proxy.forward", PAIRS.format_as("map of names", "{\"5432\": \"db\"}"), RELOAD;
+        /// The proxy calls only the instances that this token may read.
+        proxy_token: Option<SmolStr>, "service_proxy.token", TEXT, RELOAD, words("the token for DNS");
+    }
+
     section DOCKER {
         /// Register the containers of this host by their labels.
         docker_enabled: Option<bool>, "docker.enabled", SWITCH, RELOAD, OFF;

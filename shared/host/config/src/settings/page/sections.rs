@@ -114,6 +114,11 @@ pub const SECTIONS: &[Section] = &[
         intro: "What [`lictor consumers` and `lictor top`](something-wrong.md#who-uses-a-service) show.",
         rows: USAGE,
     },
+    Section {
+        title: "Service proxy",
+        intro: "[Calling services by name](service-proxy.md) describes it.",
+        rows: SERVICE_PROXY,
+    },
     Section { title: "Containers", intro: "[Containers](containers.md) describes the labels.", rows: DOCKER },
     Section {
         title: "Checks",

@@ -1,0 +1,155 @@
+//! Sends an HTTP request to an instance, and returns its response.
+//!
+//! | the attempt ends | another one follows |
+//! |---|---|
+//! | before the instance can have processed the request | always |
+//! | without a response | for an idempotent method, within the route's budget |
+//! | with gRPC's `UNAVAILABLE`, or a gRPC call without a response | with `proxy-retry`, within the budget |
+//! | with any other response | never |
+//!
+//! No request is repeated after more of its body was sent than `upload` has kept.
+
+use std::time::Duration;
+
+use http::{Request, Response, StatusCode, Version, header::UPGRADE, request::Parts, uri::Authority};
+use hyper::{
+    body::{Body, Incoming},
+    upgrade::OnUpgrade,
+};
+use lictor_telemetry::metrics::proxy::ErrorSource;
+use tokio::time::timeout_at;
+
+use crate::{
+    BoxError,
+    call::Call,
+    client::OpenRequest,
+    download::{Download, GRPC_STATUS, ResponseBody, text},
+    failure::Failure,
+    headers::{self, NextHop},
+    pool::{Connection, IDLE_LIMIT, Protocol},
+    tunnel,
+    upload::Upload,
+};
+
+/// How often a request is repeated although an instance may have processed it.
+const MAX_REPETITIONS: u32 = 3;
+/// A request that cannot be repeated takes only a connection of this age. Some servers close theirs after two idle
+/// seconds, and a request at that moment would be lost.
+const SAFE_IDLE: Duration = Duration::from_millis(900);
+
+pub(crate) async fn run(
+    mut call: Call,
+    request: Request<Incoming>,
+    authority: Authority,
+    open: OpenRequest,
+) -> Result<Response<ResponseBody>, Failure> {
+    let mut exchange = Exchange::new(&call, request, authority)?;
+    let sent = match call.deadline() {
+        None => Ok(exchange.send(&mut call).await),
+        Some(deadline) => timeout_at(deadline, exchange.send(&mut call)).await,
+    };
+    let Ok(sent) = sent else {
+        call.count_error(ErrorSource::Proxy);
+        return Err(Failure::Timeout(call.route.name.clone()));
+    };
+
+    let (mut response, connection) = sent?;
+    exchange.upload.stop_recording();
+    if !headers::has_plain_framing(response.headers()) {
+        return Err(call.give_up(Some("the length of its response is ambiguous".into())).await);
+    }
+
+    call.count();
+    let protocol = response.headers_mut().remove(UPGRADE);
+    let version = std::mem::replace(response.version_mut(), Version::HTTP_11);
+    headers::pass_on(response.headers_mut(), version, &call.route.pseudonym);
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(Download::begin(response, call, connection, open));
+    }
+
+    let Some((client, protocol)) = exchange.upgrade.zip(protocol) else {
+        return Err(call.give_up(Some("it has switched to a protocol that was not requested".into())).await);
+    };
+    headers::set_upgrade(response.headers_mut(), protocol);
+    tunnel::join_upgraded(&call.shared, client, hyper::upgrade::on(&mut response), (open, connection));
+    Ok(response.map(|_| text(String::new())))
+}
+
+/// A request in the form for its instances.
+struct Exchange {
+    head: Parts,
+    upload: Upload,
+    protocol: Protocol,
+    /// The client's connection, if it asks for another protocol.
+    upgrade: Option<OnUpgrade>,
+    is_repeatable: bool,
+    repetitions: u32,
+}
+
+impl Exchange {
+    fn new(call: &Call, request: Request<Incoming>, authority: Authority) -> Result<Self, Failure> {
+        let settings = call.plan.destination.settings;
+        let is_grpc = headers::is_grpc(&request);
+        let (mut head, body) = request.into_parts();
+
+        let wanted = headers::upgrade(&head);
+        let upgrade = wanted.as_ref().and_then(|_| head.extensions.remove::<OnUpgrade>());
+        let protocol =
+            if (settings.is_http2 || is_grpc) && wanted.is_none() { Protocol::Http2 } else { Protocol::Http1 };
+        NextHop { protocol, authority, pseudonym: &call.route.pseudonym, has_body: !body.is_end_stream() }
+            .rewrite(&mut head)?;
+        if let Some(wanted) = wanted {
+            headers::set_upgrade(&mut head.headers, wanted);
+        }
+
+        let is_repeatable = head.method.is_idempotent() || (is_grpc && settings.repeats_calls);
+        // With HTTP/2, an instance can decline any request after its body was sent.
+        let upload = Upload::new(body, is_repeatable || protocol == Protocol::Http2);
+        Ok(Self { head, upload, protocol, upgrade, is_repeatable, repetitions: 0 })
+    }
+
+    async fn send(&mut self, call: &mut Call) -> Result<(Response<Incoming>, Connection), Failure> {
+        let mut max_idle = if self.is_repeatable && self.upload.is_small() { IDLE_LIMIT } else { SAFE_IDLE };
+        let mut last_error: Option<BoxError> = None;
+
+        while let Some(body) = self.upload.restart()
+            && let Some(endpoint) = call.next_endpoint().await
+        {
+            let mut connection = match Connection::to(endpoint, self.protocol, max_idle, call.dialer(None)).await {
+                Ok(connection) => connection,
+                Err(error) => {
+                    last_error = Some(error.into());
+                    continue;
+                }
+            };
+
+            match connection.send(Request::from_parts(self.head.clone(), body)).await {
+                Ok(response) if is_unavailable(&response) && self.may_repeat(call) => {
+                    last_error = Some("it has answered UNAVAILABLE".into());
+                }
+                Ok(response) => return Ok((response, connection)),
+                Err(_) if self.upload.is_broken() => return Err(Failure::Invalid("its body is incomplete")),
+                Err(error) if error.may_be_processed && !self.may_repeat(call) => {
+                    return Err(call.give_up(Some(error.into())).await);
+                }
+                Err(error) => last_error = Some(error.into()),
+            }
+            // Other idle connections may have ended in the same way.
+            max_idle = Duration::ZERO;
+        }
+        Err(call.give_up(last_error).await)
+    }
+
+    /// Decides about a request that an instance may have processed, and charges the budget.
+    fn may_repeat(&mut self, call: &Call) -> bool {
+        self.repetitions += 1;
+        self.is_repeatable
+            && self.repetitions <= MAX_REPETITIONS
+            && self.upload.can_restart()
+            && call.route.budget.spend()
+    }
+}
+
+fn is_unavailable(response: &Response<Incoming>) -> bool {
+    response.version() == Version::HTTP_2 && response.headers().get(GRPC_STATUS).is_some_and(|status| status == "14")
+}

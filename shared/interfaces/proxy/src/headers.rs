@@ -1,0 +1,178 @@
+//! The rules for the heads of messages between two hops (RFC 9110, section 7.6, and RFC 9113, section 8.2).
+
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version,
+    header::{
+        CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, MAX_FORWARDS, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION,
+        TE, TRANSFER_ENCODING, UPGRADE, VIA,
+    },
+    request::Parts,
+    uri::{Authority, PathAndQuery, Scheme},
+};
+use lictor_net::cross_site::is_cross_site;
+
+use crate::{failure::Failure, pool::Protocol};
+
+/// The address at which the sender of a `CONNECT` has accepted the connection. An instance there would be a loop.
+pub const LISTENER: HeaderName = HeaderName::from_static("lictor-listener");
+
+/// The headers that concern only one connection, in addition to those that `Connection` names.
+static OF_ONE_HOP: [HeaderName; 8] = [
+    CONNECTION,
+    HeaderName::from_static("keep-alive"),
+    HeaderName::from_static("proxy-connection"),
+    PROXY_AUTHENTICATE,
+    PROXY_AUTHORIZATION,
+    TE,
+    TRANSFER_ENCODING,
+    UPGRADE,
+];
+
+/// Checks a request. Returns the name that it is for, which is then also its `Host`.
+pub(crate) fn admit<B>(request: &mut Request<B>) -> Result<Authority, Failure> {
+    if request.uri().scheme().is_some_and(|scheme| *scheme != Scheme::HTTP) {
+        return Err(Failure::Invalid("its scheme is not http (use CONNECT for TLS)"));
+    } else if request.headers().get_all(HOST).iter().count() > 1 {
+        return Err(Failure::Invalid("it has more than one Host"));
+    } else if !has_plain_framing(request.headers()) {
+        return Err(Failure::Invalid("its Transfer-Encoding is more than chunked"));
+    }
+
+    if let Some(host) = request.uri().authority().and_then(|authority| authority.as_str().try_into().ok()) {
+        request.headers_mut().insert(HOST, host);
+    }
+    let authority = request.headers().get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let authority = authority.filter(|authority| !authority.as_str().contains('@'));
+    let authority = authority.ok_or(Failure::Invalid("it has no valid Host"))?;
+
+    if is_cross_site(request.headers()) { Err(Failure::CrossSite) } else { Ok(authority) }
+}
+
+/// Whether a message has at most one way to find its end, and no transfer coding that the next hop would lose.
+pub(crate) fn has_plain_framing(headers: &HeaderMap) -> bool {
+    let mut codings = items(headers, &TRANSFER_ENCODING);
+    codings.next().is_none_or(|coding| {
+        coding.eq_ignore_ascii_case(b"chunked") && codings.next().is_none() && !headers.contains_key(CONTENT_LENGTH)
+    })
+}
+
+pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
+    let is_grpc_type = |value: &HeaderValue| {
+        matches!(value.as_bytes().strip_prefix(b"application/grpc"), Some([] | [b'+' | b';', ..]))
+    };
+    request.version() == Version::HTTP_2 && request.headers().get(CONTENT_TYPE).is_some_and(is_grpc_type)
+}
+
+/// Whether `Via` names this hop.
+pub(crate) fn has_passed(headers: &HeaderMap, pseudonym: &str) -> bool {
+    items(headers, &VIA).any(|hop| hop.ends_with(pseudonym.as_bytes()))
+}
+
+/// Counts `Max-Forwards` down. Returns whether the proxy itself must answer.
+pub(crate) fn ends_here<B>(request: &mut Request<B>) -> bool {
+    if !matches!(*request.method(), Method::OPTIONS | Method::TRACE) {
+        return false;
+    }
+    let left = request.headers().get(MAX_FORWARDS).and_then(|left| left.to_str().ok()?.parse::<u32>().ok());
+    if let Some(left @ 1..) = left {
+        request.headers_mut().insert(MAX_FORWARDS, (left - 1).into());
+    }
+    left == Some(0)
+}
+
+/// The protocol that a request asks to switch to. HTTP/2 does not count: its requests would bypass the proxy.
+pub(crate) fn upgrade(head: &Parts) -> Option<HeaderValue> {
+    let protocol = head.headers.get(UPGRADE).filter(|_| head.version == Version::HTTP_11)?;
+    (has_item(&head.headers, &CONNECTION, "upgrade") && !has_item(&head.headers, &UPGRADE, "h2c"))
+        .then(|| protocol.clone())
+}
+
+pub(crate) fn set_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
+    headers.append(CONNECTION, HeaderValue::from_static("Upgrade"));
+    headers.insert(UPGRADE, protocol);
+}
+
+/// Removes the headers of the last hop, and adds this one to `Via`.
+pub(crate) fn pass_on(headers: &mut HeaderMap, received: Version, pseudonym: &str) {
+    let named = items(headers, &CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
+    let fixed = headers.keys().filter(|name| OF_ONE_HOP.contains(name)).cloned();
+    for name in named.filter(|name| name != HOST).chain(fixed).collect::<Vec<_>>() {
+        headers.remove(name);
+    }
+
+    let version = match received {
+        Version::HTTP_10 => "1.0 ",
+        Version::HTTP_2 => "2 ",
+        _ => "1.1 ",
+    };
+    if let Ok(hop) = HeaderValue::try_from([version, pseudonym].concat()) {
+        headers.append(VIA, hop);
+    }
+}
+
+/// How a request goes to its instance.
+pub(crate) struct NextHop<'a> {
+    pub protocol: Protocol,
+    pub authority: Authority,
+    pub pseudonym: &'a str,
+    pub has_body: bool,
+}
+
+impl NextHop<'_> {
+    /// Turns the head of a client's request into that for an instance.
+    pub fn rewrite(self, head: &mut Parts) -> Result<(), Failure> {
+        let accepts_trailers = has_item(&head.headers, &TE, "trailers");
+        pass_on(&mut head.headers, head.version, self.pseudonym);
+        head.extensions.clear();
+        if accepts_trailers {
+            head.headers.insert(TE, HeaderValue::from_static("trailers"));
+        }
+
+        let path = head.uri.path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
+        match self.protocol {
+            Protocol::Http1 => {
+                if accepts_trailers {
+                    head.headers.insert(CONNECTION, HeaderValue::from_static("TE"));
+                }
+                // Otherwise hyper would drop the body of a GET.
+                if self.has_body && !head.headers.contains_key(CONTENT_LENGTH) {
+                    head.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+                }
+                if head.version == Version::HTTP_2 {
+                    join_cookies(&mut head.headers);
+                }
+                head.uri = path.into();
+                head.version = Version::HTTP_11;
+            }
+            Protocol::Http2 => {
+                head.headers.remove(HOST);
+                let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.authority).path_and_query(path).build();
+                head.uri = uri.map_err(|_| Failure::Invalid("its target is no URL"))?;
+                head.version = Version::HTTP_2;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn join_cookies(headers: &mut HeaderMap) {
+    let cookies: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+    if cookies.len() > 1
+        && let Ok(joined) = HeaderValue::from_bytes(&cookies.join(&b"; "[..]))
+    {
+        headers.insert(COOKIE, joined);
+    }
+}
+
+/// The items of a header that is a list.
+fn items<'h>(headers: &'h HeaderMap, name: &HeaderName) -> impl Iterator<Item = &'h [u8]> + use<'h> {
+    headers
+        .get_all(name)
+        .into_iter()
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
+        .map(<[u8]>::trim_ascii)
+}
+
+fn has_item(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+    items(headers, name).any(|item| item.eq_ignore_ascii_case(wanted.as_bytes()))
+}

@@ -1,0 +1,97 @@
+//! The service proxy: programs on this host call a service by its name, over HTTP or at a forwarded TCP port.
+//!
+//! - `ports` accepts connections, `client` serves those with HTTP, and `framing` finds their ambiguous requests.
+//! - `headers` admits a request, and rewrites the headers of both directions.
+//! - `routes` keeps the instances of each name current, and `balancer` chooses one.
+//! - `call` makes the attempts of one request or connection, and counts them. `exchange` decides whether a request
+//!   may be repeated. `upload` and `download` are its bodies, and `tunnel` copies raw bytes.
+//! - `endpoint` connects to an instance, and `pool` keeps these connections.
+//! - `failure` has the proxy's own responses, with the reasons from `why`.
+//!
+//! Traffic runs on separate threads, at most half of the processors, so that lookups and checks never queue behind it.
+//! Only the resolution of names runs on the node's threads, about once a second for each name in use.
+
+mod balancer;
+mod call;
+mod client;
+mod download;
+mod endpoint;
+mod exchange;
+mod failure;
+mod framing;
+mod headers;
+mod pool;
+mod ports;
+mod routes;
+mod tunnel;
+mod upload;
+mod why;
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use lictor_acl::Credential;
+use lictor_backend::FetchHandler;
+use lictor_base::tasks::Tasks;
+use lictor_config::service_proxy::ServiceProxy;
+use lictor_net::limits::{Acceptor, Capacity, Connections, Port, share};
+use lictor_reads::{Reads, destination::Resolver};
+use lictor_telemetry::metrics::ExceededLimit;
+use tokio::runtime::Handle;
+
+use self::{endpoint::Endpoints, routes::Routes};
+pub use self::{
+    headers::LISTENER,
+    ports::{PortError, Proxy, Sockets},
+};
+
+/// The most connections of clients, and the most to instances.
+const MAX_CONNECTIONS: usize = 16_384;
+/// The largest head of a message, and the buffer of an HTTP/1 connection in each direction.
+const BUFFER_BYTES: usize = 128 << 10;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// What the proxy uses of its node.
+pub struct Node {
+    pub reads: Arc<Reads>,
+    pub resolver: Arc<dyn Resolver>,
+    /// The HTTP interface, which explains why a name has no instance.
+    pub http: Box<dyn FetchHandler>,
+    pub tasks: Tasks,
+    /// For open requests, in bytes.
+    pub memory_per_client: usize,
+}
+
+/// The state that all connections share.
+struct Shared {
+    node: Node,
+    /// Everything that may ask a server runs here, so that no connection of the node depends on the proxy's threads.
+    node_threads: Handle,
+    settings: ArcSwap<ServiceProxy>,
+    routes: Routes,
+    endpoints: Endpoints,
+    acceptor: Acceptor,
+    connections_to_instances: Capacity,
+    memory: Capacity,
+}
+
+impl Shared {
+    fn new(node: Node) -> Self {
+        let connections = share(Port::Proxy, MAX_CONNECTIONS);
+        Self {
+            node_threads: Handle::current(),
+            settings: ArcSwap::default(),
+            routes: Routes::default(),
+            endpoints: Endpoints::default(),
+            acceptor: Acceptor::new(Port::Proxy, MAX_CONNECTIONS, Connections::default()),
+            connections_to_instances: Capacity::new(ExceededLimit::ProxyConnections, connections, connections),
+            memory: Capacity::memory(ExceededLimit::ProxyMemory, node.memory_per_client),
+            node,
+        }
+    }
+
+    fn token(&self) -> Credential {
+        self.settings.load().token.or(&self.node.reads.authority.dns_credential())
+    }
+}

@@ -1,0 +1,198 @@
+//! A *route* is a name that clients call. Its *plan* has the instances at one moment.
+//!
+//! A request never uses a plan that the view has outdated: by a change of the service, of a prepared query or of a
+//! permission. Everything else, such as another datacenter, is looked up again each second while the route is used.
+//! Requests do not wait for that, and the last instances stay while the servers do not answer.
+
+use std::{collections::HashMap, hash::BuildHasher, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwapOption;
+use lictor_backend::BackendError;
+use lictor_reads::destination::{Destination, ResolveError};
+use lictor_registry::{
+    model::{Index, Key},
+    state::{State, Topic},
+};
+use lictor_telemetry::metrics::proxy::ServiceMetrics;
+use parking_lot::RwLock;
+use smol_str::{SmolStr, StrExt};
+use tokio::{
+    sync::{Mutex, OnceCell, OwnedMutexGuard},
+    task::JoinHandle,
+    time::{Instant, timeout},
+};
+
+use crate::{
+    Shared,
+    balancer::{Balancer, RetryBudget, Turns},
+    failure::Failure,
+    why,
+};
+
+/// Further names are resolved for each request.
+const MAX_ROUTES: usize = 8192;
+const REFRESH_AFTER: Duration = Duration::from_secs(1);
+/// A request waits for the refresh of a plan of this age.
+const EXPIRES_AFTER: Duration = Duration::from_secs(5);
+const RESOLVE_LIMIT: Duration = Duration::from_secs(3);
+/// How long an unused route with instances is kept.
+const RETENTION: Duration = Duration::from_secs(3600);
+
+/// The routes by the host name that clients use.
+#[derive(Default)]
+pub(crate) struct Routes(RwLock<HashMap<SmolStr, Arc<Route>>>);
+
+impl Routes {
+    pub fn get(&self, shared: &Shared, host: &str) -> Result<Arc<Route>, Failure> {
+        let host = host.trim_end_matches('.').to_ascii_lowercase_smolstr();
+        if let Some(route) = self.0.read().get(&host) {
+            return Ok(route.clone());
+        }
+
+        let name = shared.node.resolver.dns_name(&host).ok_or_else(|| Failure::NoService(host.clone()))?;
+        let mut routes = self.0.write();
+        // The hasher is random for each process.
+        let pseudonym = format!("lictor-{:016x}", routes.hasher().hash_one(&name));
+        let route = Arc::new(Route { name, pseudonym, ..Route::default() });
+        Ok(if routes.len() < MAX_ROUTES { routes.entry(host).or_insert(route).clone() } else { route })
+    }
+
+    pub fn clear(&self) {
+        self.0.write().clear();
+    }
+
+    pub fn sweep(&self) {
+        let is_useful = |plan: &Arc<Plan>| !plan.balancer.is_empty() && plan.made.elapsed() < RETENTION;
+        self.0
+            .write()
+            .retain(|_, route| Arc::strong_count(route) > 1 || route.plan.load().as_ref().is_some_and(is_useful));
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Route {
+    /// The DNS name.
+    pub name: String,
+    /// Names the proxy in `Via`. It differs between routes, because a service may pass that header on to another one.
+    pub pseudonym: String,
+    pub turns: Turns,
+    pub budget: RetryBudget,
+    plan: ArcSwapOption<Plan>,
+    refreshing: Arc<Mutex<()>>,
+}
+
+impl Route {
+    pub async fn plan(self: &Arc<Self>, shared: &Arc<Shared>) -> Arc<Plan> {
+        let now = Instant::now();
+        if let Some(plan) = self.valid_plan(shared, now) {
+            if now - plan.made >= REFRESH_AFTER
+                && let Ok(turn) = self.refreshing.clone().try_lock_owned()
+            {
+                self.refresh(shared, turn);
+            }
+            return plan;
+        }
+
+        let turn = self.refreshing.clone().lock_owned().await;
+        // A refresh that began after this request is current enough, even if the view has changed again.
+        let recent = self.plan.load_full().filter(|plan| plan.begun >= now);
+        if let Some(plan) = recent.or_else(|| self.valid_plan(shared, now)) {
+            return plan;
+        }
+        // The task ends early only when the node stops.
+        let stopped = |_| Arc::new(Plan::new(shared, Err(ResolveError::NoState), &State::default(), now));
+        self.refresh(shared, turn).await.unwrap_or_else(stopped)
+    }
+
+    fn valid_plan(&self, shared: &Shared, now: Instant) -> Option<Arc<Plan>> {
+        let plan = self.plan.load_full().filter(|plan| now - plan.made < EXPIRES_AFTER)?;
+        (plan.indexes == indexes(&shared.node.reads.reader.load(), plan.local_service.as_ref())).then_some(plan)
+    }
+
+    fn refresh(self: &Arc<Self>, shared: &Arc<Shared>, turn: OwnedMutexGuard<()>) -> JoinHandle<Arc<Plan>> {
+        let route = self.clone();
+        let threads = &shared.node_threads;
+        let shared = shared.clone();
+        threads.spawn(async move {
+            // Read first, so that a change during the resolution outdates the plan.
+            let begun = Instant::now();
+            let state = shared.node.reads.reader.load_full();
+
+            let plan = Arc::new(Plan::new(&shared, route.resolve(&shared).await, &state, begun));
+            route.plan.store(Some(plan.clone()));
+            drop(turn);
+            plan
+        })
+    }
+
+    async fn resolve(&self, shared: &Shared) -> Result<Destination, ResolveError> {
+        let resolved = timeout(RESOLVE_LIMIT, shared.node.resolver.resolve(&self.name, &shared.token())).await;
+        let resolved = resolved.unwrap_or(Err(ResolveError::Lookup(BackendError::NoServers.into())));
+        match (resolved, self.plan.load_full()) {
+            (Err(error), Some(last)) if error.is_outage() && last.destination.is_from_server => {
+                Ok(last.destination.clone())
+            }
+            (resolved, _) => resolved,
+        }
+    }
+}
+
+/// The indexes of what a plan depends on in the view.
+fn indexes(state: &State, service: Option<&Key>) -> [Index; 3] {
+    let service =
+        service.map_or(state.index().min(Index(1)), |service| state.index_of(&Topic::Service(service.clone())));
+    [service, state.index_of(&Topic::Queries), state.index_of(&Topic::Access)]
+}
+
+pub(crate) struct Plan {
+    pub destination: Destination,
+    /// The service, if it is of this datacenter.
+    pub local_service: Option<Key>,
+    pub balancer: Balancer,
+    pub metrics: Arc<ServiceMetrics>,
+    /// Why instances are missing.
+    reasons: OnceCell<String>,
+    indexes: [Index; 3],
+    begun: Instant,
+    made: Instant,
+}
+
+impl Plan {
+    fn new(shared: &Shared, resolved: Result<Destination, ResolveError>, state: &State, begun: Instant) -> Self {
+        let reasons = OnceCell::new_with(resolved.as_ref().err().map(|error| format!("\n{error}")));
+        let destination = resolved.unwrap_or_default();
+
+        let service = Key::new(&destination.service);
+        let label = match &destination.datacenter {
+            Some(datacenter) => format!("{service}@{datacenter}"),
+            None => service.to_string(),
+        };
+        let local_service = (destination.datacenter.is_none() && !destination.service.is_empty()).then_some(service);
+
+        Self {
+            balancer: Balancer::new(&destination, &shared.endpoints),
+            metrics: ServiceMetrics::of(destination.exists.then_some(label)),
+            reasons,
+            indexes: indexes(state, local_service.as_ref()),
+            local_service,
+            destination,
+            begun,
+            made: Instant::now(),
+        }
+    }
+
+    pub async fn require_instances(&self, shared: &Arc<Shared>, route: &Route) -> Result<(), Failure> {
+        if !self.balancer.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::NoInstance { name: route.name.clone(), reasons: self.reasons(shared, route).await })
+    }
+
+    /// Why instances are left out. Each reason begins with a line feed.
+    pub async fn reasons(&self, shared: &Arc<Shared>, route: &Route) -> String {
+        let ask = || async {
+            shared.node_threads.spawn(why::reasons(shared.clone(), route.name.clone())).await.unwrap_or_default()
+        };
+        self.reasons.get_or_init(ask).await.clone()
+    }
+}
