@@ -27,6 +27,7 @@ use crate::{
         doctor::DoctorFlags,
         drain::{DrainFlags, UndrainFlags},
         event::EventFlags,
+        forward::ForwardFlags,
         history::HistoryFlags,
         info::InfoFlags,
         init::InitFlags,
@@ -148,6 +149,8 @@ pub enum Command {
     Reload(HttpFlags),
     /// Empty an agent's cache of forwarded DNS answers
     FlushDns(HttpFlags),
+    /// Forward a local TCP port to a service
+    Forward(ForwardFlags),
     /// Estimate the round-trip time between two nodes
     Rtt(RttFlags),
     /// Register and deregister services of this host

@@ -28,7 +28,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "rtt",
         ],
     ),
-    ("Register and find services", &["services", "catalog", "history", "watch", "envoy", "grpc"]),
+    ("Register and find services", &["services", "catalog", "history", "watch", "forward", "envoy", "grpc"]),
     ("Understand and steer traffic", &["why", "consumers", "top", "drain", "undrain"]),
     ("Configuration and locks", &["kv", "lock"]),
     ("Access control", &["acl", "login", "logout"]),

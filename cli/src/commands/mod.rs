@@ -10,6 +10,7 @@ pub mod doctor;
 pub mod drain;
 pub mod event;
 mod flush_dns;
+pub mod forward;
 pub mod history;
 pub mod info;
 pub mod init;
@@ -78,6 +79,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Operator(command) => operator::run(command, out).await,
         Command::Reload(flags) => membership::reload(flags, out).await,
         Command::FlushDns(flags) => flush_dns::run(flags, out).await,
+        Command::Forward(flags) => forward::run(flags, out).await,
         Command::Rtt(flags) => rtt::run(flags, out).await,
         Command::Services(command) => services::run(command, out).await,
         Command::Snapshot(command) => snapshot::run(command, out).await,
