@@ -15,6 +15,7 @@ mod manual;
 mod observability;
 mod operating;
 mod packaging;
+mod proxy;
 mod servers;
 
 use lictor_tests::{source, tier};

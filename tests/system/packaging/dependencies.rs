@@ -56,6 +56,7 @@ fn crates_that_are_never_linked() {
         ("lictor-http", vec!["lictor-dns", "lictor-grpc", "lictor-ui", "lictor-proto"]),
         ("lictor-dns", vec!["lictor-http", "lictor-grpc", "lictor-ui", "lictor-proto"]),
         ("lictor-grpc", vec!["lictor-http", "lictor-dns", "lictor-ui"]),
+        ("lictor-proxy", vec!["lictor-http", "lictor-dns", "lictor-grpc", "lictor-ui", "lictor-proto"]),
         ("lictor-ui", vec!["lictor-base"]),
         ("lictor-node", vec!["openraft", "pprof"]),
         ("lictor-registry", vec!["tracing", "rand", "hyper"]),

@@ -1,18 +1,20 @@
-//! Lookups never fail: an agent that keeps running finds the unchanging service `web` by HTTP and DNS, whatever happens to
-//! servers and networks. The index of a changing service never decreases.
+//! Lookups never fail: an agent that keeps running finds the unchanging service `web` by HTTP, DNS and its proxy, whatever
+//! happens to servers and networks. The index of a changing service never decreases.
 
 use std::{collections::HashMap, sync::Mutex};
 
-use lictor_tests::dns;
+use lictor_tests::{dns, http};
 use rand::Rng;
 
 use super::{Workload, caller::Caller, locked, taken};
 use crate::{
-    installation::{DNS_PORT, Installation, setup::WEB_PORT, tokens},
+    installation::{DNS_PORT, Installation, PROXY_PORT, setup::WEB_PORT, tokens},
     oracles::{Oracle, Violation},
     schedule::Feature,
     timeline::{Span, Timeline, Trouble, now},
 };
+
+const OF_PROXY: &str = "proxy: ";
 
 #[derive(Default)]
 pub struct Lookups {
@@ -31,11 +33,22 @@ impl Lookups {
     }
 }
 
+/// Nothing listens at the port of `web`, so the proxy is only asked whether it has an instance to call.
+fn check_proxy(caller: &mut Caller) -> Option<String> {
+    caller.sent += 1;
+    let proxy = http::Client::at((caller.address, PROXY_PORT).into());
+    let answer = proxy.send("OPTIONS", "http://web.service.consul/", &[("Max-Forwards", "0")], b"");
+    let wrong = answer.map_or_else(Some, |answer| (answer.status != 200).then(|| answer.text()));
+    wrong.map(|wrong| format!("{OF_PROXY}{wrong}"))
+}
+
 impl Workload for Lookups {
     fn read(&self, caller: &mut Caller) {
         let start = now();
         let wrong = if caller.random.random_bool(0.3) {
             self.check_index(caller)
+        } else if caller.random.random_bool(0.2) {
+            check_proxy(caller)
         } else if caller.random.random_bool(0.5) {
             caller.sent += 1;
             let found = dns::Client::at((caller.address, DNS_PORT).into()).ports("web.service.consul");
@@ -53,6 +66,11 @@ impl Workload for Lookups {
         locked(&self.indexes).clear();
         let mut made = taken(&self.made);
         made.retain(|(agent, span, _)| is_promised(timeline, *agent, *span));
+        // The agent may have run the previous release at the time, which has no proxy.
+        let lacks_proxy = |wrong: &String| wrong.starts_with(OF_PROXY) && wrong.contains("Connection refused");
+        if installation.schedule.has(Feature::PreviousRelease) {
+            made.retain(|(_, _, wrong)| !wrong.as_ref().is_some_and(lacks_proxy));
+        }
         // Slow lines lose queries, too.
         let is_excused =
             |wrong: &&String| installation.schedule.has(Feature::SlowLines) && wrong.starts_with("DNS: Err");

@@ -54,7 +54,7 @@ pub enum Kind {
     Locks,
     /// Services and TTL checks at every agent
     Registrations,
-    /// Lookups by HTTP and DNS
+    /// Lookups by HTTP, DNS and the service proxy
     Lookups,
     /// Reads of what agents report about each other
     Health,

@@ -3,7 +3,7 @@
 use lictor_tests::source;
 use serde_json::{Value, json};
 
-use super::{GRPC_PORT, HTTP_PORT, Installation, Node, datacenter_name, tokens};
+use super::{GRPC_PORT, HTTP_PORT, Installation, Node, PROXY_PORT, datacenter_name, tokens};
 use crate::schedule::Feature;
 
 /// The start of the credential that each agent's check sends. The agent's name follows.
@@ -28,6 +28,7 @@ impl Installation {
             settings["backup"] = json!({"interval": "10s", "retain": 2});
         }
         if !node.runs_previous_release {
+            settings["service_proxy"] = json!({"enabled": true, "address": format!("{}:{PROXY_PORT}", node.address())});
             settings["dns_config"] = json!({
                 "zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")},
                 "recursion_networks": ["198.18.0.0/15"],
