@@ -16,6 +16,7 @@ mod memory;
 mod million;
 mod overload;
 mod propagation;
+mod proxy;
 mod stalls;
 mod streams;
 mod ten_million;
@@ -68,6 +69,15 @@ pub const SECTIONS: &[Section] = &[
     section("dns", "DNS answers of a sidecar", &["dnsperf", "unbound"], dns::run),
     section("encrypted-dns", "DNS over TLS at a sidecar", &["dnsperf"], encrypted_dns::run),
     section("health", "`/v1/health/service/NAME?passing` of a sidecar", &["wrk"], health::run),
+    Section {
+        is_slow: true,
+        ..section(
+            "proxy",
+            "requests through the service proxy, Traefik and HAProxy",
+            &["wrk", "traefik", "haproxy"],
+            proxy::run,
+        )
+    },
     section("propagation", "PUT at a server until another host's DNS shows it", &[], propagation::run),
     section("fanout", "one change to callers blocked at a sidecar", &[], fanout::run),
     section("streams", "one change to 1,000 sidecars at one server", &[], streams::run),
