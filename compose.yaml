@@ -84,10 +84,11 @@ services:
     command: >-
       agent -datacenter=dc1 -node=dc1-sidecar-1 -bind=10.81.1.21
       -client=0.0.0.0 -dns-port=53 -hcl='docker { required_labels = ["host=dc1-sidecar-1"] }'
+      -hcl='service_proxy { forward { "0.0.0.0:8581" = "hello" } }'
       -retry-join=10.81.1.11 -retry-join=10.81.1.12 -retry-join=10.81.1.13
     networks:
       dc1: {ipv4_address: 10.81.1.21}
-    ports: ["127.0.0.1:8501:8500", "127.0.0.1:8601:53", "127.0.0.1:8601:53/udp"]
+    ports: ["127.0.0.1:8501:8500", "127.0.0.1:8601:53", "127.0.0.1:8601:53/udp", "127.0.0.1:8581:8581"]
     volumes: [*docker-socket, "./examples/multi-dc/remote.hcl:/consul/config/remote.hcl:ro"]
 
   dc1-hello-1:

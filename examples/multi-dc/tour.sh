@@ -31,6 +31,7 @@ status() { curl -s -o /dev/null --max-time 10 -w '%{http_code}' "http://$HTTP$1"
 container() { "${compose[@]}" ps -q "$1"; }
 passing() { [ "$(get "$1" "/v1/health/service/hello?passing&stale${3:-}" | grep -o '"Service":"hello"' | wc -l)" = "$2" ]; }
 members() { [ "$("${compose[@]}" exec -T "$1" /lictor members ${3:-} | grep -c alive)" = "$2" ]; }
+call() { timeout 5 bash -c 'exec 3<>/dev/tcp/127.0.0.1/8581 && echo tour >&3 && head -n1 <&3'; }
 write_key() { get "$HTTP" "/v1/status/leader" | grep -q : && curl -sS --fail --max-time 2 -X PUT -d "$1" "http://$HTTP/v1/kv/tour"; }
 
 step "Both datacenters are running"
@@ -46,6 +47,11 @@ step "A sidecar looks up a service in its own datacenter"
 seen "hello.service.consul resolves to $(answer hello.service.consul)"
 until_true "the caller has found both instances" sh -c "${compose[*]} logs dc1-caller | grep -q 10.81.1.22"
 seen "an application on the host of dc1-sidecar-2 calls both instances"
+
+step "A sidecar forwards a port to the service"
+calls=$({ call; call; } | sort | tr '\n' ' ') || failed "the forwarded port does not answer"
+case $calls in *dc1-hello-1*dc1-hello-2*) ;; *) failed "two connections got: $calls" ;; esac
+seen "two connections to 127.0.0.1:8581 reach both instances: $calls"
 
 step "A sidecar looks up a service in the other datacenter"
 until_true "DNS returns the instance in dc2" sh -c "[ \"\$(dig +short +time=5 +tries=1 @127.0.0.1 -p $DNS_PORT hello.service.dc2.consul)\" = 10.81.2.21 ]"

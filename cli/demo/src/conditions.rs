@@ -1,7 +1,7 @@
 //! Observes the cluster from outside: over HTTP, over DNS, and by calling an instance. Only [`put`] changes anything.
 //! A condition that does not hold yet is a [`ConditionPending`] that names the process.
 
-use std::{fmt, io};
+use std::{fmt, io, net::SocketAddr};
 
 use hickory_proto::{op::Message, rr::RecordType};
 use lictor_api_client::members::Member;
@@ -128,13 +128,22 @@ pub async fn lookup(host: &Host, kind: RecordType) -> Result<Message, ConditionP
 
 /// Calls an instance and returns its response line.
 pub async fn call(instance: &Instance) -> Result<String, ConditionPending> {
+    call_at(instance.address, &instance.name).await
+}
+
+/// Calls the service at its forwarded port.
+pub async fn call_forwarded(plan: &Plan) -> Result<String, ConditionPending> {
+    call_at(plan.forwarded, &plan.sidecars[0].name).await
+}
+
+async fn call_at(address: SocketAddr, process: &str) -> Result<String, ConditionPending> {
     let exchange = async {
-        let mut stream = BufReader::new(TcpStream::connect(instance.address).await?);
+        let mut stream = BufReader::new(TcpStream::connect(address).await?);
         stream.get_mut().write_all(b"hello\n").await?;
         let mut line = String::new();
         stream.read_line(&mut line).await?;
         io::Result::Ok(line)
     };
     let line = timeout(dns::RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-    line.map_err(|error| ConditionPending::new(&instance.name, error))
+    line.map_err(|error| ConditionPending::new(process, error))
 }

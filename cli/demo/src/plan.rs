@@ -29,6 +29,8 @@ pub struct Plan {
     /// The instances. The first is registered with a file, the
     /// second over HTTP, each at the sidecar with the same index.
     pub instances: Vec<Instance>,
+    /// The port that the first sidecar forwards to the service.
+    pub forwarded: SocketAddr,
 }
 
 /// An agent and the host it represents.
@@ -61,7 +63,7 @@ impl Plan {
     /// There are not enough free ports, or a directory cannot be created.
     pub fn new(scratch: &Path) -> io::Result<Self> {
         let addresses = ports::addresses((SERVERS + SIDECARS) as u8);
-        let mut ports = ports::free(&addresses, (SERVERS + SIDECARS) * PORTS + SIDECARS)?;
+        let mut ports = ports::free(&addresses, (SERVERS + SIDECARS) * PORTS + SIDECARS + 1)?;
 
         let mut hosts = Vec::new();
         for (index, address) in addresses.into_iter().enumerate() {
@@ -77,6 +79,7 @@ impl Plan {
             hosts.push(Host { name, address, http, ports: host_ports, is_server, directory });
         }
 
+        let forwarded = (Ipv4Addr::LOCALHOST, ports.pop().unwrap_or_default()).into();
         let sidecars = hosts.split_off(SERVERS);
         let instances = ["file", "http"].into_iter().zip(&sidecars).zip(ports).enumerate();
         let instances = instances.map(|(index, ((tag, host), port))| Instance {
@@ -84,7 +87,7 @@ impl Plan {
             address: (host.address, port).into(),
             tag,
         });
-        Ok(Self { instances: instances.collect(), servers: hosts, sidecars })
+        Ok(Self { instances: instances.collect(), servers: hosts, sidecars, forwarded })
     }
 
     /// The command line of an agent. It joins through the gossip addresses of the other servers.
@@ -100,6 +103,9 @@ impl Plan {
             arguments.push(format!("-retry-join={}:{}", server.address, server.ports[SERF_LAN]));
         }
         arguments.push("-retry-interval=500ms".into());
+        if host.name == self.sidecars[0].name {
+            arguments.push(format!(r#"-hcl=service_proxy {{ forward {{ "{}" = "{SERVICE}" }} }}"#, self.forwarded));
+        }
         for (flag, port) in PORT_FLAGS.iter().zip(host.ports) {
             arguments.push(format!("-{flag}={port}"));
         }

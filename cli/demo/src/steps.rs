@@ -10,7 +10,9 @@ use serde_json::{Value, json};
 
 use super::{
     Demo,
-    conditions::{QUESTION, all_alive, call, common_leader, found_everywhere, get, has_node, lookup, passing, put},
+    conditions::{
+        QUESTION, all_alive, call, call_forwarded, common_leader, found_everywhere, get, has_node, lookup, passing, put,
+    },
     dns,
     failure::{ConditionPending, Failure},
     lookups::Lookups,
@@ -34,6 +36,7 @@ pub async fn run(demo: &mut Demo) -> Result<(), Failure> {
     let killed = leader_is_killed(demo).await?;
     killed_server_returns(demo, &killed).await?;
     instance_is_drained(demo).await?;
+    proxy_takes_turns(demo).await?;
     consumers_are_known(demo).await
 }
 
@@ -230,6 +233,21 @@ async fn instance_is_drained(demo: &mut Demo) -> Result<(), Failure> {
     })
     .await?;
     demo.report.done("out of the DNS of each host and back, while it kept running")?;
+    Ok(())
+}
+
+async fn proxy_takes_turns(demo: &mut Demo) -> Result<(), Failure> {
+    demo.report.step("A program without any lookup calls the service, through sidecar-1")?;
+    let transcript = demo.wait_until("two connections to the forwarded port reach both instances", async |plan| {
+        let answers = call_forwarded(plan).await? + &call_forwarded(plan).await?;
+        match plan.instances.iter().all(|instance| answers.contains(&instance.name)) {
+            true => Ok(format!("Two connections to {}:\n{answers}", plan.forwarded)),
+            false => Err(ConditionPending::new(&plan.sidecars[0].name, answers)),
+        }
+    });
+    let transcript = transcript.await?;
+    demo.report.text(&transcript)?;
+    demo.report.done("the service proxy takes turns among the healthy instances")?;
     Ok(())
 }
 
