@@ -10,7 +10,7 @@
 #   docker compose down -v                stops everything and deletes its data
 #
 # LICTOR_IMAGE and HELLO_IMAGE select other images. Ports on this machine, on 127.0.0.1 only: each sidecar's HTTP (8501,
-# 8502 in dc1, 8511 in dc2) and DNS (8601, 8602, 8611).
+# 8502 in dc1, 8511 in dc2) and DNS (8601, 8602, 8611), and a port that a sidecar forwards to a service (8581).
 
 x-server: &server
   image: ${LICTOR_IMAGE:-lictor}

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import os
 import time
 
 from agent import Agent, escaped
@@ -58,6 +59,7 @@ def everything(page, server, sidecar, node):
     consumers(page, node)
     the_map(page)
     lists(page)
+    proxies(page, server, node)
     without_data(page, server)
 
 
@@ -174,6 +176,19 @@ def consumers(page, node):
         assert all(text in first for text in [node, "HTTP", "<b>service-0007"]), first
         page.fill("Host, service", "gateway")
         page.wait("one row", ROWS, 1)
+        is_readable(page)
+
+
+def proxies(page, server, node):
+    with step("consumers: the calls through a proxy are shown", page):
+        address, port = server.base.removeprefix("http://").split(":")
+        server.register("host-3", {"Service": "called", "Port": int(port)}, Address=address)
+        page.go("services/called")
+        page.sees("host-3")
+        assert Agent(os.environ["LICTOR_FORWARDED"]).get("/v1/status/leader")
+        page.follow("Consumers")
+        page.sees(" ms", limit=REPORT_LIMIT)
+        page.sees(node, ".proxies")
         is_readable(page)
 
 

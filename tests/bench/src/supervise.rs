@@ -25,10 +25,11 @@ use crate::{
 };
 
 /// Programs that sections need, and their Debian packages.
-const PACKAGES: [(&str, &str); 5] = [
+const PACKAGES: [(&str, &str); 6] = [
     ("dnsperf", "dnsperf"),
     ("wrk", "wrk"),
     ("unbound", "unbound"),
+    ("haproxy", "haproxy"),
     ("strip", "binutils"),
     ("zkServer.sh", "zookeeper"),
 ];

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, child, cluster::Cluster, installed, process::Process, python, tier, wait};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, installed, ports, process::Process, python, tier, wait};
 use serde_json::json;
 
 /// The secret of the management token.
@@ -90,7 +90,16 @@ fn every_view_does_so_with_access_control_and_tells_nothing_else() {
 #[tier(programs)]
 #[test]
 fn instances_are_drained_and_the_lookups_of_a_thousand_services_are_mapped() {
-    look_at("traffic", "/ui/", with_access_control);
+    if !is_possible() {
+        return;
+    }
+    let address = format!("127.0.0.1:{}", ports::free());
+    let proxy = format!(r#"-hcl=service_proxy {{ token = "{MANAGEMENT}" forward {{ "{address}" = "called" }} }}"#);
+    let cluster = Cluster::start_with(1, 1, |agent| {
+        let agent = with_access_control(agent).argument("-ui");
+        if agent.name.starts_with("server") { agent } else { agent.argument(&proxy) }
+    });
+    run("traffic", &cluster.servers[0], &cluster.sidecars[0], &[("LICTOR_FORWARDED", address)]);
 }
 
 #[tier(programs)]

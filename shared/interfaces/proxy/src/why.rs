@@ -80,5 +80,6 @@ impl Why {
 
 /// Omits what concerns only the port and the token of DNS.
 fn summaries(reasons: Vec<Reason>) -> impl Iterator<Item = String> {
-    reasons.into_iter().filter(|reason| !reason.kind.starts_with("dns-")).map(|reason| reason.summary)
+    let concerns_dns = |kind: &str| kind == "no-dns" || kind.starts_with("dns-");
+    reasons.into_iter().filter(move |reason| !concerns_dns(&reason.kind)).map(|reason| reason.summary)
 }

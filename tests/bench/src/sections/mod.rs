@@ -73,8 +73,8 @@ pub const SECTIONS: &[Section] = &[
         is_slow: true,
         ..section(
             "proxy",
-            "requests through the service proxy, Traefik and HAProxy",
-            &["wrk", "traefik", "haproxy"],
+            "requests through the service proxy, HAProxy and Traefik (`traefik` in PATH)",
+            &["wrk", "haproxy"],
             proxy::run,
         )
     },
