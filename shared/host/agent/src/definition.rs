@@ -3,13 +3,17 @@
 //! Decoding also fills in defaults (IDs, names, weights, tagged addresses) and rejects invalid definitions
 //! with Consul's error messages. It does not decide whether this agent can run a check: [`super::check`] does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use lictor_acl::Credential;
+use lictor_base::duration;
 use lictor_registry::{
     command::sizes::{self, PAIR_KEY_BYTES, PAIR_VALUE_BYTES, PAIRS},
     fields::{DefinitionError, Fields, Strictness, mesh, placement},
-    model::{CheckDefinition, CheckId, Meta, Service, ServiceAddress, ServiceId, Status, Weights},
+    model::{Check, CheckDefinition, CheckId, Meta, Service, ServiceAddress, ServiceId, Status, Weights},
 };
 use serde_json::Value;
 use smol_str::{SmolStr, format_smolstr};
@@ -188,6 +192,26 @@ fn ensure_unique_ids(checks: &[CheckRegistration]) -> Result<(), DefinitionError
 }
 
 impl CheckRegistration {
+    /// The check's first row, without its node, its origin and its service's name.
+    pub fn row(&self) -> Check {
+        let display = |span: Duration| match self.nested && span.is_zero() {
+            true => SmolStr::default(),
+            false => duration::show(span).into(),
+        };
+        Check {
+            id: self.id.clone(),
+            name: self.name.clone(),
+            status: self.status.unwrap_or_default(),
+            notes: self.notes.clone(),
+            service_id: self.service_id.clone(),
+            kind: check::kind_name(&self.definition).into(),
+            interval: display(self.definition.interval),
+            timeout: display(self.definition.timeout),
+            runs: Some(Box::new(self.definition.clone())),
+            ..Check::default()
+        }
+    }
+
     /// Decodes the body of a check's registration. Keys may be in any letter case.
     ///
     /// # Errors

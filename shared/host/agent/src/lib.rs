@@ -64,6 +64,7 @@ use tokio::{
 pub use self::check::ScriptChecks;
 pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
+pub use self::maintenance::service_maintenance;
 use self::{
     definition::{CheckRegistration, ServiceDefinition},
     host_file::{HostFile, Registered},

@@ -4,8 +4,8 @@
 //! survives a restart of the agent. Its ID, name and type are Consul's, because clients recognise it by them.
 
 use lictor_registry::model::{
-    Check, CheckId, MAINTENANCE, NODE_MAINTENANCE, Origin, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Service,
-    ServiceId, Status,
+    Check, CheckId, MAINTENANCE, NODE_MAINTENANCE, NodeName, Origin, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME,
+    Service, ServiceId, Status,
 };
 use smol_str::{SmolStr, format_smolstr};
 use tokio::time::Instant;
@@ -29,15 +29,7 @@ impl Agent {
     /// is full. Also the errors of [`Agent::register_service`].
     pub async fn set_service_maintenance(&self, id: &ServiceId, reason: Option<&str>) -> Result<(), AgentError> {
         let service = self.service(id).ok_or_else(|| AgentError::NoService(id.clone()))?;
-        let row = Check {
-            id: CheckId(format_smolstr!("{SERVICE_MAINTENANCE}{}", service.id)),
-            name: SERVICE_MAINTENANCE_NAME.into(),
-            notes: notes(reason, NO_REASON_SERVICE),
-            service_id: service.id.clone(),
-            service_name: service.name.clone(),
-            ..Check::default()
-        };
-        self.set_maintenance(row, Some(&service), reason.is_some()).await
+        self.set_maintenance(service_maintenance(&service, reason), Some(&service), reason.is_some()).await
     }
 
     /// Enables or disables maintenance mode for the node, which makes all of its services unhealthy.
@@ -49,7 +41,7 @@ impl Agent {
             id: NODE_MAINTENANCE.into(),
             name: "Node Maintenance Mode".into(),
             notes: notes(reason, NO_REASON_NODE),
-            ..Check::default()
+            ..on_node(&self.node().name)
         };
         self.set_maintenance(row, None, reason.is_some()).await
     }
@@ -71,6 +63,28 @@ impl Agent {
     }
 }
 
+/// The check that a service has in maintenance mode.
+pub fn service_maintenance(service: &Service, reason: Option<&str>) -> Check {
+    Check {
+        id: CheckId(format_smolstr!("{SERVICE_MAINTENANCE}{}", service.id)),
+        name: SERVICE_MAINTENANCE_NAME.into(),
+        notes: notes(reason, NO_REASON_SERVICE),
+        service_id: service.id.clone(),
+        service_name: service.name.clone(),
+        ..on_node(&service.node)
+    }
+}
+
+fn on_node(node: &NodeName) -> Check {
+    Check {
+        node: node.clone(),
+        kind: MAINTENANCE.into(),
+        status: Status::Critical,
+        origin: Origin::Agent,
+        ..Check::default()
+    }
+}
+
 fn notes(reason: Option<&str>, default: &'static str) -> SmolStr {
     reason.filter(|reason| !reason.is_empty()).unwrap_or(default).into()
 }
@@ -87,8 +101,6 @@ impl LocalTable {
             return Err(AgentError::TooMany(LOCAL_ROWS_MAX));
         }
 
-        let node = self.node.name.clone();
-        let row = Check { node, kind: MAINTENANCE.into(), status: Status::Critical, origin: Origin::Agent, ..row };
         self.add_reported_check(row, now);
         Ok(())
     }

@@ -93,7 +93,7 @@ pub(super) fn zoned_address(host: &str, port: u16) -> Option<SocketAddr> {
 }
 
 /// The IP address of a host that is no name.
-pub(super) fn literal_ip(host: &str) -> Option<IpAddr> {
+pub fn literal_ip(host: &str) -> Option<IpAddr> {
     bare(host).split('%').next()?.parse().ok()
 }
 

@@ -1,7 +1,7 @@
 //! The errors of connections and requests. They have the wording of Go's client, which people search for:
 //! `Get "http://127.0.0.1:80/": dial tcp 127.0.0.1:80: connect: connection refused`.
 
-use std::fmt::Display;
+use std::{fmt::Display, net::IpAddr};
 
 use http::Method;
 
@@ -16,11 +16,18 @@ pub struct LookupError {
     pub cause: ResolveError,
 }
 
+/// An address may not be reached.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is outside agentless.networks")]
+pub struct OutsideNetworks(pub IpAddr);
+
 /// The step at which a connection has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error("dial tcp: {0}")]
     Lookup(LookupError),
+    #[error("dial tcp: {0}")]
+    Outside(#[from] OutsideNetworks),
     #[error(transparent)]
     Dial(#[from] DialError),
     /// The connection to the proxy itself.

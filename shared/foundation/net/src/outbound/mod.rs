@@ -24,14 +24,15 @@ use std::{
     sync::Arc,
 };
 
+use lictor_base::network::Network;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
 };
 
 pub use self::{
-    dial::{DialError, PortError, dial, host_and_port},
-    error::{ConnectError, LookupError, RequestError},
+    dial::{DialError, PortError, dial, host_and_port, literal_ip},
+    error::{ConnectError, LookupError, OutsideNetworks, RequestError},
     exchange::{TransferError, exchange},
     request::HttpRequest,
     tls::{Protocol, system_roots},
@@ -62,11 +63,13 @@ pub struct Trust<'a> {
 pub struct Outbound {
     tls: Tls,
     proxies: Arc<Proxies>,
+    /// `None`: every address may be reached.
+    networks: Option<Vec<Network>>,
 }
 
 impl Default for Outbound {
     fn default() -> Self {
-        Self { tls: Tls::default(), proxies: Proxies::of_process() }
+        Self { tls: Tls::default(), proxies: Proxies::of_process(), networks: None }
     }
 }
 
@@ -74,6 +77,11 @@ impl Outbound {
     /// Creates an instance that trusts only these root certificates.
     pub fn trusting(roots: rustls::RootCertStore) -> Self {
         Self { tls: Tls::trusting(roots), ..Self::default() }
+    }
+
+    /// Creates an instance that connects only within these networks. It uses no proxy, which would resolve names itself.
+    pub fn confined_to(networks: Vec<Network>) -> Self {
+        Self { proxies: Arc::default(), networks: Some(networks), ..Self::default() }
     }
 
     /// Presents a certificate to servers that request one.
@@ -94,6 +102,13 @@ impl Outbound {
         }
     }
 
+    /// The addresses that may be reached. Fails if that leaves none of them.
+    pub fn allowed(&self, mut addresses: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, OutsideNetworks> {
+        let Some((networks, &first)) = self.networks.as_ref().zip(addresses.first()) else { return Ok(addresses) };
+        addresses.retain(|address| networks.iter().any(|network| network.contains(address.ip())));
+        if addresses.is_empty() { Err(OutsideNetworks(first.ip())) } else { Ok(addresses) }
+    }
+
     /// Connects to `host`, an IP address or a name. Tries all addresses of a name, and uses no proxy.
     pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
         let addresses = match zoned_address(host, port) {
@@ -103,7 +118,7 @@ impl Outbound {
                 ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
             }
         };
-        Ok(dial(&addresses).await?)
+        Ok(dial(&self.allowed(addresses)?).await?)
     }
 
     /// As [`Outbound::connect`], followed by a TLS handshake if `tls` is set.

@@ -143,7 +143,7 @@ impl HttpUrl {
     }
 
     /// The host to connect to. A URL like `http://:8080/` refers to this host.
-    pub(super) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         if self.host.is_empty() { "localhost" } else { &self.host }
     }
 

@@ -88,7 +88,7 @@ impl CheckKind for Grpc {
 }
 
 /// Sends a health request to the `host:port[/service]` of `definition`.
-async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
+pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let target = &definition.grpc;
     let called = tokio::time::timeout(limit, call_health_service(definition, outbound)).await;
     match called.unwrap_or_else(|_| Err(RpcError::new("DeadlineExceeded", "context deadline exceeded"))) {

@@ -46,7 +46,7 @@ impl CheckKind for H2Ping {
 }
 
 /// Pings the `host:port` of `definition`.
-async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
+pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let pinged = tokio::time::timeout(limit, ping(definition, outbound)).await;
     match pinged.unwrap_or(Err(PingError::Timeout)) {
         Ok(()) => (Status::Passing, "HTTP2 ping was successful".into()),

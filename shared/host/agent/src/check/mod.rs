@@ -1,7 +1,7 @@
 //! The kinds of checks. Each kind is a file that implements `CheckKind`, and a line in `KINDS`.
 //!
 //! `runner` starts a task for each check and runs it until the check is removed.
-//! The local table derives the check's status from the results.
+//! The local table derives the check's status from the `streak` of its results. `remote` runs the checks of other nodes.
 
 mod alias;
 mod docker;
@@ -10,9 +10,11 @@ mod grpc;
 mod h2ping;
 mod http;
 mod os_service;
-pub(super) mod output;
+pub mod output;
+mod remote;
 mod runner;
 mod script;
+mod streak;
 mod tcp;
 #[cfg(test)]
 mod tests;
@@ -25,7 +27,12 @@ use lictor_registry::model::{CheckDefinition, Origin};
 
 use self::runner::Runner;
 pub(super) use self::runner::start;
-pub use self::{error::UnsupportedCheck, script::ScriptChecks};
+pub use self::{
+    error::UnsupportedCheck,
+    remote::{RemoteCheck, RemoteResult, RemoteRunner},
+    script::ScriptChecks,
+    streak::Streak,
+};
 
 /// All kinds. If a definition selects several, the first one applies, as in Consul.
 const KINDS: [&dyn CheckKind; 10] = [

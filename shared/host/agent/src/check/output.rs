@@ -1,5 +1,6 @@
-//! Limits on the output of a check.
+//! The output of a check: its limits, and that of TTL checks.
 
+use lictor_base::text::beginning;
 use lictor_registry::model::CheckDefinition;
 
 use crate::local_table::OUTPUT_MAX;
@@ -20,6 +21,23 @@ pub(crate) fn captured(definition: &CheckDefinition) -> usize {
 /// Maximum size of the output in the registry, in bytes: the target's output and what the agent adds to it.
 pub(crate) fn limit(definition: Option<&CheckDefinition>) -> usize {
     definition.map_or(OUTPUT_MAX, |definition| captured(definition) + OVERHEAD_MAX)
+}
+
+/// The output for a report to a TTL check.
+pub fn reported(definition: &CheckDefinition, output: &str) -> String {
+    let kept = beginning(output, captured(definition));
+    if kept.len() == output.len() {
+        return output.into();
+    }
+    format!("{kept} ... (captured {} of {} bytes)", kept.len(), output.len())
+}
+
+/// The output of a TTL check whose report is late.
+pub fn expired(last: &str) -> String {
+    match last {
+        "" => "TTL expired".into(),
+        _ => format!("TTL expired (last output before timeout follows): {last}"),
+    }
 }
 
 #[cfg(test)]

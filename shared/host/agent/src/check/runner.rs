@@ -14,7 +14,7 @@ use tokio::{
 use crate::{Agent, local_table::LocalTable, proof};
 
 /// Default timeout of a request, as in Consul.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Default timeout of a command, as in Consul.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum interval between two runs.
@@ -62,7 +62,8 @@ impl Runner {
         let inner = &self.agent.inner;
         let mut schedule = self.schedule(&inner.request_permits);
         while let Some(permit) = schedule.next().await {
-            let result = Box::pin(probe(&self.definition, self.timeout(REQUEST_TIMEOUT), &inner.outbound)).await;
+            let result =
+                Box::pin(probe(&self.definition, time_limit(&self.definition, REQUEST_TIMEOUT), &inner.outbound)).await;
             self.finish(permit, result);
         }
     }
@@ -76,7 +77,8 @@ impl Runner {
         let mut schedule = self.schedule(&self.agent.inner.process_permits);
         let mut leftover = L::default();
         while let Some(permit) = schedule.next().await {
-            let result = Box::pin(probe(&self.definition, self.timeout(COMMAND_TIMEOUT), &mut leftover)).await;
+            let result =
+                Box::pin(probe(&self.definition, time_limit(&self.definition, COMMAND_TIMEOUT), &mut leftover)).await;
             self.finish(permit, result);
         }
     }
@@ -98,23 +100,18 @@ impl Runner {
         self.record(status, &output);
     }
 
-    fn timeout(&self, default: Duration) -> Duration {
-        if self.definition.timeout.is_zero() { default } else { self.definition.timeout }
-    }
-
-    /// The first regular run is at a random time within the interval. This spreads checks registered together.
     fn schedule<'a>(&self, permits: &'a Semaphore) -> Schedule<'a> {
-        let interval = self.definition.interval.max(INTERVAL_MIN);
-        let first = Instant::now() + interval.mul_f64(rand::random_range(0.0..1.0));
-        let mut ticks = tokio::time::interval_at(first, interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Schedule { ticks, runs_immediately: self.runs_immediately, permits }
+        Schedule::new(self.definition.interval.max(INTERVAL_MIN), self.runs_immediately, permits)
     }
+}
+
+pub(super) fn time_limit(definition: &CheckDefinition, default: Duration) -> Duration {
+    if definition.timeout.is_zero() { default } else { definition.timeout }
 }
 
 /// The times of a check's runs. If a run takes longer than the interval,
 /// the missed runs are skipped and the schedule stays the same.
-struct Schedule<'a> {
+pub(super) struct Schedule<'a> {
     ticks: Interval,
     /// Whether an additional run precedes the first tick.
     runs_immediately: bool,
@@ -123,8 +120,16 @@ struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
+    /// The first regular run is at a random time within the interval. This spreads checks registered together.
+    pub fn new(interval: Duration, runs_immediately: bool, permits: &'a Semaphore) -> Self {
+        let first = Instant::now() + interval.mul_f64(rand::random_range(0.0..1.0));
+        let mut ticks = tokio::time::interval_at(first, interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        Self { ticks, runs_immediately, permits }
+    }
+
     /// Waits until the next run may start. `None` never occurs, because the semaphores are never closed.
-    async fn next(&mut self) -> Option<SemaphorePermit<'a>> {
+    pub async fn next(&mut self) -> Option<SemaphorePermit<'a>> {
         if !std::mem::take(&mut self.runs_immediately) {
             self.ticks.tick().await;
         }

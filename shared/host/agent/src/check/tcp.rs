@@ -27,7 +27,7 @@ impl CheckKind for Tcp {
 }
 
 /// Connects to the `host:port` of `definition` and closes the connection.
-async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
+pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let address = &definition.tcp;
     let (kind, tls) = if definition.tcp_use_tls { ("TCP+TLS", Some(Protocol::Any)) } else { ("TCP", None) };
     let connected = async {

@@ -7,7 +7,7 @@ use std::{io, net::SocketAddr, time::Duration};
 use futures_util::future::BoxFuture;
 use lictor_base::reason::system_reason;
 use lictor_net::{
-    outbound::{LookupError, Outbound, PortError, host_and_port},
+    outbound::{LookupError, Outbound, OutsideNetworks, PortError, host_and_port},
     resolve::connected_socket,
 };
 use lictor_registry::model::{CheckDefinition, Status};
@@ -25,6 +25,8 @@ enum UdpError {
     Address(PortError),
     #[error("dial udp: {0}")]
     Lookup(LookupError),
+    #[error("dial udp: {0}")]
+    Outside(#[from] OutsideNetworks),
     #[error("dial udp: lookup {0}: no such host")]
     NoSuchHost(String),
     #[error("dial udp {address}: {}", system_reason(.cause))]
@@ -49,7 +51,7 @@ impl CheckKind for Udp {
 }
 
 /// Sends a datagram to the `host:port` of `definition`; `limit` is the check's timeout.
-async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
+pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let address = &definition.udp;
     let sent = send_datagram(address, limit.min(RESPONSE_WAIT).mul_f64(0.9), outbound);
     match tokio::time::timeout(limit, sent).await {
@@ -61,11 +63,12 @@ async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outboun
 
 async fn send_datagram(address: &str, response_wait: Duration, outbound: &Outbound) -> Result<(), UdpError> {
     let (host, port) = host_and_port(address).map_err(UdpError::Address)?;
-    let addresses = outbound.addresses(host).await.map_err(UdpError::Lookup)?;
-    let ip = *addresses.first().ok_or_else(|| UdpError::NoSuchHost(host.into()))?;
+    let ips = outbound.addresses(host).await.map_err(UdpError::Lookup)?;
+    let addresses = outbound.allowed(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())?;
+    let target = *addresses.first().ok_or_else(|| UdpError::NoSuchHost(host.into()))?;
 
     let exchange = async {
-        let socket = connected_socket(SocketAddr::new(ip, port)).await?;
+        let socket = connected_socket(target).await?;
         socket.send(PAYLOAD).await?;
         match tokio::time::timeout(response_wait, socket.recv(&mut [0; 1])).await {
             Ok(Err(error)) => Err(error),

@@ -21,7 +21,6 @@ use std::{
 };
 
 use lictor_acl::Credential;
-use lictor_base::duration;
 use lictor_registry::{
     model::{Check, CheckDefinition, CheckId, Key, Node, Origin, Service, ServiceId, Status, mesh::SIDECAR_SUFFIX},
     state::State,
@@ -153,9 +152,7 @@ pub(super) struct LocalCheck {
     has_result: bool,
     /// Whether the check has lost its status with the earlier process, and gets a run ahead of its schedule.
     pub(super) runs_immediately: bool,
-    /// Consecutive results, for the thresholds.
-    successes: u32,
-    failures: u32,
+    streak: check::Streak,
 }
 
 impl LocalCheck {
@@ -417,27 +414,9 @@ impl LocalTable {
     }
 
     fn row(&self, registration: &CheckRegistration, origin: Origin) -> Check {
-        let display = |span: Duration| match (registration.nested, span.is_zero()) {
-            (true, true) => SmolStr::default(),
-            _ => duration::show(span).into(),
-        };
-        let definition = &registration.definition;
         let service = self.services.get(&registration.service_id.key());
-        Check {
-            node: self.node.name.clone(),
-            id: registration.id.clone(),
-            name: registration.name.clone(),
-            status: registration.status.unwrap_or_default(),
-            notes: registration.notes.clone(),
-            service_id: registration.service_id.clone(),
-            service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
-            kind: check::kind_name(definition).into(),
-            interval: display(definition.interval),
-            timeout: display(definition.timeout),
-            runs: Some(Box::new(definition.clone())),
-            origin,
-            ..Check::default()
-        }
+        let service_name = service.map(|service| service.name.clone()).unwrap_or_default();
+        Check { node: self.node.name.clone(), service_name, origin, ..registration.row() }
     }
 
     /// Inserts a check with fresh local state, and requests a runner if its kind needs one.
@@ -464,8 +443,7 @@ impl LocalTable {
             ttl_ends: ttl.and_then(|ttl| now.checked_add(ttl)),
             has_result: false,
             runs_immediately: false,
-            successes: 0,
-            failures: 0,
+            streak: check::Streak::default(),
         };
 
         if kind.is_some() && !is_reported {

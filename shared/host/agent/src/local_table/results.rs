@@ -7,7 +7,7 @@ use lictor_registry::model::{Check, CheckId, Key, ServiceId, Status};
 use tokio::time::Instant;
 
 use super::{LocalCheck, LocalTable, group_of};
-use crate::{AgentError, check, local_table::OUTPUT_MAX};
+use crate::{AgentError, check};
 
 /// The result of [`LocalTable::tick`].
 pub(crate) struct TickResult {
@@ -20,30 +20,9 @@ pub(crate) struct TickResult {
 impl LocalCheck {
     /// Computes the status after a result, from the thresholds in the definition.
     fn apply_thresholds(&mut self, result: Status) -> Status {
-        let Some(definition) = self.row.runs.as_deref() else { return result };
-        let critical_after = definition.failures_before_critical;
-        let warning_after = match definition.failures_before_warning {
-            0 => critical_after,
-            failures => failures,
-        };
-        if !self.has_result {
-            return result;
-        }
-
-        if result == Status::Critical {
-            self.successes = 0;
-            self.failures = self.failures.saturating_add(1);
-        } else {
-            self.successes = self.successes.saturating_add(1);
-            self.failures = 0;
-        }
-
-        match result {
-            Status::Critical if self.failures >= critical_after => Status::Critical,
-            Status::Critical if self.failures >= warning_after => Status::Warning,
-            Status::Passing | Status::Warning if self.successes >= definition.success_before_passing => result,
-            _ => self.row.status,
-        }
+        let Some(definition) = self.row.runs.as_deref().filter(|_| self.has_result) else { return result };
+        self.streak.add(result, definition);
+        self.streak.status(definition).unwrap_or(self.row.status)
     }
 }
 
@@ -67,13 +46,9 @@ impl LocalTable {
     ) -> Result<(Key, bool), AgentError> {
         let check = self.checks.get_mut(&id.key()).filter(|check| check.kind.is_some_and(|kind| kind.is_reported()));
         let Some(check) = check else { return Err(AgentError::NoTtl(id.clone())) };
-        let ttl = check.definition().map(|definition| definition.ttl).unwrap_or_default();
-        check.ttl_ends = now.checked_add(ttl);
-
-        let captured = check.definition().map_or(OUTPUT_MAX, check::output::captured);
-        let cut = beginning(output, captured).len();
-        let note = || format!("{} ... (captured {cut} of {} bytes)", &output[..cut], output.len());
-        let output = if cut < output.len() { &note() } else { output };
+        let Some(definition) = check.row.runs.as_deref() else { return Err(AgentError::NoTtl(id.clone())) };
+        let output = &check::output::reported(definition, output);
+        check.ttl_ends = now.checked_add(definition.ttl);
 
         let group = group_of(&check.row);
         let is_due = self.set_status(&id.key(), status, output, now);
@@ -141,10 +116,7 @@ impl LocalTable {
         for key in expired {
             if let Some(check) = self.checks.get_mut(&key) {
                 check.ttl_ends = None;
-                let output = match check.row.output.as_str() {
-                    "" => "TTL expired".to_string(),
-                    output => format!("TTL expired (last output before timeout follows): {output}"),
-                };
+                let output = check::output::expired(&check.row.output);
                 self.set_status(&key, Status::Critical, &output, now);
             }
         }

@@ -47,6 +47,7 @@ impl Proxy {
 }
 
 /// The proxy variables.
+#[derive(Default)]
 pub(super) struct Proxies {
     http: Option<Proxy>,
     https: Option<Proxy>,

@@ -68,7 +68,7 @@ impl CheckKind for Http {
 /// Sends the request of `definition`, follows redirects unless they are disabled,
 /// and evaluates the response, even if its body is not complete within `limit`.
 /// The check of a container always follows redirects to its own address and port.
-async fn probe(
+pub(super) async fn probe(
     definition: &CheckDefinition,
     in_container: bool,
     limit: Duration,

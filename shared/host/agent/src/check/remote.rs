@@ -1,0 +1,133 @@
+//! Runs the checks of nodes without an agent. Only the kinds that are listed here can run: they start no process.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use lictor_base::network::Network;
+use lictor_net::outbound::{HttpUrl, Outbound, host_and_port, literal_ip};
+use lictor_registry::model::{CheckDefinition, Status};
+use lictor_telemetry::metrics::CHECK_RUNS;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+use tokio::{sync::Semaphore, time::timeout};
+
+use super::{
+    Streak, grpc, h2ping, http, kind_name,
+    runner::{REQUEST_TIMEOUT, Schedule, time_limit},
+    tcp, udp,
+};
+use crate::CONCURRENT_REQUESTS_MAX;
+
+/// For a definition without an interval, as in consul-esm.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy)]
+enum Protocol {
+    Http,
+    Tcp,
+    Udp,
+    Grpc,
+    H2Ping,
+}
+
+/// A check that needs only the network.
+#[derive(Clone, Copy)]
+pub struct RemoteCheck<'a> {
+    definition: &'a CheckDefinition,
+    protocol: Protocol,
+}
+
+impl<'a> RemoteCheck<'a> {
+    /// `None` for all other kinds.
+    pub fn of(definition: &'a CheckDefinition) -> Option<Self> {
+        let protocol = match kind_name(definition) {
+            "http" => Protocol::Http,
+            "tcp" => Protocol::Tcp,
+            "udp" => Protocol::Udp,
+            "grpc" => Protocol::Grpc,
+            "h2ping" => Protocol::H2Ping,
+            _ => return None,
+        };
+        Some(Self { definition, protocol })
+    }
+
+    /// The target's address, unless it has a name.
+    pub fn ip(self) -> Option<IpAddr> {
+        literal_ip(&self.host()?)
+    }
+
+    fn host(self) -> Option<SmolStr> {
+        let definition = self.definition;
+        let address: &str = match self.protocol {
+            Protocol::Http => return Some(HttpUrl::parse(&definition.http).ok()?.host().into()),
+            Protocol::Tcp => &definition.tcp,
+            Protocol::Udp => &definition.udp,
+            Protocol::Grpc => definition.grpc.split('/').next()?,
+            Protocol::H2Ping => &definition.h2ping,
+        };
+        host_and_port(address).ok().map(|(host, _)| host.into())
+    }
+
+    async fn probe(self, limit: Duration, outbound: &Outbound) -> (Status, String) {
+        match self.protocol {
+            Protocol::Http => http::probe(self.definition, false, limit, outbound).await,
+            Protocol::Tcp => tcp::probe(self.definition, limit, outbound).await,
+            Protocol::Udp => udp::probe(self.definition, limit, outbound).await,
+            Protocol::Grpc => grpc::probe(self.definition, limit, outbound).await,
+            Protocol::H2Ping => h2ping::probe(self.definition, limit, outbound).await,
+        }
+    }
+
+    async fn is_outside(self, limit: Duration, outbound: &Outbound) -> bool {
+        let Some(host) = self.host() else { return false };
+        let Ok(Ok(ips)) = timeout(limit, outbound.addresses(&host)).await else { return false };
+        outbound.allowed(ips.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect()).is_err()
+    }
+}
+
+/// What a run has found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RemoteResult {
+    /// The target has no address within the networks. That says nothing about its health.
+    Outside,
+    Ran {
+        streak: Streak,
+        output: SmolStr,
+    },
+}
+
+/// Runs remote checks within some networks. They have their own limit, so that they never delay the host's checks.
+pub struct RemoteRunner {
+    outbound: Outbound,
+    permits: Semaphore,
+}
+
+impl RemoteRunner {
+    pub fn new(networks: Vec<Network>) -> Self {
+        Self { outbound: Outbound::confined_to(networks), permits: Semaphore::new(CONCURRENT_REQUESTS_MAX) }
+    }
+
+    /// Runs a check at each interval, until the future is dropped.
+    pub async fn repeat(&self, check: RemoteCheck<'_>, runs_immediately: bool, mut record: impl FnMut(RemoteResult)) {
+        let definition = check.definition;
+        let interval = if definition.interval.is_zero() { DEFAULT_INTERVAL } else { definition.interval };
+        let limit = time_limit(definition, REQUEST_TIMEOUT);
+        let mut schedule = Schedule::new(interval.max(MIN_INTERVAL), runs_immediately, &self.permits);
+        let mut streak = Streak::default();
+
+        // The futures are boxed, because a check waits most of the time.
+        while let Some(_permit) = schedule.next().await {
+            let (status, output) = Box::pin(check.probe(limit, &self.outbound)).await;
+            if status == Status::Critical && Box::pin(check.is_outside(limit, &self.outbound)).await {
+                record(RemoteResult::Outside);
+                continue;
+            }
+            CHECK_RUNS.count(status as usize);
+            streak.add(status, definition);
+            record(RemoteResult::Ran { streak, output: output.into() });
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Derives the status of a check from its consecutive results and its thresholds.
+
+use lictor_registry::model::{CheckDefinition, Status};
+use serde::{Deserialize, Serialize};
+
+/// The latest result, and the number of consecutive failures or successes. A warning is a success.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Streak {
+    pub result: Status,
+    /// It ends at the highest threshold, so that the streak of a steady check stays the same.
+    pub length: u32,
+}
+
+impl Streak {
+    pub fn is_failure(self) -> bool {
+        self.result == Status::Critical
+    }
+
+    pub fn add(&mut self, result: Status, definition: &CheckDefinition) {
+        let longest = (definition.success_before_passing)
+            .max(definition.failures_before_warning)
+            .max(definition.failures_before_critical);
+        let before = if self.is_failure() == (result == Status::Critical) { self.length } else { 0 };
+        *self = Self { result, length: before.saturating_add(1).min(longest) };
+    }
+
+    /// The status of the check; `None` if no threshold is reached, and it stays.
+    pub fn status(self, definition: &CheckDefinition) -> Option<Status> {
+        let warning_after = definition.failures_before_warning;
+        match self.result {
+            Status::Critical if self.length >= definition.failures_before_critical => Some(Status::Critical),
+            Status::Critical => (warning_after > 0 && self.length >= warning_after).then_some(Status::Warning),
+            success => (self.length >= definition.success_before_passing).then_some(success),
+        }
+    }
+}
