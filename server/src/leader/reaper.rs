@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, Deregistration},
-    model::{Check, SERF_HEALTH, Status},
+    model::{AGENTLESS_NODE, Check, SERF_HEALTH, Status},
     state::State,
 };
 
@@ -30,7 +30,8 @@ pub fn commands(state: &State, now: Time) -> Vec<Command> {
 fn is_overdue(state: &State, check: &Check, now: Time) -> bool {
     let Some(after) = check.runs.as_ref().and_then(|runs| runs.removes_service_after()) else { return false };
     let agent = state.node_check(&check.node, SERF_HEALTH);
-    if check.service_id.is_empty() || check.output.is_empty() {
+    // `lictor_agentless` removes the cluster's own services, and counts only the time in which they were checked.
+    if check.service_id.is_empty() || check.output.is_empty() || check.node.as_str() == AGENTLESS_NODE {
         return false;
     }
     let is_agent_alive = agent.is_some_and(|agent| agent.status == Status::Passing);

@@ -94,7 +94,7 @@ impl Rights {
         let default_level = if allows_by_default { Level::Write } else { Level::Deny };
         let mut names: [NameRules; Resource::NAMED.len()] =
             std::array::from_fn(|_| NameRules { default_level, ..NameRules::default() });
-        // The default policy never allows access control operations.
+        // The default policy never allows access control operations, or reveals the definitions of checks.
         let mut single = BTreeMap::from([(Resource::Keyring, default_level), (Resource::Operator, default_level)]);
 
         let mut levels = BTreeMap::new();

@@ -1,5 +1,5 @@
 //! Templated policies: predefined rules with a placeholder for a name. Their names and permissions are
-//! Consul's ("ACL templated policies").
+//! Consul's ("ACL templated policies"), except for `builtin/agentless`.
 
 use lictor_registry::model::{Grants, Policy, TemplatedPolicy};
 use smol_str::SmolStr;
@@ -13,7 +13,7 @@ pub struct Template {
     /// Whether it has the variable `Name`.
     pub has_name: bool,
     pub description: &'static str,
-    /// The last digit of its ID.
+    /// The last byte of its ID.
     number: u8,
 }
 
@@ -21,7 +21,8 @@ const fn template(name: &'static str, number: u8, has_name: bool, description: &
     Template { name, has_name, description, number }
 }
 
-pub const TEMPLATES: [Template; 7] = [
+pub const TEMPLATES: [Template; 8] = [
+    template("builtin/agentless", 0xff, false, "Runs the checks of nodes without an agent."),
     template("builtin/api-gateway", 8, true, "Registers the gateway with this name, and finds services."),
     template("builtin/dns", 5, false, "Answers DNS: reads all nodes, services and prepared queries."),
     template("builtin/node", 4, true, "Registers the node with this name, and finds services."),
@@ -105,6 +106,7 @@ pub(super) fn rules(policy: &TemplatedPolicy) -> Rules {
     match policy.template.as_str() {
         "builtin/service" => return identity::service(&policy.name),
         "builtin/node" => return identity::node(&policy.name),
+        "builtin/agentless" => _ = rules.single.insert(Resource::Agentless, Level::Write),
         "builtin/dns" => {
             for resource in [Resource::Node, Resource::Service, Resource::Query] {
                 rules.prefix.insert(everything(resource), Level::Read);

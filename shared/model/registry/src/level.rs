@@ -76,6 +76,8 @@ pub enum Feature {
     AccessorCapitals,
     /// The timeline knows when an excluded key was last deleted.
     ExcludedDeletions,
+    /// Services may belong to the cluster, because every possible leader watches their TTLs.
+    AgentlessRegistrations,
 }
 
 impl Feature {
@@ -89,7 +91,9 @@ impl Feature {
             | Self::SessionChecks
             | Self::WholeTreeDeletion
             | Self::SecretRotation => ClusterLevel::V2,
-            Self::PolicySpellings | Self::AccessorCapitals | Self::ExcludedDeletions => ClusterLevel::V3,
+            Self::PolicySpellings | Self::AccessorCapitals | Self::ExcludedDeletions | Self::AgentlessRegistrations => {
+                ClusterLevel::V3
+            }
         }
     }
 }

@@ -6,9 +6,9 @@
 //! operator = "read"
 //! ```
 //!
-//! `..._prefix` applies to all names that start with its label, the others to one name. `acl`, `keyring`, `operator`
-//! and the service mesh's resources have no label. `intentions` in a service's block, `mesh` and `peering` are parsed
-//! but have no effect, because Lictor has no service mesh.
+//! `..._prefix` applies to all names that start with its label, the others to one name. `acl`, `agentless`, `keyring`,
+//! `operator` and the service mesh's resources have no label. `intentions` in a service's block, `mesh` and `peering`
+//! are parsed but have no effect, because Lictor has no service mesh.
 //!
 //! A repeated key never replaces a rule. Several blocks for one name are combined by [`Level::merge`], also in JSON. If
 //! one field has several values, the lowest level counts.
@@ -76,6 +76,8 @@ pub enum Resource {
     Acl,
     /// An agent, by its node's name.
     Agent,
+    /// The checks of nodes without an agent: their definitions and their results. Consul does not have it.
+    Agentless,
     /// User events, by name.
     Event,
     Key,
@@ -98,7 +100,7 @@ impl Resource {
     pub const NAMED: [Self; 7] =
         [Self::Agent, Self::Event, Self::Key, Self::Node, Self::Query, Self::Service, Self::Session];
     /// The resources without names.
-    pub const SINGLE: [Self; 3] = [Self::Acl, Self::Keyring, Self::Operator];
+    pub const SINGLE: [Self; 4] = [Self::Acl, Self::Agentless, Self::Keyring, Self::Operator];
 
     /// The name in rules.
     #[must_use]
@@ -106,6 +108,7 @@ impl Resource {
         match self {
             Self::Acl => "acl",
             Self::Agent => "agent",
+            Self::Agentless => "agentless",
             Self::Event => "event",
             Self::Key => "key",
             Self::Keyring => "keyring",

@@ -221,7 +221,7 @@ pub enum Origin {
     /// By a client, through the catalog API.
     #[default]
     Catalog,
-    /// By the node's own agent, from its HTTP API. Restored after a restart.
+    /// Through an agent's HTTP API. The node's own agent restores it after a restart.
     Agent,
     /// By the node's own agent, from its configuration files. Read again after a restart.
     File,
@@ -405,7 +405,7 @@ impl CheckDefinition {
     }
 }
 
-/// A check's definition that responses return, but no agent runs. Most are empty, and those take only the space of a
+/// A check's definition that responses return, and the node's agent does not run. Most are empty, and those take only the space of a
 /// pointer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -457,10 +457,10 @@ pub struct Check {
     pub interval: SmolStr,
     /// The timeout shown in responses: a Go duration, or empty.
     pub timeout: SmolStr,
-    /// The definition that the client registered. Responses return it, but it is never run.
+    /// The definition from a registration in the catalog. Responses return it. It is run only on an external node.
     pub definition: RegisteredDefinition,
-    /// The definition that the node's own agent runs. It is stored so that the agent
-    /// can restore the check after a restart. Responses omit it.
+    /// The definition from a registration at an agent. It is stored so that the agent can restore the check after a
+    /// restart, or the leader can assign it. Responses omit it.
     pub runs: Option<Box<CheckDefinition>>,
     pub origin: Origin,
     /// When the status last changed, filled in by the catalog.
@@ -528,3 +528,7 @@ pub const MAINTENANCE: &str = "maintenance";
 pub const SESSION: &str = "session";
 /// The name of the service whose instances are the servers.
 pub const SERVER_SERVICE: &str = "consul";
+/// The node of the services that belong to the cluster. No invited host can have this name.
+pub const AGENTLESS_NODE: &str = "_agentless";
+/// The metadata with the value `true` on nodes whose checks other hosts run, as for consul-esm.
+pub const EXTERNAL_NODE: &str = "external-node";

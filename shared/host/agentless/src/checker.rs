@@ -1,0 +1,157 @@
+//! Runs the checks that the leader assigns to this agent, and reports the results that have changed.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use lictor_agent::check::{RemoteCheck, RemoteResult, RemoteRunner};
+use lictor_backend::BackendError;
+use lictor_base::{tasks::Tasks, ticks::next_tick};
+use lictor_net::limits::{Claimant, Duty};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tokio_util::sync::DropGuard;
+
+use crate::{
+    Agentless, Caller, Settings,
+    protocol::{Basis, Call, Job, JobId, Orders, Poll, TICK, batch},
+};
+
+/// How long checks go on without the leader. By then it has moved them, or nobody can write their results.
+const WITHOUT_LEADER: Duration = Duration::from_secs(30);
+/// The longest time that a change of only the output is not reported.
+const OUTPUT_DELAY: Duration = Duration::from_secs(60);
+
+/// Starts again, without any check, whenever the settings change.
+pub(crate) async fn run(agentless: Arc<Agentless>, tasks: Tasks) {
+    let mut changes = agentless.settings.subscribe();
+    loop {
+        let settings = changes.borrow_and_update().clone();
+        tokio::select! {
+            () = async { Checker::new(&agentless, &settings, &tasks).work().await }, if settings.checks => {}
+            _ = changes.changed() => {}
+        }
+    }
+}
+
+struct Checker<'a> {
+    agentless: &'a Agentless,
+    settings: &'a Settings,
+    tasks: &'a Tasks,
+    runner: Arc<RemoteRunner>,
+    jobs: Arc<Mutex<Jobs>>,
+    /// That of the last orders. `None`: the leader may not know what runs here.
+    version: Option<u64>,
+}
+
+#[derive(Default)]
+struct Jobs {
+    running: HashMap<JobId, RunningJob>,
+    /// Those whose result the leader lacks.
+    unsent: HashSet<JobId>,
+}
+
+struct RunningJob {
+    result: Option<RemoteResult>,
+    changed: Instant,
+    _task: DropGuard,
+}
+
+impl Jobs {
+    fn record(&mut self, id: JobId, result: RemoteResult, output_delay: Duration) {
+        let Some(job) = self.running.get_mut(&id) else { return };
+        let is_news = match (&job.result, &result) {
+            (Some(old), new) if old == new => false,
+            (Some(RemoteResult::Ran { streak: old, .. }), RemoteResult::Ran { streak, .. }) if old == streak => {
+                job.changed.elapsed() >= output_delay
+            }
+            _ => true,
+        };
+        if is_news {
+            job.result = Some(result);
+            job.changed = Instant::now();
+            self.unsent.insert(id);
+        }
+    }
+
+    fn take_unsent(&mut self) -> Vec<(JobId, RemoteResult)> {
+        batch(self.unsent.extract_if(|_| true).filter_map(|id| Some((id, self.running.get(&id)?.result.clone()?))))
+    }
+}
+
+impl<'a> Checker<'a> {
+    fn new(agentless: &'a Agentless, settings: &'a Settings, tasks: &'a Tasks) -> Self {
+        let runner = Arc::new(RemoteRunner::new(settings.networks.clone()));
+        Self { agentless, settings, tasks, runner, jobs: Arc::default(), version: None }
+    }
+
+    async fn work(mut self) {
+        let mut last_contact = Instant::now();
+        let mut has_warned = false;
+        loop {
+            match self.poll().await {
+                Ok(orders) => {
+                    last_contact = Instant::now();
+                    has_warned = false;
+                    orders.into_iter().for_each(|orders| self.follow(orders));
+                }
+                Err(error) if matches!(error, BackendError::Denied(_)) || last_contact.elapsed() >= WITHOUT_LEADER => {
+                    *self.jobs.lock() = Jobs::default();
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(%error, "cannot run agentless checks");
+                    }
+                }
+                Err(error) => tracing::debug!(%error, "cannot report agentless checks"),
+            }
+            next_tick(TICK).await;
+        }
+    }
+
+    async fn poll(&mut self) -> Result<Option<Orders>, BackendError> {
+        let node = &self.agentless.node;
+        let basis = self.version.take().map_or_else(|| self.whole_state(), Basis::Version);
+        let poll = Poll { node: node.agent.node().name.clone(), basis, results: self.jobs.lock().take_unsent() };
+
+        let token = &self.settings.token.or(&node.reads.authority.own_credential());
+        self.agentless.call(&Call::Poll(poll), Caller { token, claimant: Claimant::AGENT.on(Duty::Health) }).await
+    }
+
+    fn whole_state(&self) -> Basis {
+        let mut jobs = self.jobs.lock();
+        jobs.unsent = jobs.running.keys().copied().collect();
+        let networks = self.settings.networks.iter().map(ToString::to_string).collect();
+        Basis::Whole { networks, jobs: jobs.running.keys().copied().collect() }
+    }
+
+    fn follow(&mut self, orders: Orders) {
+        self.version = Some(orders.version);
+        let mut jobs = self.jobs.lock();
+        for id in orders.stop {
+            jobs.running.remove(&id);
+        }
+        for job in orders.start {
+            jobs.running.insert(job.id, self.start(job));
+        }
+    }
+
+    fn start(&self, job: Job) -> RunningJob {
+        let runner = self.runner.clone();
+        // The jobs own their tasks, so these must not keep them.
+        let jobs = Arc::downgrade(&self.jobs);
+        let output_delay = self.agentless.node.check_update_interval.min(OUTPUT_DELAY);
+        let id = job.id;
+        let record = move |result| _ = jobs.upgrade().map(|jobs| jobs.lock().record(id, result, output_delay));
+
+        let stopped = self.tasks.stopping().child_token();
+        let task = stopped.clone().drop_guard();
+        self.tasks.spawn_short(async move {
+            // This agent decides what it may run, whatever the leader sends.
+            if let Some(check) = RemoteCheck::of(&job.definition) {
+                stopped.run_until_cancelled(runner.repeat(check, job.is_urgent, record)).await;
+            }
+        });
+        RunningJob { result: None, changed: Instant::now(), _task: task }
+    }
+}

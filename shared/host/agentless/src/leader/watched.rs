@@ -1,0 +1,129 @@
+//! What the leader remembers about one check, and the write that this calls for.
+//!
+//! Every write names the modify index of the row that it replaces. So it never undoes a registration or a deregistration.
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_agent::check::{Streak, output};
+use lictor_base::text::beginning;
+use lictor_registry::{
+    command::{CatalogName, CatalogRow, Command, Operation, sizes::OUTPUT_BYTES},
+    model::{Check, Status},
+};
+use smol_str::SmolStr;
+
+use super::table::MAX_STEP;
+use crate::{
+    Heartbeat,
+    external::{Method, definition},
+};
+
+/// The state that a check should have.
+#[derive(Clone)]
+pub(super) struct Verdict {
+    status: Status,
+    output: SmolStr,
+}
+
+impl Verdict {
+    fn new(status: Status, output: &str) -> Self {
+        Self { status, output: beginning(output, OUTPUT_BYTES).into() }
+    }
+
+    fn matches(&self, row: &Check) -> bool {
+        self.status == row.status && self.output == row.output
+    }
+}
+
+/// The kinds of writes, the most urgent first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Effect {
+    Status,
+    Deregistration,
+    Output,
+}
+
+pub(super) struct Write {
+    pub effect: Effect,
+    /// With the new status and output.
+    pub row: Check,
+}
+
+impl Write {
+    pub fn command(&self) -> Command {
+        let row = &self.row;
+        let mut operations = vec![Operation::Put(CatalogRow::Check(row.clone().into()), Some(row.modify_index))];
+        if self.effect == Effect::Deregistration {
+            operations.push(Operation::Remove(CatalogName::Service(row.node.clone(), row.service_id.clone()), None));
+        }
+        Command::Transaction(operations)
+    }
+}
+
+/// Its times are those of the table's clock.
+pub(super) struct Watched {
+    pub row: Arc<Check>,
+    pub method: Method,
+    written: Duration,
+    ttl_start: Duration,
+    last_heartbeat: Option<Verdict>,
+    failing_since: Option<Duration>,
+}
+
+impl Watched {
+    pub fn new(row: Arc<Check>, method: Method, now: Duration) -> Self {
+        Self { row, method, written: now, ttl_start: now, last_heartbeat: None, failing_since: None }
+    }
+
+    /// Takes the check's new row. A registration clears the output of a failing check, and so starts its times again.
+    pub fn update(&mut self, row: Arc<Check>, method: Method, now: Duration) {
+        let is_own_write = self.last_heartbeat.as_ref().is_some_and(|last| last.matches(&row));
+        let is_registered_again = row.create_index != self.row.create_index || (row.output.is_empty() && !is_own_write);
+        if method != self.method || is_registered_again {
+            *self = Self::new(row, method, now);
+        } else {
+            self.row = row;
+            self.written = now;
+        }
+    }
+
+    pub fn take_heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) -> Verdict {
+        self.ttl_start = now;
+        let output = output::reported(definition(&self.row), &heartbeat.output);
+        self.last_heartbeat.insert(Verdict::new(heartbeat.status, &output)).clone()
+    }
+
+    /// `None` while the first heartbeat is awaited.
+    pub fn verdict_of_ttl(&self, ttl: Duration, now: Duration) -> Option<Verdict> {
+        // The heartbeat may have come at the end of the clock's step.
+        if now - self.ttl_start < ttl.saturating_add(MAX_STEP) {
+            return self.last_heartbeat.clone();
+        }
+        let last = self.last_heartbeat.as_ref().map_or("", |last| &last.output);
+        Some(Verdict::new(Status::Critical, &output::expired(last)))
+    }
+
+    /// `None` while no threshold is reached.
+    pub fn verdict_of_run(&self, streak: Streak, output: &str) -> Option<Verdict> {
+        let status = streak.status(definition(&self.row))?;
+        // A new checker counts from zero, which must not bring a failing instance back.
+        Some(Verdict::new(if streak.is_failure() { status.max(self.row.status) } else { status }, output))
+    }
+
+    pub fn write_for(&mut self, verdict: Verdict, now: Duration, output_delay: Duration) -> Option<Write> {
+        let row = &self.row;
+        self.failing_since = (verdict.status == Status::Critical).then(|| self.failing_since.unwrap_or(now));
+        let limit = definition(row).removes_service_after().filter(|_| !row.service_id.is_empty());
+
+        let effect = if verdict.status != row.status {
+            Effect::Status
+        } else if self.failing_since.zip(limit).is_some_and(|(since, limit)| now - since >= limit) {
+            Effect::Deregistration
+        } else if verdict.output != row.output && (row.output.is_empty() || now - self.written >= output_delay) {
+            Effect::Output
+        } else {
+            return None;
+        };
+        Some(Write { effect, row: Check { status: verdict.status, output: verdict.output, ..Check::clone(row) } })
+    }
+}

@@ -1,0 +1,214 @@
+//! The services that belong to the cluster.
+//!
+//! They share one node, because Consul's `agent/...` routes name a service or a check only by its ID. Any agent changes
+//! them with ordinary commands and the caller's token. Sidecars get their rows without the definitions of checks.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use lictor_agent::{
+    check::{RemoteCheck, kind_name},
+    definition::{CheckRegistration, ServiceDefinition},
+    service_maintenance,
+};
+use lictor_backend::BackendError;
+use lictor_base::ticks::next_tick;
+use lictor_reads::Mode;
+use lictor_registry::{
+    command::{Command, Deregistration, Registration},
+    model::{
+        AGENTLESS_NODE, Check, CheckId, Key, NODE_MAINTENANCE, Node, Origin, SERF_HEALTH, Service, ServiceName, Status,
+    },
+    state::{State, Topic},
+};
+
+use crate::{Agentless, Caller, protocol::Call};
+
+const LOCAL_COPIES_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Why a registration cannot belong to the cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidRegistration {
+    #[error("Invalid check {:?}: a service of another host cannot have a {kind} check (use ttl, http, tcp, udp, grpc or h2ping)", .id.as_str())]
+    Kind { id: CheckId, kind: &'static str },
+    #[error("Invalid check {:?}: this ID is reserved for nodes (choose another one)", .0.as_str())]
+    ReservedId(CheckId),
+    #[error("Invalid SidecarService: a service of another host cannot have one (register the proxy separately)")]
+    Sidecar,
+}
+
+/// The cluster's registrations at one index. Empty at an agent without the setting.
+#[derive(Default)]
+pub struct Registrations(pub(crate) Option<Arc<State>>);
+
+impl Registrations {
+    pub fn topic() -> Topic {
+        Topic::Node(Key::new(AGENTLESS_NODE))
+    }
+
+    pub fn service(&self, id: &str) -> Option<&Arc<Service>> {
+        self.0.as_ref()?.node_service(AGENTLESS_NODE, id)
+    }
+
+    pub fn check(&self, id: &str) -> Option<&Arc<Check>> {
+        self.0.as_ref()?.node_check(AGENTLESS_NODE, id)
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.0.iter().flat_map(|state| state.node_services(AGENTLESS_NODE))
+    }
+
+    pub fn checks_of(&self, service: &Service) -> Vec<Arc<Check>> {
+        let node = Key::new(AGENTLESS_NODE);
+        let id = service.id.key();
+        self.0.iter().flat_map(|state| state.checks_about(&node, &id)).cloned().collect()
+    }
+
+    /// The commands for a registration, in their order.
+    pub fn register_service(
+        &self,
+        definition: &ServiceDefinition,
+        replaces_checks: bool,
+    ) -> Result<Vec<Command>, InvalidRegistration> {
+        if definition.sidecar.is_some() {
+            return Err(InvalidRegistration::Sidecar);
+        }
+        let service = Service { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..definition.service.clone() };
+        let checks = definition.checks.iter().map(|check| self.row(check, true)).collect::<Result<Vec<_>, _>>()?;
+
+        // A check that stays would keep the former name, and with it the permissions for that.
+        let is_obsolete = |old: &&Arc<Check>| {
+            (replaces_checks || old.service_name.key() != service.name.key())
+                && !old.is_drain()
+                && !checks.iter().any(|new| new.id.key() == old.id.key())
+        };
+        let mut commands: Vec<_> =
+            self.checks_of(&service).iter().filter(is_obsolete).map(|old| deregister_check(old)).collect();
+        commands.insert(0, register(Some(service), checks));
+        Ok(commands)
+    }
+
+    pub fn register_check(&self, check: &CheckRegistration) -> Result<Command, InvalidRegistration> {
+        Ok(register(None, vec![self.row(check, check.status.is_none())?]))
+    }
+
+    /// Enables maintenance mode with a reason, or disables it. `None` if that changes nothing.
+    pub fn set_maintenance(&self, service: &Service, reason: Option<&str>) -> Option<Command> {
+        let row = service_maintenance(service, reason);
+        match (self.check(&row.id), reason) {
+            (None, Some(_)) => Some(register(None, vec![row])),
+            (Some(check), None) => Some(deregister_check(check)),
+            _ => None,
+        }
+    }
+
+    fn row(&self, check: &CheckRegistration, keeps_status: bool) -> Result<Check, InvalidRegistration> {
+        let kind = kind_name(&check.definition);
+        if kind != "ttl" && RemoteCheck::of(&check.definition).is_none() {
+            return Err(InvalidRegistration::Kind { id: check.id.clone(), kind });
+        } else if [SERF_HEALTH, NODE_MAINTENANCE].into_iter().any(|id| check.id.key() == Key::new(id)) {
+            return Err(InvalidRegistration::ReservedId(check.id.clone()));
+        }
+
+        let mut row = Check { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..check.row() };
+        if let Some(old) = self.check(&check.id).filter(|_| keeps_status) {
+            row.status = old.status;
+            // Without its output, the leader gives a failing service time to recover.
+            if old.status != Status::Critical {
+                row.output = old.output.clone();
+            }
+        }
+        Ok(row)
+    }
+}
+
+pub(crate) fn register(service: Option<Service>, checks: Vec<Check>) -> Command {
+    // Consul requires an address. Each of the services has its own.
+    let node = Node { name: AGENTLESS_NODE.into(), address: "0.0.0.0".into(), ..Node::default() };
+    Command::Register(Box::new(Registration { node, skip_node_update: true, service, checks }))
+}
+
+pub fn deregister_service(service: &Service) -> Command {
+    Command::Deregister(Deregistration::Service(service.node.clone(), service.id.clone()))
+}
+
+pub fn deregister_check(check: &Check) -> Command {
+    Command::Deregister(Deregistration::Check(check.node.clone(), check.id.clone()))
+}
+
+impl Agentless {
+    pub fn takes_registrations(&self) -> bool {
+        self.settings.borrow().registrations
+    }
+
+    /// Whether a service that a client registers here belongs to the cluster.
+    pub fn takes(&self, service: &Service) -> bool {
+        self.takes_registrations()
+            && (!is_own_address(self.node.agent.node(), &service.address)
+                || has_same(&self.node.reads.reader.load(), service))
+    }
+
+    /// The current registrations, or without servers the last known ones.
+    pub async fn registrations(&self) -> Result<Registrations, BackendError> {
+        self.registrations_after(self.node.reads.ensure(Mode::Leader)).await
+    }
+
+    /// The current registrations, as the basis of a write. Waits for an election.
+    pub async fn registrations_to_change(&self) -> Result<Registrations, BackendError> {
+        self.registrations_after(self.node.reads.require(Mode::Leader)).await
+    }
+
+    async fn registrations_after<T>(
+        &self,
+        barrier: impl Future<Output = Result<T, BackendError>>,
+    ) -> Result<Registrations, BackendError> {
+        if !self.takes_registrations() {
+            return Ok(Registrations::default());
+        }
+        barrier.await?;
+        Ok(Registrations(Some(self.node.backend.copy(&self.node.reads.reader, &Registrations::topic()).await?)))
+    }
+
+    /// Lets the leader create the shared node if it is missing, because a service's token may not.
+    pub async fn ensure_node(
+        &self,
+        known: &Registrations,
+        service: &ServiceName,
+        caller: Caller<'_>,
+    ) -> Result<(), BackendError> {
+        if known.0.as_ref().is_some_and(|state| state.node(AGENTLESS_NODE).is_some()) {
+            return Ok(());
+        }
+        self.call(&Call::CreateNode(service.clone()), caller).await
+    }
+}
+
+/// Names are not resolved, so that the result does not change between two registrations.
+fn is_own_address(node: &Node, address: &str) -> bool {
+    let known = ["", "localhost", &node.name, &node.address].into_iter();
+    let has_interface = |ip: IpAddr| if_addrs::get_if_addrs().is_ok_and(|all| all.iter().any(|own| own.ip() == ip));
+    known.chain(node.tagged_addresses.values().map(|own| own.as_str())).any(|own| own.eq_ignore_ascii_case(address))
+        || address.parse().is_ok_and(has_interface)
+}
+
+/// Whether the cluster has an instance with this ID, name and address.
+fn has_same(state: &State, service: &Service) -> bool {
+    let shared = state.node_service(AGENTLESS_NODE, &service.id);
+    shared.is_some_and(|shared| shared.name.key() == service.name.key() && shared.address == service.address)
+}
+
+/// Deregisters this agent's own copy of an instance once the cluster has it. Such a copy is from before the setting.
+pub(crate) async fn drop_local_copies(agentless: Arc<Agentless>) {
+    let crate::Node { agent, reads, .. } = &agentless.node;
+    let mut settings = agentless.settings.subscribe();
+    while settings.wait_for(|settings| settings.registrations).await.is_ok() {
+        let state = reads.reader.copy(&Registrations::topic()).await;
+        let mut copies = agent.services();
+        copies.retain(|service| service.origin == Origin::Agent && has_same(&state, service));
+        for service in copies {
+            if let Err(error) = agent.deregister_service(&service.id).await {
+                tracing::debug!(%error, "cannot deregister a local copy; retrying");
+            }
+        }
+        next_tick(LOCAL_COPIES_INTERVAL).await;
+    }
+}
