@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use lictor_acl::Authority;
 use lictor_agent::Agent;
+use lictor_agentless::Agentless;
 use lictor_config::{AgentFlags, Config};
 use lictor_containers::Containers;
 use lictor_dns::DnsInterface;
@@ -105,6 +106,7 @@ struct Running<R> {
     tls: Arc<Tls>,
     pools: Pools,
     agent: Agent,
+    agentless: Arc<Agentless>,
     containers: Containers,
     dns: Arc<DnsInterface>,
     proxy: Proxy,

@@ -124,3 +124,12 @@ pub(super) fn http_settings(config: &Config, node_id: Uuid) -> lictor_http::Sett
         debug_config: debug_config(config),
     }
 }
+
+pub(super) fn agentless_settings(config: &Config) -> lictor_agentless::Settings {
+    lictor_agentless::Settings {
+        checks: config.values.agentless_checks,
+        networks: config.agentless.networks.clone(),
+        token: config.agentless.token.clone(),
+        registrations: config.values.agentless_registrations,
+    }
+}

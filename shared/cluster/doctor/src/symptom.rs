@@ -45,6 +45,7 @@ pub enum SymptomKind {
     Policy,
     Refused,
     Containers,
+    Unchecked,
     Loop,
     Recursor,
     Resolver,

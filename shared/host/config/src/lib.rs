@@ -62,6 +62,7 @@ pub use self::{
     reload::needs_restart,
     sections::{
         acl::Acl,
+        agentless::AgentlessAccess,
         backup::{Backup, BackupPlace},
         catalog_copy::{CatalogCopy, CopyMode, MAX_PREFETCHED},
         docker::Docker,
@@ -162,6 +163,7 @@ pub struct Config {
     /// The registration of containers.
     pub docker: Docker,
     pub service_proxy: service_proxy::ServiceProxy,
+    pub agentless: AgentlessAccess,
     pub log: Log,
     /// The file for the process ID.
     pub pid_file: Option<PathBuf>,

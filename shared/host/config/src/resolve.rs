@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{Config, Join, Log, LogFile, RoleConfig, error::ConfigError, host::Host, layer::Partial, warnings};
 use crate::sections::{
-    acl, audit, backup, catalog_copy,
+    acl, agentless, audit, backup, catalog_copy,
     dns::dns_settings,
     docker, enrollment, gossip, http, limits,
     listen::{advertise, bind_address, listen, sidecar_ports, tagged_addresses},
@@ -80,6 +80,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         catalog_copy: catalog_copy::catalog_copy(&given)?,
         docker: docker::docker(&given)?,
         service_proxy: service_proxy::service_proxy(&given)?,
+        agentless: agentless::access(&given)?,
         log: log(&given)?,
         join: join_lan(&given, host)?,
         join_wan: join_wan(&given, in_wan_pool, host)?,

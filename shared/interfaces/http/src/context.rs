@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_agent::{Agent, events::Events};
+use lictor_agentless::Agentless;
 use lictor_backend::Backend;
 use lictor_base::{consul_version::ConsulVersion, query::Query, tasks::Tasks};
 use lictor_config::http::{Access, Limits, Page};
@@ -107,6 +108,8 @@ pub struct Context {
     pub backend: Arc<dyn Backend>,
     /// This node's own services and checks.
     pub agent: Agent,
+    /// The checks and registrations of hosts without an agent.
+    pub agentless: Arc<Agentless>,
     /// The LAN pool.
     pub members: Pool,
     /// The WAN pool; `None` if this node is not in it.
@@ -151,6 +154,8 @@ pub struct Context {
 pub struct Host {
     /// This node's own services and checks.
     pub agent: Agent,
+    /// The checks and registrations of hosts without an agent.
+    pub agentless: Arc<Agentless>,
     /// The LAN pool.
     pub members: Pool,
     /// Sends requests to the process's main loop.
@@ -170,7 +175,7 @@ pub struct Host {
 impl Context {
     /// Creates the context, whose tasks end with `tasks`.
     pub fn new(settings: Settings, reads: Arc<Reads>, host: Host, tasks: &Tasks) -> Arc<Self> {
-        let Host { agent, members, control, monitor, profiler, audit, explainer, invitation_tls } = host;
+        let Host { agent, agentless, members, control, monitor, profiler, audit, explainer, invitation_tls } = host;
         Arc::new(Self {
             reader: reads.reader.clone(),
             backend: reads.backend.clone(),
@@ -187,6 +192,7 @@ impl Context {
             settings,
             reads,
             agent,
+            agentless,
             members,
             control,
             monitor,

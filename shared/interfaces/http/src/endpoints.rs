@@ -71,7 +71,7 @@ use super::{
 use crate::handlers::{
     acl,
     agent::{self, description, diagnostics, maintenance, profile},
-    catalog, coordinate, drains, event, health, history, kv, login, mesh,
+    agentless, catalog, coordinate, drains, event, health, history, kv, login, mesh,
     operator::{self, keyring, snapshot, upgrade},
     page::{self, changes, internal},
     prepared,
@@ -355,6 +355,9 @@ endpoints! {
     GET "/v1/lictor/why/" "{name}" => why::explain, CheckedByHandler,
         Local "Why this agent's DNS serves each instance of a service, or not."
         right "service:read, or that to read the node or the query" => [200: WhyRow, 404, 500];
+    GET "/v1/lictor/agentless/checks" => agentless::checks, Filtered,
+        Server "Who runs each check of the nodes without an agent, or why nobody does."
+        right "node:read service:read" query "checks.node checks.service" => [200: Vec<agentless::AgentlessCheckRow>];
     GET "/v1/lictor/doctor" => doctor::diagnose, Needs(Operator, Read),
         Server "What is wrong with the datacenter, and what to do." => [200: lictor_doctor::Diagnosis];
     POST "/v1/lictor/doctor/checkup" => doctor::checkup, Open,

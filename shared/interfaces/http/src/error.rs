@@ -3,6 +3,7 @@
 use http::{HeaderValue, StatusCode, header};
 use lictor_acl::Denial;
 use lictor_agent::AgentError;
+use lictor_agentless::registrations::InvalidRegistration;
 use lictor_backend::BackendError;
 use lictor_base::error_phrases::{ACL_DISABLED, NO_PATH};
 use lictor_consul_json::BodyError;
@@ -189,6 +190,12 @@ impl From<BodyError> for Failure {
 impl From<DefinitionError> for Failure {
     fn from(error: DefinitionError) -> Self {
         BodyError::from(error).into()
+    }
+}
+
+impl From<InvalidRegistration> for Failure {
+    fn from(error: InvalidRegistration) -> Self {
+        Self::BadRequest(error.to_string())
     }
 }
 

@@ -89,8 +89,16 @@ impl Fixture {
         let wan = Pool::start(wan_pool(), tasks).await.unwrap();
         let (control, requests) = control::channel();
         let reads = Reads::start(reads, reader.clone(), backend, authority, Some(wan), Usage::new(true, reader), tasks);
+        let node = lictor_agentless::Node {
+            agent: agent.clone(),
+            reads: reads.clone(),
+            backend: reads.backend.clone(),
+            server_address: http.identity.server_address.clone(),
+            check_update_interval: Duration::ZERO,
+        };
         let host = Host {
             agent,
+            agentless: lictor_agentless::Agentless::start(node, lictor_agentless::Settings::default(), tasks),
             members,
             control,
             monitor: Monitor::default(),

@@ -93,7 +93,8 @@ const WITHIN_DATACENTER: [(Method, &str); 30] = [
     (Method::DELETE, "/v1/acl/"),
 ];
 /// The paths that are forwarded to other datacenters, with any method.
-const ACROSS_DATACENTERS: [&str; 19] = [
+const ACROSS_DATACENTERS: [&str; 20] = [
+    "/v1/lictor/agentless/",
     DOCTOR,
     DRAINS,
     UPGRADE,
@@ -298,12 +299,15 @@ impl FetchHandler for HttpInterface {
             };
         }
 
-        // Two calls between nodes that are not in the table of endpoints.
+        // The calls between nodes that are not in the table of endpoints.
         if is_local && !fetch.datacenter.is_empty() && fetch.path_and_query == FAILOVER_PATH {
             return failover::answer(context, &fetch.body, &fetch.token)
                 .await
                 .unwrap_or_else(Answer::from)
                 .into_fetched();
+        }
+        if fetch.datacenter.is_empty() && fetch.path_and_query == lictor_agentless::CALL_PATH {
+            return Answer::json(context.agentless.answer(&fetch.body, &fetch.token).await).into_fetched();
         }
         if is_local && context.is_server() && fetch.path_and_query == tokens::PATH {
             let answer = foreign_tokens::answer(context, &fetch).await;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use lictor_acl::Authority;
 use lictor_agent::Agent;
+use lictor_agentless::Agentless;
 use lictor_backend::{Backend, CountedBackend, LocalInterface, MeasuredBackend, RateLimitedBackend};
 use lictor_base::tasks::Tasks;
 use lictor_config::{AgentFlags, Config};
@@ -30,7 +31,7 @@ use crate::{
         unlisted_servers,
     },
     protection,
-    settings::{agent_settings, http_settings, read_settings},
+    settings::{agent_settings, agentless_settings, http_settings, read_settings},
     sockets::Interfaces,
     tokens,
     usage_reports::Reporter,
@@ -159,17 +160,30 @@ impl Components<'_> {
         )
     }
 
+    pub fn start_agentless(&self, agent: &Agent, reads: &Arc<Reads>, servers: &ServerAccess) -> Arc<Agentless> {
+        let node = lictor_agentless::Node {
+            agent: agent.clone(),
+            reads: reads.clone(),
+            backend: servers.leader_link.backend.clone(),
+            server_address: http_settings(self.config, self.id).identity.server_address,
+            check_update_interval: self.config.values.check_update_interval,
+        };
+        Agentless::start(node, agentless_settings(self.config), self.tasks)
+    }
+
     /// Builds the HTTP interface, and opens it to callers within this process. Its sockets are served later.
     pub fn open_http(
         &self,
         reads: Arc<Reads>,
         agent: &Agent,
+        agentless: Arc<Agentless>,
         responder: &Arc<Responder>,
         process: ProcessHandles,
     ) -> Arc<Context> {
         let ProcessHandles { control, monitor, profiler, audit } = process;
         let host = Host {
             agent: agent.clone(),
+            agentless,
             members: self.pools.lan.clone(),
             control,
             monitor,

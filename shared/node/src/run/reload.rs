@@ -10,6 +10,7 @@ use crate::{
     Role, RoleError,
     notify::{Notifier, State},
     service_proxy,
+    settings::agentless_settings,
     tokens::own_tokens,
 };
 
@@ -43,6 +44,7 @@ impl<R: Role> Running<R> {
         self.watches.set(&new.watches);
         self.agent.set_docker_socket(new.docker.socket.clone());
         self.containers.set(new.docker.clone());
+        self.agentless.reload(&agentless_settings(&new));
         self.level.set(&new.log.level);
         if service_proxy::IS_BUILT {
             self.proxy.apply(&new.service_proxy, proxy_sockets, &mut self.listeners);

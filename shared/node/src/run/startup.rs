@@ -97,9 +97,10 @@ pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listener
 
     // Build the interfaces.
     let reads = node.start_reads(&servers);
+    let agentless = node.start_agentless(&agent, &reads, &servers);
     let process = ProcessHandles { control, monitor: level.monitor(), profiler, audit: start_audit_log(&config)? };
     let responder = dns.with_catalog(reads.clone());
-    let http = node.open_http(reads, &agent, &responder, process);
+    let http = node.open_http(reads, &agent, agentless.clone(), &responder, process);
     metric_sinks::start(&config.telemetry, &http, tasks);
 
     // Look for servers, and wait briefly for their current state.
@@ -120,6 +121,7 @@ pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listener
         tls,
         pools,
         agent,
+        agentless,
         containers,
         dns,
         proxy,

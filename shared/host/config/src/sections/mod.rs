@@ -1,6 +1,7 @@
 //! The resolved settings by subject: their types, defaults and validation.
 
 pub mod acl;
+pub mod agentless;
 pub mod audit;
 pub mod backup;
 pub mod catalog_copy;

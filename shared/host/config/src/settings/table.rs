@@ -617,6 +617,17 @@ settings! {
         proxy_token: Option<SmolStr>, "service_proxy.token", TEXT, RELOAD, words("the token for DNS");
     }
 
+    section AGENTLESS {
+        /// Whether this agent runs a share of the checks of external nodes and of the cluster's registrations.
+        agentless_checks: Option<bool> = false, "agentless.checks", SWITCH, RELOAD;
+        /// The only networks that these checks connect to. `checks` requires it.
+        agentless_networks: Vec<SmolStr>, "agentless.networks", NETWORKS, RELOAD;
+        /// A token with the templated policy `builtin/agentless`, for `checks`. Servers need none.
+        agentless_token: Option<SmolStr>, "agentless.token", TEXT, RELOAD, words("the agent's token");
+        /// Whether a service that is registered here with another host's address belongs to the cluster.
+        agentless_registrations: Option<bool> = false, "agentless.registrations", SWITCH, RELOAD;
+    }
+
     section DOCKER {
         /// Register the containers of this host by their labels.
         docker_enabled: Option<bool>, "docker.enabled", SWITCH, RELOAD, OFF;

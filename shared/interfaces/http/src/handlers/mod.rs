@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub mod agent;
+pub mod agentless;
 pub mod catalog;
 pub mod coordinate;
 pub mod drains;

@@ -5,6 +5,7 @@ use lictor_reads::explanation::Finding;
 use crate::{
     Context, Failure,
     answer::Answer,
+    handlers::agentless::idle_checks,
     json::why::{AgentFacts, LocalInstance, WhyRow},
     route::Request,
 };
@@ -32,6 +33,7 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
             .into_iter()
             .map(|service| LocalInstance { rejection: context.agent.rejection(&service.id), service })
             .collect(),
+        idle_checks: idle_checks(context, request, &explanation).await,
         contact: context.backend.contact(),
         has_dns_port: context.settings.dns.1 > 0,
         has_zone: context.reads.settings.requester.has_zone(),

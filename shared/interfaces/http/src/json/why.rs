@@ -1,6 +1,6 @@
 //! The explanation of a DNS answer in words: each reason with its remedy.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use lictor_base::{
     duration,
@@ -9,17 +9,21 @@ use lictor_base::{
 };
 use lictor_reads::explanation::{Explanation, Finding, Standing};
 use lictor_registry::{
-    model::{Check, Key, Node, SERF_HEALTH, Service, Status},
+    model::{AGENTLESS_NODE, Check, Key, Node, SERF_HEALTH, Service, Status},
     state::{Instance, PREFER, Verdict, Vicinity, WHEN_UNHEALTHY},
     view::Contact,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::handlers::agentless::AgentlessCheckRow;
+
 /// What the agent knows besides the facts from DNS.
 pub struct AgentFacts<'a> {
     pub node: &'a Node,
     pub instances: Vec<LocalInstance>,
+    /// The checks that no agent runs.
+    pub idle_checks: Vec<AgentlessCheckRow>,
     pub contact: Contact,
     pub has_dns_port: bool,
     pub has_zone: bool,
@@ -103,6 +107,7 @@ impl WhyRow {
             ..InstanceReasons::of(&instance.node, &instance.service, facts.port.as_deref())
         });
         let mut instances: Vec<_> = rows.collect();
+        add_idle_checks(&mut instances, &agent.idle_checks);
         let lacks_catalog = facts.findings.iter().any(|own| matches!(own, Finding::NoState | Finding::Unavailable(_)));
         for LocalInstance { service, rejection } in &agent.instances {
             add_local_instance(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
@@ -136,6 +141,21 @@ impl InstanceReasons {
             served: false,
             weight: 0,
             reasons: Vec::new(),
+        }
+    }
+}
+
+fn add_idle_checks(instances: &mut [InstanceReasons], checks: &[AgentlessCheckRow]) {
+    let mut by_subject: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for check in checks {
+        by_subject.entry((Key::new(&check.node), Key::new(&check.service_id))).or_default().push(check);
+    }
+    for instance in instances {
+        let subjects = ["", &instance.id].map(|id| (Key::new(&instance.node), Key::new(id)));
+        for check in subjects.iter().filter_map(|subject| by_subject.get(subject)).flatten() {
+            let summary =
+                format!("No agent runs its check {:?}, so its status stays: {}", check.check_id, check.problem);
+            instance.reasons.push(reason("unchecked", summary, &check.remedy));
         }
     }
 }
@@ -247,7 +267,9 @@ fn undrain(facts: &Explanation) -> String {
 }
 
 fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
-    let node = instance.node.name.as_str();
+    let is_of_cluster = instance.node.name.as_str() == AGENTLESS_NODE;
+    let node = if is_of_cluster { instance.address() } else { &instance.node.name };
+    let agent = if is_of_cluster { "an agent with agentless.registrations" } else { node };
     let name = if check.name.is_empty() { check.id.as_str() } else { &check.name };
     let of = if check.service_id.is_empty() { "Its node's" } else { "Its" };
     let notes = &check.notes;
@@ -259,7 +281,7 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
             format!("On {node}: lictor maint -disable"),
         ),
         _ if check.is_maintenance() => {
-            let remedy = format!("On {node}: lictor maint -disable -service={}", shell_word(&check.service_id));
+            let remedy = format!("On {agent}: lictor maint -disable -service={}", shell_word(&check.service_id));
             reason("maintenance", format!("It is in maintenance mode: {notes}"), remedy)
         }
         Status::Critical if check.id.as_str() == SERF_HEALTH => reason(

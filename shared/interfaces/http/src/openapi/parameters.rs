@@ -88,6 +88,8 @@ const QUERY: &[(&str, Syntax, &str)] = &[
     ("before", Text, "Continues with older entries. The value is `Next` of the previous page."),
     ("cached", Flag, "Accepts data that may be outdated, like a response from a cache."),
     ("cas", Number, "Only if the object still has this index. 0: only if it does not exist."),
+    ("checks.node", Text, "Only the checks on this node."),
+    ("checks.service", Text, "Only the checks of this service, and of the nodes of its instances."),
     ("connect", Switch, "Only mesh proxies."),
     ("consistent", Flag, "Answers with the leader's state, after the leader has verified its leadership."),
     ("dc", Text, "The datacenter that answers the request. Defaults to this one. Can also be written as `datacenter`."),

@@ -119,6 +119,7 @@ pub const SECTIONS: &[Section] = &[
         intro: "[Calling services by name](service-proxy.md) describes it.",
         rows: SERVICE_PROXY,
     },
+    Section { title: "Agentless", intro: "[Services without an agent](agentless.md) describes it.", rows: AGENTLESS },
     Section { title: "Containers", intro: "[Containers](containers.md) describes the labels.", rows: DOCKER },
     Section {
         title: "Checks",

@@ -33,7 +33,7 @@ const EVERYTHING: &str = r#"
     limits { http_rate_per_client = 1 http_rate_per_token = 1 rpc_rate = 1 request_limits { mode = "permissive" } }
     backup { path = "s3://base" s3 { access_key_id = "base" secret_access_key = "base" } }
     addresses { http = "unix:///base.sock 127.0.0.1" } service { name = "base" } docker { enabled = true }
-    service_proxy { enabled = true }
+    service_proxy { enabled = true } agentless { networks = ["10.0.0.0/8"] }
 "#;
 
 fn rows() -> impl Iterator<Item = &'static Row> {

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use lictor_acl::{Level, Resource};
+use lictor_agentless::registrations::Registrations;
 use lictor_registry::model::{Check, Service, Status};
 
-use super::{checks_with_drains, wait_until_service_known};
+use super::{checks_with_drains, find_service};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -22,23 +23,33 @@ pub(crate) async fn by_name(context: &Context, request: &Request) -> Result<Answ
     if !context.agent.services().iter().any(is_named) {
         context.agent.loaded().await?;
     }
+    let cluster = context.agentless.registrations().await?;
     let mut services = context.agent.services();
     services.retain(is_named);
-    let local = LocalChecks { checks: checks_with_drains(context), datacenter: context.datacenter() };
-    let worst = services.iter().map(|service| local.health(service)).max();
-    answer(request, worst, |rows| rows.value(&services.iter().map(|service| local.row(service)).collect::<Vec<_>>()))
+    let mut instances = Checked::local(context, services);
+    instances.extend(
+        cluster.services().filter(|service| is_named(service)).map(|service| Checked::of_cluster(&cluster, service)),
+    );
+
+    let worst = instances.iter().map(Checked::health).max();
+    answer(request, worst, |rows| {
+        rows.value(&instances.iter().map(|instance| instance.row(context)).collect::<Vec<_>>())
+    })
 }
 
 pub(crate) async fn by_id(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing serviceID")?;
-    wait_until_service_known(context, id).await?;
-    let service = context.agent.service(id);
+    let (service, cluster) = find_service(context, id).await?;
     // Check the permission even if there is no such service, to avoid revealing that.
     let name = service.as_deref().map_or(id, |service| &service.name);
     request.caller.rights.require(Resource::Service, Level::Read, name)?;
-    let local = LocalChecks { checks: checks_with_drains(context), datacenter: context.datacenter() };
-    answer(request, service.as_deref().map(|service| local.health(service)), |rows| {
-        rows.value(&service.as_deref().map_or(AgentHealthRow::UNKNOWN, |service| local.row(service)))
+
+    let instance = match cluster.service(id) {
+        Some(service) => Some(Checked::of_cluster(&cluster, service)),
+        None => Checked::local(context, service).pop(),
+    };
+    answer(request, instance.as_ref().map(Checked::health), |rows| {
+        rows.value(&instance.as_ref().map_or(AgentHealthRow::UNKNOWN, |instance| instance.row(context)))
     })
 }
 
@@ -61,24 +72,36 @@ fn answer(
     Ok(answer.with_status(code))
 }
 
-/// The checks of this agent.
-struct LocalChecks<'a> {
+/// A service with its checks and those of its node.
+struct Checked {
+    service: Arc<Service>,
     checks: Vec<Arc<Check>>,
-    datacenter: &'a str,
 }
 
-impl LocalChecks<'_> {
-    /// The checks of a service and of the node.
-    fn affecting(&self, service: &Service) -> Vec<&Check> {
-        let affecting = |check: &&Check| check.service_id.is_empty() || check.service_id.key() == service.id.key();
-        self.checks.iter().map(|check| &**check).filter(affecting).collect()
+impl Checked {
+    fn local(context: &Context, services: impl IntoIterator<Item = Arc<Service>>) -> Vec<Self> {
+        let all = checks_with_drains(context);
+        let with_checks = |service: Arc<Service>| {
+            let affects =
+                |check: &&Arc<Check>| check.service_id.is_empty() || check.service_id.key() == service.id.key();
+            Self { checks: all.iter().filter(affects).cloned().collect(), service }
+        };
+        services.into_iter().map(with_checks).collect()
     }
 
-    fn health(&self, service: &Service) -> AgentHealth {
-        AgentHealth::of(&self.affecting(service))
+    fn of_cluster(cluster: &Registrations, service: &Arc<Service>) -> Self {
+        Self { checks: cluster.checks_of(service), service: service.clone() }
     }
 
-    fn row<'s>(&'s self, service: &'s Service) -> AgentHealthRow<'s> {
-        AgentHealthRow::new(service, &self.affecting(service), self.datacenter)
+    fn checks(&self) -> Vec<&Check> {
+        self.checks.iter().map(Arc::as_ref).collect()
+    }
+
+    fn health(&self) -> AgentHealth {
+        AgentHealth::of(&self.checks())
+    }
+
+    fn row<'a>(&'a self, context: &'a Context) -> AgentHealthRow<'a> {
+        AgentHealthRow::new(&self.service, &self.checks(), context.datacenter())
     }
 }

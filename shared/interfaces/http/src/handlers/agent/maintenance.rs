@@ -2,7 +2,7 @@
 
 use lictor_registry::model::ServiceId;
 
-use super::require_existing_service_write;
+use super::{cluster, require_existing_service_write};
 use crate::{Context, Failure, answer::Answer, route::Request};
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -12,13 +12,16 @@ pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer,
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing service ID")?;
+    if cluster::set_maintenance(context, request, id).await? {
+        return Ok(Answer::empty());
+    }
     require_existing_service_write(context, request, id)?;
     context.agent.set_service_maintenance(&ServiceId::from(id), requested_reason(request)?).await?;
     Ok(Answer::empty())
 }
 
 /// Returns the reason, which may be empty, if maintenance mode is to be enabled, and `None` if it is to be disabled.
-fn requested_reason(request: &Request) -> Result<Option<&str>, Failure> {
+pub(super) fn requested_reason(request: &Request) -> Result<Option<&str>, Failure> {
     let Some(enable) = request.query.filled("enable") else {
         return Err(Failure::BadRequest("Missing value for enable".into()));
     };

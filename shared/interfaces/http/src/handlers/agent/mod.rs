@@ -1,8 +1,9 @@
 //! `/v1/agent/...`: this node's own services and checks, and its membership in the pools.
 //!
 //! These endpoints do not call the servers. The agent answers from its own state, and its
-//! anti-entropy writes changes to the registry.
+//! anti-entropy writes changes to the registry. The exception are services that belong to the `cluster`.
 
+mod cluster;
 pub mod consul_metrics;
 pub mod description;
 pub mod diagnostics;
@@ -12,17 +13,21 @@ pub mod profile;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use futures_util::future::OptionFuture;
 use http::{HeaderName, HeaderValue};
 use lictor_acl::{Level, Resource, authorize_destination};
 use lictor_agent::definition::{CheckRegistration, ServiceDefinition};
+use lictor_agentless::registrations::Registrations;
 use lictor_consul_json::{parse, rows::CheckRow};
 use lictor_filter::schema;
 use lictor_gossip::Pool;
 use lictor_registry::{
     fields::{Fields, Strictness},
-    model::{Check, CheckId, ServiceId, Status},
+    model::{Check, CheckId, Service, ServiceId, Status},
     state::Topic,
+    view::TopicWatch,
 };
+use smol_str::SmolStr;
 
 use super::acl::invitations;
 use crate::{
@@ -100,8 +105,10 @@ pub(crate) async fn flush_dns(context: &Context, _: &Request) -> Result<Answer, 
 pub(crate) async fn services(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let rows = Rows::for_request(request, Some(&schema::AGENT_SERVICE))?;
     context.agent.loaded().await?;
-    let services = context.agent.services();
-    let all = services.iter().map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter())));
+    let cluster = context.agentless.registrations().await?;
+    let own = context.agent.services();
+    let services = cluster.services().chain(&own);
+    let all = services.map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter())));
     let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.includes(row)).collect();
     Ok(rows.mark_filtered(rows.value(&by_id)))
 }
@@ -111,16 +118,18 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
     let id = request.required_parameter("Missing service ID")?;
     let rows = Rows::for_request(request, None)?;
     let options = Options::parse(&request.query)?;
-    wait_until_service_known(context, id).await?;
 
     // Every change is written to the registry, so a change of the node there is the signal to check again.
     let changes = context.reader.wait_for(&Topic::Node(context.agent.node().name.key()));
+    let cluster_changes =
+        context.agentless.takes_registrations().then(|| context.reader.wait_for(&Registrations::topic()));
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
     let mut waits = request.query.filled("hash").is_some();
     loop {
         let next = changes.next();
-        let service = context.agent.service(id);
+        let next_of_cluster = OptionFuture::from(cluster_changes.as_ref().map(TopicWatch::next));
+        let (service, _) = find_service(context, id).await?;
         let service = service.ok_or_else(|| Failure::NotFound(format!("unknown service ID: {id}")))?;
         reauthorize(context, request).await?.rights.require(Resource::Service, Level::Read, &service.name)?;
         let (row, hash) = AgentServiceRow::new(&service, context.datacenter()).with_hash();
@@ -130,6 +139,7 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
         }
         tokio::select! {
             () = next => {}
+            Some(()) = next_of_cluster => {}
             () = &mut time_out => waits = false,
             () = request.stopping.cancelled() => waits = false,
         }
@@ -139,11 +149,14 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
 pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let rows = Rows::for_request(request, Some(&schema::AGENT_CHECK))?;
     context.agent.loaded().await?;
-    let checks = checks_with_drains(context);
-    let services = context.agent.services();
-    let services: BTreeMap<_, _> = services.iter().map(|service| (service.id.key(), service)).collect();
+    let cluster = context.agentless.registrations().await?;
+    let checks = cluster.services().flat_map(|service| cluster.checks_of(service));
+    let checks: Vec<_> = checks.chain(checks_with_drains(context)).collect();
+    let own = context.agent.services();
+    let services: BTreeMap<_, _> =
+        cluster.services().chain(&own).map(|service| ((service.node.key(), service.id.key()), service)).collect();
     let all = checks.iter().map(|check| {
-        let tags = services.get(&check.service_id.key()).map_or(&[][..], |service| &service.tags);
+        let tags = services.get(&(check.node.key(), check.service_id.key())).map_or(&[][..], |service| &service.tags);
         (check.id.as_str(), CheckRow::of_agent(check, tags))
     });
     let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.includes(row)).collect();
@@ -157,6 +170,16 @@ fn checks_with_drains(context: &Context) -> Vec<Arc<Check>> {
     let drains = state.node_checks(&context.agent.node().name).filter(|check| check.is_drain());
     checks.extend(drains.filter(|check| context.agent.service(&check.service_id).is_some()).cloned());
     checks
+}
+
+/// This agent's service with an ID, or else that of the cluster together with the cluster's other rows.
+async fn find_service(context: &Context, id: &str) -> Result<(Option<Arc<Service>>, Registrations), Failure> {
+    wait_until_service_known(context, id).await?;
+    if let Some(service) = context.agent.service(id) {
+        return Ok((Some(service), Registrations::default()));
+    }
+    let cluster = context.agentless.registrations().await?;
+    Ok((cluster.service(id).cloned(), cluster))
 }
 
 /// Fails if the agent cannot tell yet whether it has a service with this ID.
@@ -221,7 +244,11 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
     }
 
     let replace = switch(&request.query, "replace-existing-checks")?;
-    context.agent.register_service(definition, replace, &request.token).await?;
+    if context.agentless.takes(&definition.service) {
+        cluster::register_service(context, request, &definition, replace).await?;
+    } else {
+        context.agent.register_service(definition, replace, &request.token).await?;
+    }
     Ok(Answer::empty())
 }
 
@@ -233,6 +260,9 @@ fn must_know_before_removal(context: &Context, request: &Request) -> bool {
 
 pub(crate) async fn deregister_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing service ID")?;
+    if cluster::deregister_service(context, request, id).await? {
+        return Ok(Answer::empty());
+    }
     if must_know_before_removal(context, request) {
         wait_until_service_known(context, id).await?;
     }
@@ -243,6 +273,9 @@ pub(crate) async fn deregister_service(context: &Context, request: &Request) -> 
 
 pub(crate) async fn register_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let registration = CheckRegistration::from_json(&parse(&request.body)?)?;
+    if cluster::register_check(context, request, &registration).await? {
+        return Ok(Answer::empty());
+    }
     wait_until_service_known(context, &registration.service_id).await?;
     require_check_write(context, request, &registration.id)?;
     require_owner_write(context, request, &registration.service_id)?;
@@ -252,6 +285,9 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
 
 pub(crate) async fn deregister_check(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing check ID")?;
+    if cluster::deregister_check(context, request, id).await? {
+        return Ok(Answer::empty());
+    }
     if must_know_before_removal(context, request) {
         wait_until_check_known(context, id).await?;
     }
@@ -261,36 +297,47 @@ pub(crate) async fn deregister_check(context: &Context, request: &Request) -> Re
 }
 
 pub(crate) async fn pass(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    report(context, request, Status::Passing).await
+    report(context, request, Ok(with_note(request, Status::Passing))).await
 }
 
 pub(crate) async fn warn(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    report(context, request, Status::Warning).await
+    report(context, request, Ok(with_note(request, Status::Warning))).await
 }
 
 pub(crate) async fn fail(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    report(context, request, Status::Critical).await
-}
-
-async fn report(context: &Context, request: &Request, status: Status) -> Result<Answer, Failure> {
-    let id = request.required_parameter("Missing check ID")?;
-    wait_until_check_known(context, id).await?;
-    require_existing_check_write(context, request, id)?;
-    context.agent.report(&CheckId::from(id), status, request.query.get("note").unwrap_or_default()).await?;
-    Ok(Answer::empty())
+    report(context, request, Ok(with_note(request, Status::Critical))).await
 }
 
 pub(crate) async fn update(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let id = request.required_parameter("Missing check ID")?;
-    wait_until_check_known(context, id).await?;
-    require_existing_check_write(context, request, id)?;
+    report(context, request, decode_report(request)).await
+}
 
+/// A status with its output.
+type Report = (Status, SmolStr);
+
+fn with_note(request: &Request, status: Status) -> Report {
+    (status, request.query.get("note").unwrap_or_default().into())
+}
+
+fn decode_report(request: &Request) -> Result<Report, Failure> {
     let body = parse(&request.body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let status = fields.text("status")?;
     let output = fields.text("output")?;
     fields.finish()?;
-    let status = registration::status(&status)?;
+    Ok((registration::status(&status)?, output))
+}
+
+/// For this agent's checks, an unknown ID and a missing permission come before an invalid `report`.
+async fn report(context: &Context, request: &Request, report: Result<Report, Failure>) -> Result<Answer, Failure> {
+    let id = request.required_parameter("Missing check ID")?;
+    if cluster::report(context, request, id, &report).await? {
+        return Ok(Answer::empty());
+    }
+    wait_until_check_known(context, id).await?;
+    require_existing_check_write(context, request, id)?;
+
+    let (status, output) = report?;
     context.agent.report(&CheckId::from(id), status, &output).await?;
     Ok(Answer::empty())
 }

@@ -11,7 +11,7 @@ use super::{admit, ask_leader, decode, leads};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    handlers::acl::unparsable_policies,
+    handlers::{acl::unparsable_policies, agentless},
     json::{operator::HealthRow, upgrade},
     route::Request,
     scans,
@@ -52,7 +52,8 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
 
     let levels = report.as_ref().map(upgrade::for_doctor).unwrap_or_default();
     let diagnosis = scans::run(request.claimant, || {
-        let symptoms = unparsable_policies(context, &state, &request.caller.rights);
+        let mut symptoms = unparsable_policies(context, &state, &request.caller.rights);
+        symptoms.extend(agentless::symptoms(context, &request.caller.rights));
         let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels, symptoms };
         encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))
     });

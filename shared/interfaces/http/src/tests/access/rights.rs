@@ -195,6 +195,7 @@ fn history() -> Vec<Row> {
 fn traffic() -> Vec<Row> {
     vec![
         Row(GET, "/v1/lictor/why/*", "web", "", WEB, Open(404)),
+        Row(GET, "/v1/lictor/agentless/checks", "", "", CATALOG, Open(200)),
         Row(PUT, "/v1/lictor/drains/*", "web?reason=mended&force", "", WRITES_WEB, Denied(200)),
         Row(GET, "/v1/lictor/drains/*", "", "", WEB, Hidden("mended")),
         Row(DELETE, "/v1/lictor/drains/*", "web", "", WRITES_WEB, Denied(200)),
