@@ -9,10 +9,12 @@ use std::{
     io::{self, Write},
     path::Path,
     process::ExitCode,
+    time::Duration,
 };
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use lictor_api_client::target::HttpFlags;
+use lictor_base::duration;
 use lictor_config::{AgentFlags, with_go_booleans};
 use lictor_demo::DemoFlags;
 use lictor_mirror::MirrorCommand;
@@ -288,6 +290,15 @@ fn invocation(words: &[OsString], line: &clap::Command) -> (String, u8) {
         code = 1;
     }
     (invocation, code)
+}
+
+/// Parses a duration greater than zero.
+pub fn positive_duration(text: &str) -> Result<Duration, String> {
+    match duration::parse(text) {
+        Ok(Duration::ZERO) => Err("must be greater than 0".into()),
+        Ok(span) => Ok(span),
+        Err(problem) => Err(problem.explain()),
+    }
 }
 
 #[cfg(test)]

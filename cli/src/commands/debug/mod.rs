@@ -37,6 +37,7 @@ use self::{
     bundle::{Bundle, Head, Recording},
     capture::{Capture, CapturedRequest, LOGS, METRICS, PROFILE},
 };
+use crate::arguments::positive_duration;
 
 /// Timeout for a response. An agent that is slower has a problem that the capture then shows.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -84,15 +85,6 @@ pub struct DebugFlags {
     archive: bool,
     #[command(flatten)]
     http: HttpFlags,
-}
-
-/// Parses a duration greater than zero.
-fn positive_duration(text: &str) -> Result<Duration, String> {
-    match duration::parse(text) {
-        Ok(Duration::ZERO) => Err("must be greater than 0".into()),
-        Ok(span) => Ok(span),
-        Err(problem) => Err(problem.explain()),
-    }
 }
 
 /// Runs the capture.

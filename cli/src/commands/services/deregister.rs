@@ -10,14 +10,16 @@ use lictor_api_client::{
 };
 use lictor_terminal::text::field;
 
-use super::file;
+use super::{external::ExternalNode, file};
 
 const EXAMPLES: &str = "\
 Examples:
   By ID:
     lictor services deregister -id=web-1
   All services in a file:
-    lictor services deregister web.json";
+    lictor services deregister web.json
+  On a node without an agent:
+    lictor services deregister -external -node=10.0.7.5 -id=db";
 
 /// Flags of `services deregister`.
 #[derive(Args, Debug)]
@@ -29,6 +31,12 @@ pub struct DeregisterFlags {
     /// ID of the instance
     #[arg(long, value_name = "ID")]
     id: Option<String>,
+    /// Deregister it from the catalog, on a node without an agent
+    #[arg(long)]
+    external: bool,
+    /// Name of that node
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -44,10 +52,20 @@ pub async fn run(flags: DeregisterFlags, out: &mut impl io::Write) -> anyhow::Re
         (true, Some(id)) => vec![id],
         (false, None) => file::services(&flags.files)?.into_iter().map(|service| service.id).collect(),
     };
+    if flags.external != flags.node.is_some() {
+        bail!("-external and -node require each other.");
+    }
+
     let agent = target::agent(&flags.http)?;
     for id in ids {
         let query = Query::of("/v1/agent/service/deregister", &id);
-        agent.put(query.as_str(), "").await.with_context(|| format!("Error deregistering service {id:?}"))?;
+        let deregistering = async {
+            match &flags.node {
+                Some(node) => ExternalNode::read(node, &flags.http).await?.deregister(&id).await,
+                None => Ok(agent.put(query.as_str(), "").await.map(drop)?),
+            }
+        };
+        deregistering.await.with_context(|| format!("Error deregistering service {id:?}"))?;
         writeln!(out, "Deregistered service: {}", field(&id))?;
     }
     Ok(ExitCode::SUCCESS)

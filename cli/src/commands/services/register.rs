@@ -8,7 +8,7 @@ use lictor_api_client::target::{self, HttpFlags};
 use lictor_terminal::text::field;
 use serde_json::{Map, Value, json};
 
-use super::file;
+use super::{check::CheckFlags, external::ExternalNode, file};
 use crate::arguments::{SyntaxError, pair};
 
 const EXAMPLES: &str = "\
@@ -18,6 +18,8 @@ Examples:
   With a check, from a file such as {\"service\": {\"name\": \"web\", \"port\": 8080,
   \"check\": {\"http\": \"http://127.0.0.1:8080/\", \"interval\": \"10s\"}}}:
     lictor services register web.json
+  A database on a host without an agent; agents with agentless.checks run its check:
+    lictor services register -external -name=db -address=10.0.7.5 -port=5432 -check-tcp=10.0.7.5:5432
 
 The service stays registered until it is deregistered. Define permanent services of a host in the agent's
 configuration directory instead.";
@@ -56,8 +58,28 @@ pub struct RegisterFlags {
     /// The path of the instance's unix socket
     #[arg(long, value_name = "PATH", hide = true)]
     socket: Option<String>,
+    /// Register it in the catalog, on a node without an agent
+    #[arg(long)]
+    external: bool,
+    /// Name of that node [default: the address]
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    #[command(flatten)]
+    check: CheckFlags,
     #[command(flatten)]
     http: HttpFlags,
+}
+
+impl RegisterFlags {
+    fn external_node(&self) -> anyhow::Result<Option<&str>> {
+        let address = self.address.as_deref().filter(|address| !address.is_empty() && self.files.is_empty());
+        match (self.external, address) {
+            (true, Some(address)) => Ok(Some(self.node.as_deref().unwrap_or(address))),
+            (true, None) => bail!("-external requires -name and -address."),
+            (false, _) if self.node.is_some() => bail!("-node requires -external."),
+            (false, _) => Ok(None),
+        }
+    }
 }
 
 /// Parses `NAME=HOST:PORT`. A scheme before the host is accepted as in Consul, and ignored.
@@ -79,22 +101,28 @@ pub async fn run(flags: RegisterFlags, out: &mut impl io::Write) -> anyhow::Resu
     let services = match (flags.files.is_empty(), &flags.name) {
         (true, None) => bail!("Service registration requires at least one argument or -name."),
         (false, Some(_)) => bail!("Service registration requires arguments or -name, not both."),
-        (true, Some(name)) => vec![(name.clone(), body(&flags, name))],
+        (true, Some(name)) => vec![(name.clone(), body(&flags, name, flags.check.definition()?))],
         (false, None) => {
             file::services(&flags.files)?.into_iter().map(|service| (service.name, service.body)).collect()
         }
     };
 
+    let node = flags.external_node()?;
     let agent = target::agent(&flags.http)?;
     for (name, body) in services {
-        let answer = agent.put("/v1/agent/service/register", body.to_string()).await;
-        answer.with_context(|| format!("Error registering service {name:?}"))?;
+        let registering = async {
+            match node {
+                Some(node) => ExternalNode::read(node, &flags.http).await?.register(body).await,
+                None => Ok(agent.put("/v1/agent/service/register", body.to_string()).await.map(drop)?),
+            }
+        };
+        registering.await.with_context(|| format!("Error registering service {name:?}"))?;
         writeln!(out, "Registered service: {}", field(&name))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn body(flags: &RegisterFlags, name: &str) -> Value {
+fn body(flags: &RegisterFlags, name: &str, check: Option<Value>) -> Value {
     let mut body = Map::from_iter([("Name".to_string(), json!(name))]);
     let mut add = |key: &str, value: Option<Value>| {
         if let Some(value) = value {
@@ -112,6 +140,7 @@ fn body(flags: &RegisterFlags, name: &str) -> Value {
     add("Meta", (!meta.is_empty()).then(|| json!(meta)));
     let addresses: BTreeMap<_, _> = flags.tagged_address.iter().cloned().collect();
     add("TaggedAddresses", (!addresses.is_empty()).then(|| json!(addresses)));
+    add("Check", check);
     body.into()
 }
 
@@ -121,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_body_has_what_was_given() {
-        assert_eq!(body(&RegisterFlags::default(), "web"), json!({"Name": "web"}));
+        assert_eq!(body(&RegisterFlags::default(), "web", None), json!({"Name": "web"}));
         let flags = RegisterFlags {
             id: Some("web-1".into()),
             port: Some(80),
@@ -132,7 +161,7 @@ mod tests {
         };
         let expected = json!({"Name": "web", "ID": "web-1", "Port": 80, "Tags": ["a"], "Meta": {"k": "v"},
                               "TaggedAddresses": {"wan": {"Address": "fd00::1", "Port": 81}}});
-        assert_eq!(body(&flags, "web"), expected);
+        assert_eq!(body(&flags, "web", None), expected);
         for invalid in ["wan", "wan=host", "=1.2.3.4:5", "wan=host:port"] {
             assert!(tagged_address(invalid).is_err(), "{invalid}");
         }
