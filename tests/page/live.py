@@ -105,7 +105,7 @@ def all_views(page, agent, fixture, is_guarded):
     see("services: one more", "services", lambda n: named(f"live{n}", n).rsplit("-", 1)[0])
     see("a service: one more instance", "services/web", lambda n: named("web", 70 + n))
     see("nodes: one more", "nodes", lambda n: agent.register(f"live-node-{n}") or f"live-node-{n}")
-    see("a node: a check fails", "nodes/host-02", status("host-02", "other"), SINCE.format("check-row"))
+    see("a node: a check fails", "nodes/host-02", status("host-02", "other"), SINCE.format(".check"))
     see("keys: one more", "kv", key("live-key-{}"))
     see("a folder: one more", "kv?prefix=app/config/", key("app/config/live-{}"))
     see("a key: another value", "kv?key=greeting", value, "return document.querySelector('kv-editor textarea')?.value === arguments[0]")

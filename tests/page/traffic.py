@@ -60,6 +60,7 @@ def everything(page, server, sidecar, node):
     the_map(page)
     lists(page)
     proxies(page, server, node)
+    runners(page, server)
     without_data(page, server)
 
 
@@ -189,6 +190,17 @@ def proxies(page, server, node):
         page.follow("Consumers")
         page.sees(" ms", limit=REPORT_LIMIT)
         page.sees(node, ".proxies")
+        is_readable(page)
+
+
+def runners(page, server):
+    with step("checks: an external one shows who runs it, or why nobody does", page):
+        targets = {"inside": server.base.removeprefix("http://"), "outside": "127.0.0.2:1"}
+        checks = [{"Name": name, "Definition": {"TCP": target, "Interval": "1s"}} for name, target in targets.items()]
+        server.register("hosted", None, checks, NodeMeta={"external-node": "true"})
+        page.go("nodes/hosted")
+        page.sees("Run by server-1")
+        page.sees("Not run: the target is outside")
         is_readable(page)
 
 

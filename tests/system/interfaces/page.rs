@@ -94,10 +94,11 @@ fn instances_are_drained_and_the_lookups_of_a_thousand_services_are_mapped() {
         return;
     }
     let address = format!("127.0.0.1:{}", ports::free());
+    let checks = r#"-hcl=agentless { checks = true networks = ["127.0.0.1/32"] }"#;
     let proxy = format!(r#"-hcl=service_proxy {{ token = "{MANAGEMENT}" forward {{ "{address}" = "called" }} }}"#);
     let cluster = Cluster::start_with(1, 1, |agent| {
         let agent = with_access_control(agent).argument("-ui");
-        if agent.name.starts_with("server") { agent } else { agent.argument(&proxy) }
+        if agent.name.starts_with("server") { agent.argument(checks) } else { agent.argument(&proxy) }
     });
     run("traffic", &cluster.servers[0], &cluster.sidecars[0], &[("LICTOR_FORWARDED", address)]);
 }

@@ -1,6 +1,6 @@
 // Nodes: the list, and a single node with its checks, services, sessions and distances to other nodes.
 
-import "../lib/check.js";
+import { checkList } from "../lib/check.js";
 import { h, Part } from "../lib/dom.js";
 import { agent, ask, datacenter, leader, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
@@ -147,7 +147,7 @@ class NodePage extends Part {
     return h("section", { class: "panel", key: "checks", "aria-label": "Checks" },
       h("div", { class: "bar" }, h("h2", null, "Checks"), choice("State", STATES, wanted, (value) => look({ state: value }))),
       !checks.length && empty(all.length ? "No matching checks." : "No checks: the node counts as passing."),
-      checks.slice(0, this.#isWhole ? checks.length : MOST_CHECKS).map((check) => h("check-row", { key: check.CheckID, ".check": check })),
+      checkList(this.#node, checks.slice(0, this.#isWhole ? checks.length : MOST_CHECKS)),
       checks.length > MOST_CHECKS && h("div", { key: "more" }, h("button", { type: "button", class: "quiet", "aria-expanded": String(this.#isWhole),
         onClick: () => { this.#isWhole = !this.#isWhole; this.update(); } }, this.#isWhole ? "Show fewer" : `Show all ${checks.length} checks`)));
   }

@@ -1,6 +1,6 @@
 // Services: the list, and a single service with its instances and consumers.
 
-import "../lib/check.js";
+import { AGENTLESS, checkList } from "../lib/check.js";
 import { h, Part } from "../lib/dom.js";
 import { agent, ask, datacenter, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
@@ -162,13 +162,14 @@ class ServicePage extends Part {
         ["Weights", `${weights.Passing} passing, ${weights.Warning} warning`], ["Tags", service.Tags.length ? tags(service.Tags, 50) : null],
         ...Object.entries(service.Meta ?? {}).map(([name, value]) => [`Meta: ${name}`, h("code", null, value)]),
         ["Last changed", `at index ${service.ModifyIndex}`]]),
-      checks.map((check) => h("check-row", { key: check.CheckID, ".check": check })));
+      checkList(node, checks, service.Service));
   }
 
   #maintenance(node, service, checks) {
     const isIn = checks.some((check) => check.CheckID === `_service_maintenance:${service.ID}`);
     if (datacenter() || node.Node !== agent.value?.NodeName) {
-      return h("span", { class: "hint" }, "For maintenance, run on its host: ", h("code", null, `lictor maint -${isIn ? "disable" : "enable"} -service=${shell(service.ID)}`));
+      const where = node.Node === AGENTLESS ? "at an agent with agentless.registrations" : "on its host";
+      return h("span", { class: "hint" }, `For maintenance, run ${where}: `, h("code", null, `lictor maint -${isIn ? "disable" : "enable"} -service=${shell(service.ID)}`));
     }
     if (isIn) return h("button", { type: "button", onClick: () => this.#set(service.ID, false, "") }, "End maintenance");
     return h("button", { type: "button", onClick: () => {

@@ -4,7 +4,7 @@
 import { h, Part } from "../../lib/dom.js";
 
 const NAMED = ["agent", "event", "key", "node", "query", "service", "session"];
-const RESOURCES = new Set([...NAMED, ...NAMED.map((name) => `${name}_prefix`), "acl", "keyring", "operator", "mesh", "peering"]);
+const RESOURCES = new Set([...NAMED, ...NAMED.map((name) => `${name}_prefix`), "acl", "agentless", "keyring", "operator", "mesh", "peering"]);
 const LEVELS = new Set(["deny", "read", "list", "write"]);
 const WORD = /(#.*|\/\/.*|\/\*[^]*?(?:\*\/|$))|("(?:[^"\\\n]|\\.)*"?)|[A-Za-z_][\w-]*/g;
 
