@@ -40,8 +40,13 @@ fn is_member(agent: &Agent) -> Result<(), String> {
 
     let own = agent.http().json("/v1/agent/services")?;
     let node = agent.http().json(&format!("/v1/catalog/node/{}", agent.name))?;
-    let missing = own.as_object().into_iter().flatten().find(|(id, _)| node["Services"][id].is_null());
-    wait::ensure(missing.is_none(), || format!("the catalog lacks {missing:?}"))?;
+    let mut missing: Vec<_> = own.as_object().into_iter().flat_map(|services| services.keys()).collect();
+    missing.retain(|id| node["Services"][id].is_null());
+    if !missing.is_empty() {
+        let of_cluster = agent.http().json("/v1/catalog/node/_agentless")?;
+        missing.retain(|id| of_cluster["Services"][id].is_null());
+    }
+    wait::ensure(missing.is_empty(), || format!("the catalog lacks {missing:?}"))?;
 
     let unsent = agent.gauge("lictor_unsent_services")?;
     wait::ensure(unsent == 0, || format!("{unsent} services are unsent"))

@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests, also where they are not in test functions")]
 
 mod access;
+mod agentless;
 mod dns;
 mod host;
 mod integrations;

@@ -3,6 +3,7 @@
 //!
 //! A request is sent once. Workloads record what happened, and judge it in the next calm period.
 
+mod agentless;
 mod caller;
 mod containers;
 mod drains;
@@ -74,6 +75,8 @@ pub enum Kind {
     Drains,
     /// Containers that start, change their health and end on every host
     Containers,
+    /// External nodes and the cluster's registrations, with checks that the agents share (not with previous-release)
+    Agentless,
 }
 
 impl Kind {
@@ -81,6 +84,7 @@ impl Kind {
         match self {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
+            Self::Agentless => !schedule.has(Feature::PreviousRelease),
             _ => true,
         }
     }
@@ -101,6 +105,7 @@ impl Kind {
             Self::History => Box::<history::History>::default(),
             Self::Drains => Box::<drains::Drains>::default(),
             Self::Containers => Box::<containers::Containers>::default(),
+            Self::Agentless => Box::new(agentless::Agentless::start()),
         }
     }
 }

@@ -4,7 +4,7 @@ use lictor_tests::source;
 use serde_json::{Value, json};
 
 use super::{GRPC_PORT, HTTP_PORT, Installation, Node, PROXY_PORT, datacenter_name, tokens};
-use crate::schedule::Feature;
+use crate::{clients::Kind, schedule::Feature};
 
 /// The start of the credential that each agent's check sends. The agent's name follows.
 pub const CHECK_CREDENTIAL: &str = "check-credential-of-";
@@ -33,6 +33,11 @@ impl Installation {
                 "zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")},
                 "recursion_networks": ["198.18.0.0/15"],
             });
+        }
+        if self.schedule.clients.contains(&Kind::Agentless) {
+            let token = if node.is_server { "" } else { tokens::WRITER };
+            settings["agentless"] =
+                json!({"checks": true, "networks": ["198.18.0.0/15"], "token": token, "registrations": true});
         }
         if let Some(engine) = &node.engine {
             settings["docker"] = json!({"enabled": true, "socket": engine.socket(), "token": tokens::WRITER});

@@ -33,6 +33,7 @@ pub enum Oracle {
     History,
     Steering,
     Containers,
+    Agentless,
     Resources,
     Processes,
     Procedures,

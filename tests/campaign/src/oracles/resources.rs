@@ -79,7 +79,8 @@ fn stored_secrets(installation: &Installation, node: &Node) -> Result<(), Violat
         return Ok(());
     }
     let others = installation.nodes.iter().filter(|other| other.name != node.name);
-    for secret in others.map(|other| format!("{CHECK_CREDENTIAL}{}", other.name)).chain([tokens::READER.into()]) {
+    let owners = others.map(|other| other.name.as_str()).chain(["cluster"]);
+    for secret in owners.map(|owner| format!("{CHECK_CREDENTIAL}{owner}")).chain([tokens::READER.into()]) {
         let found = Command::new("grep").args(["-rlF", &secret]).arg(node.data_directory()).output();
         let files = found.map_err(|error| format!("grep: {error}"))?.stdout;
         if !files.is_empty() {
