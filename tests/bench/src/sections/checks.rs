@@ -20,9 +20,9 @@ use crate::{
 };
 
 const SERVICES: usize = 1000;
-const INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const INTERVAL: Duration = Duration::from_secs(10);
 /// The times at which each check ran, by its number.
-type Runs = Arc<Mutex<HashMap<usize, Vec<Instant>>>>;
+pub(super) type Runs = Arc<Mutex<HashMap<usize, Vec<Instant>>>>;
 
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
@@ -55,7 +55,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     give(figure.noted(format!("p50 {:.2} ms, max {:.2} ms", quantile(&off, 0.5), quantile(&off, 1.0))));
 }
 
-fn locked(runs: &Runs) -> MutexGuard<'_, HashMap<usize, Vec<Instant>>> {
+pub(super) fn locked(runs: &Runs) -> MutexGuard<'_, HashMap<usize, Vec<Instant>>> {
     runs.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -70,7 +70,7 @@ fn listener() -> (TcpListener, String) {
 }
 
 /// Starts a server that responds to `GET /NUMBER` with 200. Returns its address.
-fn http_target(runs: &Runs) -> String {
+pub(super) fn http_target(runs: &Runs) -> String {
     let (listener, address) = listener();
     let runs = runs.clone();
     thread::spawn(move || {

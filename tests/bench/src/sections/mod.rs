@@ -1,6 +1,7 @@
 //! The benchmark's sections, one per file, each with its own cluster. The budgets are next to the measurements.
 
 mod acl;
+mod agentless;
 mod checks;
 mod churn;
 mod copies;
@@ -126,6 +127,10 @@ pub const SECTIONS: &[Section] = &[
     },
     section("keys", "one key of 100 bytes is read", &["wrk"], keys::run),
     Section { is_slow: true, ..section("checks", "1,000 checks of one sidecar, each every 10 s", &[], checks::run) },
+    Section {
+        is_slow: true,
+        ..section("agentless", "external HTTP checks on three servers, each every 10 s", &[], agentless::run)
+    },
     section("acl", "cost of access control: results with and without it", &["wrk", "dnsperf"], acl::run),
     Section {
         is_slow: true,
