@@ -1,9 +1,9 @@
 //! Finds the data of a state that its archive for Consul lacks.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 use lictor_registry::{
-    model::{Check, Service},
+    model::{AGENTLESS_NODE, Check, Service},
     state::State,
 };
 
@@ -25,6 +25,8 @@ pub enum Omission {
     Thresholds(Vec<String>),
     /// Drains, by their services. Nothing would end them in Consul.
     Drains(Vec<String>),
+    /// The definitions of the cluster's own checks. No agent would register them again.
+    Definitions(Vec<String>),
 }
 
 /// Lists what [`write`](super::write) leaves out of this state.
@@ -39,11 +41,18 @@ pub fn omissions(state: &State) -> Vec<Omission> {
     let services = services.filter(|service| has_mesh_settings(service) && !has_original(service));
     let services: Vec<_> = services.map(|service| format!("{}/{}", service.node.0, service.id.0)).collect();
 
-    let checks = state.nodes().flat_map(|node| state.node_checks(&node.name)).filter(|check| has_thresholds(check));
-    let checks: Vec<_> = checks.map(|check| format!("{}/{}", check.node.0, check.id.0)).collect();
+    let name = |check: &Arc<Check>| format!("{}/{}", check.node.0, check.id.0);
+    let checks = state.checks().filter(|check| has_thresholds(check)).map(name).collect();
+    let agentless = state.node_checks(AGENTLESS_NODE).filter(|check| check.runs.is_some()).map(name).collect();
 
     let drains = Omission::Drains(state.drains().map(|drain| drain.selector.service.to_string()).collect());
-    let all = [Omission::Tokens(tokens), Omission::MeshSettings(services), Omission::Thresholds(checks), drains];
+    let all = [
+        Omission::Tokens(tokens),
+        Omission::MeshSettings(services),
+        Omission::Thresholds(checks),
+        drains,
+        Omission::Definitions(agentless),
+    ];
     all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
 }
 
@@ -61,7 +70,11 @@ impl Omission {
     /// The accessor IDs of tokens, `NODE/ID` of services and checks, or the services of drains.
     pub fn rows(&self) -> &[String] {
         match self {
-            Self::Tokens(rows) | Self::MeshSettings(rows) | Self::Thresholds(rows) | Self::Drains(rows) => rows,
+            Self::Tokens(rows)
+            | Self::MeshSettings(rows)
+            | Self::Thresholds(rows)
+            | Self::Drains(rows)
+            | Self::Definitions(rows) => rows,
         }
     }
 }
@@ -83,6 +96,7 @@ impl fmt::Display for Omission {
                 "check",
                 "Consul's snapshots have no such fields; set them where the checks run",
             ),
+            Self::Definitions(_) => ("the definitions of ", "check", "After a restore, register their services again"),
             Self::Drains(_) => ("", "drain", "In Consul, use `consul maint` on the hosts of these instances"),
         };
 
