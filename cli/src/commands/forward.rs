@@ -114,7 +114,7 @@ impl ForwardFlags {
         }
 
         client.set_nodelay(true)?;
-        let mut tunnel = TokioIo::new(hyper::upgrade::on(response).await?);
+        let mut tunnel = lictor_proxy::LateWriteErrors::new(TokioIo::new(hyper::upgrade::on(response).await?));
         // The two programs report a broken connection themselves.
         drop(copy_bidirectional(&mut client, &mut tunnel).await);
         Ok(())

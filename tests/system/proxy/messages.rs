@@ -125,3 +125,28 @@ fn a_gigabyte_passes_to_slow_readers_in_constant_memory() {
     let growth = agent.memory().peak - before;
     assert!(growth < 32 << 20, "{growth} bytes");
 }
+
+#[tier(quick)]
+#[test]
+fn a_response_arrives_although_one_direction_has_ended() {
+    let (proxy, agent) = Proxy::of_dev_agent();
+    register(&agent, "web", Instance::named("web").port, json!({}));
+    assert_has(&Peer::connect(proxy.0).send("GET / HTTP/1.1\nHost: web.localhost\n\n").finish(), &["200 OK"]);
+
+    let refusing = Instance::start(|peer| {
+        peer.head().unwrap();
+        peer.0.read_exact(&mut [0; 300_000]).unwrap();
+        peer.respond("too large");
+    });
+    register(&agent, "small", refusing.port, json!({}));
+    for is_tunnel in [false, true].repeat(10) {
+        let mut client = Peer::connect(proxy.0);
+        if is_tunnel {
+            client.send("CONNECT small.localhost:80 HTTP/1.1\n\n").head().unwrap();
+        }
+        client.send("POST / HTTP/1.1\nHost: small.localhost\nContent-Length: 20000000\n\n");
+        let mut upload = client.0.get_ref().try_clone().unwrap();
+        thread::spawn(move || upload.write_all(&vec![0; 20_000_000]));
+        assert_has(&client.message().unwrap(), &["too large"]);
+    }
+}

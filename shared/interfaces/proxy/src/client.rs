@@ -26,10 +26,11 @@ use tokio::{
 use crate::{
     BUFFER_BYTES, Shared,
     call::Call,
+    client_stream::ClientStream,
     download::{ResponseBody, text},
     exchange,
     failure::Failure,
-    framing::{Framing, Watched},
+    framing::{Framing, Scanner},
     headers, tunnel,
 };
 
@@ -78,8 +79,9 @@ pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, permit: Connec
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(MAX_STREAMS * STREAM_WINDOW_BYTES);
 
-    let stream = TokioIo::new(Watched::new(stream, client.framing.clone()));
-    let service = service_fn(|request| Box::pin(client.clone().respond(request)));
+    let stream =
+        TokioIo::new(ClientStream::new(stream, Scanner::new(client.framing.clone()), Arc::downgrade(&client.permit)));
+    let service = service_fn(|request| Box::pin(client.clone().respond(request, client.permit.clone())));
     let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
     tokio::select! {
         biased;
@@ -104,10 +106,14 @@ impl Client {
         }
     }
 
-    async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<ResponseBody>, Infallible> {
+    async fn respond(
+        self: Arc<Self>,
+        request: Request<Incoming>,
+        permit: Arc<ConnectionPermit>,
+    ) -> Result<Response<ResponseBody>, Infallible> {
         let is_grpc = headers::is_grpc(&request);
         let is_connect = request.method() == Method::CONNECT;
-        let mut response = self.handle(request).await.unwrap_or_else(|failure| failure.response(is_grpc));
+        let mut response = self.handle(request, permit).await.unwrap_or_else(|failure| failure.response(is_grpc));
         if response.status().is_informational() || (is_connect && response.status().is_success()) {
             self.framing.end();
         } else if is_connect {
@@ -117,13 +123,17 @@ impl Client {
         Ok(response)
     }
 
-    async fn handle(&self, mut request: Request<Incoming>) -> Result<Response<ResponseBody>, Failure> {
+    async fn handle(
+        &self,
+        mut request: Request<Incoming>,
+        permit: Arc<ConnectionPermit>,
+    ) -> Result<Response<ResponseBody>, Failure> {
         if self.framing.is_ambiguous(self.requests.fetch_add(1, Relaxed) + 1) {
             return Err(Failure::Invalid("it has both Content-Length and Transfer-Encoding"));
         }
         let authority = headers::admit(&mut request)?;
         let memory = self.shared.memory.take(self.claimant, REQUEST_BYTES).map_err(Failure::Limit)?;
-        let open = OpenRequest { _connection: self.permit.clone(), _memory: memory };
+        let open = OpenRequest { _connection: permit, _memory: memory };
 
         let route = self.shared.routes.get(&self.shared, authority.host())?;
         if headers::has_passed(request.headers(), &route.pseudonym) {

@@ -4,19 +4,9 @@
 //! hyper refuses all other ambiguous requests. In this case it removes the length before the proxy sees it, so this
 //! module follows the bytes that hyper reads. It can only cause a refusal: hyper alone decides where a message ends.
 
-use std::{
-    io::{self, IoSlice},
-    pin::Pin,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    task::{Context, Poll, ready},
-};
-
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
+use std::sync::{
+    Arc, OnceLock,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 /// Only this beginning of a line is examined.
@@ -55,7 +45,7 @@ enum Expected {
 }
 
 #[derive(Default)]
-struct Scanner {
+pub(crate) struct Scanner {
     framing: Arc<Framing>,
     requests: u64,
     expected: Expected,
@@ -65,8 +55,17 @@ struct Scanner {
 }
 
 impl Scanner {
-    fn scan(&mut self, mut bytes: &[u8]) {
-        while !self.framing.has_ended.load(Relaxed) {
+    pub fn new(framing: Arc<Framing>) -> Self {
+        Self { framing, ..Self::default() }
+    }
+
+    /// Whether the connection still has HTTP/1.
+    pub fn is_active(&self) -> bool {
+        !self.framing.has_ended.load(Relaxed)
+    }
+
+    pub fn scan(&mut self, mut bytes: &[u8]) {
+        while self.is_active() {
             let skipped = bytes.len().min(usize::try_from(self.to_skip).unwrap_or(usize::MAX));
             self.to_skip -= skipped as u64;
             bytes = &bytes[skipped..];
@@ -128,53 +127,6 @@ fn value_of<'l>(line: &'l [u8], name: &[u8]) -> Option<&'l [u8]> {
 fn number(text: &[u8], radix: u32) -> u64 {
     let digits = text.iter().map_while(|byte| char::from(*byte).to_digit(radix));
     digits.fold(0, |number: u64, digit| number.saturating_mul(radix.into()).saturating_add(digit.into()))
-}
-
-/// A connection whose requests are scanned.
-pub(crate) struct Watched {
-    stream: TcpStream,
-    scanner: Scanner,
-}
-
-impl Watched {
-    pub fn new(stream: TcpStream, framing: Arc<Framing>) -> Self {
-        Self { stream, scanner: Scanner { framing, ..Scanner::default() } }
-    }
-}
-
-impl AsyncRead for Watched {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        self.scanner.scan(&buffer.filled()[before..]);
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl AsyncWrite for Watched {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
 }
 
 #[cfg(test)]

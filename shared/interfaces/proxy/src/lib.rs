@@ -1,11 +1,12 @@
 //! The service proxy: programs on this host call a service by its name, over HTTP or at a forwarded TCP port.
 //!
-//! - `ports` accepts connections, `client` serves those with HTTP, and `framing` finds their ambiguous requests.
+//! - `ports` accepts connections, `client` serves those with HTTP, and `framing` finds ambiguous requests in a
+//!   `client_stream`.
 //! - `headers` admits a request, and rewrites the headers of both directions.
 //! - `routes` keeps the instances of each name current, and `balancer` chooses one.
 //! - `call` makes the attempts of one request or connection, and counts them. `exchange` decides whether a request
 //!   may be repeated. `upload` and `download` are its bodies, and `tunnel` copies raw bytes.
-//! - `endpoint` connects to an instance, and `pool` keeps these connections.
+//! - `endpoint` connects to an instance, `pool` keeps these connections, and `early_response` reads them to their end.
 //! - `failure` has the proxy's own responses, with the reasons from `why`.
 //!
 //! Traffic runs on separate threads, at most half of the processors, so that lookups and checks never queue behind it.
@@ -14,7 +15,9 @@
 mod balancer;
 mod call;
 mod client;
+mod client_stream;
 mod download;
+mod early_response;
 mod endpoint;
 mod exchange;
 mod failure;
@@ -39,11 +42,12 @@ use lictor_reads::{Reads, destination::Resolver};
 use lictor_telemetry::metrics::ExceededLimit;
 use tokio::runtime::Handle;
 
-use self::{endpoint::Endpoints, routes::Routes};
 pub use self::{
+    early_response::LateWriteErrors,
     headers::LISTENER,
     ports::{PortError, Proxy, Sockets},
 };
+use self::{endpoint::Endpoints, routes::Routes};
 
 /// The most connections of clients, and the most to instances.
 const MAX_CONNECTIONS: usize = 16_384;

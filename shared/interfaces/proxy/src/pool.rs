@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    BUFFER_BYTES,
+    BUFFER_BYTES, LateWriteErrors,
     endpoint::{ConnectError, Dialer, Endpoint, UsedEndpoint},
     upload::UploadBody,
 };
@@ -161,8 +161,8 @@ impl Connection {
 
 async fn open_http1(endpoint: &Endpoint, dialer: Dialer<'_>) -> Result<Sender, ConnectError> {
     let (stream, lease) = endpoint.connect(dialer).await?;
-    let handshake =
-        http1::Builder::new().title_case_headers(true).max_buf_size(BUFFER_BYTES).handshake(TokioIo::new(stream));
+    let stream = TokioIo::new(LateWriteErrors::new(stream));
+    let handshake = http1::Builder::new().title_case_headers(true).max_buf_size(BUFFER_BYTES).handshake(stream);
     let (sender, connection) = handshake.await?;
     drive(connection.with_upgrades(), lease);
     Ok(Sender::Http1(sender))

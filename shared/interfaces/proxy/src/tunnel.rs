@@ -13,7 +13,7 @@ use lictor_telemetry::log_interval::LogInterval;
 use tokio::{io::copy_bidirectional_with_sizes, net::TcpStream};
 
 use crate::{
-    BoxError, Shared,
+    BoxError, LateWriteErrors, Shared,
     call::Call,
     client::OpenRequest,
     download::{ResponseBody, text},
@@ -45,7 +45,7 @@ impl Tunnel {
     }
 
     async fn join(mut self, client: &mut impl Stream) -> io::Result<()> {
-        copy(client, &mut self.stream).await.inspect_err(|_| reset(&self.stream))
+        copy(client, &mut LateWriteErrors::new(&mut self.stream)).await.inspect_err(|_| reset(&self.stream))
     }
 }
 
