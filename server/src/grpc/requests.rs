@@ -94,8 +94,28 @@ fn decode(command: internal::Command) -> Result<Command, AskError> {
 
 fn outcome(proposed: Result<Written, AskError>) -> WriteOutcome {
     let outcome = match proposed {
-        Ok(written) => Outcome::Written((&written).into()),
+        Ok(written) => Outcome::Written((&written.for_any_host()).into()),
         Err(error) => error.into(),
     };
     WriteOutcome { outcome: Some(outcome) }
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_registry::{
+        command::{self, OperationResult},
+        model::{Check, CheckDefinition, Index},
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_transaction_sends_no_definition_of_a_check() {
+        let runs = CheckDefinition { http: "http://secret@host/".into(), ..CheckDefinition::default() };
+        let check = Check { id: "alive".into(), runs: Some(runs.into()), ..Check::default() };
+        let results = vec![OperationResult::Check(check.into())];
+        let sent =
+            format!("{:?}", outcome(Ok(Written { index: Index(1), outcome: command::Outcome::Committed(results) })));
+        assert!(sent.contains("alive") && !sent.contains("secret"), "{sent}");
+    }
 }

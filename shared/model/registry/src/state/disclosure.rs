@@ -7,7 +7,10 @@
 use std::sync::Arc;
 
 use super::{AccessRow, Change, Instance, Part, Record, Row, State, StateWithKeys, Table, tables::Sidecars};
-use crate::model::{Check, Key};
+use crate::{
+    command::{OperationResult, Outcome, Written},
+    model::{Check, Key},
+};
 
 impl AccessRow {
     /// The row as sidecars get it; `None` if they do not.
@@ -85,6 +88,21 @@ impl State {
     /// The checks whose own host gets more than the others, by node.
     pub fn private_checks(&self) -> impl Iterator<Item = &Arc<Check>> {
         self.checks.iter().filter(|check| check.runs.is_some())
+    }
+}
+
+impl Written {
+    /// The result for another node: a transaction returns its checks without their definitions.
+    #[must_use]
+    pub fn for_any_host(mut self) -> Self {
+        if let Outcome::Committed(results) = &mut self.outcome {
+            for result in results {
+                if let OperationResult::Check(check) = result {
+                    check.runs = None;
+                }
+            }
+        }
+        self
     }
 }
 
