@@ -9,7 +9,7 @@ use lictor_base::time::Time;
 use lictor_proto::internal::NodeSettings;
 use lictor_registry::{
     command::{Command, Deregistration},
-    model::{Node, SERF_HEALTH, SERVER_SERVICE, SecretDigest, Status},
+    model::{AGENTLESS_NODE, Node, SERF_HEALTH, SERVER_SERVICE, SecretDigest, Status},
     state::State,
 };
 
@@ -61,6 +61,9 @@ impl EnrollmentService {
 
     /// How any invited host may take a name; `None` if it is in use.
     fn claim(&self, state: &State, name: &str) -> Option<Admission> {
+        if name.eq_ignore_ascii_case(AGENTLESS_NODE) {
+            return None;
+        }
         let Some(node) = state.node(name) else { return Some(Admission::Continues) };
         let is_server = state.node_service(name, SERVER_SERVICE).is_some();
         let gossip = state.node_check(name, SERF_HEALTH).filter(|_| !is_server)?;

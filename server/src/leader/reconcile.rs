@@ -24,7 +24,7 @@ use lictor_base::time::Time;
 use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_registry::{
     command::{CatalogRow, Command, Deregistration, Operation, Registration},
-    model::{Check, Key, Node, NodeName, SERF_HEALTH, SERVER_SERVICE, Service, Status},
+    model::{AGENTLESS_NODE, Check, Key, Node, NodeName, SERF_HEALTH, SERVER_SERVICE, Service, Status},
     state::State,
 };
 use smol_str::SmolStr;
@@ -101,6 +101,7 @@ struct DatacenterMembers<'a> {
 impl<'a> DatacenterMembers<'a> {
     fn new(members: &'a [Member], state: &'a State, datacenter: &str, may_change: GossipPermission<'_>) -> Self {
         let ours = members.iter().filter(|member| tags::is_of(member, datacenter));
+        let ours = ours.filter(|member| !member.name.eq_ignore_ascii_case(AGENTLESS_NODE));
         let (mut running, mut gone): (Vec<&Member>, Vec<&Member>) = ours.partition(|member| member.status.is_running());
         // Names that differ only in case are two members in the pool but one node in the
         // catalog. A present member takes precedence.

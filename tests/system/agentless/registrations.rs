@@ -67,6 +67,13 @@ fn every_agent_serves_every_route_with_the_token_of_the_service() {
             json!({"Name": "db", "Address": OTHER_HOST, "Check": {"CheckID": "service:web", "TTL": "1h"}}),
             "Permission denied",
         ),
+        (other, json!({"Name": "db", "ID": "web"}), "Permission denied"),
+        (other, json!({"Name": "db", "Check": {"CheckID": "service:web", "TTL": "1h"}}), "Permission denied"),
+        (
+            own,
+            json!({"Name": "web", "ID": "b", "Address": OTHER_HOST, "Check": {"CheckID": "service:web", "TTL": "1h"}}),
+            "has this ID",
+        ),
         (own, web(&json!({"Args": ["true"], "Interval": "1s"})), "cannot have a script check"),
         (own, web(&json!({"CheckID": "serfHealth", "TTL": "1h"})), "reserved"),
     ] {
@@ -84,7 +91,7 @@ fn earlier_copies_give_way_and_a_restore_starts_the_ttl_again() {
     let cluster = cluster(1, 1, "");
     let server = &cluster.servers[0];
     let host = &cluster.sidecars[0];
-    let service = web(&json!({"TTL": "5s", "Status": "passing"}));
+    let service = web(&json!({"TTL": "5s"}));
     let wait_for_nodes = |expected: &[&str]| {
         wait::until("the nodes", LIMIT, || wait::ensure(nodes(server) == expected, || nodes(server).join(" ")));
     };
@@ -92,7 +99,10 @@ fn earlier_copies_give_way_and_a_restore_starts_the_ttl_again() {
     wait_for_nodes(&["server-1", "sidecar-1"]);
 
     cluster.agents().for_each(|agent| configure(agent, REGISTRATIONS));
+    put(host, PASS, &Value::Null);
+    wait_in_dns(server, "web", 1);
     put(server, REGISTER, &service);
+    assert_eq!(server.check_status("_agentless", "service:web").unwrap().as_deref(), Some("passing"));
     wait_for_nodes(&["_agentless"]);
     put(host, REGISTER, &json!({"ID": "own", "Name": "web", "Address": host.address(0).ip(), "Check": {"TTL": "1h"}}));
     wait_for_nodes(&["_agentless", "sidecar-1"]);

@@ -55,6 +55,9 @@ impl<'a> ExternalNode<'a> {
 
         let check_id = format!("service:{id}");
         if let Some(definition) = definition {
+            if definition.get("Header").is_some() {
+                warn("Warning: everybody who may read this service can read the headers of its check.");
+            }
             let old = self.checks.iter().find(|check| check["CheckID"] == check_id).unwrap_or(&Value::Null);
             body["Check"] = json!({
                 "CheckID": check_id, "Name": check_name, "ServiceID": id, "Definition": definition,

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     Agentless, CALL_PATH, CheckState, Heartbeat, Receipt, Scope,
-    protocol::{Call, CallError},
+    protocol::{Call, CallError, FINAL_CALL_PATH, encode},
 };
 
 /// After this time, a silent leader is usually replaced.
@@ -40,6 +40,15 @@ impl Agentless {
         Ok(receipt)
     }
 
+    /// Answers the call of another node. A follower passes that of a sidecar on, which may not reach the leader itself.
+    pub async fn answer(&self, fetch: Fetch) -> Bytes {
+        if fetch.path_and_query == FINAL_CALL_PATH {
+            return self.execute(&fetch.body, &fetch.token).await;
+        }
+        let sent = self.send(fetch.body, Caller { token: &fetch.token, claimant: fetch.claimant }).await;
+        sent.unwrap_or_else(|error| encode::<()>(&Err(error.into())))
+    }
+
     pub(crate) async fn call<T: DeserializeOwned>(&self, call: &Call, caller: Caller<'_>) -> Result<T, BackendError> {
         let invalid = |error: serde_json::Error| BackendError::Failed(error.to_string());
         let body = Bytes::from(serde_json::to_vec(call).map_err(invalid)?);
@@ -62,14 +71,14 @@ impl Agentless {
 
     async fn send(&self, body: Bytes, caller: Caller<'_>) -> Result<Bytes, BackendError> {
         if self.leads() {
-            return Ok(self.answer(&body, caller.token).await);
+            return Ok(self.execute(&body, caller.token).await);
         } else if self.node.server_address.is_some() && self.node.backend.leader().is_none() {
             return Err(BackendError::NoLeader);
         }
 
         let fetch = Fetch {
             method: "POST".into(),
-            path_and_query: CALL_PATH.into(),
+            path_and_query: if self.node.server_address.is_some() { FINAL_CALL_PATH } else { CALL_PATH }.into(),
             body,
             token: caller.token.clone(),
             limit: ATTEMPT_LIMIT,

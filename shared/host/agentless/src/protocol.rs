@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use lictor_acl::Denial;
 use lictor_agent::check::RemoteResult;
 use lictor_backend::BackendError;
@@ -11,7 +12,10 @@ use smol_str::SmolStr;
 
 use crate::Obstacle;
 
+/// The path for calls of sidecars, and the beginning of the other one.
 pub const CALL_PATH: &str = "/internal/agentless";
+/// The path for calls of servers. They are not passed on, so that two that disagree about the leader form no loop.
+pub(crate) const FINAL_CALL_PATH: &str = "/internal/agentless/final";
 
 /// The time between two polls of a checker, and between two rounds of the leader.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
@@ -33,6 +37,7 @@ pub(crate) enum Call {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum CallError {
+    /// The call should be repeated.
     NotLeader,
     Denied(String),
     Refused(String),
@@ -41,7 +46,9 @@ pub(crate) enum CallError {
 impl From<BackendError> for CallError {
     fn from(error: BackendError) -> Self {
         match error {
-            BackendError::NoLeader | BackendError::NoServers | BackendError::TimedOut(_) => Self::NotLeader,
+            BackendError::NoLeader | BackendError::NoServers | BackendError::TimedOut(_) | BackendError::Failed(_) => {
+                Self::NotLeader
+            }
             BackendError::Denied(reason) => Self::Denied(reason),
             other => Self::Refused(other.to_string()),
         }
@@ -148,4 +155,8 @@ pub struct CheckState {
     /// A second one confirms a failure. For a TTL check, it is the leader.
     pub runners: Vec<NodeName>,
     pub obstacle: Option<Obstacle>,
+}
+
+pub(crate) fn encode<T: Serialize>(response: &Result<T, CallError>) -> Bytes {
+    serde_json::to_vec(response).unwrap_or_default().into()
 }

@@ -18,7 +18,7 @@ use lictor_registry::{
     model::{
         AGENTLESS_NODE, Check, CheckId, Key, NODE_MAINTENANCE, Node, Origin, SERF_HEALTH, Service, ServiceName, Status,
     },
-    state::{State, Topic},
+    state::{Instance, State, Topic},
 };
 
 use crate::{Agentless, Caller, protocol::Call};
@@ -32,6 +32,8 @@ pub enum InvalidRegistration {
     Kind { id: CheckId, kind: &'static str },
     #[error("Invalid check {:?}: this ID is reserved for nodes (choose another one)", .0.as_str())]
     ReservedId(CheckId),
+    #[error("Invalid check {:?}: another instance has this ID (give each one its own, or omit it)", .0.as_str())]
+    TakenId(CheckId),
     #[error("Invalid SidecarService: a service of another host cannot have one (register the proxy separately)")]
     Sidecar,
 }
@@ -73,7 +75,11 @@ impl Registrations {
             return Err(InvalidRegistration::Sidecar);
         }
         let service = Service { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..definition.service.clone() };
-        let checks = definition.checks.iter().map(|check| self.row(check, true)).collect::<Result<Vec<_>, _>>()?;
+        let mut checks = definition.checks.iter().map(|check| self.row(check, true)).collect::<Result<Vec<_>, _>>()?;
+
+        if let Some(copy) = self.former_copy(&service) {
+            inherit(&mut checks, copy);
+        }
 
         // A check that stays would keep the former name, and with it the permissions for that.
         let is_obsolete = |old: &&Arc<Check>| {
@@ -101,12 +107,24 @@ impl Registrations {
         }
     }
 
+    /// The healthiest copy of a new instance among those that agents have from before the setting.
+    fn former_copy(&self, service: &Service) -> Option<&Arc<Instance>> {
+        let state = self.0.as_ref().filter(|_| self.service(&service.id).is_none())?;
+        let copies = state
+            .instances_at(&service.address)
+            .filter(|other| other.service.origin == Origin::Agent && is_same(&other.service, service));
+        copies.min_by_key(|copy| copy.status())
+    }
+
     fn row(&self, check: &CheckRegistration, keeps_status: bool) -> Result<Check, InvalidRegistration> {
         let kind = kind_name(&check.definition);
         if kind != "ttl" && RemoteCheck::of(&check.definition).is_none() {
             return Err(InvalidRegistration::Kind { id: check.id.clone(), kind });
         } else if [SERF_HEALTH, NODE_MAINTENANCE].into_iter().any(|id| check.id.key() == Key::new(id)) {
             return Err(InvalidRegistration::ReservedId(check.id.clone()));
+        } else if self.check(&check.id).is_some_and(|old| old.service_id.key() != check.service_id.key()) {
+            // The other instance would have no check left, and pass for ever.
+            return Err(InvalidRegistration::TakenId(check.id.clone()));
         }
 
         let mut row = Check { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..check.row() };
@@ -118,6 +136,17 @@ impl Registrations {
             }
         }
         Ok(row)
+    }
+}
+
+/// Takes over the statuses and the maintenance mode of a former copy.
+fn inherit(checks: &mut Vec<Check>, copy: &Instance) {
+    for old in copy.checks.iter().filter(|old| !old.service_id.is_empty() && !old.is_drain()) {
+        if let Some(check) = checks.iter_mut().find(|check| check.id.key() == old.id.key()) {
+            check.status = old.status;
+        } else if old.is_maintenance() {
+            checks.push(Check { node: AGENTLESS_NODE.into(), ..Check::clone(old) });
+        }
     }
 }
 
@@ -145,6 +174,11 @@ impl Agentless {
         self.takes_registrations()
             && (!is_own_address(self.node.agent.node(), &service.address)
                 || has_same(&self.node.reads.reader.load(), service))
+    }
+
+    /// The registrations in this node's view, without asking a server.
+    pub fn known_registrations(&self) -> Registrations {
+        Registrations(self.takes_registrations().then(|| self.node.reads.reader.load_full()))
     }
 
     /// The current registrations, or without servers the last known ones.
@@ -190,10 +224,13 @@ fn is_own_address(node: &Node, address: &str) -> bool {
         || address.parse().is_ok_and(has_interface)
 }
 
-/// Whether the cluster has an instance with this ID, name and address.
+fn is_same(one: &Service, other: &Service) -> bool {
+    one.id.key() == other.id.key() && one.name.key() == other.name.key() && one.address == other.address
+}
+
+/// Whether the cluster has this instance.
 fn has_same(state: &State, service: &Service) -> bool {
-    let shared = state.node_service(AGENTLESS_NODE, &service.id);
-    shared.is_some_and(|shared| shared.name.key() == service.name.key() && shared.address == service.address)
+    state.node_service(AGENTLESS_NODE, &service.id).is_some_and(|shared| is_same(shared, service))
 }
 
 /// Deregisters this agent's own copy of an instance once the cluster has it. Such a copy is from before the setting.

@@ -6,7 +6,7 @@ use lictor_agent::{OfflineRegistrations, ScriptChecks};
 use lictor_base::consul_version::{Change, ConsulVersion, UnknownVersion};
 use lictor_cloud_join::Source;
 use lictor_reads::{MAX_CACHED_SERVICES, RemoteService};
-use lictor_registry::{model::Locality, state::Protection};
+use lictor_registry::{model::AGENTLESS_NODE, model::Locality, state::Protection};
 use uuid::Uuid;
 
 use super::{Config, Join, Log, LogFile, RoleConfig, error::ConfigError, host::Host, layer::Partial, warnings};
@@ -211,6 +211,8 @@ fn node_name(given: &Partial) -> Resolved<String> {
         let problem =
             format!("invalid node name {name:?} (1 to {NAME_BYTES_MAX} bytes on one line: letters, digits, dashes)");
         return Err(ConfigError::setting("-node", problem));
+    } else if name.eq_ignore_ascii_case(AGENTLESS_NODE) {
+        return Err(ConfigError::setting("-node", format!("the node name {name:?} is reserved (choose another one)")));
     }
     Ok(name)
 }

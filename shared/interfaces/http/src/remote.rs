@@ -306,8 +306,8 @@ impl FetchHandler for HttpInterface {
                 .unwrap_or_else(Answer::from)
                 .into_fetched();
         }
-        if fetch.datacenter.is_empty() && fetch.path_and_query == lictor_agentless::CALL_PATH {
-            return Answer::json(context.agentless.answer(&fetch.body, &fetch.token).await).into_fetched();
+        if fetch.datacenter.is_empty() && fetch.path_and_query.starts_with(lictor_agentless::CALL_PATH) {
+            return Answer::json(context.agentless.answer(fetch).await).into_fetched();
         }
         if is_local && context.is_server() && fetch.path_and_query == tokens::PATH {
             let answer = foreign_tokens::answer(context, &fetch).await;

@@ -23,6 +23,8 @@ use crate::CONCURRENT_REQUESTS_MAX;
 /// For a definition without an interval, as in consul-esm.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// Keeps hanging checks from holding all permits.
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy)]
 enum Protocol {
@@ -114,7 +116,7 @@ impl RemoteRunner {
     pub async fn repeat(&self, check: RemoteCheck<'_>, runs_immediately: bool, mut record: impl FnMut(RemoteResult)) {
         let definition = check.definition;
         let interval = if definition.interval.is_zero() { DEFAULT_INTERVAL } else { definition.interval };
-        let limit = time_limit(definition, REQUEST_TIMEOUT);
+        let limit = time_limit(definition, REQUEST_TIMEOUT).min(MAX_TIMEOUT);
         let mut schedule = Schedule::new(interval.max(MIN_INTERVAL), runs_immediately, &self.permits);
         let mut streak = Streak::default();
 

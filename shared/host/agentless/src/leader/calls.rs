@@ -9,21 +9,21 @@ use lictor_registry::{
     model::{AGENTLESS_NODE, Check, timeline::Cause},
     state::State,
 };
-use serde::Serialize;
 
 use crate::{
-    Agentless, CheckState, Heartbeat, Receipt, Scope,
+    Agentless, CheckState, Heartbeat, Obstacle, Receipt, Scope,
     external::{Method, is_external},
-    protocol::{Call, CallError, Orders, Poll},
+    protocol::{Call, CallError, Orders, Poll, encode},
     registrations,
 };
 
 /// How often a heartbeat is written if other writes of its check come first.
 const HEARTBEAT_ATTEMPTS: usize = 4;
+/// If this service is registered, it probably runs the checks of external nodes.
+const ESM_SERVICE: &str = "consul-esm";
 
 impl Agentless {
-    /// Answers the body of a request to [`CALL_PATH`](crate::CALL_PATH).
-    pub async fn answer(&self, body: &[u8], token: &Credential) -> Bytes {
+    pub(crate) async fn execute(&self, body: &[u8], token: &Credential) -> Bytes {
         match serde_json::from_slice(body) {
             _ if !self.leads() => encode::<()>(&Err(CallError::NotLeader)),
             Ok(Call::Poll(poll)) => encode(&self.take_poll(poll, token).await),
@@ -105,7 +105,11 @@ impl Agentless {
             let method = Method::of(&state, check)?;
             Some(self.table().ok()?.describe(check, method, leader))
         };
-        checks_in(&state, scope).into_iter().filter_map(describe).collect()
+        let has_esm = state.service(ESM_SERVICE).is_some();
+        let is_left_to_esm = |check: &CheckState| {
+            has_esm && check.obstacle == Some(Obstacle::NoChecker) && check.node.as_str() != AGENTLESS_NODE
+        };
+        checks_in(&state, scope).into_iter().filter_map(describe).filter(|check| !is_left_to_esm(check)).collect()
     }
 }
 
@@ -123,8 +127,4 @@ fn checks_in<'a>(state: &'a State, scope: &'a Scope) -> Vec<&'a Arc<Check>> {
             state.nodes().filter(|node| is_external(node)).flat_map(|node| state.node_checks(&node.name)).collect()
         }
     }
-}
-
-fn encode<T: Serialize>(result: &Result<T, CallError>) -> Bytes {
-    serde_json::to_vec(result).unwrap_or_default().into()
 }

@@ -114,9 +114,10 @@ impl Checkers {
 
             let has_failed = result.as_ref().is_some_and(|(streak, _)| streak.is_failure());
             let confirms = has_failed && found.result.is_some();
-            if !confirms {
-                found.result = result;
-            }
+            found.result = match confirms {
+                true => [found.result, result].into_iter().flatten().min_by_key(|(streak, _)| streak.length),
+                false => result,
+            };
             if confirms || !has_failed {
                 break;
             }

@@ -71,7 +71,11 @@ impl Table {
             let verdict = match check.method {
                 Method::Ttl(ttl) => check.verdict_of_ttl(ttl, self.now)?,
                 Method::Probe(probe) if assigns => {
-                    let (streak, output) = self.checkers.assign(probe, &check.row).result?;
+                    let assignment = self.checkers.assign(probe, &check.row);
+                    if assignment.runners.is_empty() {
+                        check.failing_since = None;
+                    }
+                    let (streak, output) = assignment.result?;
                     check.verdict_of_run(streak, &output)?
                 }
                 Method::Probe(_) | Method::Impossible(_) => return None,
@@ -88,7 +92,14 @@ impl Table {
     pub(super) fn heartbeat(&mut self, state: Arc<State>, heartbeat: &Heartbeat) -> Result<Write, Receipt> {
         self.follow(state);
         let check = self.checks.get_mut(&(Key::new(AGENTLESS_NODE), heartbeat.check.key()));
-        let check = check.filter(|check| matches!(check.method, Method::Ttl(_))).ok_or(Receipt::NoTtl)?;
+        let check = check.ok_or(Receipt::NoTtl)?;
+        match check.method {
+            Method::Ttl(_) => {}
+            // That makes clients register again.
+            Method::Impossible(Obstacle::NoDefinition) => return Err(Receipt::UnknownCheck),
+            Method::Probe(_) | Method::Impossible(_) => return Err(Receipt::NoTtl),
+        }
+
         let verdict = check.take_heartbeat(heartbeat, self.now);
         check.write_for(verdict, self.now, self.output_delay).ok_or(Receipt::Unchanged)
     }

@@ -220,3 +220,15 @@ fn an_expiry_that_loses_a_race_does_no_lasting_harm() {
     cluster.apply(&expiry);
     assert_eq!(cluster.status_after(20), None);
 }
+
+#[test]
+fn the_second_checker_has_the_thresholds_too() {
+    for [cut_off, other] in [["a", "b"], ["b", "a"]] {
+        let mut cluster = Cluster::new(&[other]);
+        cluster.register("web", &json!({"TCP": "10.0.0.1:1", "Interval": "1s", "FailuresBeforeCritical": 3}));
+        cluster.set(&[cut_off], Some(Critical));
+        assert_eq!(cluster.status_after(20), Some(Passing));
+        cluster.set(&[other], Some(Critical));
+        assert_eq!([2, 3].map(|seconds| cluster.status_after(seconds).unwrap()), [Passing, Critical]);
+    }
+}

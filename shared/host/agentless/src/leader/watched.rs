@@ -67,7 +67,7 @@ pub(super) struct Watched {
     written: Duration,
     ttl_start: Duration,
     last_heartbeat: Option<Verdict>,
-    failing_since: Option<Duration>,
+    pub failing_since: Option<Duration>,
 }
 
 impl Watched {
@@ -77,8 +77,12 @@ impl Watched {
 
     /// Takes the check's new row. A registration clears the output of a failing check, and so starts its times again.
     pub fn update(&mut self, row: Arc<Check>, method: Method, now: Duration) {
-        let is_own_write = self.last_heartbeat.as_ref().is_some_and(|last| last.matches(&row));
-        let is_registered_again = row.create_index != self.row.create_index || (row.output.is_empty() && !is_own_write);
+        // A registration copies the status that it has read, and may have missed a heartbeat.
+        let is_recent_success = |last: &Verdict| last.status != Status::Critical && now - self.ttl_start <= MAX_STEP;
+        let heartbeat_counts =
+            self.last_heartbeat.as_ref().is_some_and(|last| last.matches(&row) || is_recent_success(last));
+        let is_registered_again =
+            row.create_index != self.row.create_index || (row.output.is_empty() && !heartbeat_counts);
         if method != self.method || is_registered_again {
             *self = Self::new(row, method, now);
         } else {

@@ -23,8 +23,6 @@ const WHY_LIMIT: Duration = Duration::from_millis(700);
 /// The checks that a finding names, and the length of each name in it.
 const NAMED_CHECKS: usize = 5;
 const NAME_BYTES: usize = 100;
-/// If this service is registered, it probably runs the checks of external nodes.
-const ESM_SERVICE: &str = "consul-esm";
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(rename = "AgentlessCheck", rename_all = "PascalCase")]
@@ -123,9 +121,6 @@ pub(crate) fn symptoms(context: &Context, rights: &Rights) -> Vec<Symptom> {
         if let Some(obstacle) = check.obstacle {
             idle.entry(obstacle).or_default().push(check);
         }
-    }
-    if context.reader.load().service(ESM_SERVICE).is_some() {
-        idle.remove(&Obstacle::NoChecker);
     }
 
     let name = |check: &CheckState| {

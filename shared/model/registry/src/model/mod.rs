@@ -528,7 +528,7 @@ pub const MAINTENANCE: &str = "maintenance";
 pub const SESSION: &str = "session";
 /// The name of the service whose instances are the servers.
 pub const SERVER_SERVICE: &str = "consul";
-/// The node of the services that belong to the cluster. No invited host can have this name.
+/// The node of the services that belong to the cluster. No agent can have this name.
 pub const AGENTLESS_NODE: &str = "_agentless";
 /// The metadata with the value `true` on nodes whose checks other hosts run, as for consul-esm.
 pub const EXTERNAL_NODE: &str = "external-node";

@@ -16,6 +16,20 @@ use lictor_registry::{command::Command, model::Origin};
 use super::{Report, maintenance::requested_reason, require_service_write};
 use crate::{Context, Failure, handlers::agentless::caller, route::Request};
 
+/// A registration replaces the cluster's rows with its IDs, or hides them at this agent. So it needs their permissions.
+pub(super) fn require_ids(
+    context: &Context,
+    request: &Request,
+    service: &str,
+    checks: &[CheckRegistration],
+) -> Result<(), Failure> {
+    let cluster = context.agentless.known_registrations();
+    let owners = checks.iter().filter_map(|check| Some(&cluster.check(&check.id)?.service_name));
+    owners
+        .chain(cluster.service(service).map(|service| &service.name))
+        .try_for_each(|name| require_service_write(request, name))
+}
+
 /// The caller's permissions for this agent's service with the same ID must have been checked.
 pub(super) async fn register_service(
     context: &Context,
@@ -62,6 +76,7 @@ pub(super) async fn register_check(
     request: &Request,
     check: &CheckRegistration,
 ) -> Result<bool, Failure> {
+    require_ids(context, request, "", std::slice::from_ref(check))?;
     let id = &check.service_id;
     let cluster = unless_local(context, id.is_empty() || context.agent.service(id).is_some()).await?;
     let Some(service) = cluster.service(id) else { return Ok(false) };

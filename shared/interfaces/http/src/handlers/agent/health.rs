@@ -23,13 +23,19 @@ pub(crate) async fn by_name(context: &Context, request: &Request) -> Result<Answ
     if !context.agent.services().iter().any(is_named) {
         context.agent.loaded().await?;
     }
-    let cluster = context.agentless.registrations().await?;
     let mut services = context.agent.services();
     services.retain(is_named);
     let mut instances = Checked::local(context, services);
-    instances.extend(
-        cluster.services().filter(|service| is_named(service)).map(|service| Checked::of_cluster(&cluster, service)),
-    );
+    // A load balancer that asks about this host must not get the failures of others.
+    if instances.is_empty() {
+        let cluster = context.agentless.registrations().await?;
+        instances.extend(
+            cluster
+                .services()
+                .filter(|service| is_named(service))
+                .map(|service| Checked::of_cluster(&cluster, service)),
+        );
+    }
 
     let worst = instances.iter().map(Checked::health).max();
     answer(request, worst, |rows| {

@@ -234,6 +234,7 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
         require_service_write(request, &definition.service.name)?;
         authorize_destination(&request.caller.rights, &definition.service)?;
         require_owner_write(context, request, &definition.service.id)?;
+        cluster::require_ids(context, request, &definition.service.id, &definition.checks)?;
         // The registration would take over a check that belongs to another service.
         let own = &definition.service.id;
         for check in &definition.checks {
