@@ -161,3 +161,26 @@ fn neither_a_lost_leader_nor_an_agent_that_is_cut_off_changes_health() {
     configure(other, CHECKS);
     wait_in_dns(asked, "db", 0);
 }
+
+#[test]
+fn commands_and_explanations_reach_another_datacenter() {
+    let cluster = cluster(1, 0, "");
+    let _other = cluster.add_datacenter("dc2", 1, 0);
+    let server = &cluster.servers[0];
+    let lictor = |line: &str| attempt(&mut cluster.files().admin(&Vec::from_iter(line.split(' '))));
+    let addresses = || {
+        ["dc1", "dc2"].map(|dc| {
+            texts(&server.http().json(&format!("/v1/catalog/service/db?dc={dc}")).unwrap(), "/Address").concat()
+        })
+    };
+
+    let register = "services register -external -node=hosted -name=db -check-tcp=127.0.0.1:1";
+    lictor(&format!("{register} -address=127.0.9.1")).unwrap();
+    for address in ["127.0.9.2", "127.0.9.3"] {
+        wait::until("dc2 answers", LIMIT, || lictor(&format!("{register} -address={address} -datacenter=dc2")));
+        assert_eq!(addresses(), ["127.0.9.1", address]);
+    }
+    wait_for(server, "/v1/lictor/why/db.service.dc2.consul", "no agent offers to run");
+    lictor("services deregister -external -node=hosted -id=db -datacenter=dc2").unwrap();
+    assert_eq!(addresses(), ["127.0.9.1", ""]);
+}

@@ -34,9 +34,9 @@ pub struct CheckFlags {
     #[arg(long, value_name = "TIME", value_parser = positive_duration, requires = "target")]
     check_timeout: Option<Duration>,
     /// Consecutive failures that make the check critical [default: 1]
-    #[arg(long, value_name = "NUMBER", requires = "target")]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..), requires = "target")]
     check_failures: Option<u32>,
-    /// Deregister the instance when its check has been critical for this long, at least 1m
+    /// Deregister the instance when its check has been critical for this long; less than 1m counts as 1m
     #[arg(long, value_name = "TIME", value_parser = positive_duration, requires = "target")]
     check_deregister_after: Option<Duration>,
 }

@@ -34,7 +34,7 @@ pub struct DeregisterFlags {
     /// Deregister it from the catalog, on a node without an agent
     #[arg(long)]
     external: bool,
-    /// Name of that node
+    /// Name of that node: the address, unless it was registered with -node
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub async fn run(flags: DeregisterFlags, out: &mut impl io::Write) -> anyhow::Re
         (false, None) => file::services(&flags.files)?.into_iter().map(|service| service.id).collect(),
     };
     if flags.external != flags.node.is_some() {
-        bail!("-external and -node require each other.");
+        bail!("-external and -node require each other. By default, the node is named after the address.");
     }
 
     let agent = target::agent(&flags.http)?;

@@ -6,7 +6,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_registry::model::{EXTERNAL_NODE, SERF_HEALTH};
+use lictor_registry::model::{AGENTLESS_NODE, EXTERNAL_NODE, SERF_HEALTH};
 use lictor_terminal::{text::one_line, warning::warn};
 use serde_json::{Value, json};
 
@@ -23,6 +23,9 @@ pub struct ExternalNode<'a> {
 impl<'a> ExternalNode<'a> {
     /// Fails if the node has an agent, which would undo the change.
     pub async fn read(name: &'a str, flags: &'a HttpFlags) -> anyhow::Result<Self> {
+        if name.eq_ignore_ascii_case(AGENTLESS_NODE) {
+            bail!("the node {name:?} is for agentless.registrations: choose another -node, or omit -external");
+        }
         let agent = target::agent(flags)?;
         let path = |path| Query::of(path, name).in_datacenter(flags);
         let entry = agent.get(path("/v1/catalog/node").as_str()).await?;
@@ -33,7 +36,8 @@ impl<'a> ExternalNode<'a> {
         Ok(Self { name, flags, agent, entry, checks })
     }
 
-    /// Registers the body of a registration at an agent. The node keeps its other fields, and the check its status.
+    /// Registers the body of a registration at an agent. The check keeps its status. The node keeps its fields, except
+    /// that it moves with its only service.
     pub async fn register(&self, mut service: Value) -> anyhow::Result<()> {
         let fields = service.as_object_mut().context("the service is no object")?;
         let definition = fields.remove("Check");
@@ -43,9 +47,10 @@ impl<'a> ExternalNode<'a> {
         service["Service"] = name;
 
         let node = &self.entry["Node"];
+        let moves_node = self.entry["Services"].as_object().is_some_and(|services| services.keys().eq([&id]));
         let mut body = json!({
             "Node": self.name,
-            "Address": node.get("Address").unwrap_or(&service["Address"]),
+            "Address": node.get("Address").filter(|_| !moves_node).unwrap_or(&service["Address"]),
             "TaggedAddresses": node["TaggedAddresses"],
             "Locality": node["Locality"],
             "NodeMeta": node["Meta"],
@@ -54,17 +59,21 @@ impl<'a> ExternalNode<'a> {
         body["NodeMeta"][EXTERNAL_NODE] = json!("true");
 
         let check_id = format!("service:{id}");
+        let old = self.checks.iter().find(|check| check["CheckID"] == check_id).unwrap_or(&Value::Null);
         if let Some(definition) = definition {
             if definition.get("Header").is_some() {
                 warn("Warning: everybody who may read this service can read the headers of its check.");
             }
-            let old = self.checks.iter().find(|check| check["CheckID"] == check_id).unwrap_or(&Value::Null);
             body["Check"] = json!({
                 "CheckID": check_id, "Name": check_name, "ServiceID": id, "Definition": definition,
                 "Status": old["Status"], "Output": old["Output"],
             });
+        } else if !old.is_null() {
+            warn(
+                "Warning: the service keeps its former check. To replace it, give -check-http, -check-tcp or -check-grpc.",
+            );
         }
-        self.write("/v1/catalog/register", &body).await?;
+        self.write("/v1/catalog/register", body).await?;
         self.warn_if_idle(&check_id).await;
         Ok(())
     }
@@ -75,11 +84,13 @@ impl<'a> ExternalNode<'a> {
         if !ids.any(|known| known.eq_ignore_ascii_case(id)) {
             bail!("the node {:?} has no such service that this token may read: see `lictor catalog nodes`", self.name);
         }
-        self.write("/v1/catalog/deregister", &json!({"Node": self.name, "ServiceID": id})).await
+        self.write("/v1/catalog/deregister", json!({"Node": self.name, "ServiceID": id})).await
     }
 
-    async fn write(&self, path: &str, body: &Value) -> anyhow::Result<()> {
-        self.agent.put(Query::new(path).in_datacenter(self.flags).as_str(), body.to_string()).await?;
+    async fn write(&self, path: &str, mut body: Value) -> anyhow::Result<()> {
+        // These two routes ignore `?dc`.
+        body["Datacenter"] = json!(self.flags.datacenter);
+        self.agent.put(path, body.to_string()).await?;
         Ok(())
     }
 
