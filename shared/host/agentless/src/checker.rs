@@ -21,6 +21,8 @@ use crate::{
 
 /// How long checks go on without the leader. By then it has moved them, or nobody can write their results.
 const WITHOUT_LEADER: Duration = Duration::from_secs(30);
+/// The same after a denial. A new or restored registry lacks the servers' secret for a moment.
+const WITHOUT_PERMISSION: Duration = Duration::from_secs(5);
 /// The longest time that a change of only the output is not reported.
 const OUTPUT_DELAY: Duration = Duration::from_secs(60);
 
@@ -34,6 +36,11 @@ pub(crate) async fn run(agentless: Arc<Agentless>, tasks: Tasks) {
             _ = changes.changed() => {}
         }
     }
+}
+
+/// How long polls may fail in this way before the checks stop.
+fn failure_limit(error: &BackendError) -> Duration {
+    if matches!(error, BackendError::Denied(_)) { WITHOUT_PERMISSION } else { WITHOUT_LEADER }
 }
 
 struct Checker<'a> {
@@ -88,22 +95,24 @@ impl<'a> Checker<'a> {
     }
 
     async fn work(mut self) {
-        let mut last_contact = Instant::now();
-        let mut has_warned = false;
+        let mut failing_since = None;
+        let mut has_stopped = false;
         loop {
             match self.poll().await {
                 Ok(orders) => {
-                    last_contact = Instant::now();
-                    has_warned = false;
+                    failing_since = None;
+                    has_stopped = false;
                     orders.into_iter().for_each(|orders| self.follow(orders));
                 }
-                Err(error) if matches!(error, BackendError::Denied(_)) || last_contact.elapsed() >= WITHOUT_LEADER => {
-                    *self.jobs.lock() = Jobs::default();
-                    if !std::mem::replace(&mut has_warned, true) {
+                Err(error) => {
+                    tracing::debug!(%error, "cannot report agentless checks");
+                    if failing_since.get_or_insert_with(Instant::now).elapsed() >= failure_limit(&error) && !has_stopped
+                    {
                         tracing::warn!(%error, "cannot run agentless checks");
+                        *self.jobs.lock() = Jobs::default();
+                        has_stopped = true;
                     }
                 }
-                Err(error) => tracing::debug!(%error, "cannot report agentless checks"),
             }
             next_tick(TICK).await;
         }

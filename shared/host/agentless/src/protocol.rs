@@ -103,7 +103,7 @@ pub(crate) struct Orders {
 pub(crate) struct Job {
     pub id: JobId,
     pub definition: CheckDefinition,
-    /// Whether the leader waits for its result, because another checker has failed.
+    /// Whether the leader waits for its result, because the check is new or another checker has failed.
     pub is_urgent: bool,
 }
 

@@ -12,7 +12,7 @@ use std::{
 
 use lictor_agent::check::{RemoteResult, Streak};
 use lictor_base::network::Network;
-use lictor_registry::model::{Check, NodeName};
+use lictor_registry::model::{Check, NodeName, Status};
 use smol_str::SmolStr;
 
 use crate::{
@@ -91,9 +91,15 @@ impl Checkers {
     /// Gives a check to its checkers for this round.
     pub fn assign(&mut self, probe: Probe, check: &Arc<Check>) -> Assignment {
         let assignment = self.assignment(probe);
+        // An early run may precede the start of the service, and must not lead to its removal.
+        let is_new = check.status == Status::Critical && check.output.is_empty();
+        let may_deregister = definition(check).removes_service_after().is_some();
         for (rank, node) in assignment.outside.iter().chain(&assignment.runners).enumerate() {
             if let Some(wanted) = self.0.get_mut(node).and_then(|checker| checker.wanted.as_mut()) {
-                wanted.insert(probe.job, WantedJob { check: check.clone(), is_urgent: rank > 0 });
+                wanted.insert(
+                    probe.job,
+                    WantedJob { check: check.clone(), is_urgent: rank > 0 || (is_new && !may_deregister) },
+                );
             }
         }
         assignment

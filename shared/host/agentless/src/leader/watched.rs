@@ -64,7 +64,8 @@ impl Write {
 pub(super) struct Watched {
     pub row: Arc<Check>,
     pub method: Method,
-    written: Duration,
+    /// `None` if the output is that of a former definition.
+    written: Option<Duration>,
     ttl_start: Duration,
     last_heartbeat: Option<Verdict>,
     pub failing_since: Option<Duration>,
@@ -72,7 +73,7 @@ pub(super) struct Watched {
 
 impl Watched {
     pub fn new(row: Arc<Check>, method: Method, now: Duration) -> Self {
-        Self { row, method, written: now, ttl_start: now, last_heartbeat: None, failing_since: None }
+        Self { row, method, written: Some(now), ttl_start: now, last_heartbeat: None, failing_since: None }
     }
 
     /// Takes the check's new row. A registration clears the output of a failing check, and so starts its times again.
@@ -84,10 +85,10 @@ impl Watched {
         let is_registered_again =
             row.create_index != self.row.create_index || (row.output.is_empty() && !heartbeat_counts);
         if method != self.method || is_registered_again {
-            *self = Self::new(row, method, now);
+            *self = Self { written: None, ..Self::new(row, method, now) };
         } else {
             self.row = row;
-            self.written = now;
+            self.written = Some(now);
         }
     }
 
@@ -123,7 +124,9 @@ impl Watched {
             Effect::Status
         } else if self.failing_since.zip(limit).is_some_and(|(since, limit)| now - since >= limit) {
             Effect::Deregistration
-        } else if verdict.output != row.output && (row.output.is_empty() || now - self.written >= output_delay) {
+        } else if verdict.output != row.output
+            && (row.output.is_empty() || self.written.is_none_or(|written| now - written >= output_delay))
+        {
             Effect::Output
         } else {
             return None;

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use lictor_agentless::is_external;
 use lictor_base::{
     duration,
     text::shell_word,
@@ -300,6 +301,9 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
                 check.id.as_str()
             );
             reason("check", format!("{of} check {name:?} is critical"), remedy)
+        }
+        _ if check.output.is_empty() && !check.kind.is_empty() && is_external(&instance.node) => {
+            reason("check", format!("{of} check {name:?} is critical, and has no result yet"), "")
         }
         _ => {
             reason("check", format!("{of} check {name:?} is critical"), format!("Mend what the check tests on {node}"))
