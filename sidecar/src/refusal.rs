@@ -27,7 +27,13 @@ pub(crate) fn follow_settings(authority: &Authority, servers: ServerSettings) {
 
 impl StreamTask {
     /// Handles the refusal of the stream for lack of a permission. Returns whether to ask the same server again.
-    pub(super) async fn wait_after_refusal(&mut self, server: SocketAddr, cause: DenialCause, reason: &str) -> bool {
+    pub(super) async fn wait_after_refusal(
+        &mut self,
+        server: SocketAddr,
+        cause: DenialCause,
+        reason: &str,
+        is_repeated: bool,
+    ) -> bool {
         if self.last_refusal.replace(reason.to_owned()).is_none_or(|last| last != reason) {
             error!(%server, reason, "server rejects this node");
         }
@@ -44,6 +50,11 @@ impl StreamTask {
         let is_locked_out = cause == DenialCause::UnknownToken && self.decoder.index() > Index(0);
         if is_locked_out && !self.decoder.writer.reader().is_withheld() {
             return false;
+        }
+
+        if !is_repeated {
+            // The refusal may have concerned a connection with an expired certificate, which has been renewed since.
+            return true;
         }
 
         self.decoder.writer.set_withheld(true);

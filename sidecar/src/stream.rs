@@ -309,13 +309,15 @@ impl StreamTask {
 
     /// Asks for the stream again while the server refuses it for lack of a permission (`refusal`).
     async fn follow_when_admitted(&mut self, server: SocketAddr) -> StreamEnd {
+        let mut is_repeated = false;
         loop {
             let Err(ended) = self.follow_stream(server).await;
             let StreamEnd::NotOpened(AskError::Denied(cause, reason)) = &ended else { return ended };
-            let should_retry = self.wait_after_refusal(server, *cause, reason).await;
+            let should_retry = self.wait_after_refusal(server, *cause, reason, is_repeated).await;
             if !should_retry {
                 return ended;
             }
+            is_repeated = true;
         }
     }
 
