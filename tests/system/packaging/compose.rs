@@ -95,5 +95,5 @@ fn the_tour_through_two_datacenters() {
         panic!("{error}\n{}", logs.unwrap_or_else(|error| error))
     });
     eprintln!("{tour}");
-    assert!(tour.contains("All 7 steps passed"), "{tour}");
+    assert!(tour.contains("All 8 steps passed"), "{tour}");
 }
