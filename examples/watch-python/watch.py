@@ -12,21 +12,21 @@ Each change is a line:
     - web-1/hello-1                     an instance that was removed or is critical
     ! UNAVAILABLE: ...                  the agent does not respond; earlier lines remain valid
 
-It needs no generated files: grpcio-tools compiles the agent's .proto file at the start. The code shows everything that
+It needs only this folder. `--help` lists the flags and variables for a token and TLS. The code shows everything that
 a client of this protocol must do: collect parts until they are complete, store the last position that has a digest, and
 send it when reconnecting, so that no change is received twice.
 """
 
 import argparse
-import pathlib
 import random
 import sys
 import time
 
 import grpc
+from connection import Connection, SettingsError, add_flags
+from protocol import Protocol
 
-PROTO_ROOT = pathlib.Path(__file__).resolve().parents[2] / "proto" / "proto"
-PROTO_FILE = "lictor/v1/registry.proto"
+TOKEN_REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED)
 # In seconds. The agent sends a heartbeat every 5 s, and HTTP/2 pings detect a lost connection.
 SHORTEST_PAUSE, LONGEST_PAUSE = 0.1, 5.0
 CHANNEL_OPTIONS = [("grpc.keepalive_time_ms", 10_000), ("grpc.keepalive_timeout_ms", 5_000),
@@ -92,17 +92,22 @@ class Watcher:
 
 def watch(agent, service):
     """Watches until interrupted, and reconnects when the agent restarts."""
-    sys.path.insert(0, str(PROTO_ROOT))
-    protos, services = grpc.protos_and_services(PROTO_FILE)
-    watcher, pause, last_trouble = Watcher(protos, service), SHORTEST_PAUSE, None
-    with grpc.insecure_channel(agent, options=CHANNEL_OPTIONS) as channel:
-        registry = services.RegistryStub(channel)
+    watcher = None
+    pause = SHORTEST_PAUSE
+    last_trouble = None
+    with agent.channel(CHANNEL_OPTIONS) as channel:
         while True:
+            was_accepted = False
             try:
-                for message in registry.WatchService(watcher.request()):
+                watcher = watcher or Watcher(Protocol(channel), service)
+                for message in watcher.protos.WatchService(watcher.request(), metadata=agent.metadata()):
+                    was_accepted = True
                     watcher.take(message)
                     pause, last_trouble = SHORTEST_PAUSE, None
             except grpc.RpcError as error:
+                # Any change of the token's permissions ends an accepted stream, so only a refused start is final.
+                if error.code() in TOKEN_REFUSALS and not was_accepted:
+                    sys.exit(f"{error.code().name}: {agent.advice()}: {error.details()}")
                 if error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.FAILED_PRECONDITION):
                     sys.exit(f"{error.code().name}: {error.details()}")
                 if error.code() != last_trouble:
@@ -115,10 +120,12 @@ def watch(agent, service):
 def main():
     parser = argparse.ArgumentParser(description="Prints the instances of a service as they come and go.")
     parser.add_argument("service", help="the service's name")
-    parser.add_argument("--agent", default="127.0.0.1:8502", help="the agent's gRPC address [default: %(default)s]")
+    add_flags(parser)
     arguments = parser.parse_args()
     try:
-        watch(arguments.agent, arguments.service)
+        watch(Connection.from_flags(arguments), arguments.service)
+    except SettingsError as error:
+        sys.exit(str(error))
     except KeyboardInterrupt:
         pass
 

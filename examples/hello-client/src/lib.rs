@@ -1,6 +1,7 @@
 //! A client that finds a service in the registry, keeps a connection to every passing instance, and calls the instances
 //! in turn. It shows how an application uses Lictor's HTTP API:
 //!
+//! - `token.rs` finds the token;
 //! - `watch.rs` gets the instances from the local agent and follows their changes;
 //! - `hosts.rs` is the set of hosts and the order of calls;
 //! - `call.rs` makes connections and calls.
@@ -9,10 +10,12 @@
 
 pub mod call;
 pub mod hosts;
+pub mod token;
 pub mod watch;
 
 use std::{fmt, io, net::SocketAddr, pin::pin, time::Duration};
 
+use hyper::header::HeaderValue;
 use tokio::{
     sync::mpsc,
     task::JoinSet,
@@ -79,10 +82,12 @@ pub enum Event {
     CallFailed(usize),
     /// An instance without a usable address: `ID at ADDRESS:PORT`.
     Unusable(String),
-    /// The agent does not respond. The client keeps its hosts and retries.
+    /// The agent does not respond, or refuses the token. The client keeps its hosts and retries.
     AgentLost(String),
     /// The agent responds again.
     AgentBack,
+    /// Access control may hide instances.
+    Hidden,
 }
 
 impl Event {
@@ -110,6 +115,7 @@ impl fmt::Display for Event {
             Self::Unusable(instance) => write!(f, "instance {instance} has no IP address and port: skipped"),
             Self::AgentLost(reason) => write!(f, "{reason}; keeping the known hosts and retrying"),
             Self::AgentBack => write!(f, "the agent responds again"),
+            Self::Hidden => write!(f, "access control may hide instances ({})", watch::TOKEN_ADVICE),
         }
     }
 }
@@ -137,14 +143,16 @@ impl fmt::Display for Counts {
 /// The first error that `report` returns.
 pub async fn run(
     options: &Options,
+    token: Option<HeaderValue>,
     report: impl FnMut(Event) -> io::Result<()>,
     stop: impl Future<Output = ()>,
 ) -> io::Result<Counts> {
     let (sender, news) = mpsc::channel(NEWS_MAX);
     // Dropping the set at the end of this function aborts its task.
     let mut watching = JoinSet::new();
-    watching.spawn(watch::follow(options.agent.clone(), options.service.clone(), sender));
-    let mut client = Client { report, hosts: Hosts::default(), pool: Pool::default(), unusable: Vec::new() };
+    watching.spawn(watch::follow(options.agent.clone(), options.service.clone(), token, sender));
+    let mut client =
+        Client { report, hosts: Hosts::default(), pool: Pool::default(), unusable: Vec::new(), may_be_hidden: false };
     let mut counts = Counts::default();
     let mut stop = pin!(stop);
     tokio::select! {
@@ -159,6 +167,7 @@ struct Client<R> {
     hosts: Hosts,
     pool: Pool,
     unusable: Vec<String>,
+    may_be_hidden: bool,
 }
 
 impl<R: FnMut(Event) -> io::Result<()>> Client<R> {
@@ -203,6 +212,10 @@ impl<R: FnMut(Event) -> io::Result<()>> Client<R> {
             (self.report)(Event::Unusable(instance.clone()))?;
         }
         self.unusable = instances.unusable;
+        if instances.may_be_hidden && !self.may_be_hidden {
+            (self.report)(Event::Hidden)?;
+        }
+        self.may_be_hidden = instances.may_be_hidden;
         Ok(())
     }
 

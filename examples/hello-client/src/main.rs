@@ -3,12 +3,13 @@
 
 use std::{
     io::{self, Write},
+    path::PathBuf,
     process::ExitCode,
 };
 
 use anyhow::Context;
 use clap::Parser;
-use hello_client::{Event, Options, run};
+use hello_client::{Event, Options, run, token};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Calls every passing instance of a service in turn, and prints the instances as they come and go.
@@ -17,6 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 struct Command {
     #[command(flatten)]
     options: Options,
+    /// File with the token [default: CONSUL_HTTP_TOKEN, or the file in CONSUL_HTTP_TOKEN_FILE]
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -29,7 +33,7 @@ async fn main() -> ExitCode {
             return if answer.use_stderr() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
         }
     };
-    match call_until_signal(&command.options).await {
+    match call_until_signal(&command).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             let _ = writeln!(io::stderr(), "hello-client: {error:#}");
@@ -38,7 +42,10 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn call_until_signal(options: &Options) -> anyhow::Result<()> {
+async fn call_until_signal(command: &Command) -> anyhow::Result<()> {
+    let options = &command.options;
+    let token = token::find(command.token_file.as_deref())?;
+
     let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT")?;
     let mut terminate = signal(SignalKind::terminate()).context("SIGTERM")?;
     let stop = async {
@@ -49,7 +56,7 @@ async fn call_until_signal(options: &Options) -> anyhow::Result<()> {
         event if event.is_result() => write_line(&event),
         event => writeln!(io::stderr(), "hello-client: {event}"),
     };
-    let counts = run(options, report, stop).await.context("output")?;
+    let counts = run(options, token, report, stop).await.context("output")?;
     write_line(&counts).context("output")
 }
 

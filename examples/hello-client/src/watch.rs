@@ -12,7 +12,11 @@ use std::{
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::{Request, StatusCode, client::conn::http1, header};
+use hyper::{
+    Request, StatusCode,
+    client::conn::http1,
+    header::{self, HeaderValue},
+};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use tokio::{net::TcpStream, sync::mpsc, time::timeout};
@@ -31,6 +35,8 @@ pub const QUERY_INTERVAL_MIN: Duration = Duration::from_millis(50);
 pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The first and the longest pause after an error. Jitter reduces them by up to a half.
 pub const BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
+/// The remedy for a missing or insufficient token.
+pub const TOKEN_ADVICE: &str = "give a token with service:read and node:read in CONSUL_HTTP_TOKEN or --token-file";
 
 /// Why a query failed.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +47,10 @@ pub enum WatchError {
     /// The connection was closed, or the response is not valid HTTP.
     #[error("the query failed: {0}")]
     Http(#[from] hyper::Error),
-    /// An error status, with the first line of the body.
+    /// Status 403, with the first line of the body.
+    #[error("access denied: {0} ({TOKEN_ADVICE})")]
+    Denied(String),
+    /// Another error status, with the first line of the body.
     #[error("the agent returned {0}: {1}")]
     Status(StatusCode, String),
     /// The body is incomplete, or longer than [`BODY_MAX_BYTES`].
@@ -76,12 +85,14 @@ pub struct Instances {
     pub hosts: Vec<SocketAddr>,
     /// Instances that cannot be called, as `ID at ADDRESS:PORT`: the address is not an IP address, or the port is 0.
     pub unusable: Vec<String>,
+    /// Whether the agent may have left out instances that the caller must not read.
+    pub may_be_hidden: bool,
 }
 
 /// Follows the passing instances of `service` and sends updates to `seen`, until
 /// its receiver is dropped. `agent` is `HOST:PORT`; the host may be a name.
-pub async fn follow(agent: String, service: String, seen: mpsc::Sender<Seen>) {
-    let mut watch = Watch { agent, path: service_path(&service), sender: None, index: 0 };
+pub async fn follow(agent: String, service: String, token: Option<HeaderValue>, seen: mpsc::Sender<Seen>) {
+    let mut watch = Watch { agent, path: service_path(&service), token, sender: None, index: 0 };
     let mut backoff = Backoff::default();
     let mut lost = false;
     while !seen.is_closed() {
@@ -148,6 +159,7 @@ impl Backoff {
 struct Watch {
     agent: String,
     path: String,
+    token: Option<HeaderValue>,
     sender: Option<http1::SendRequest<Empty<Bytes>>>,
     /// Index of the last response, 0 before the first.
     index: u64,
@@ -155,22 +167,36 @@ struct Watch {
 
 impl Watch {
     async fn query(&mut self) -> Result<(Instances, Option<u64>), WatchError> {
-        let request =
+        let mut request =
             Request::get(format!("{}?passing&stale&index={}&wait={}s", self.path, self.index, WAIT.as_secs()))
                 .header(header::HOST, &self.agent)
                 .header(header::USER_AGENT, concat!("hello-client/", env!("CARGO_PKG_VERSION")))
                 .body(Empty::new())
                 .map_err(WatchError::Request)?;
+        if let Some(token) = &self.token {
+            request.headers_mut().insert("X-Consul-Token", token.clone());
+        }
+
         let answer = self.sender().await?.send_request(request).await?;
         let status = answer.status();
         let index = answer.headers().get("X-Consul-Index").and_then(|index| index.to_str().ok()?.parse().ok());
+        let is_filtered = answer.headers().contains_key("X-Consul-Results-Filtered-By-ACLs");
+        let denies = answer.headers().get("X-Consul-Default-ACL-Policy").is_some_and(|policy| policy == "deny");
         let body = Limited::new(answer.into_body(), BODY_MAX_BYTES).collect().await.map_err(WatchError::Body)?;
         let body = body.to_bytes();
         if status != StatusCode::OK {
             let text = String::from_utf8_lossy(&body);
-            return Err(WatchError::Status(status, text.lines().next().unwrap_or("").chars().take(200).collect()));
+            let line = text.lines().next().unwrap_or("").chars().take(200).collect();
+            return Err(match status {
+                StatusCode::FORBIDDEN => WatchError::Denied(line),
+                _ => WatchError::Status(status, line),
+            });
         }
-        Ok((instances(&body)?, index))
+
+        let mut instances = instances(&body)?;
+        // The agent tells only callers with a token that it has left something out.
+        instances.may_be_hidden = is_filtered || (denies && self.token.is_none() && instances.hosts.is_empty());
+        Ok((instances, index))
     }
 
     /// Returns the existing connection if it is still open, or a new one.
@@ -280,8 +306,8 @@ mod tests {
         ] {
             let body = format!(r#"[{{"Node":{{"Address":"{node}"}},"Service":{{"ID":"x",{service}}},"Checks":[]}}]"#);
             let expected = match expected {
-                Ok(host) => Instances { hosts: vec![host.parse().unwrap()], unusable: vec![] },
-                Err(unusable) => Instances { hosts: vec![], unusable: vec![unusable.into()] },
+                Ok(host) => Instances { hosts: vec![host.parse().unwrap()], ..Instances::default() },
+                Err(unusable) => Instances { unusable: vec![unusable.into()], ..Instances::default() },
             };
             assert_eq!(instances(body.as_bytes()).unwrap(), expected, "{body}");
         }

@@ -64,6 +64,6 @@ pub struct Endpoints {
     pub state: State,
     /// The registry index of this set.
     pub index: u64,
-    /// Why the agent is unreachable, in which case the set may be out of date. `None` while it is connected.
+    /// Why the agent is unreachable or refuses the watch, so that the set may be out of date. `None` while the watch works.
     pub trouble: Option<String>,
 }

@@ -3,15 +3,14 @@
 //! A stream that ends, breaks or falls silent is reopened with increasing delays and resumes
 //! from its last position. The last set remains available in the meantime.
 
-use std::{sync::Arc, time::Duration};
+use std::{error::Error, iter, sync::Arc, time::Duration};
 
-use lictor_proto::v1::registry_client::RegistryClient;
 use tokio::{sync::watch, time::timeout};
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 use tracing::{debug, warn};
 
 use crate::{
-    Endpoints, Service,
+    Agent, Endpoints, Service,
     instance_set::{Set, SetChange, SetError},
 };
 
@@ -26,8 +25,12 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
 enum StreamEnd {
-    #[error("{}: {}", .0.code(), .0.message())]
+    #[error("{}: {}", .0.code(), root_cause(.0))]
     Status(Status),
+    #[error("the agent requires a token (set CONSUL_HTTP_TOKEN for Agent::from_env, or use Config::token): {}", .0.message())]
+    TokenRequired(Status),
+    #[error("the agent refuses the token (give the SecretID of one with service:read and node:read): {}", .0.message())]
+    TokenRefused(Status),
     #[error("the agent did not respond within {OPEN_LIMIT:?}")]
     NoAnswer,
     #[error("no message from the agent for {SILENCE_LIMIT:?}")]
@@ -41,32 +44,44 @@ enum StreamEnd {
 impl StreamEnd {
     /// Whether a retry fails until the request or the agent's configuration is changed.
     fn is_refusal(&self) -> bool {
-        let Self::Status(status) = self else { return false };
-        matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition | Code::Unimplemented)
+        match self {
+            Self::Status(status) => {
+                matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition | Code::Unimplemented)
+            }
+            Self::TokenRequired(_) | Self::TokenRefused(_) => true,
+            Self::NoAnswer | Self::Silent | Self::Closed | Self::Set(_) => false,
+        }
     }
 }
 
+/// The message of a status from the agent, or the cause of a failed connection, which tonic calls "transport error".
+fn root_cause(status: &Status) -> String {
+    let cause = iter::successors(status.source(), |&error| error.source()).last();
+    cause.map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
+
 /// Publishes the instances of `service` to `endpoints` until all receivers are dropped.
-pub async fn follow(mut registry: RegistryClient<Channel>, service: Service, endpoints: watch::Sender<Endpoints>) {
+pub async fn follow(agent: Agent, service: Service, endpoints: watch::Sender<Endpoints>) {
     let sender = endpoints.clone();
-    let mut task = WatchTask { service, endpoints, set: Set::default() };
+    let mut task = WatchTask { agent, service, endpoints, set: Set::default() };
     tokio::select! {
         () = sender.closed() => {}
-        () = task.run(&mut registry) => {}
+        () = task.run() => {}
     }
 }
 
 struct WatchTask {
+    agent: Agent,
     service: Service,
     endpoints: watch::Sender<Endpoints>,
     set: Set,
 }
 
 impl WatchTask {
-    async fn run(&mut self, registry: &mut RegistryClient<Channel>) {
+    async fn run(&mut self) {
         let mut backoff = MIN_BACKOFF;
         loop {
-            let (ended, has_worked) = self.follow_stream(registry).await;
+            let (ended, has_worked) = self.follow_stream().await;
             let service = self.service.name();
             let trouble = ended.to_string();
             if ended.is_refusal() {
@@ -85,12 +100,12 @@ impl WatchTask {
     }
 
     /// Follows one stream until it ends. Also returns whether the stream has delivered a set.
-    async fn follow_stream(&mut self, registry: &mut RegistryClient<Channel>) -> (StreamEnd, bool) {
+    async fn follow_stream(&mut self) -> (StreamEnd, bool) {
         self.set.begin();
         let request = self.service.request(self.set.position());
-        let mut stream = match timeout(OPEN_LIMIT, registry.watch_service(request)).await {
+        let mut stream = match timeout(OPEN_LIMIT, self.agent.client().watch_service(request)).await {
             Err(_) => return (StreamEnd::NoAnswer, false),
-            Ok(Err(status)) => return (StreamEnd::Status(status), false),
+            Ok(Err(status)) => return (self.failed_to_open(status), false),
             Ok(Ok(response)) => response.into_inner(),
         };
 
@@ -112,6 +127,16 @@ impl WatchTask {
             }
         };
         (ended, has_worked)
+    }
+
+    fn failed_to_open(&self, status: Status) -> StreamEnd {
+        match status.code() {
+            Code::Unauthenticated | Code::PermissionDenied if self.agent.token.has_token() => {
+                StreamEnd::TokenRefused(status)
+            }
+            Code::Unauthenticated | Code::PermissionDenied => StreamEnd::TokenRequired(status),
+            _ => StreamEnd::Status(status),
+        }
     }
 
     fn publish(&self, change: &SetChange) {

@@ -2,6 +2,7 @@
 
 mod bodies;
 mod client;
+mod client_credentials;
 mod commands;
 mod conformance;
 mod current_consul;

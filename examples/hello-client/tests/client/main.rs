@@ -64,7 +64,7 @@ impl Client {
         };
         let task = tokio::spawn(async move {
             let report = |event| sender.send(event).map_err(std::io::Error::other);
-            run(&options, report, async {
+            run(&options, None, report, async {
                 let _ = stopped.await;
             })
             .await
