@@ -6,7 +6,8 @@
 //! - `<!-- test: KIND -->` selects what runs before the first block: `none`, `agent`
 //!   (a `lictor agent -dev`), `cluster` (three servers, and the sidecar `host-a` at
 //!   the default ports), `secured` (one server and that sidecar, with access control and `consul_version = "1.21"`;
-//!   `CONSUL_HTTP_TOKEN` has full access), `debian` (the agent in a Debian container with systemd);
+//!   `CONSUL_HTTP_TOKEN` has full access), `init` (a server from `lictor init -out=cluster` on the host 10.0.0.1,
+//!   and `host-a` by invitation; the shell has no token), `debian` (the agent in a Debian container with systemd);
 //! - `<!-- needs: PROGRAM PACKAGE -->` names a program that the page needs, and its Debian package or `conda-forge`;
 //! - a block of the language `sh` is run, and so is hidden text between a line `<!-- sh` and a line `-->`;
 //! - in a block of the language `console`, text after a prompt (`$ `,
@@ -49,16 +50,14 @@ const PROGRAMS: [(&str, &str); 8] = [
     ("unshare", "util-linux"),
 ];
 /// The first lines of the blocks that are not run. The page gives the reason.
-const NOT_RUN: [(&str, &str); 9] = [
+const NOT_RUN: [(&str, &str); 10] = [
     ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
     ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
     ("README.md", "tests/run"),
     ("docs/src/cookbooks/kubernetes.md", "kubectl apply -f servers.yaml -f sidecar.yaml -f dns.yaml"),
     ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),
-    (
-        "docs/src/interfaces.md",
-        r#"grpcurl -plaintext -d '{"service": "web"}' 127.0.0.1:8502 lictor.v1.Registry/WatchService"#,
-    ),
+    ("docs/src/applications/grpc.md", "python3 -m venv venv && venv/bin/pip install -r watch-python/requirements.txt"),
+    ("docs/src/applications/grpc.md", r#"grpcurl -plaintext -H "x-consul-token: $CONSUL_HTTP_TOKEN" \"#),
     ("docs/src/proxies.md", "envoy -c envoy.yaml &"),
     ("docs/src/operations/profiles.md", "go tool pprof -top cpu.prof"),
     ("examples/deploy/README.md", "examples/deploy/deb.sh && sha256sum target/dist/lictor target/debian/*.deb"),

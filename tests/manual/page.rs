@@ -35,7 +35,7 @@ const DEBIAN: &str = "debian";
 /// Printed before each step's number, to separate the outputs.
 const MARK: char = '\u{1e}';
 /// Languages of blocks that are not shell input.
-const FOR_READING: [&str; 7] = ["hcl", "ini", "json", "nginx", "rust", "text", "yaml"];
+const FOR_READING: [&str; 9] = ["hcl", "ini", "json", "nginx", "rust", "rust,no_run", "text", "toml", "yaml"];
 
 /// The action of a step.
 enum What {

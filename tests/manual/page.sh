@@ -153,6 +153,28 @@ patiently() {
     done <<<"$1"
 }
 
+# `serve_folder DIRECTORY ADDRESS` starts a server of `lictor init` on its host. `stop ADDRESS` stops it.
+serve_folder() {
+    background "$2" "lictor agent -config-dir=$1/$2 -data-dir=/var/lib/lictor -pid-file=$units/lictor@$2.pid"
+}
+# `datacenter DIRECTORY ADDRESS FLAGS...` runs `lictor init` for one server, starts it on a new host, and sets `invitation`.
+datacenter() {
+    host "$2" "$2"
+    lictor init -out="$1" -servers="$2" "${@:3}"
+    serve_folder "$1" "$2"
+    eventually sh -c ". $1/admin.env && lictor invite >$logs/invitation"
+    invitation=$(cat "$logs/invitation")
+}
+# Gives the shell the token and the function `api` with which applications/register.md begins.
+as_application() {
+    (. cluster/admin.env && lictor acl token create -service-identity=web -format=json | jq -r .SecretID >web.token)
+    CONSUL_HTTP_TOKEN=$(cat web.token)
+    export CONSUL_HTTP_TOKEN
+    eval "$(grep '^api() ' "$sources/docs/src/applications/register.md")"
+}
+# `prints PATTERN COMMAND...` succeeds if the command prints a matching line.
+prints() { "${@:2}" | grep -- "$1"; }
+
 ended() {
     local code=$?
     [ $code = 0 ] || tail -n 5 "$logs"/*.log "$units"/*.log 2>/dev/null
@@ -169,6 +191,13 @@ cluster)
     for number in 1 2 3; do start_server $number; done
     start_sidecar
     for last in 1 2 3 4; do eventually knows 127.0.0.$last host-a server-1 server-2 server-3; done
+    ;;
+init)
+    datacenter cluster 10.0.0.1
+    chmod 700 /var/lib/lictor
+    start host-a -invitation="$invitation" -data-dir=/var/lib/lictor
+    (. cluster/admin.env && eventually settled 127.0.0.1 host-a)
+    eventually prints '^10\.' dig +short @127.0.0.1 -p 8600 host-a.node.consul
     ;;
 secured)
     export CONSUL_HTTP_TOKEN=5ca1ab1e-0000-4000-8000-000000000001
