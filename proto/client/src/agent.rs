@@ -6,7 +6,7 @@ use lictor_proto::v1::registry_client::RegistryClient;
 use tokio::sync::watch;
 use tonic::{
     service::interceptor::InterceptedService,
-    transport::{Channel, Endpoint},
+    transport::{Channel, Endpoint, Uri},
 };
 
 use crate::{Config, ConfigError, Endpoints, InvalidAddress, Service, TokenInterceptor, follow, token::TokenSource};
@@ -28,6 +28,7 @@ pub type Client = RegistryClient<InterceptedService<Channel, TokenInterceptor>>;
 #[derive(Clone, Debug)]
 pub struct Agent {
     channel: Channel,
+    pub(crate) uri: Uri,
     pub(crate) token: TokenInterceptor,
 }
 
@@ -47,16 +48,16 @@ impl Agent {
     pub fn new(config: &Config) -> Result<Self, ConfigError> {
         let token = config.token.as_ref().map(TokenSource::load).transpose()?.unwrap_or_default();
         let url = config.url()?;
+        let uri = endpoint(&url)?.uri().clone();
         let channel = match url.strip_prefix("https://") {
             None => endpoint(&url)?.connect_lazy(),
             Some(authority) => {
-                let origin = endpoint(&url)?.uri().clone();
-                let connector = config.tls.connector(&origin)?;
+                let connector = config.tls.connector(&uri)?;
                 // If the application enables tonic's own TLS, tonic refuses `https` with another connector.
-                endpoint(&format!("http://{authority}"))?.origin(origin).connect_with_connector_lazy(connector)
+                endpoint(&format!("http://{authority}"))?.origin(uri.clone()).connect_with_connector_lazy(connector)
             }
         };
-        Ok(Self { channel, token })
+        Ok(Self { channel, uri, token })
     }
 
     /// The agent at [`LOCAL_AGENT`], without a token.
@@ -74,7 +75,7 @@ impl Agent {
     }
 
     fn anonymous(endpoint: &Endpoint) -> Self {
-        Self { channel: endpoint.connect_lazy(), token: TokenInterceptor::default() }
+        Self { channel: endpoint.connect_lazy(), uri: endpoint.uri().clone(), token: TokenInterceptor::default() }
     }
 
     /// The generated client for the whole API. Its requests carry the token.

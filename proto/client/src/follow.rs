@@ -6,7 +6,7 @@
 use std::{error::Error, iter, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
-use tonic::{Code, Status};
+use tonic::{Code, Status, transport::Uri};
 use tracing::{debug, warn};
 
 use crate::{
@@ -25,8 +25,10 @@ const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
 enum StreamEnd {
-    #[error("{}: {}", .0.code(), root_cause(.0))]
+    #[error("{}: {}", .0.code(), .0.message())]
     Status(Status),
+    #[error("cannot reach the agent at {uri}: {cause} (check its gRPC port, and the settings of TLS)")]
+    Unreachable { uri: Uri, cause: String },
     #[error("the agent requires a token (set CONSUL_HTTP_TOKEN for Agent::from_env, or use Config::token): {}", .0.message())]
     TokenRequired(Status),
     #[error("the agent refuses the token (give the SecretID of one with service:read and node:read): {}", .0.message())]
@@ -49,15 +51,9 @@ impl StreamEnd {
                 matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition | Code::Unimplemented)
             }
             Self::TokenRequired(_) | Self::TokenRefused(_) => true,
-            Self::NoAnswer | Self::Silent | Self::Closed | Self::Set(_) => false,
+            Self::Unreachable { .. } | Self::NoAnswer | Self::Silent | Self::Closed | Self::Set(_) => false,
         }
     }
-}
-
-/// The message of a status from the agent, or the cause of a failed connection, which tonic calls "transport error".
-fn root_cause(status: &Status) -> String {
-    let cause = iter::successors(status.source(), |&error| error.source()).last();
-    cause.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
 /// Publishes the instances of `service` to `endpoints` until all receivers are dropped.
@@ -130,6 +126,10 @@ impl WatchTask {
     }
 
     fn failed_to_open(&self, status: Status) -> StreamEnd {
+        // Only a local failure has a cause, and its own message may be just "transport error".
+        if let Some(cause) = iter::successors(status.source(), |&error| error.source()).last() {
+            return StreamEnd::Unreachable { uri: self.agent.uri.clone(), cause: cause.to_string() };
+        }
         match status.code() {
             Code::Unauthenticated | Code::PermissionDenied if self.agent.token.has_token() => {
                 StreamEnd::TokenRefused(status)

@@ -122,7 +122,7 @@ fn the_rust_client_uses_a_token_and_tls() {
     watch_shows(&tls.clone().ca(installation.server_file("server.pem")), "UnknownIssuer");
 
     installation.require_client_certificates();
-    watch_shows(&tls, "state: NotKnown, index: 0, trouble: Some");
+    watch_shows(&tls, "cannot reach the agent at https://");
     let tls =
         tls.client_certificate(installation.server_file("server.pem"), installation.server_file("server-key.pem"));
     watch_shows(&tls, "state: Available");
