@@ -307,7 +307,7 @@ endpoints! {
         View "A node with its services and checks."
         right "node:read service:read" query "since" => [200: NodeDumpRow, 404: Empty];
     GET "/v1/internal/ui/services" => internal::services, Filtered,
-        View "A summary of each service." right "node:read service:read" query "filter"
+        View "A summary of each service." right "node:read service:read" query "filter instances"
         => [200: Vec<ServiceSummaryRow>];
 
     // Keys
@@ -602,7 +602,7 @@ endpoints! {
     // The caller's permissions
     POST "/v1/internal/acl/authorize" => acl::authorize, CheckedByHandler,
         Local "Whether the token of the request has each of these permissions."
-        right "any token" body(Vec<objects::Authorization>) => [200: Vec<AuthorizationRow>, 401];
+        right "any token" query "below" body(Vec<objects::Authorization>) => [200: Vec<AuthorizationRow>, 401];
 
     // Profiles
     GET "/debug/pprof/profile" => profile::profile, Needs(Operator, Read),

@@ -70,6 +70,8 @@ pub struct NodeSummaryRow<'a> {
     address: &'a str,
     meta: Texts<'a>,
     services: usize,
+    /// The worst status of the checks that belong to no service.
+    own_status: &'static str,
     checks_passing: usize,
     checks_warning: usize,
     checks_critical: usize,
@@ -87,11 +89,18 @@ impl<'a> NodeSummaryRow<'a> {
             address: &node.address,
             meta: filled(&node.meta, false),
             services: services.filter(|service| rights.allow(Resource::Service, Level::Read, &service.name)).count(),
+            own_status: own_status(node, state).as_str(),
             checks_passing: tally.passing,
             checks_warning: tally.warning,
             checks_critical: tally.critical,
         }
     }
+}
+
+/// The status of a node without the checks of its services.
+fn own_status(node: &Node, state: &State) -> Status {
+    let own = state.node_checks(&node.name).filter(|check| check.service_id.is_empty());
+    own.map(|check| check.status).max().unwrap_or(Status::Passing)
 }
 
 /// Counts by status. An object's status is the worst of its checks.
@@ -107,13 +116,25 @@ impl Tally {
     fn of(statuses: impl Iterator<Item = Status>) -> Self {
         let mut tally = Self::default();
         for status in statuses {
-            match status {
-                Status::Passing => tally.passing += 1,
-                Status::Warning => tally.warning += 1,
-                Status::Critical => tally.critical += 1,
-            }
+            tally.add(status);
         }
         tally
+    }
+
+    fn add(&mut self, status: Status) {
+        match status {
+            Status::Passing => self.passing += 1,
+            Status::Warning => self.warning += 1,
+            Status::Critical => self.critical += 1,
+        }
+    }
+
+    fn worst(self) -> Status {
+        match self {
+            Self { critical: 1.., .. } => Status::Critical,
+            Self { warning: 1.., .. } => Status::Warning,
+            _ => Status::Passing,
+        }
     }
 }
 
@@ -125,6 +146,10 @@ pub struct Overview {
     instances: Tally,
     nodes: Tally,
     checks: Tally,
+    /// The number of services whose instances are all critical.
+    services_down: usize,
+    /// The nodes, without the checks of their services.
+    nodes_by_own_status: Tally,
 }
 
 impl Overview {
@@ -135,22 +160,24 @@ impl Overview {
             rows.record_visibility(rights.sees_instance(&instance.node.name, &instance.service.name))
         };
         let instances = || state.all_instances().map(|instance| &**instance).filter(sees);
-        let mut services: BTreeMap<Key, Status> = BTreeMap::new();
+        let mut services: BTreeMap<Key, Tally> = BTreeMap::new();
         for instance in instances() {
-            let worst = services.entry(instance.service.name.key()).or_insert(Status::Passing);
-            *worst = (*worst).max(instance.status());
+            services.entry(instance.service.name.key()).or_default().add(instance.status());
         }
         let visible = |check: &&Arc<Check>| rights.sees_check(&check.node, &check.service_name);
-        let nodes =
-            state.nodes().filter(|node| rows.record_visibility(rights.allow(Resource::Node, Level::Read, &node.name)));
+        let nodes = || {
+            state.nodes().filter(|node| rows.record_visibility(rights.allow(Resource::Node, Level::Read, &node.name)))
+        };
         let worst = |node: &Arc<Node>| {
             state.node_checks(&node.name).filter(visible).map(|check| check.status).max().unwrap_or(Status::Passing)
         };
         Self {
-            services: Tally::of(services.into_values()),
+            services: Tally::of(services.values().copied().map(Tally::worst)),
             instances: Tally::of(instances().map(Instance::status)),
-            nodes: Tally::of(nodes.map(worst)),
+            nodes: Tally::of(nodes().map(worst)),
             checks: Tally::of(state.checks().filter(visible).map(|check| check.status)),
+            services_down: services.values().filter(|tally| tally.passing + tally.warning == 0).count(),
+            nodes_by_own_status: Tally::of(nodes().map(|node| own_status(node, state))),
         }
     }
 }
@@ -165,6 +192,9 @@ pub struct ServiceSummaryRow<'a> {
     nodes: BTreeSet<&'a str>,
     external_sources: Option<BTreeSet<&'a str>>,
     instance_count: usize,
+    /// Only with `?instances`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instances: Option<Tally>,
     checks_passing: usize,
     checks_warning: usize,
     checks_critical: usize,
@@ -176,11 +206,20 @@ pub struct ServiceSummaryRow<'a> {
 
 impl<'a> ServiceSummaryRow<'a> {
     /// Creates one row per service from these instances, ordered by name.
-    pub fn all(instances: impl Iterator<Item = &'a Instance>, state: &'a State, datacenter: &'a str) -> Vec<Self> {
+    pub fn all(
+        instances: impl Iterator<Item = &'a Instance>,
+        state: &'a State,
+        datacenter: &'a str,
+        tallies_instances: bool,
+    ) -> Vec<Self> {
         let mut rows: BTreeMap<&str, Self> = BTreeMap::new();
         for instance in instances {
             let name = state.service(&instance.service.name).map_or(&*instance.service.name, |entry| &entry.name);
-            rows.entry(name).or_insert_with(|| Self::empty(name, datacenter)).add(instance);
+            let row = rows.entry(name).or_insert_with(|| Self::empty(name, datacenter));
+            row.add(instance);
+            if tallies_instances {
+                row.instances.get_or_insert_default().add(instance.status());
+            }
         }
         rows.into_values().collect()
     }
@@ -193,6 +232,7 @@ impl<'a> ServiceSummaryRow<'a> {
             nodes: BTreeSet::new(),
             external_sources: None,
             instance_count: 0,
+            instances: None,
             checks_passing: 0,
             checks_warning: 0,
             checks_critical: 0,

@@ -72,7 +72,7 @@ pub(crate) async fn services(context: &Context, request: &Request) -> Result<Ans
     read(context, request, question, |state, rows| {
         let visible = |instance: &&_| rows.includes(&InstanceRow::new(instance, context.datacenter()));
         let instances = state.all_instances().map(|instance| &**instance).filter(visible);
-        rows.value(&ServiceSummaryRow::all(instances, state, context.datacenter()))
+        rows.value(&ServiceSummaryRow::all(instances, state, context.datacenter(), request.query.has("instances")))
     })
     .await
 }

@@ -85,7 +85,7 @@ pub(crate) async fn file(context: &Context, request: &Request) -> Result<Answer,
     if let Some(file) = files.get(name) {
         return file.try_clone();
     }
-    let view = consul_links::translated(name, |first| context.is_own_datacenter(first));
+    let view = consul_links::translated(name, &request.query, |first| context.is_own_datacenter(first));
     match view.and_then(|view| HeaderValue::try_from(format!("{}{view}", page.path)).ok()) {
         Some(view) => Ok(Answer::empty().with_status(StatusCode::FOUND).with_header(header::LOCATION, view)),
         None => files.get(INDEX).ok_or(Failure::NoEndpoint)?.try_clone(),
