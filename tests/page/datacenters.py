@@ -27,6 +27,7 @@ def fill(far):
     session, query = far.session(Name="nightly run"), far.query({"Name": "ledger-any", "Service": {"Service": "ledger"}})
     return [("", "Overview", "Critical checks"), ("services", "Services", "ledger"), ("services/ledger", "ledger", "ledger-2"), ("nodes", "Nodes", "far-3"), ("nodes/far-1", "far-1", "HTTP ledger"),
             ("services/ledger/consumers", "ledger", "of 1 agent."), ("map?service=ledger", "Map of ledger", "3 instances"),
+            ("services/ledger/instance?node=far-1&id=ledger-1", "ledger-1", "200 OK"), ("timeline", "Timeline", "far-3"), ("drains", "Drains", "No drains"),
             ("kv", "Key/value", "limits/"), ("kv?prefix=limits/", "limits/", "daily"), ("kv?key=limits/daily", "daily", "+ 25000"), ("sessions", "Sessions and locks", "nightly run"),
             (f"sessions/{session}", "nightly run", "Lock delay"), ("queries", "Prepared queries", "ledger-any"), (f"queries/{query}", "ledger-any", "Execute")]
 

@@ -42,6 +42,11 @@ def type_value(page, text):
     box.send_keys(text)
 
 
+def save(page):
+    page.click("Save …")
+    page.click("Save")
+
+
 def keys(page, agent):
     with step("edit: a key is created", page, provoking=["missing key"]):
         page.open("kv")
@@ -55,14 +60,16 @@ def keys(page, agent):
         assert agent.value("walk/a b/€.txt") == "one"
     with step("edit: a key is changed, also with Ctrl+S", page):
         type_value(page, "two")
-        page.click("Save")
+        save(page)
         until(page, "two", lambda: agent.value("walk/a b/€.txt") == "two")
         page.wait("it is saved", "return !document.querySelector('main').innerText.includes('Unsaved') && !document.querySelector('main').innerText.includes('Saving')")
         type_value(page, "three")
         page.focused.send_keys(Keys.CONTROL, "s")
+        page.sees("+ three", "dialog")
+        page.focused.send_keys(Keys.ENTER)
         until(page, "three", lambda: agent.value("walk/a b/€.txt") == "three")
         page.fill("Flags", "7")
-        page.click("Save")
+        save(page)
         until(page, "the flags", lambda: agent.get(f"/v1/kv/{escaped('walk/a b/€.txt')}")[0]["Flags"] == 7)
     with step("edit: a key changed by another client is not overwritten silently", page):
         page.wait("it is saved", "return !document.querySelector('main').innerText.includes('Unsaved')")
@@ -82,7 +89,7 @@ def keys(page, agent):
         # Delay the page's write while another client writes.
         page.js("const real = window.fetch; window.fetch = (url, how) => (how?.method !== 'PUT' ? real(url, how) : new Promise((done) => { window.letGo = () => done(real(url, how)); }));")
         type_value(page, "late")
-        page.click("Save")
+        save(page)
         page.wait("it is held up", "return Boolean(window.letGo)")
         agent.put(f"/v1/kv/{escaped('walk/a b/€.txt')}", b"second")
         page.js("window.letGo()")
@@ -138,7 +145,7 @@ def files(page, agent, directory):
     upload("a.txt", b"from a file")
     page.wait("it is in the editor", "return document.querySelector('kv-editor textarea').value === 'from a file'")
     assert agent.value("walk/file") == "as it was", "a text is looked at first"
-    page.click("Save")
+    save(page)
     until(page, "it is saved", lambda: agent.value("walk/file") == "from a file")
     page.wait("it is saved", "return !document.querySelector('main').innerText.includes('Unsaved')")
     upload("b.bin", bytes(range(256)))
@@ -231,7 +238,7 @@ def queries(page, agent):
 def maintenance(page, agent, fixture):
     with step("edit: maintenance mode of a local instance", page):
         page.go("services/hello")
-        page.click("▸ hello")
+        page.follow("hello")
         page.click("Maintenance …")
         page.fill("Reason", "disk <b>")
         page.click("Start maintenance")

@@ -85,7 +85,7 @@ def all_views(page, agent, own, fixture, is_guarded):
             page.go(f"services?filter={escaped(name)}")
             page.follow(name)
             page.wait(f"the service {name!r}", "return document.querySelector('main h1').textContent === arguments[0]", name)
-            page.wait("its instance", "return document.querySelector('main [aria-expanded]')").click()
+            page.wait("its instance", "return document.querySelector('main .instances a')").click()
             page.sees("Last changed")
             is_text(page)
     with step("hostile: each node", page):
@@ -109,7 +109,7 @@ def all_views(page, agent, own, fixture, is_guarded):
         is_text(page)
     with step("hostile: a local instance", page):
         page.go("services/own")
-        page.click(f"▸ {SCRIPTS[1]}")
+        page.follow(SCRIPTS[1])
         page.click("Maintenance …")
         page.fill("Reason", SCRIPTS[0])
         page.click("Start maintenance")
@@ -127,7 +127,8 @@ def all_views(page, agent, own, fixture, is_guarded):
     with step("hostile: addresses", page, provoking=["missing key", "missing node", "missing query", "rejected request", "duplicate name"]):
         for name in [escaped(SCRIPTS[0]), "%ff%2f..%2f%", "__proto__", "constructor"]:
             for path in [f"services/{name}", f"services?filter={name}", f"services?state={name}&sort={name}", f"nodes/{name}", f"nodes?filter={name}", f"kv?prefix={name}", f"kv?key={name}", f"sessions/{name}",
-                         f"queries/{name}", f"queries?filter={name}", f"access/{name}/{name}", f"access?filter={name}", f"numbers/{name}", f"map/{name}?service={name}&side={name}", name, f"#{name}"]:
+                         f"queries/{name}", f"queries?filter={name}", f"access/{name}/{name}", f"access?filter={name}", f"numbers/{name}",
+                         f"services/web/instance?node={name}&id={name}", f"timeline?service={name}&kind={name}", f"map/{name}?service={name}&side={name}", name, f"#{name}"]:
                 page.go(path)
                 is_text(page)
             # A shared link, opened in a new page.

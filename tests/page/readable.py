@@ -58,7 +58,8 @@ def views(page, fixture):
         view(page, *each)
     with step("readable: opened details", page):
         page.go("services/web")
-        page.click("▸ web-1")
+        page.follow("web-1")
+        page.title("web-1")
         problems = look(page)
         page.go(f"queries/{fixture.query}")
         page.click("Execute")
@@ -129,7 +130,8 @@ def keyboard(page):
         page.wait("one row", "return document.querySelectorAll('virtual-rows .row').length === 1")
         assert page.path == "services?filter=web", page.path
         page.js("document.activeElement.blur()")
-        for letter, title in [("p", "Map"), ("n", "Nodes"), ("k", "Key/value"), ("l", "Sessions and locks"), ("q", "Prepared queries"), ("m", "Metrics"), ("a", "Access"), ("o", "Overview"), ("s", "Services")]:
+        for letter, title in [("p", "Map"), ("n", "Nodes"), ("d", "Drains"), ("t", "Timeline"), ("c", "Top"),
+                              ("k", "Key/value"), ("l", "Sessions and locks"), ("q", "Prepared queries"), ("m", "Metrics"), ("a", "Access"), ("o", "Overview"), ("s", "Services")]:
             page.focused.send_keys("g", letter)
             page.title(title)
     with step("keyboard: distant rows can be reached and are not hidden by the header", page):
@@ -141,14 +143,13 @@ def keyboard(page):
             page.driver.switch_to.active_element.send_keys(Keys.SHIFT, Keys.TAB)
             hidden = page.js("const at = document.activeElement, head = document.querySelector('.top').getBoundingClientRect(); return at.matches('main *') && at.getBoundingClientRect().top < head.bottom - 1")
             assert not hidden, "what has the focus is below the head"
-    with step("keyboard: an instance is opened and closed, and the focus stays", page):
+    with step("keyboard: an instance is opened, and leads back to its service", page):
         page.open("services/web")
-        button = page.button("▸ web-1")
-        page.js("arguments[0].focus()", button)
+        page.js("arguments[0].focus()", page.link("web-1"))
         page.focused.send_keys(Keys.ENTER)
         page.sees("Last changed")
-        assert page.js("return document.activeElement.getAttribute('aria-expanded')") == "true"
-        page.focused.send_keys(Keys.SPACE)
+        page.js("document.querySelector('.back').focus()")
+        page.focused.send_keys(Keys.ENTER)
         page.misses("Last changed")
     with step("keyboard: Escape and Tab leave the key editor", page):
         page.open("kv?key=greeting")

@@ -82,10 +82,9 @@ class Shop:
         ids = {name: self.agent.put("/v1/acl/policy", {"Name": name, "Description": text, "Rules": rules})["ID"] for name, (text, rules) in RULES.items()}
         self.policy = ids["payments"]
         self.agent.put("/v1/acl/role", {"Name": "on-duty", "Description": "Who is called at night", "Policies": [{"Name": "operators"}, {"Name": "see-services"}]})
-        for text, given in {"deploys of payments": {"Policies": [{"Name": "payments"}]}, "Grafana": {"Policies": [{"Name": "see-services"}]}, "Ada, on duty": {"Roles": [{"Name": "on-duty"}], "ExpirationTTL": "12h"},
+        for text, given in {"deploys of payments": {"Policies": [{"Name": "payments"}]}, "Grafana": {"Policies": [{"Name": "see-services"}]}, "night shift": {"Roles": [{"Name": "on-duty"}], "ExpirationTTL": "12h"},
                             "host-03": {"NodeIdentities": [{"NodeName": "host-03", "Datacenter": "dc1"}]}, "cart": {"ServiceIdentities": [{"ServiceName": "cart"}]}}.items():
-            made = self.agent.put("/v1/acl/token", {"Description": text, **given})
-            self.token = made["AccessorID"] if text.startswith("Ada") else getattr(self, "token", None)
+            self.agent.put("/v1/acl/token", {"Description": text, **given})
 
     def live(self, ended, dns_address):
         """Generates queries and changes until `ended` is set."""
@@ -148,11 +147,10 @@ def take(page, name):
 
 
 def drain(page):
-    """Takes the dialog of a drain, and the service with that drain."""
+    """Takes a service with a drain."""
     page.go("services/cart")
     page.click("Drain cart-2 on host-05")
     page.fill("Reason", "Kernel update of host-05")
-    take(page, "drain-dialog")
     page.click("Drain")
     page.sees("out of traffic")
     page.misses("has started", "#told")
@@ -181,16 +179,16 @@ def main():
     page = signed_in(address, token)
     shop.change()
     take(page, "overview")
-    for name, path in {"services": "services", "nodes": "nodes", "keys": "kv", "folder": "kv?prefix=shop/", "key": "kv?key=payments/limits.json", "sessions": "sessions",
-                       "queries": "queries", "access": "access", "tokens": "access/tokens", "token": f"access/tokens/{shop.token}", "policies": "access/policies", "policy": f"access/policies/{shop.policy}",
-                       "roles": "access/roles"}.items():
+    for name, path in {"services": "services", "nodes": "nodes", "timeline": "timeline", "folder": "kv?prefix=shop/", "key": "kv?key=payments/limits.json",
+                       "tokens": "access/tokens"}.items():
         page.go(path)
         time.sleep(0.5)
         take(page, name)
     page.go("services/search")
-    page.click("▸ search-2")
-    page.js("document.activeElement.blur()")
     take(page, "service")
+    page.follow("search-2")
+    page.title("search-2")
+    take(page, "instance")
     drain(page)
     page.go(f"sessions/{shop.session}")
     page.click("Find its keys")
@@ -209,12 +207,14 @@ def main():
     # Wait until the charts are filled and the node's distances are known.
     time.sleep(LIFE_SECONDS)
     take(page, "numbers")
+    page.go("top")
+    take(page, "top")
     page.go(f"nodes/{os.environ['LICTOR_NODE']}")
     time.sleep(0.5)
     take(page, "node")
     ended.set()
     shop.look_up(shop.grow())
-    for name, path in {"consumers": "services/payments/consumers", "map": "map", "map-service": "map?service=payments", "missing": "map/missing"}.items():
+    for name, path in {"consumers": "services/payments/consumers", "map": "map", "map-service": "map?service=payments"}.items():
         page.go(path)
         time.sleep(0.5)
         take(page, name)

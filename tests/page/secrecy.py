@@ -98,12 +98,9 @@ def all_views(page, agent, fixture, address):
         page.sees("dashboards")
         keeps_nothing(page, [*secrets, reader])
         page.go(f"access/tokens/{fixture.token}")
-        page.click("Show secret")
-        page.sees("may not read secrets", "#told")
+        page.sees("Read-only")
+        page.misses("Show secret")
         keeps_nothing(page, [*secrets, reader])
-        page.click("Delete …")
-        page.click("Delete")
-        page.sees("Permission denied", "#told")
         page.go("kv")
         page.sees("that this token may see")
     with step("secrecy: removing the token also removes the data that it gave access to", page, provoking=["missing permission"]):
@@ -126,5 +123,5 @@ def all_views(page, agent, fixture, address):
         page.button("Token", "header").click()
         page.field("Secret ID").send_keys(str(uuid.uuid4()))
         page.click("Use")
-        page.sees("Not allowed.")
+        page.sees("does not know this token", "dialog")
     assert Agent(address).get("/v1/kv/?keys") in (None, []), "the default policy denies"

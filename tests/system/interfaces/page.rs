@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, child, cluster::Cluster, installed, ports, process::Process, python, tier, wait};
+use lictor_tests::{
+    agent::Agent, binary, child, cluster::Cluster, installed, ports, process::Process, python, tier, wait,
+};
 use serde_json::json;
 
 /// The secret of the management token.
@@ -101,6 +103,20 @@ fn instances_are_drained_and_the_lookups_of_a_thousand_services_are_mapped() {
         if agent.name.starts_with("server") { agent.argument(checks) } else { agent.argument(&proxy) }
     });
     run("traffic", &cluster.servers[0], &cluster.sidecars[0], &[("LICTOR_FORWARDED", address)]);
+}
+
+#[tier(programs)]
+#[test]
+fn a_cluster_from_init_is_operated_with_long_names_and_narrow_tokens() {
+    if !is_possible() {
+        return;
+    }
+    let cluster = Cluster::init(1, 1);
+    let more = [
+        ("LICTOR_ADMIN", cluster.files().directory().join("admin.env").display().to_string()),
+        ("LICTOR_PROGRAM", binary::path("lictor").display().to_string()),
+    ];
+    run("production", &cluster.servers[0], &cluster.sidecars[0], &more);
 }
 
 #[tier(programs)]

@@ -1,10 +1,12 @@
 // The page: header, navigation, and the selected view.
 
 import { h, Part } from "./lib/dom.js";
-import { agent, ask, datacenter, datacenters, freshness, token } from "./lib/api.js";
+import { agent, datacenter, datacenters, freshness, token } from "./lib/api.js";
 import { POLL_MS, watch } from "./lib/live.js";
+import { loadAgent, tokenButton, tokenNotice, tokenProblem } from "./lib/login.js";
 import { go, look, place, to } from "./lib/route.js";
-import { duration, field, form } from "./lib/parts.js";
+import { duration, isSameName } from "./lib/parts.js";
+import { permissions, readsCatalog } from "./lib/permissions.js";
 
 /// The views by the first path segment: link text, module, and the key that selects it after `g`.
 const VIEWS = {
@@ -13,11 +15,14 @@ const VIEWS = {
   services: ["Services", "services", "s"],
   map: ["Map", "map", "p"],
   nodes: ["Nodes", "nodes", "n"],
+  drains: ["Drains", "drains", "d"],
+  timeline: ["Timeline", "timeline", "t"],
   kv: ["Key/value", "kv", "k"],
   sessions: ["Sessions", "sessions", "l"],
   queries: ["Queries", "queries", "q"],
   access: ["Access", "access", "a"],
-  numbers: ["Metrics", "numbers", "m"],
+  top: ["Top", "top", "c"],
+  metrics: ["Metrics", "numbers", "m"],
 };
 
 class Page extends Part {
@@ -25,21 +30,26 @@ class Page extends Part {
   /// Whether the user has been notified of outdated data.
   #wasOld = false;
   #wasReachable = true;
+  #wasTold = true;
 
   start(signal) {
-    for (const cell of [place, freshness, token, agent, datacenters]) cell.listen(() => this.update(), signal);
+    for (const cell of [place, freshness, token, tokenProblem, permissions, agent, datacenters]) cell.listen(() => this.update(), signal);
     place.listen(() => this.#load(), signal);
-    token.listen(() => this.#introduce(), signal);
+    for (const cell of [place, agent]) cell.listen(dropOwnDatacenter, signal);
+    token.listen(loadAgent, signal);
     freshness.listen(() => {
       const { isReachable } = freshness.value, isBack = isReachable && !this.#wasReachable;
       this.#wasReachable = isReachable;
       // The agent may have been upgraded.
-      if (isBack) this.#introduce();
+      if (isBack) loadAgent();
+      // The agent refuses the stream once the token has expired.
+      else if (freshness.value.isTold !== this.#wasTold) loadAgent();
+      this.#wasTold = freshness.value.isTold;
     }, signal);
     watch("/v1/catalog/datacenters", { query: { dc: "" }, pollMs: POLL_MS, signal, take: (names) => { if (names.join() !== datacenters.value.join()) datacenters.value = names; } });
     addEventListener("keydown", keys, { signal });
     this.#load();
-    this.#introduce();
+    loadAgent();
     applyTheme(localStorage.getItem("lictor-theme"));
   }
 
@@ -53,12 +63,6 @@ class Page extends Part {
     this.update();
   }
 
-  async #introduce() {
-    try {
-      agent.value = (await ask("/v1/internal/ui/agent", { query: { dc: "" } })).body;
-    } catch { agent.value = null; }
-  }
-
   show() {
     const [name] = place.value.names;
     const view = VIEWS[name];
@@ -66,11 +70,12 @@ class Page extends Part {
       h("header", { class: "top" },
         h("a", { class: "brand", href: to("") }, h("img", { src: "icon.svg", alt: "", width: "28", height: "28" }), "Lictor"),
         this.#where(), this.#freshness(),
-        h("button", { type: "button", class: token.value ? "has-token" : "", onClick: askToken }, token.value ? "Token ✓" : "Token"),
+        tokenButton(),
         h("button", { type: "button", "aria-label": "Switch theme", title: "Switch theme", onClick: turnTheme }, "◐")),
       h("nav", { "aria-label": "Views" }, Object.entries(VIEWS).map(([path, [text]]) =>
         h("a", { key: path, href: to(path), "aria-current": path === name ? "page" : null }, text))),
       h("main", { id: "main", tabindex: "-1" },
+        needsToken() && tokenNotice(),
         !view ? h("div", { key: "nothing" }, h("h1", null, "Page not found"), h("p", { class: "empty" }, "This address does not exist. ", h("a", { href: to("") }, "Go to the overview")))
           : this.#loaded.has(view[1]) && h(`view-${view[1]}`, { key: `${view[1]} ${datacenter()}` })),
       // A custom element renders its own children, so messages in it are preserved.
@@ -93,6 +98,7 @@ class Page extends Part {
     const [kind, text, more] = !isReachable ? ["critical", "This agent does not respond; the data may be outdated"]
       : !isAnswering ? ["critical", datacenters.value.includes(datacenter()) ? `${datacenter()} does not respond; the data may be outdated` : `Unknown datacenter: ${datacenter()}`]
       : !knowsLeader ? ["warning", "No leader", `; last contact ${duration(ageMs)} ago`]
+      : needsToken() ? ["warning", token.value ? "Invalid token" : "No token"]
       : !isTold ? ["warning", "No change notifications; the page refreshes periodically"]
       : ageMs > 5000 ? ["warning", "Outdated data", `: ${duration(ageMs)} old`] : ["passing", "Live"];
     const isOld = kind !== "passing";
@@ -102,13 +108,12 @@ class Page extends Part {
   }
 }
 
-/// Opens a dialog for the token.
-function askToken() {
-  let text = "";
-  form("Token", () => [
-    h("p", null, token.value ? "A token is sent with each request. It is stored for this tab only." : "The token is sent with each request to this agent, and stored for this tab only."),
-    field("Secret ID", h("input", { type: "password", autocomplete: "off", autofocus: true, onInput: (event) => { text = event.target.value; } }), token.value && "Leave this empty to remove the token."),
-  ], () => { token.value = text.trim(); }, { action: token.value ? "Change" : "Use" });
+/// Nobody is asked for a token where the anonymous one may read the whole catalog.
+const needsToken = () => Boolean(tokenProblem.value) && readsCatalog() === false;
+
+/// Views take any `dc` for another datacenter, but the addresses of Consul's page also name the agent's own.
+function dropOwnDatacenter() {
+  if (agent.value && isSameName(datacenter(), agent.value.Datacenter)) look({ dc: null });
 }
 
 function applyTheme(theme) {

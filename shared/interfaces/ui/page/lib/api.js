@@ -13,6 +13,9 @@ export class Refusal extends Error {
   }
 }
 
+/// Input that the page itself rejects.
+export class InputError extends Error {}
+
 /// An observable `value`.
 export class Cell extends EventTarget {
   #value;
@@ -59,12 +62,13 @@ export const part = encodeURIComponent;
 
 /// Sends a request. `query` is an object; `body` is sent as JSON unless it is a string or a Blob. Returns
 /// `{ body, index, status, headers, tookMs }`. Status 404 is an error unless `orNothing` is set; `body` is then null.
-export async function ask(path, { method = "GET", query = {}, body, signal, orNothing = false, asText = false, limitMs = LIMIT_MS } = {}) {
+/** @param {string} path @param {RequestOptions} options */
+export async function ask(path, { method = "GET", query = {}, body, signal, orNothing = false, asText = false, limitMs = LIMIT_MS, secret = token.value } = {}) {
   const url = new URL(path, location.origin);
   for (const [name, value] of Object.entries({ dc: datacenter(), ...query })) {
     if (value !== "" && value != null && value !== false) url.searchParams.set(name, value === true ? "" : value);
   }
-  const headers = token.value ? { "X-Consul-Token": token.value } : {};
+  const headers = secret ? { "X-Consul-Token": secret } : {};
   // Behind a reverse proxy, the agent may have no other way to tell a write of this page from one of another site.
   if (method !== "GET") headers["X-Lictor-Page"] = "1";
   // Writes have no timeout: after aborting one, its outcome would be unknown.

@@ -8,6 +8,9 @@ import { aging, badge, since } from "./parts.js";
 export const AGENTLESS = "_agentless";
 const RUNNERS_POLL_MS = 3000;
 
+/// The texts by which a search finds a check.
+export const checkTexts = (check) => [check.CheckID, check.Name, check.ServiceName, check.Notes, check.Output];
+
 /// Who runs a check of a node without an agent.
 function runners({ Runners: names, Problem: problem, Remedy: remedy }) {
   if (problem) return h("p", null, h("strong", null, "Not run: "), `${problem}. ${remedy}.`);

@@ -164,6 +164,7 @@ class Pause {
 /// after a 404) and `fail(error)` for each error, and awaits a promise that `take` returns. `tables` are the stream's
 /// tables that the data depends on (`nodes services checks queries access`). Without them it uses blocking queries, or
 /// polls every `pollMs` if that is set or the endpoint does not block. Returns a function that reloads immediately.
+/** @param {string} path @param {WatchOptions} options */
 export function watch(path, { query = {}, tables, node, service, pollMs, signal, take, fail }) {
   const question = { path, query, take, fail, isShown: false, isRefused: false };
   if (!tables || datacenter()) return hold(question, pollMs, signal);

@@ -1,9 +1,9 @@
 // Components and helpers shared by several views.
 
 import { h, Part, render } from "./dom.js";
-import { datacenter, freshness, Refusal } from "./api.js";
+import { datacenter, freshness, InputError, Refusal } from "./api.js";
 
-export const MARKS = { passing: "✓", warning: "!", critical: "✕" };
+export const MARKS = { passing: "✓", warning: "!", critical: "✕", down: "✕" };
 
 /// A status as a word with a symbol, so that it does not depend on colour alone.
 export const badge = (status, text = status) => h("span", { class: `badge ${status}` }, h("span", { class: "mark", "aria-hidden": "true" }, MARKS[status] ?? "–"), text);
@@ -14,7 +14,25 @@ export const counts = (passing, warning, critical) => h("span", { class: "counts
     h("span", { class: `badge ${status}`, key: status, title: `${count} ${status}` }, h("span", { class: "mark", "aria-hidden": "true" }, MARKS[status]), count, h("span", { class: "unseen" }, ` ${status}`))));
 
 /// Tags or other short texts, up to `most`.
-export const tags = (list, most = 8) => h("span", { class: "tags" }, (list ?? []).slice(0, most).map((tag) => h("span", { class: "tag" }, tag)), list?.length > most && h("span", { class: "tag more" }, `+${list.length - most}`));
+export const tags = (list, most = 8) => h("span", { class: "tags" },
+  (list ?? []).slice(0, most).map((tag) => h("span", { class: "tag", title: tag }, tag)),
+  list?.length > most && h("span", { class: "tag more", title: list.slice(most).join("\n") }, `+${list.length - most}`));
+
+/// The tags that fit a cell of about `width` characters, and at least one. Those that match the search come first.
+export function rowTags(list, filter = "", width = 30) {
+  const words = filter.split(/\s+/).filter(Boolean);
+  const isFound = (tag) => words.some((word) => matches(word, [tag]));
+  const sorted = (list ?? []).toSorted((a, b) => isFound(b) - isFound(a));
+  let used = 0;
+  const fitting = sorted.filter((tag) => {
+    used += tag.length + 3;
+    return used <= width;
+  });
+  return tags(sorted, Math.max(1, fitting.length));
+}
+
+/// An address with its port, with brackets around an IPv6 address.
+export const socket = (address, port) => (address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`);
 
 /// A list of names and values.
 export const pairs = (entries) => h("dl", { class: "pairs" }, entries.filter(([, value]) => value != null && value !== "").map(([name, value]) => h("div", { key: name }, h("dt", null, name), h("dd", null, value))));
@@ -40,6 +58,7 @@ export const waiting = () => h("p", { class: "empty", role: "status" }, "Loading
 export function trouble(error) {
   if (!error) return null;
   if (error.status === 503 && datacenter() && !freshness.value.isAnswering) return h("p", { class: "empty", key: "trouble" }, `No data from ${datacenter()} yet.`);
+  if (error instanceof InputError) return h("div", { class: "notice critical", role: "alert", key: "trouble" }, error.message);
   const denied = error instanceof Refusal && error.status === 403;
   return h("div", { class: "notice critical", role: "alert", key: "trouble" }, h("strong", null, denied ? "Not allowed. " : "Request failed. "),
     error.message, denied && " To use another token, press “Token” above.");
@@ -51,6 +70,20 @@ export const search = (value, onInput, label = "Search") => h("input", { class: 
 /// A group of buttons, one of which is selected. `options` are `[value, text]`.
 export const choice = (label, options, value, onChoose) => h("div", { class: "choice", role: "group", "aria-label": label },
   options.map(([each, text]) => h("button", { type: "button", key: each, "aria-pressed": String(each === value), onClick: () => onChoose(each) }, text)));
+
+/// A drop-down list. `options` are `[value, text]`. Another value, as from a URL, becomes a further option.
+export function menu(label, options, value, onChoose) {
+  const all = options.some(([each]) => each === value) ? options : [...options, [value, value]];
+  return h("select", { "aria-label": label, value, onChange: (event) => onChoose(event.target.value) },
+    all.map(([each, text]) => h("option", { key: each, value: each }, text)));
+}
+
+/// Lets the browser save a text or bytes as a file.
+export function download(name, content) {
+  const href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 10_000);
+}
 
 /// A button that copies a text and confirms it.
 export const copy = (text, label = "Copy") => h("button", { type: "button", class: "quiet", "aria-label": `${label}: ${text}`, onClick: async (event) => {
@@ -209,10 +242,16 @@ class VirtualRows extends Part {
 }
 customElements.define("virtual-rows", VirtualRows);
 
+/// Gives a cell its text as a tooltip if it is cut off.
+function revealCell({ currentTarget: cell }) {
+  const isCut = [cell, ...cell.children].some((box) => box.scrollWidth > box.clientWidth || box.scrollHeight > box.clientHeight + 1);
+  cell.title = isCut ? cell.innerText : "";
+}
+
 /// A table of any length. `columns` are the headings, `rows` the items,
 /// `cells(row)` describes the cells of one, and `key(row)` identifies it.
 export function table(label, columns, rows, key, cells, kind = "") {
   return h("div", { class: `table ${kind}`, role: "table", "aria-label": label, "aria-rowcount": rows.length + 1 },
     h("div", { class: "row heads", role: "row", "aria-rowindex": 1 }, columns.map((column) => h("span", { role: "columnheader" }, column))),
-    h("virtual-rows", { role: "rowgroup", ".row": (row, index) => h("div", { class: "row", role: "row", key: key(row), "aria-rowindex": index + 2 }, cells(row).map((cell) => h("span", { role: "cell" }, cell))), ".items": rows }));
+    h("virtual-rows", { role: "rowgroup", ".row": (row, index) => h("div", { class: "row", role: "row", key: key(row), "aria-rowindex": index + 2 }, cells(row).map((cell) => h("span", { role: "cell", onMouseenter: revealCell }, cell))), ".items": rows }));
 }

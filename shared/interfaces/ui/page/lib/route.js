@@ -12,6 +12,7 @@ function read() {
   const rest = location.pathname.startsWith(base) ? location.pathname.slice(base.length) : "";
   const names = rest.split("/").map(decode);
   while (names.length > 1 && names.at(-1) === "") names.pop();
+  if (names[0] === "numbers") names[0] = "metrics";
   return { names, query: new URLSearchParams(location.search) };
 }
 
@@ -24,6 +25,15 @@ export function to(...names) {
   const dc = datacenter();
   return base + names.map(encodeURIComponent).join("/") + (dc ? `?dc=${encodeURIComponent(dc)}` : "");
 }
+
+/// Adds query parameters to a URL of `to`, without empty ones.
+export function withQuery(address, parameters) {
+  const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value)).toString();
+  return query ? `${address}${address.includes("?") ? "&" : "?"}${query}` : address;
+}
+
+/// The URL of an instance. The ID is in the query, where slashes and dots are not normalized.
+export const toInstance = (service, node, id) => withQuery(to("services", service, "instance"), { node, id });
 
 /// Called before leaving the current location. Returns whether this is
 /// allowed, possibly as a promise. Null: leaving is always allowed.

@@ -1,10 +1,10 @@
 // Requests to the usage data (`/v1/lictor/usage/`), and the parts that all its views share.
 
 import { h } from "./dom.js";
-import { ask, part } from "./api.js";
+import { ask } from "./api.js";
 import { isUnavailable, localTime, reloading } from "./history.js";
 import { empty, some, trouble, waiting } from "./parts.js";
-import { to } from "./route.js";
+import { to, withQuery } from "./route.js";
 
 /// Agents report every 2 to 40 s. These are the polling interval and the minimum pause after a request, in ms.
 const POLL_MS = 10000;
@@ -24,10 +24,7 @@ export function rate(perSecond) {
 }
 
 /// The URL of the map with a service at its centre.
-export function mapOf(service) {
-  const map = to("map");
-  return `${map}${map.includes("?") ? "&" : "?"}service=${part(service)}`;
-}
+export const mapOf = (service) => withQuery(to("map"), { service });
 
 /// One response of the usage data, polled while the tab is visible. Calls `update` after each response.
 export class Usage {
@@ -35,7 +32,7 @@ export class Usage {
   body = null;
   #error = null;
 
-  constructor(path, query, signal, update) {
+  constructor(path, query, signal, update, pollMs = POLL_MS) {
     const load = async () => {
       this.body = (await ask(`/v1/lictor/usage/${path}`, { query, signal })).body;
       this.#error = null;
@@ -46,16 +43,16 @@ export class Usage {
       this.#error = error;
       update();
     };
-    reloading({ load, fail, pauseMs: PAUSE_MS, pollMs: POLL_MS, signal });
+    reloading({ load, fail, pauseMs: PAUSE_MS, pollMs, signal });
   }
 
   /// Describes `content(body)` with the coverage of the data, or the reason why there is no data.
-  show(content) {
+  show(content, { showsPeriod = true } = {}) {
     const error = this.#error;
-    if (error?.status === 403) return empty("Lookups are shown to a token with operator:read. To use another token, press “Token” above.");
+    if (error?.status === 403) return empty("This view requires a token with operator:read. To use another token, press “Token” above.");
     if (isUnavailable(error)) return empty(error.status === 404 ? "Lookups are not counted: a server runs an earlier release." : error.message);
     if (!this.body) return trouble(error) ?? waiting();
-    return [trouble(error), coverage(this.body.Coverage), silentAgents(this.body.Coverage), content(this.body)];
+    return [trouble(error), showsPeriod && coverage(this.body.Coverage), silentAgents(this.body.Coverage), content(this.body)];
   }
 }
 

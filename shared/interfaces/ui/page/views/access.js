@@ -6,6 +6,7 @@ import { agent, token } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { place, to } from "../lib/route.js";
 import { empty, head, line, panel, tabs, trouble, waiting } from "../lib/parts.js";
+import { may, permissions, readOnly } from "../lib/permissions.js";
 import { button, called, facts, grants, KINDS, LISTED, links, some, updates } from "./access/kinds.js";
 import { edit } from "./access/edit.js";
 import { moment } from "./access/item.js";
@@ -19,7 +20,7 @@ class Access extends Part {
 
   start(signal) {
     this.#followed = new Map();
-    for (const cell of [place, token]) cell.listen(() => place.value.names[0] === "access" && this.update(), signal);
+    for (const cell of [place, token, permissions]) cell.listen(() => place.value.names[0] === "access" && this.update(), signal);
     // Wait until the agent has reported whether access control is enabled.
     const begin = () => { if (agent.value !== undefined && agent.value?.Access !== false) this.#follow("policies", signal); this.update(); };
     agent.listen(begin, signal);
@@ -65,7 +66,7 @@ class Access extends Part {
     if (kind && !LISTED.includes(kind)) return [head("Access"), empty("This address does not exist. ", h("a", { href: to("access") }, "Go to access control"))];
     if (id) return h("access-item", { key: `${kind} ${id}`, class: "view", ".kind": kind, ".id": id, ".data": data });
     return [
-      head(kind ? KINDS[kind].title : "Access", { actions: kind && kind !== "auth-methods" && button(`New ${KINDS[kind].word} …`, () => edit(kind, data), "primary") }),
+      head(kind ? KINDS[kind].title : "Access", { actions: !may("write", "acl") ? readOnly("acl") : kind && kind !== "auth-methods" && button(`New ${KINDS[kind].word} …`, () => edit(kind, data), "primary") }),
       tabs("Access", [["Overview", to("access"), !kind],
         ...LISTED.map((each) => [[KINDS[each].title, h("span", { class: "hint" }, ` ${data[each]?.length ?? ""}`)], to("access", each), each === kind])]),
       kind ? h("access-list", { key: kind, class: "view", ".kind": kind, ".data": data }) : overview(data),

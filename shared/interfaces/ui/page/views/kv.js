@@ -5,13 +5,18 @@ import { h, Part } from "../lib/dom.js";
 import { ask, datacenter, token } from "../lib/api.js";
 import { sleep, watch } from "../lib/live.js";
 import { go, look, place } from "../lib/route.js";
-import { empty, field, form, head, search, table, tell, trouble, waiting } from "../lib/parts.js";
+import { choice, empty, field, form, head, search, table, tell, trouble, waiting } from "../lib/parts.js";
+import { may, permissions, readOnly } from "../lib/permissions.js";
 import { at, crumbs, folder, isUnaskable, path, plain, seen } from "./kv/names.js";
 import { button, keyBox } from "./kv/key.js";
+import { restoreFolder } from "./kv/restore.js";
+import { exportKeys, importKeys } from "./kv/transfer.js";
 import "./kv/deleted.js";
+import "./kv/search.js";
 
 /// Above this number of rows, the list is filtered when typing stops, not at each keystroke.
 const MANY = 5000;
+const SCOPES = [["", "This level"], ["names", "All folders"], ["values", "With values"]];
 
 const count = (number, one, many) => `${number.toLocaleString("en")} ${number === 1 ? one : many}`;
 
@@ -59,7 +64,7 @@ class Level extends Part {
         this.update();
       },
     });
-    place.listen(() => this.update(), signal);
+    for (const cell of [place, permissions]) cell.listen(() => this.update(), signal);
   }
 
   #take(keys) {
@@ -87,24 +92,46 @@ class Level extends Part {
   show() {
     const filter = place.value.query.get("filter") ?? "", prefix = this.prefix, rows = this.#filtered(filter), all = this.#names.length;
     const showsDeleted = place.value.query.has("deleted");
+    const scope = isUnaskable(prefix) ? "" : place.value.query.get("in") ?? "";
     const folders = this.#names.findLastIndex((key) => key.endsWith("/") && key !== prefix) + 1;
     return [
       crumbs(prefix, true),
       head(prefix ? seen(prefix.slice(folder(prefix.slice(0, -1)).length)) : "Key/value", {
-        sub: this.#keys && [`${count(folders, "folder", "folders")}, ${count(all - folders, "key", "keys")}`, filter && `; ${rows.length.toLocaleString("en")} shown`],
-        actions: [!isUnaskable(prefix) && button(showsDeleted ? "Hide deleted keys" : "Show deleted keys", () => look({ deleted: showsDeleted ? null : "1" })),
-          prefix && all > 0 && button("Delete all …", () => this.#delete(), { class: "danger" }), button("New key …", () => this.#create(), { class: "primary" })],
+        sub: this.#keys && [`${count(folders, "folder", "folders")}, ${count(all - folders, "key", "keys")}`, filter && !scope && `; ${rows.length.toLocaleString("en")} shown`],
+        actions: !isUnaskable(prefix) && this.#actions(showsDeleted),
       }),
       showsDeleted && !isUnaskable(prefix) && this.#keys && h("kv-deleted", { key: "deleted", class: "view", ".prefix": prefix, ".names": this.#keys }),
       h("div", { class: "bar", key: "bar" },
-        search(filter, (text) => this.#search(text), "Search this level"),
+        search(filter, (text) => this.#search(text), "Search keys"),
+        choice("Search in", SCOPES, scope, (value) => look({ in: value })),
         h("form", { class: "bar jump", onSubmit: (event) => { event.preventDefault(); this.#go(this.#jump.toWellFormed()); } },
           keyBox({ "aria-label": "Go to a key or prefix", placeholder: "Go to a key or prefix" }, (text) => { this.#jump = text; }),
           h("button", { type: "submit" }, "Go"))),
       trouble(this.#error),
-      !this.#keys ? !this.#error && waiting()
-        : rows.length === 0 ? empty(all ? "No matching keys." : prefix ? "No keys with this prefix, or none that this token may see." : "No keys, or none that this token may see.")
+      scope ? h("kv-search", { key: `search ${scope}`, class: "view", ".prefix": prefix, ".readsValues": scope === "values", ".filter": filter })
+        : !this.#keys ? !this.#error && waiting()
+        : rows.length === 0 ? empty(all ? ["No matching keys at this level. ", folders > 0 && button("Search all folders", () => look({ in: "names" }))]
+          : prefix ? "No keys with this prefix, or none that this token may see." : "No keys, or none that this token may see.")
         : table("Keys", ["Name", "Kind"], rows, (key) => key, (key) => this.#row(key), "keys"),
+    ];
+  }
+
+  #actions(showsDeleted) {
+    const { prefix } = this;
+    const hasKeys = this.#names.length > 0;
+    const writesAny = may("write", "key", prefix, "any");
+    const writesAll = may("write", "key", prefix, "all");
+    const readsAll = may("read", "key", prefix, "all");
+    const report = (error) => tell(error.message, "critical");
+    const action = (text, onClick, style) => button(text, onClick, { key: text, class: style });
+    return [
+      readOnly("key", prefix, "any"),
+      button(showsDeleted ? "Hide deleted keys" : "Show deleted keys", () => look({ deleted: showsDeleted ? null : "1" }), { key: "deleted" }),
+      hasKeys && action("Export", () => exportKeys(prefix, readsAll).catch(report)),
+      writesAny && action("Import …", importKeys),
+      writesAll && action("Restore …", () => restoreFolder(prefix).catch(report)),
+      writesAll && hasKeys && prefix !== "" && action("Delete all …", () => this.#delete(), "danger"),
+      writesAny && action("New key …", () => this.#create(), "primary"),
     ];
   }
 
@@ -146,7 +173,6 @@ class Level extends Part {
       if (typed !== prefix && typed !== plain(prefix)) throw new Error("The text does not match the prefix.");
       await ask(path(prefix), { method: "DELETE", query: { recurse: true } });
       tell(`Deleted: ${plain(prefix)}`);
-      go(at({ prefix: folder(prefix.slice(0, -1)) }));
     }, { action: "Delete all" });
   }
 }

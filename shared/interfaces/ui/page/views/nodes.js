@@ -1,27 +1,27 @@
 // Nodes: the list, and a single node with its checks, services, sessions and distances to other nodes.
 
-import { checkList } from "../lib/check.js";
+import { checkList, checkTexts } from "../lib/check.js";
 import { h, Part } from "../lib/dom.js";
 import { agent, ask, datacenter, leader, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
-import { go, look, place, to } from "../lib/route.js";
-import { badge, choice, confirm, counts, empty, field, form, head, matches, pairs, panel, search, some, table, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { go, look, place, to, toInstance, withQuery } from "../lib/route.js";
+import { badge, choice, confirm, counts, empty, field, form, head, matches, menu, pairs, panel, rowTags, search, socket, some, table, tell, trouble, waiting } from "../lib/parts.js";
+import { may, permissions, readOnly } from "../lib/permissions.js";
+import { ORDER, state, STATES, worst } from "../lib/states.js";
 import "./nodes/distances.js";
 import { endSession, ending } from "./sessions.js";
 
-const ORDER = { critical: 0, warning: 1, passing: 2 };
-const STATES = [["", "All"], ["critical", "Critical"], ["warning", "Warning"], ["passing", "Passing"]];
+/// The options of the filter by the worst check, including those of services.
+const CHECKS = [["", "Any checks"], ["critical", "A critical check"], ["warning", "At worst a warning"], ["passing", "All checks pass"]];
 const TABLES = ["nodes", "services", "checks"];
 /// Number of checks of a node that are shown before the user expands the list.
 const MOST_CHECKS = 20;
 const MAINTENANCE = "_node_maintenance";
 
-const worst = (row) => (row.ChecksCritical ? "critical" : row.ChecksWarning ? "warning" : "passing");
-const state = (checks) => checks.reduce((all, check) => (ORDER[check.Status] < ORDER[all] ? check.Status : all), "passing");
+/// The state without the checks of services. A server of an earlier release does not report it.
+const ownState = (row) => row.OwnStatus ?? worst(row);
 const texts = (meta) => Object.entries(meta ?? {}).filter(([, value]) => value !== "").map(([name, value]) => `${name}:${value}`);
 const role = (name) => name && h("span", { class: "badge" }, h("span", { class: "mark", "aria-hidden": "true" }, name === "leader" ? "★" : "●"), name);
-/// An address with its port, with brackets around an IPv6 address.
-const socket = (address, port) => (address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`);
 
 /// Watches which nodes are servers. Calls `take` with a map from node names to `leader` or `server`.
 function followServers(signal, take) {
@@ -70,24 +70,26 @@ class NodeList extends Part {
 
   show() {
     const query = place.value.query;
-    const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "", sort = query.get("sort") ?? "name";
+    const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "", sort = query.get("sort") ?? "state";
     const all = this.#rows ?? [];
-    const rows = all.filter((row) => (!wanted || worst(row) === wanted)
+    const checks = query.get("checks") ?? "";
+    const rows = all.filter((row) => (!wanted || ownState(row) === wanted) && (!checks || worst(row) === checks)
       && (!filter || matches(filter, [row.Node, row.Address, this.#servers.get(row.Node) ?? "", ...texts(row.Meta)])));
-    if (sort === "state") rows.sort((a, b) => ORDER[worst(a)] - ORDER[worst(b)] || a.Node.localeCompare(b.Node));
+    if (sort === "state") rows.sort((a, b) => ORDER[ownState(a)] - ORDER[ownState(b)] || a.Node.localeCompare(b.Node));
     if (sort === "services") rows.sort((a, b) => b.Services - a.Services || a.Node.localeCompare(b.Node));
     return [
       head("Nodes", { sub: this.#rows && (rows.length === all.length ? some(all.length, "node") : `${rows.length} of ${some(all.length, "node")}`) }),
       h("div", { class: "bar" },
         search(filter, (text) => look({ filter: text }), "Name, address or key:value"),
+        menu("Checks", CHECKS, checks, (value) => look({ checks: value })),
         choice("State", STATES, wanted, (value) => look({ state: value })),
-        choice("Order", [["name", "By name"], ["state", "By state"], ["services", "By services"]], sort, (value) => look({ sort: value === "name" ? null : value }))),
+        choice("Order", [["state", "By state"], ["name", "By name"], ["services", "By services"]], sort, (value) => look({ sort: value === "state" ? null : value }))),
       trouble(this.#error),
       !this.#rows ? !this.#error && waiting()
         : rows.length === 0 ? empty(all.length ? "No matching nodes." : "No nodes, or none that this token may see.")
-        : table("Nodes", ["Node", "State", "Address", "Services", "Checks", "Metadata"], rows, (row) => row.Node, (row) => [
-          [h("a", { href: to("nodes", row.Node) }, row.Node), " ", role(this.#servers.get(row.Node))], badge(worst(row)), h("code", null, row.Address),
-          some(row.Services, "service"), counts(row.ChecksPassing, row.ChecksWarning, row.ChecksCritical), tags(texts(row.Meta)),
+        : table("Nodes", ["Node", "State", "Address", "Services", "All checks", "Metadata"], rows, (row) => row.Node, (row) => [
+          h("span", { class: "long" }, h("a", { href: to("nodes", row.Node) }, row.Node), " ", role(this.#servers.get(row.Node))), badge(ownState(row)), h("code", null, row.Address),
+          some(row.Services, "service"), counts(row.ChecksPassing, row.ChecksWarning, row.ChecksCritical), rowTags(texts(row.Meta), filter),
         ], "nodes"),
     ];
   }
@@ -115,7 +117,7 @@ class NodePage extends Part {
       fail: (error) => { this.#sessionError = error; this.update(); },
     });
     followServers(signal, (servers) => { this.#servers = servers; this.update(); });
-    for (const cell of [place, agent]) cell.listen(() => this.update(), signal);
+    for (const cell of [place, agent, permissions]) cell.listen(() => this.update(), signal);
   }
 
   show() {
@@ -125,8 +127,9 @@ class NodePage extends Part {
     const count = (status) => checks.filter((check) => check.Status === status).length;
     return [
       head(node.Node, {
-        back, sub: [badge(state(checks)), " ", role(this.#servers.get(node.Node)), " ", counts(count("passing"), count("warning"), count("critical")), ` of ${some(checks.length, "check")}, ${some(services.length, "service")}`],
-        actions: [this.#maintenance(checks), node.Node !== agent.value?.NodeName && h("button", { type: "button", class: "danger", onClick: () => this.#remove(node) }, "Remove …")],
+        back, sub: [badge(state(checks.filter((check) => !check.ServiceID))), " ", role(this.#servers.get(node.Node)), " ", counts(count("passing"), count("warning"), count("critical")), ` of ${some(checks.length, "check")}, ${some(services.length, "service")}`],
+        actions: [readOnly("node", node.Node), h("a", { class: "button", href: withQuery(to("timeline"), { node: node.Node }) }, "Timeline"),
+          may("write", "node", node.Node) && [this.#maintenance(checks), node.Node !== agent.value?.NodeName && h("button", { type: "button", class: "danger", onClick: () => this.#remove(node) }, "Remove …")]],
       }),
       trouble(this.#error),
       h("div", { class: "grid", key: "grid" },
@@ -142,10 +145,11 @@ class NodePage extends Part {
 
   #checks(all) {
     const wanted = place.value.query.get("state") ?? "";
-    const checks = all.filter((check) => !wanted || check.Status === wanted)
+    const filter = place.value.query.get("filter") ?? "";
+    const checks = all.filter((check) => (!wanted || check.Status === wanted) && matches(filter, checkTexts(check)))
       .sort((a, b) => ORDER[a.Status] - ORDER[b.Status] || (a.ServiceName ?? "").localeCompare(b.ServiceName ?? "") || a.CheckID.localeCompare(b.CheckID));
     return h("section", { class: "panel", key: "checks", "aria-label": "Checks" },
-      h("div", { class: "bar" }, h("h2", null, "Checks"), choice("State", STATES, wanted, (value) => look({ state: value }))),
+      h("div", { class: "bar" }, h("h2", null, "Checks"), search(filter, (text) => look({ filter: text }), "Name, service or output"), choice("State", STATES, wanted, (value) => look({ state: value }))),
       !checks.length && empty(all.length ? "No matching checks." : "No checks: the node counts as passing."),
       checkList(this.#node, checks.slice(0, this.#isWhole ? checks.length : MOST_CHECKS)),
       checks.length > MOST_CHECKS && h("div", { key: "more" }, h("button", { type: "button", class: "quiet", "aria-expanded": String(this.#isWhole),
@@ -156,8 +160,9 @@ class NodePage extends Part {
     return h("section", { class: "view", key: "services", "aria-label": "Services" }, h("h2", null, "Services"),
       !services.length ? empty("No services, or none that this token may see.")
         : table("Services", ["Instance", "State", "Service", "Address", "Tags"], services, (service) => service.ID, (service) => [
-          service.ID, badge(state(checks.filter((check) => !check.ServiceID || check.ServiceID === service.ID))), h("a", { href: to("services", service.Service) }, service.Service),
-          h("code", null, socket(service.Address || node.Address, service.Port)), tags(service.Tags),
+          h("a", { class: "long", href: toInstance(service.Service, node.Node, service.ID) }, service.ID),
+          badge(state(checks.filter((check) => !check.ServiceID || check.ServiceID === service.ID))), h("a", { class: "long", href: to("services", service.Service) }, service.Service),
+          h("code", null, socket(service.Address || node.Address, service.Port)), rowTags(service.Tags, "", 20),
         ], "of-node"));
   }
 
@@ -167,7 +172,7 @@ class NodePage extends Part {
         : !this.#sessions.length ? empty("No sessions, or none that this token may see.")
         : table("Sessions", ["Session", "ID", "When it ends", "TTL", "Action"], this.#sessions, (session) => session.ID, (session) => [
           h("a", { href: to("sessions", session.ID) }, session.Name || "(no name)"), h("code", null, session.ID), ending(session), session.TTL || "no TTL",
-          h("button", { type: "button", class: "quiet", "aria-label": `End session ${session.Name || session.ID}`, onClick: () => endSession(session) }, "End …"),
+          may("write", "session", session.Node) && h("button", { type: "button", class: "quiet", "aria-label": `End session ${session.Name || session.ID}`, onClick: () => endSession(session) }, "End …"),
         ], "node-sessions"));
   }
 

@@ -3,7 +3,9 @@
 import { h, Part } from "../lib/dom.js";
 import { agent, Cell, datacenter, datacenters, freshness, leader } from "../lib/api.js";
 import { feed, POLL_MS, watch } from "../lib/live.js";
-import { to } from "../lib/route.js";
+import { tokenProblem } from "../lib/login.js";
+import { permissions, readsCatalog } from "../lib/permissions.js";
+import { to, toInstance, withQuery } from "../lib/route.js";
 import { aging, ago, badge, duration, empty, head, MARKS, pairs, panel, since, table, trouble, waiting } from "../lib/parts.js";
 import { eventItem, followTimeline } from "./overview/timeline.js";
 
@@ -20,7 +22,7 @@ const ERROR_MAX = 1.5;
 /// The index of the displayed totals. 0: unknown.
 const shownIndex = new Cell(0);
 
-const listed = (list, state) => { const address = to(list); return `${address}${address.includes("?") ? "&" : "?"}state=${state}`; };
+const listed = (list, state, parameter = "state") => withQuery(to(list), { [parameter]: state });
 const node = (name) => h("a", { href: to("nodes", name) }, name);
 const service = (name) => h("a", { href: to("services", name) }, name);
 const count = (number, one, many = `${one}s`) => `${number} ${number === 1 ? one : many}`;
@@ -85,6 +87,7 @@ class Tiles extends Part {
   #error = null;
 
   start(signal) {
+    tokenProblem.listen(() => this.update(), signal);
     watch("/v1/internal/ui/overview", {
       tables: ["services", "checks", "nodes"], signal,
       take: (counts, { index }) => { this.#counts = counts; this.#error = null; shownIndex.value = index; this.update(); },
@@ -94,16 +97,24 @@ class Tiles extends Part {
 
   show() {
     return [trouble(this.#error), h("div", { class: "tiles", key: "tiles" }, COUNTED.map(([title, name, list]) => {
-      const of = this.#counts?.[name], inState = (state) => of?.[state[0].toUpperCase() + state.slice(1)] ?? 0;
+      const down = name === "Services" ? this.#counts?.ServicesDown : 0;
+      const of = this.#tally(name), inState = (state) => of?.[state[0].toUpperCase() + state.slice(1)] ?? 0;
       return h("section", { class: "tile", key: name, "aria-label": title }, h("h2", null, h("a", { href: to(list) }, title)),
         h("span", { class: "big" }, of ? STATES.reduce((all, state) => all + inState(state), 0).toLocaleString("en") : "–"),
-        h("span", { class: "counts" }, of && STATES.map((state) => this.#state(state, inState(state), title.toLowerCase(), list))));
+        h("span", { class: "counts" }, of && STATES.map((state) => this.#state(state, inState(state), title.toLowerCase(), list))),
+        down > 0 && h("a", { class: "badge down", href: listed(list, "down") }, `${down} down`));
     }))];
+  }
+
+  /// Null if the total is not known. Without a token, zero says nothing about the registry.
+  #tally(name) {
+    const tally = (name === "Nodes" && this.#counts?.NodesByOwnStatus) || this.#counts?.[name];
+    return tally && (!tokenProblem.value || Object.values(tally).some(Boolean)) ? tally : null;
   }
 
   #state(state, number, what, list) {
     const text = [h("span", { class: "mark", "aria-hidden": "true" }, MARKS[state]), number.toLocaleString("en"), h("span", { class: "unseen" }, ` ${what} ${state}`)];
-    return number ? h("a", { key: state, class: `badge ${state}`, href: listed(list, state), title: `${state}: show` }, text) : h("span", { key: `no ${state}`, class: "badge", title: `none ${state}` }, text);
+    return number ? h("a", { key: state, class: `badge ${state}`, href: listed(list, state, what === "checks" ? "checks" : "state"), title: `${state}: show` }, text) : h("span", { key: `no ${state}`, class: "badge", title: `none ${state}` }, text);
   }
 }
 
@@ -113,6 +124,7 @@ class Critical extends Part {
   #error = null;
 
   start(signal) {
+    permissions.listen(() => this.update(), signal);
     aging(() => this.#checks?.length && this.update(), signal);
     watch("/v1/health/state/critical", {
       query: { since: "1" },
@@ -124,14 +136,15 @@ class Critical extends Part {
 
   show() {
     const checks = this.#checks ?? [], more = checks.length - SHOWN;
+    const none = readsCatalog() ? "No check is critical." : tokenProblem.value ? "Unknown: enter a token to see all checks." : "None among the checks that this token may see.";
     return h("section", { class: "panel", "aria-label": "Critical checks" },
       h("div", { class: "head" }, h("h2", null, "Critical checks"), checks.length > 0 && badge("critical", count(checks.length, "check"))), trouble(this.#error),
-      !this.#checks ? !this.#error && waiting() : checks.length === 0 ? empty("No check is critical.")
+      !this.#checks ? !this.#error && waiting() : checks.length === 0 ? empty(none)
         : h("ul", { class: "lines" }, checks.slice(0, SHOWN).map((check) => h("li", { key: `${check.Node}/${check.CheckID}` },
           h("p", { class: "what" }, h("span", { class: "badge critical", title: "critical" }, h("span", { class: "mark", "aria-hidden": "true" }, MARKS.critical)), h("strong", null, check.Name || check.CheckID),
-            check.ServiceName && ["of ", service(check.ServiceName)], "on ", node(check.Node), check.Since && since(check.Since)),
+            check.ServiceName && ["of ", h("a", { href: toInstance(check.ServiceName, check.Node, check.ServiceID) }, check.ServiceName)], "on ", node(check.Node), check.Since && since(check.Since)),
           h("p", { class: "hint one-line", title: check.Output }, check.Output.trim().split("\n", 1)[0] || "no output")))),
-      more > 0 && h("p", { class: "hint" }, `${more} more: `, h("a", { href: listed("nodes", "critical") }, "nodes"), " and ", h("a", { href: listed("services", "critical") }, "services"), " with critical checks."));
+      more > 0 && h("p", { class: "hint" }, `${more} more: `, h("a", { href: listed("nodes", "critical", "checks") }, "nodes"), " and ", h("a", { href: listed("services", "critical") }, "services"), " with critical checks."));
   }
 }
 
@@ -202,6 +215,7 @@ class Feed extends Part {
     const waits = this.#held ? this.#after(this.#held[0]).length : 0;
     return h("section", { class: "panel", "aria-label": "Recent changes" },
       h("div", { class: "head" }, h("h2", null, "Recent changes"), (this.#isTimeline || !datacenter()) && h("div", { class: "actions" },
+        this.#isTimeline && h("a", { class: "quiet", key: "timeline", href: to("timeline") }, "Timeline"),
         h("button", { type: "button", class: "quiet", onClick: () => { this.#held = this.#held ? null : this.#items; this.update(); } },
           this.#held ? `Resume${waits ? ` (${waits} new)` : ""}` : "Pause"))),
       h("p", { class: "unseen", role: "status", "aria-live": "polite" }, this.#summary),

@@ -4,11 +4,10 @@ import { h, Part } from "../lib/dom.js";
 import { agent, ask, datacenter, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { go, look, place, to } from "../lib/route.js";
-import { badge, confirm, duration, empty, field, head, line, matches, pairs, panel, search, table, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { badge, confirm, duration, empty, field, head, line, matches, pairs, panel, rowTags, search, socket, table, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { may, permissions, readOnly } from "../lib/permissions.js";
+import { state } from "../lib/states.js";
 import { edit, withoutSecret } from "./queries/edit.js";
-
-const ORDER = { critical: 0, warning: 1, passing: 2 };
-const state = (checks) => (checks ?? []).reduce((all, check) => (ORDER[check.Status] < ORDER[all] ? check.Status : all), "passing");
 
 const isTemplate = (query) => Boolean(query.Template?.Type);
 const title = (query) => (query.Name ? query.Name + (isTemplate(query) ? "*" : "") : isTemplate(query) ? "*" : query.ID);
@@ -66,7 +65,7 @@ class QueryList extends Part {
       take: (rows) => { this.#rows = rows ?? []; this.#error = null; this.update(); },
       fail: (error) => { this.#error = error; this.update(); },
     });
-    place.listen(() => this.update(), signal);
+    for (const cell of [place, permissions]) cell.listen(() => this.update(), signal);
   }
 
   show() {
@@ -77,7 +76,7 @@ class QueryList extends Part {
     return [
       head("Prepared queries", {
         sub: this.#rows && (rows.length === all.length ? `${all.length} ${all.length === 1 ? "query" : "queries"}` : `${rows.length} of ${all.length} queries`),
-        actions: h("button", { type: "button", class: "primary", onClick: () => open(null) }, "New query …"),
+        actions: !may("write", "query", "", "any") ? readOnly("query", "", "any") : h("button", { type: "button", class: "primary", onClick: () => open(null) }, "New query …"),
       }),
       h("div", { class: "bar" }, search(filter, (text) => look({ filter: text }), "Name, ID, service or tag")),
       trouble(this.#error),
@@ -108,14 +107,16 @@ class QueryPage extends Part {
       take: (rows) => { this.#row = rows?.[0] ?? null; this.#error = null; this.update(); },
       fail: (error) => { this.#error = error; this.update(); },
     });
-    for (const cell of [place, agent]) cell.listen(() => this.update(), signal);
+    for (const cell of [place, agent, permissions]) cell.listen(() => this.update(), signal);
   }
 
   show() {
     const row = this.#row, back = [to("queries"), "Queries"];
     if (!row) return [head(this.query, { back }), trouble(this.#error) ?? (row === undefined ? waiting() : empty("This query does not exist, or this token may not see it."))];
+    // Knowing the ID of an unnamed query is enough to change it.
+    const mayWrite = (!row.Name && !isTemplate(row)) || may("write", "query", row.Name);
     return [
-      head(title(row), { back, sub: isTemplate(row) ? "Template" : row.Name ? "" : "Unnamed query", actions: [
+      head(title(row), { back, sub: isTemplate(row) ? "Template" : row.Name ? "" : "Unnamed query", actions: !mayWrite ? readOnly("query", row.Name) : [
         h("button", { type: "button", onClick: () => open(row) }, "Edit …"), h("button", { type: "button", class: "danger", onClick: () => this.#delete(row) }, "Delete …")] }),
       trouble(this.#error),
       panel("Definition", definition(row), h("details", { key: "json" }, h("summary", null, "JSON"), h("pre", { tabindex: "0", "aria-label": "JSON" }, JSON.stringify(withoutSecret(row), null, 2)))),
@@ -143,8 +144,8 @@ class QueryPage extends Part {
       this.#answer?.kind === "explain" && definition(this.#answer.body.Query),
       this.#answer?.kind === "execute" && this.#answer.body.Nodes.length > 0 && table("Instances", ["Instance", "State", "Address", "Node", "Tags"], this.#answer.body.Nodes,
         (each) => `${each.Node.Node}/${each.Service.ID}`, (each) => [
-          each.Service.ID, badge(state(each.Checks)), h("code", null, `${each.Service.Address || each.Node.Address}:${each.Service.Port}`),
-          h("a", { href: to("nodes", each.Node.Node) }, each.Node.Node), tags(each.Service.Tags),
+          h("span", { class: "long" }, each.Service.ID), badge(state(each.Checks)), h("code", null, socket(each.Service.Address || each.Node.Address, each.Service.Port)),
+          h("a", { href: to("nodes", each.Node.Node) }, each.Node.Node), rowTags(each.Service.Tags, "", 20),
         ], "of-node"));
   }
 

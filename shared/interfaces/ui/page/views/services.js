@@ -1,24 +1,21 @@
 // Services: the list, and a single service with its instances and consumers.
 
-import { AGENTLESS, checkList } from "../lib/check.js";
 import { h, Part } from "../lib/dom.js";
-import { agent, ask, datacenter, part } from "../lib/api.js";
+import { agent, datacenter, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
-import { look, place, to } from "../lib/route.js";
-import { badge, choice, counts, empty, field, form, head, line, matches, pairs, panel, search, shell, table, tabs, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { look, place, to, toInstance, withQuery } from "../lib/route.js";
+import { badge, choice, counts, empty, head, isSameName, line, matches, menu, panel, rowTags, search, shell, table, tabs, tags, trouble, waiting } from "../lib/parts.js";
+import { may, permissions, readOnly } from "../lib/permissions.js";
+import { ORDER, serviceBadge, serviceState, state, STATES, worst } from "../lib/states.js";
 import "./services/consumers.js";
 import { Drains, isDrained } from "./services/drains.js";
 import { HealthHistory } from "./services/health.js";
+import { addressOf, instanceBadge, instancePage, instanceTexts } from "./services/instance.js";
 import { isDnsName, Why } from "./services/why.js";
 
-const ORDER = { critical: 0, warning: 1, passing: 2 };
-const STATES = [["", "All"], ["critical", "Critical"], ["warning", "Warning"], ["passing", "Passing"]];
+const SERVICE_STATES = STATES.toSpliced(1, 0, ["down", "Down"]);
 
 const byName = new Intl.Collator("en", { numeric: true });
-
-const worst = (row) => (row.ChecksCritical ? "critical" : row.ChecksWarning ? "warning" : "passing");
-/// The worst state of an instance's checks.
-const state = (checks) => checks.reduce((all, check) => (ORDER[check.Status] < ORDER[all] ? check.Status : all), "passing");
 
 class Services extends Part {
   start(signal) {
@@ -37,7 +34,7 @@ class ServiceList extends Part {
 
   start(signal) {
     watch("/v1/internal/ui/services", {
-      tables: ["services", "checks", "nodes"], signal,
+      query: { instances: true }, tables: ["services", "checks", "nodes"], signal,
       take: (rows) => { this.#rows = rows ?? []; this.#error = null; this.update(); },
       fail: (error) => { this.#error = error; this.update(); },
     });
@@ -46,33 +43,39 @@ class ServiceList extends Part {
 
   show() {
     const query = place.value.query;
-    const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "", sort = query.get("sort") ?? "name";
+    const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "", sort = query.get("sort") ?? "state";
     const all = this.#rows ?? [];
-    const rows = all.filter((row) => (!wanted || worst(row) === wanted) && (!filter || matches(filter, [row.Name, ...(row.Tags ?? [])])));
-    if (sort === "state") rows.sort((a, b) => ORDER[worst(a)] - ORDER[worst(b)] || a.Name.localeCompare(b.Name));
+    const source = query.get("source") ?? "";
+    const sources = [...new Set(all.flatMap((row) => row.ExternalSources ?? []))].sort();
+    const rows = all.filter((row) => (!wanted || worst(row) === wanted || serviceState(row) === wanted)
+      && (!source || row.ExternalSources?.includes(source))
+      && (!filter || matches(filter, [row.Name, ...(row.Tags ?? [])])));
+    if (sort === "state") rows.sort((a, b) => ORDER[serviceState(a)] - ORDER[serviceState(b)]);
     if (sort === "instances") rows.sort((a, b) => b.InstanceCount - a.InstanceCount || a.Name.localeCompare(b.Name));
     return [
       head("Services", { sub: this.#rows && (rows.length === all.length ? `${all.length} ${all.length === 1 ? "service" : "services"}` : `${rows.length} of ${all.length} services`) }),
       h("div", { class: "bar" },
         search(filter, (text) => look({ filter: text }), "Name or tag"),
-        choice("State", STATES, wanted, (value) => look({ state: value })),
-        choice("Order", [["name", "By name"], ["state", "By state"], ["instances", "By size"]], sort, (value) => look({ sort: value === "name" ? null : value }))),
+        (source || sources.length > 0) && menu("Source", [["", "Any source"], ...sources.map((name) => [name, name])], source, (value) => look({ source: value })),
+        choice("State", SERVICE_STATES, wanted, (value) => look({ state: value })),
+        choice("Order", [["state", "By state"], ["name", "By name"], ["instances", "By size"]], sort, (value) => look({ sort: value === "state" ? null : value }))),
       trouble(this.#error),
       !this.#rows ? !this.#error && waiting()
         : rows.length === 0 ? empty(all.length ? "No matching services." : "No services, or none that this token may see.")
         : table("Services", ["Name", "State", "Instances", "Checks", "Tags"], rows, (row) => row.Name, (row) => [
-          h("a", { href: to("services", row.Name) }, row.Name), badge(worst(row)),
+          h("a", { class: "long", href: to("services", row.Name) }, row.Name), serviceBadge(row),
           `${row.InstanceCount} on ${row.Nodes.length} ${row.Nodes.length === 1 ? "node" : "nodes"}`,
-          counts(row.ChecksPassing, row.ChecksWarning, row.ChecksCritical), tags(row.Tags),
+          counts(row.ChecksPassing, row.ChecksWarning, row.ChecksCritical), rowTags(row.Tags, filter),
         ], "services"),
     ];
   }
 }
 
-/// The instances sorted by ID, each with its state and a unique key.
+/// The instances sorted by state and ID, each with its state and a unique key. A drained one is not sorted as failing.
 function instances(rows) {
   const all = rows.map((row) => ({ ...row, state: state(row.Checks), key: `${row.Node.Node}/${row.Service.ID}` }));
-  return all.sort((a, b) => byName.compare(a.Service.ID, b.Service.ID) || byName.compare(a.Node.Node, b.Node.Node));
+  const rank = (row) => ORDER[isDrained(row) ? "passing" : row.state];
+  return all.sort((a, b) => rank(a) - rank(b) || byName.compare(a.Service.ID, b.Service.ID) || byName.compare(a.Node.Node, b.Node.Node));
 }
 
 class ServicePage extends Part {
@@ -80,7 +83,6 @@ class ServicePage extends Part {
   #rows = null;
   #tags = [];
   #error = null;
-  #open = new Set();
   #history = null;
   #drains = null;
   #why = null;
@@ -95,7 +97,7 @@ class ServicePage extends Part {
       take: (rows) => this.#take(rows ?? []),
       fail: (error) => { this.#error = error; this.update(); },
     });
-    for (const cell of [place, agent]) cell.listen(() => this.update(), signal);
+    for (const cell of [place, agent, permissions]) cell.listen(() => this.update(), signal);
   }
 
   /// Expensive work for thousands of instances is done once per response, not at each keystroke.
@@ -109,38 +111,52 @@ class ServicePage extends Part {
   }
 
   show() {
+    if (place.value.names[2] === "instance") return this.#instance();
     const query = place.value.query, isConsumers = place.value.names[2] === "consumers";
     const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "";
     const all = this.#rows ?? [];
     const hasHistory = this.#history.isAvailable;
+    const mayDrain = may("write", "service", this.name);
     const count = (status) => all.filter((row) => row.state === status).length;
     const rows = all.filter((row) => (!wanted || row.state === wanted)
-      && (!filter || matches(filter, [row.Service.ID, row.Node.Node, row.Service.Address, row.Node.Address, ...row.Service.Tags])));
+      && (!filter || matches(filter, instanceTexts(row))));
     return [
-      head(this.name, { back: [to("services"), "Services"], sub: this.#rows && [counts(count("passing"), count("warning"), count("critical")), ` of ${all.length} ${all.length === 1 ? "instance" : "instances"} `, tags(this.#tags, 20)] }),
+      head(this.name, {
+        back: [to("services"), "Services"],
+        sub: this.#rows && [all.length > 0 && count("critical") === all.length && [badge("down"), " "],
+          counts(count("passing"), count("warning"), count("critical")), ` of ${all.length} ${all.length === 1 ? "instance" : "instances"} `, tags(this.#tags, 20)],
+        actions: [readOnly("service", this.name), h("a", { class: "button", href: withQuery(to("timeline"), { service: this.name }) }, "Timeline")],
+      }),
       tabs("Parts of the service", [["Instances", to("services", this.name), !isConsumers], ["Consumers", to("services", this.name, "consumers"), isConsumers]]),
       trouble(this.#error),
       !isConsumers && [this.#why.notice(), this.#drains.list()],
       isConsumers ? h("service-consumers", { key: "consumers", class: "view", ".name": this.name })
         : !this.#rows ? !this.#error && waiting() : all.length === 0 ? empty("No instances, or none that this token may see.") : [
         this.#ways(),
-        h("div", { class: "bar", key: "bar" }, search(filter, (text) => look({ filter: text }), "Instance, node, address or tag"), choice("State", STATES, wanted, (value) => look({ state: value }))),
-        table("Instances", ["Instance", "State", "Address", "Node", "Checks", "Tags", ...(hasHistory ? ["Last 24 hours"] : []), "Action"], rows, (row) => row.key, (row) => [
-          h("button", { type: "button", class: "quiet", "aria-expanded": String(this.#open.has(row.key)), onClick: () => this.#toggle(row.key) }, this.#open.has(row.key) ? "▾ " : "▸ ", row.Service.ID),
-          badge(row.state, isDrained(row) ? "drained" : row.state), h("code", null, `${row.Service.Address || row.Node.Address}:${row.Service.Port}`),
-          h("a", { href: to("nodes", row.Node.Node) }, row.Node.Node),
-          counts(...["passing", "warning", "critical"].map((status) => row.Checks.filter((check) => check.Status === status).length)),
-          tags(row.Service.Tags), ...(hasHistory ? [this.#history.bar(row)] : []), this.#drains.button(row),
-        ], hasHistory ? "instances with-history" : "instances"),
+        h("div", { class: "bar", key: "bar" }, search(filter, (text) => look({ filter: text }), "Instance, node, address, tag, key:value or check"), choice("State", STATES, wanted, (value) => look({ state: value }))),
+        rows.length === 0 ? empty("No matching instances.")
+          : table("Instances", ["Instance and tags", "State and checks", "Node and address", hasHistory && "Last 24 hours", mayDrain && "Action"].filter(Boolean), rows, (row) => row.key, (row) => [
+            [h("a", { class: "long", href: toInstance(this.name, row.Node.Node, row.Service.ID) }, row.Service.ID), rowTags(row.Service.Tags, filter, 50)],
+            [instanceBadge(row), counts(...["passing", "warning", "critical"].map((status) => row.Checks.filter((check) => check.Status === status).length))],
+            [h("a", { class: "long", href: to("nodes", row.Node.Node) }, row.Node.Node), h("code", null, addressOf(row))],
+            ...(hasHistory ? [this.#history.bar(row)] : []), ...(mayDrain ? [this.#drains.button(row)] : []),
+          ], "instances"),
         this.#history.legend(),
-        all.filter((row) => this.#open.has(row.key)).map((row) => this.#instance(row)),
       ],
     ];
   }
 
-  #toggle(key) {
-    if (!this.#open.delete(key)) this.#open.add(key);
-    this.update();
+  #instance() {
+    const node = place.value.query.get("node") ?? "";
+    const id = place.value.query.get("id") ?? "";
+    const row = this.#rows?.find((each) => isSameName(each.Node.Node, node) && isSameName(each.Service.ID, id));
+    document.title = `${id} · ${this.name} · Lictor`;
+    if (row) return [trouble(this.#error), instancePage(row, this.#drains, this.#history)];
+    return [
+      head(id || "Instance", { back: [to("services", this.name), this.name] }),
+      trouble(this.#error) ?? (!this.#rows ? waiting() : empty("This instance is not registered, or this token may not see it. ",
+        h("a", { href: withQuery(to("timeline"), { service: this.name, node }) }, "Show the timeline"))),
+    ];
   }
 
   /// Commands to look up the service.
@@ -151,44 +167,6 @@ class ServicePage extends Part {
       isDnsName(this.name) && line(`dig @127.0.0.1 -p ${agent.value?.DNSPort || 8600} ${name} SRV`),
       line(`curl ${shell(`${location.origin}/v1/health/service/${part(this.name)}?passing${dc ? `&dc=${part(dc)}` : ""}`)}`),
       template && h("p", null, h("a", { href: template.replaceAll("{{Service.Name}}", part(this.name)).replaceAll("{{Datacenter}}", part(dc || agent.value.Datacenter)), rel: "noreferrer" }, "Dashboard of this service")));
-  }
-
-  #instance({ Node: node, Service: service, Checks: checks, key }) {
-    const weights = service.Weights ?? {};
-    return h("section", { class: "panel", key: `open ${key}`, "aria-label": `Instance ${service.ID}` },
-      h("div", { class: "head" }, h("h2", null, service.ID), h("div", { class: "actions" }, this.#maintenance(node, service, checks),
-        h("button", { type: "button", class: "quiet", onClick: () => this.#toggle(key) }, "Close"))),
-      pairs([["Node", h("a", { href: to("nodes", node.Node) }, node.Node)], ["Address", h("code", null, `${service.Address || node.Address}:${service.Port}`)],
-        ["Weights", `${weights.Passing} passing, ${weights.Warning} warning`], ["Tags", service.Tags.length ? tags(service.Tags, 50) : null],
-        ...Object.entries(service.Meta ?? {}).map(([name, value]) => [`Meta: ${name}`, h("code", null, value)]),
-        ["Last changed", `at index ${service.ModifyIndex}`]]),
-      checkList(node, checks, service.Service));
-  }
-
-  #maintenance(node, service, checks) {
-    const isIn = checks.some((check) => check.CheckID === `_service_maintenance:${service.ID}`);
-    if (datacenter() || node.Node !== agent.value?.NodeName) {
-      const where = node.Node === AGENTLESS ? "at an agent with agentless.registrations" : "on its host";
-      return h("span", { class: "hint" }, `For maintenance, run ${where}: `, h("code", null, `lictor maint -${isIn ? "disable" : "enable"} -service=${shell(service.ID)}`));
-    }
-    if (isIn) return h("button", { type: "button", onClick: () => this.#set(service.ID, false, "") }, "End maintenance");
-    return h("button", { type: "button", onClick: () => {
-      let reason = "";
-      form("Maintenance", () => [h("p", null, `${service.ID} will be critical, and excluded from lookups of healthy instances, until maintenance ends.`),
-        field("Reason", h("input", { type: "text", autofocus: true, onInput: (event) => { reason = event.target.value; } }))],
-      () => this.#set(service.ID, true, reason), { action: "Start maintenance" });
-    } }, "Maintenance …");
-  }
-
-  async #set(id, enable, reason) {
-    try {
-      await ask(`/v1/agent/service/maintenance/${part(id)}`, { method: "PUT", query: { enable: String(enable), reason } });
-      tell(enable ? `Maintenance of ${id} has started.` : `Maintenance of ${id} has ended.`);
-    } catch (error) {
-      if (enable) throw error;
-      tell(error.message, "critical");
-    }
-    return true;
   }
 }
 

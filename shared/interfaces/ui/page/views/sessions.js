@@ -5,6 +5,7 @@ import { ask, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { go, look, place, to } from "../lib/route.js";
 import { choice, confirm, duration, empty, field, form, head, matches, pairs, panel, search, table, tags, tell, trouble, waiting } from "../lib/parts.js";
+import { may, permissions, readOnly } from "../lib/permissions.js";
 import { at, seen } from "./kv/names.js";
 
 const ORDERS = [["newest", "Newest"], ["name", "By name"], ["node", "By node"]];
@@ -68,7 +69,7 @@ class SessionList extends Part {
       take: (rows) => { this.#rows = rows ?? []; this.#error = null; this.update(); },
       fail: (error) => { this.#error = error; this.update(); },
     });
-    place.listen(() => this.update(), signal);
+    for (const cell of [place, permissions]) cell.listen(() => this.update(), signal);
   }
 
   show() {
@@ -80,7 +81,7 @@ class SessionList extends Part {
     return [
       head("Sessions and locks", {
         sub: this.#rows && (rows.length === all.length ? `${all.length} ${all.length === 1 ? "session" : "sessions"}` : `${rows.length} of ${all.length} sessions`),
-        actions: h("button", { type: "button", class: "primary", onClick: create }, "New session …"),
+        actions: may("write", "session", "", "any") ? h("button", { type: "button", class: "primary", onClick: create }, "New session …") : readOnly("session", "", "any"),
       }),
       h("div", { class: "bar" }, search(filter, (text) => look({ filter: text }), "Name, ID or node"), choice("Order", ORDERS, sort, (value) => look({ sort: value === "newest" ? null : value }))),
       trouble(this.#error),
@@ -105,6 +106,7 @@ class SessionPage extends Part {
   #isAsking = false;
 
   start(signal) {
+    permissions.listen(() => this.update(), signal);
     watch(`/v1/session/info/${part(this.session)}`, {
       signal,
       take: (rows) => { this.#row = rows?.[0] ?? null; this.#error = null; this.update(); },
@@ -116,7 +118,8 @@ class SessionPage extends Part {
     const row = this.#row, back = [to("sessions"), "Sessions"];
     if (!row) return [head(this.session, { back }), trouble(this.#error) ?? (row === undefined ? waiting() : empty("This session has ended, or this token may not see it."))];
     return [
-      head(row.Name || "Unnamed session", { back, sub: h("code", null, row.ID), actions: h("button", { type: "button", class: "danger", onClick: () => endSession(row) }, "End session …") }),
+      head(row.Name || "Unnamed session", { back, sub: h("code", null, row.ID),
+        actions: !may("write", "session", row.Node) ? readOnly("session", row.Node) : h("button", { type: "button", class: "danger", onClick: () => endSession(row) }, "End session …") }),
       trouble(this.#error),
       panel("About", pairs([["Node", h("a", { href: to("nodes", row.Node) }, row.Node)], ["When it ends", `it ${ending(row)}`],
         ["TTL", row.TTL ? `${row.TTL}: the session ends between one and two TTLs after its last renewal` : "none: it lasts until it is ended or one of its checks fails"],

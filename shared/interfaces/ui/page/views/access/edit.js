@@ -63,7 +63,7 @@ function fields(kind, draft, row, data, problem) {
     h("div", { class: "grid" }, many("services", "Service identities", "One per line: web, or web:dc1,dc2. Allows registering the service, and reading all services and nodes."),
       many("nodes", "Node identities", "One per line: host-1:dc1. Allows registering the node, and reading all services.")),
     draft.templated && hint(`It keeps its templated policies: ${draft.templated}. Change them with lictor acl ${KINDS[kind].word} update.`),
-    kind === "tokens" && !row && h("div", { class: "grid" }, text("life", "Expires after", { placeholder: "never" }, "A duration such as 8h, at most 24h."),
+    kind === "tokens" && !row && h("div", { class: "grid" }, text("life", "Expires after", { placeholder: "never" }, "A duration such as 8h or 720h."),
       h("label", { class: "tick" }, h("input", { type: "checkbox", checked: draft.isLocal, onChange: (event) => { draft.isLocal = event.target.checked; } }),
         "Valid in this datacenter only")),
   ];

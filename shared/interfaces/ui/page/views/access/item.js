@@ -6,6 +6,7 @@ import { ask, part, token } from "../../lib/api.js";
 import { watch } from "../../lib/live.js";
 import { to } from "../../lib/route.js";
 import { ago, copy, empty, head, line, panel, tell, trouble, waiting } from "../../lib/parts.js";
+import { may, permissions, readOnly } from "../../lib/permissions.js";
 import { ANONYMOUS, button, called, facts, grants, hint, KINDS, links, MANAGEMENT, some, updates } from "./kinds.js";
 import { clone, edit, remove, secretLine } from "./edit.js";
 import { paint } from "./rules.js";
@@ -30,6 +31,7 @@ class Item extends Part {
 
   start(signal) {
     const forget = () => this.#forget();
+    permissions.listen(() => this.update(), signal);
     token.listen(forget, signal);
     addEventListener("pagehide", forget, { signal });
     signal.addEventListener("abort", () => { this.#forget(); this.replaceChildren(); });
@@ -50,7 +52,7 @@ class Item extends Part {
     const row = kind === "policies" || kind === "auth-methods" ? this.#detail ?? listed : listed;
     const users = data.uses(row, kind);
     return [
-      head(called(kind, row), { back, sub: row.Name ? row.Description : this.#isOwn && "This page uses this token.", actions: this.#actions(row, users) }),
+      head(called(kind, row), { back, sub: row.Name ? row.Description : this.#isOwn && "This page uses this token.", actions: may("write", "acl") ? this.#actions(row, users) : readOnly("acl") }),
       trouble(this.#error),
       kind === "tokens" ? this.#token(row) : kind === "policies" ? this.#policy(row) : kind === "roles" ? panel("Permissions", facts(grants(row, data))) : this.#method(row),
       kind !== "tokens" && this.#users(users),
@@ -81,7 +83,7 @@ class Item extends Part {
     return h("div", { class: "grid", key: "token" },
       panel("Permissions", facts([...grants(row, this.#data), ["Scope", row.Local ? "local: this datacenter only" : "global: all datacenters"],
         ["Created by login", row.AuthMethod && links("auth-methods", [{ Name: row.AuthMethod }])], ["Expires", moment(row.ExpirationTime) ?? "never"]])),
-      row.AccessorID !== ANONYMOUS && panel("Secret", this.#secret ? secretLine(this.#secret) : hint("Anyone with the secret has the permissions of the token."),
+      row.AccessorID !== ANONYMOUS && may("write", "acl") && panel("Secret", this.#secret ? secretLine(this.#secret) : hint("Anyone with the secret has the permissions of the token."),
         // One button for both states, so that it keeps the focus.
         h("div", { class: "bar", key: "act" },
           h("button", { type: "button", onClick: () => (this.#secret ? this.#forget() : this.#reveal()) }, this.#secret ? "Hide secret" : "Show secret"),
@@ -120,7 +122,7 @@ class Item extends Part {
         facts([["Grants", called("binding-rules", rule)], ["For the name", rule.BindVars?.Name],
           ["Condition", rule.Selector ? h("code", null, rule.Selector) : "none: applies to every login"],
           ["Description", rule.Description], ["ID", h("code", null, rule.ID)]]),
-        h("div", null, button("Delete rule …", () => remove("binding-rules", this.#data, rule, "It no longer applies to new logins. Existing tokens are unchanged."))))),
+        may("write", "acl") && h("div", null, button("Delete rule …", () => remove("binding-rules", this.#data, rule, "It no longer applies to new logins. Existing tokens are unchanged."))))),
       !rules.length && hint("No binding rules: logins with this method fail."), line(`lictor acl binding-rule create -method=${row.Name} -bind-type=service -bind-name=NAME`)),
     ];
   }

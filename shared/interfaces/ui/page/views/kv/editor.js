@@ -18,7 +18,9 @@ class Editor extends Part {
   #lines = [""];
   #isLong = false;
   #isLeaving = false;
+  #isReadOnly = false;
 
+  set isReadOnly(isReadOnly) { this.#isReadOnly = isReadOnly; this.update(); }
   set kind(kind) { this.#kind = kind; this.#draw(); }
   set text(text) {
     if (text === this.#text) return;
@@ -52,11 +54,12 @@ class Editor extends Part {
       h("code-numbers", { "aria-hidden": "true" }),
       h("code-lines", { "aria-hidden": "true" }),
       h("textarea", { class: this.#isColoured ? "coloured" : "", "aria-label": this.label, "aria-describedby": "editor-keys", wrap: "off", spellcheck: "false", autocapitalize: "off", autocomplete: "off",
-        value: this.#text, onInput: (event) => { this.text = event.target.value; this.onedit(this.#text); }, onKeydown: (event) => this.#key(event), onBlur: () => { this.#isLeaving = false; }, onScroll: () => this.#paint() }),
+        readonly: this.#isReadOnly, value: this.#text, onInput: (event) => { this.text = event.target.value; this.onedit(this.#text); }, onKeydown: (event) => this.#key(event), onBlur: () => { this.#isLeaving = false; }, onScroll: () => this.#paint() }),
     ];
   }
 
   #key(event) {
+    if (this.#isReadOnly) return;
     if (event.key === "Tab" && !this.#isLeaving && !event.shiftKey && !event.ctrlKey && !event.altKey) {
       event.preventDefault();
       // Only `execCommand` adds the change to the browser's undo history.

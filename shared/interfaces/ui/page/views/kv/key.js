@@ -5,8 +5,10 @@ import { h, Part } from "../../lib/dom.js";
 import { ask, part } from "../../lib/api.js";
 import { watch } from "../../lib/live.js";
 import { go, leaving, to } from "../../lib/route.js";
-import { bytes, choice, confirm, copy, field, head, pairs, panel, tell, trouble, waiting } from "../../lib/parts.js";
+import { bytes, choice, confirm, copy, download, field, head, pairs, panel, tell, trouble, waiting } from "../../lib/parts.js";
+import { may, permissions, readOnly } from "../../lib/permissions.js";
 import { at, crumbs, folder, isUnaskable, path, plain, seen } from "./names.js";
+import { confirmSave } from "./review.js";
 import { bytesOf, difference, fault, hex, kindOf, lineEnd, textOf } from "./text.js";
 import "./editor.js";
 import "./versions.js";
@@ -55,6 +57,7 @@ class KeyPage extends Part {
   start(signal) {
     if (isUnaskable(this.name)) return;
     watch(path(this.name), { signal, take: (rows) => this.#take(rows?.[0]), fail: (error) => this.#fail(error) });
+    permissions.listen(() => this.update(), signal);
     addEventListener("beforeunload", (event) => { if (this.#isEdited) event.preventDefault(); }, { signal });
     signal.addEventListener("abort", () => { leaving.ask = null; });
   }
@@ -64,6 +67,7 @@ class KeyPage extends Part {
     return Boolean(base) && base.text !== null && (this.#text !== base.text || this.#end !== base.end || this.#flags !== base.flags);
   }
   get #isOvertaken() { return this.#isEdited && !this.#sent && this.#now.index !== this.#base.index; }
+  get #mayWrite() { return may("write", "key", this.name); }
   get #kindShown() { return this.#kind ?? kindOf(this.name, this.#text); }
 
   async #take(row) {
@@ -119,9 +123,9 @@ class KeyPage extends Part {
     return [
       crumbs(folder(this.name)),
       head(seen(own), {
-        sub: this.#base === NOTHING ? "This key does not exist. Enter a value to create it." : null,
-        actions: now && [copy(this.name, "Copy key"), !isNew && button("Download", () => this.#download()), button("Upload …", () => this.#choose()),
-          !isNew && button("Delete …", () => this.#delete(), { class: "danger" })],
+        sub: this.#base === NOTHING ? `This key does not exist.${this.#mayWrite ? " Enter a value to create it." : ""}` : null,
+        actions: now && [readOnly("key", this.name), copy(this.name, "Copy key"), !isNew && button("Download", () => this.#download()), this.#mayWrite && button("Upload …", () => this.#choose()),
+          !isNew && this.#mayWrite && button("Delete …", () => this.#delete(), { class: "danger" })],
       }),
       isUnaskable(this.name) && h("p", { class: "notice warning" }, "Browsers cannot request this key. Use ", h("code", null, `lictor kv get ${this.name}`), "."),
       trouble(this.#error),
@@ -135,15 +139,16 @@ class KeyPage extends Part {
     const isNew = this.#now === NOTHING, isLocked = Boolean(this.#now.row?.Session), kind = this.#kindShown;
     const size = new TextEncoder().encode(this.#value).length, isEdited = this.#isEdited;
     return panel("Value",
-      isLocked && h("p", { class: "notice warning", key: "locked" }, "This key is locked by a session. You can still write it, but the holder may not expect that."),
+      isLocked && this.#mayWrite && h("p", { class: "notice warning", key: "locked" }, "This key is locked by a session. You can still write it, but the holder may not expect that."),
       this.#end === null && h("p", { class: "notice warning", key: "ends" }, "This value has mixed line endings. Saving converts them to line feeds."),
       h("div", { class: "bar", key: "bar" }, choice("Format", KINDS, kind, (value) => { this.#kind = value; this.#examine(); }), this.#verdict(kind)),
-      h("kv-editor", { key: "editor", ".label": `Value of ${plain(this.name)}`, ".kind": kind, ".text": this.#text, ".onedit": (text) => this.#edit(text), ".onsave": () => this.#save() }),
-      h("p", { class: "hint", id: "editor-keys", key: "keys" }, "Tab indents; Escape, then Tab leaves the editor. Ctrl+S saves."),
+      h("kv-editor", { key: "editor", ".label": `Value of ${plain(this.name)}`, ".kind": kind, ".text": this.#text,
+        ".isReadOnly": this.#mayWrite === false, ".onedit": (text) => this.#edit(text), ".onsave": () => this.#review() }),
+      h("p", { class: "hint", id: "editor-keys", key: "keys" }, this.#mayWrite !== false && "Tab indents; Escape, then Tab leaves the editor. Ctrl+S saves."),
       this.#isOvertaken && this.#overtaken(),
       trouble(this.#problem),
-      (!this.#isOvertaken || this.#isAside) && h("div", { class: "bar", key: "save" },
-        button(isNew ? "Create" : isLocked ? "Save despite lock" : "Save", () => this.#save(), { class: "primary", disabled: Boolean(this.#sent) || !(isEdited || isNew) }),
+      (this.#mayWrite || isEdited) && (!this.#isOvertaken || this.#isAside) && h("div", { class: "bar", key: "save" },
+        button(isNew ? "Create" : isLocked ? "Save despite lock …" : "Save …", () => this.#review(), { class: "primary", disabled: Boolean(this.#sent) || !(isEdited || isNew) }),
         button("Discard changes", () => this.#adopt(this.#now), { disabled: !isEdited }),
         h("span", { role: "status" }, this.#sent ? "Saving …" : isEdited && h("span", { class: "badge warning" }, "Unsaved")),
         h("span", { class: size > LIMIT ? "badge critical" : "hint" }, `${bytes(size)} of ${bytes(LIMIT)}${size > LIMIT ? ": too long" : ""}`)));
@@ -157,7 +162,7 @@ class KeyPage extends Part {
 
   #binary() {
     const { bytes: value } = this.#base;
-    return panel("Value", h("p", null, `Binary value, ${value.length.toLocaleString("en")} bytes. You can download it, or upload a file to replace it.`),
+    return panel("Value", h("p", null, `Binary value, ${value.length.toLocaleString("en")} bytes. You can download it${this.#mayWrite ? ", or upload a file to replace it" : ""}.`),
       trouble(this.#problem),
       h("pre", { class: "dump", tabindex: "0", "aria-label": "Bytes" }, hex(value.subarray(0, DUMPED))),
       value.length > DUMPED && h("p", { class: "hint" }, `Showing the first ${bytes(DUMPED)}.`));
@@ -166,7 +171,7 @@ class KeyPage extends Part {
   #about(row) {
     const { end, bytes: value, flags } = this.#now, isText = this.#base.text !== null;
     return panel("About",
-      isText && field("Flags", h("input", { type: "text", inputmode: "numeric", value: this.#flags, onInput: (event) => { this.#flags = event.target.value.trim(); this.update(); } }),
+      isText && field("Flags", h("input", { type: "text", inputmode: "numeric", readonly: this.#mayWrite === false, value: this.#flags, onInput: (event) => { this.#flags = event.target.value.trim(); this.update(); } }),
         "A number for use by applications."),
       pairs([["Key", seen(this.name)], ...(row ? [["Size", bytes(value.length)], ["Line endings", { "\r\n": "CRLF (kept)", "\r": "CR (kept)" }[end]], ["Flags", isText ? null : flags],
         ["Created", `at index ${row.CreateIndex}`], ["Changed", `at index ${row.ModifyIndex}`], ["Lock index", String(row.LockIndex)],
@@ -191,6 +196,15 @@ class KeyPage extends Part {
   }
 
   get #value() { return this.#text.replaceAll("\n", this.#end ?? "\n"); }
+
+  /// Saves after showing the difference. A new key has none, and needs a confirmation only if its value is invalid.
+  async #review() {
+    const isNew = this.#now === NOTHING;
+    if (this.#sent || !(this.#isEdited || isNew)) return;
+    const found = this.#text.trim() && fault(this.#kindShown, this.#text);
+    const warning = found ? `This is not valid ${this.#kindShown.toUpperCase()}. Line ${found.line}: ${found.text}` : null;
+    if ((isNew && !warning) || await confirmSave(this.#base, { value: this.#value, flags: this.#flags }, warning)) await this.#save();
+  }
 
   async #save() {
     if (this.#sent || !(this.#isEdited || this.#now === NOTHING)) return;
@@ -236,9 +250,7 @@ class KeyPage extends Part {
   }
 
   #download() {
-    const link = Object.assign(document.createElement("a"), { href: URL.createObjectURL(new Blob([this.#now.bytes], { type: "application/octet-stream" })), download: this.name.split("/").findLast(Boolean) ?? "value" });
-    link.click();
-    setTimeout(() => URL.revokeObjectURL(link.href), 10_000);
+    download(this.name.split("/").findLast(Boolean) ?? "value", this.#now.bytes);
   }
 
   #choose() {

@@ -12,7 +12,7 @@ const QUERY = { limit: 100, since: "24h" };
 /// Additional pause after a response, in ms: each repeats all events. `watch` pauses longer for another datacenter.
 const PAUSE_MS = 250;
 /// The kinds of access control, whose `Detail` has former rules or grants.
-const ACCESS_KINDS = new Set(["token", "policy", "role", "auth-method", "binding-rule"]);
+export const ACCESS_KINDS = new Set(["token", "policy", "role", "auth-method", "binding-rule"]);
 
 /// Calls `take` with the events, the newest first, after each change, and with null if the timeline is unavailable.
 export function followTimeline(signal, take) {
@@ -30,7 +30,7 @@ export function followTimeline(signal, take) {
 }
 
 /// Gives each event a unique key. The events of one command have the same index.
-function withKeys(events) {
+export function withKeys(events) {
   let first = 0;
   return events.map((event, at) => {
     if (event.Index !== events[first].Index) first = at;
@@ -39,7 +39,7 @@ function withKeys(events) {
 }
 
 /// The summary, in which the name of the service or the node at its start is a link.
-function linkedSummary({ Summary: summary, Service: service, Node: node, Kind: kind }) {
+export function linkedSummary({ Summary: summary, Service: service, Node: node, Kind: kind }) {
   const [view, name, lead] = service ? ["services", service, ""] : ["nodes", node, kind === "leader" ? "" : "node "];
   if (!name || !summary.startsWith(lead + name)) return summary;
   return [lead, h("a", { href: to(view, name) }, name), summary.slice(lead.length + name.length)];
@@ -52,11 +52,14 @@ function explanation(event) {
   return isRoutine ? "" : event.Detail.trim().split("\n", 1)[0];
 }
 
+/// The new status of a check, or else what has happened.
+export const eventBadge = (event) => (event.Is ? badge(event.Is) : h("span", { class: "badge" }, event.Action));
+
 /// An event as an item of the list. `isFresh`: it has occurred while the view was open.
 export function eventItem(event, isFresh) {
   const more = explanation(event);
   return h("li", { key: event.key, class: isFresh ? "fresh" : "" },
-    h("p", { title: authorText(event.Author) }, event.Is ? badge(event.Is) : h("span", { class: "badge" }, event.Action), " ", linkedSummary(event)),
+    h("p", { title: authorText(event.Author) }, eventBadge(event), " ", linkedSummary(event)),
     age(event.Time),
     more && h("p", { class: "hint one-line", title: more }, more));
 }

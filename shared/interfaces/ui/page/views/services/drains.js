@@ -1,9 +1,11 @@
-// The drains of a service: their list, and the buttons that start and end one.
+// The drains of a service, or of all: their list, and the buttons that start and end one.
 
 import { h } from "../../lib/dom.js";
 import { ask, part } from "../../lib/api.js";
 import { age, authorText, localTime, reloading } from "../../lib/history.js";
 import { confirm, field, form, isSameName, panel, some, tell } from "../../lib/parts.js";
+import { may } from "../../lib/permissions.js";
+import { to, toInstance } from "../../lib/route.js";
 
 /// Polling finds the changes that affect no instance. These are its interval and the minimum pause after a request, in ms.
 const POLL_MS = 30000;
@@ -18,44 +20,61 @@ export const isDrained = ({ Service: service, Checks: checks }) => checks.some((
 const scope = ({ Node: node, ID: id }) => `${id || "all instances"} on ${node || "any node"}`;
 
 /// Whether the selectors of `wide` include those of `narrow`. An empty selector matches everything.
-const includes = (wide, narrow) => ["Node", "ID"].every((name) => !wide[name] || isSameName(wide[name], narrow[name]));
+const includes = (wide, narrow) => ["Service", "Node", "ID"].every((name) => !wide[name] || isSameName(wide[name], narrow[name]));
 
-/// The drains of one service. Calls `update` after each response.
+const selectorOf = (row) => ({ Service: row.Service.Service, Node: row.Node.Node, ID: row.Service.ID });
+const path = (service) => `/v1/lictor/drains/${part(service)}`;
+
+/// The drains of one service, or of all if its name is empty. Calls `update` after each response.
 export class Drains {
   /// Null until the first response, and if the cluster has no drains or the token may not read them.
   #all = null;
-  #path;
+  #service;
+  error = null;
 
-  constructor(service, signal, update) {
-    this.#path = `/v1/lictor/drains/${part(service)}`;
+  constructor(service, signal, update, pollMs = POLL_MS) {
+    this.#service = service;
     const load = async () => {
-      this.#all = (await ask(this.#path, { signal })).body;
+      this.#all = (await ask(path(service), { signal })).body;
+      this.error = null;
       update();
     };
     const fail = (error) => {
+      this.error = error;
       if (error.status >= 400 && error.status < 500) this.#all = null;
       update();
     };
     /// Requests the list again.
-    this.reload = reloading({ load, fail, pauseMs: PAUSE_MS, pollMs: POLL_MS, signal });
+    this.reload = reloading({ load, fail, pauseMs: PAUSE_MS, pollMs, signal });
+  }
+
+  /** @returns {Drain[] | null} */
+  get all() {
+    return this.#all;
   }
 
   /// The button of an instance. It ends the instance's own drain, or else a wider one that keeps it out of traffic.
-  button(row) {
-    if (!this.#all) return null;
-    const instance = { Node: row.Node.Node, ID: row.Service.ID };
+  button(row, style = "quiet") {
+    if (!this.#all || !may("write", "service", this.#service)) return null;
+    const instance = selectorOf(row);
     const covering = this.#all.filter((drain) => includes(drain, instance));
     const drain = covering.find((each) => each.Node && each.ID) ?? covering.find((each) => each.Weight === null);
     const [text, label, onClick] = drain ? ["End drain", "End drain of", () => this.#end(drain)] : ["Drain …", "Drain", () => this.#start(instance)];
-    return h("button", { type: "button", class: "quiet", "aria-label": `${label} ${scope(instance)}`, onClick }, text);
+    return h("button", { type: "button", class: style, "aria-label": `${label} ${scope(instance)}`, onClick }, text);
+  }
+
+  /// The list of the drains that select an instance, if there are any.
+  listFor(row) {
+    return this.list(this.#all?.filter((drain) => includes(drain, selectorOf(row))));
   }
 
   /// The list of the drains, if there are any.
-  list() {
-    return this.#all?.length > 0 && panel("Drains", h("ul", { class: "lines drains" }, this.#all.map((drain) => h("li", { key: scope(drain) },
-      h("span", null, h("strong", null, scope(drain)), `: ${drain.Weight === null ? "out of traffic" : `weight ${drain.Weight}`} until `,
+  list(drains = this.all, title = "Drains") {
+    return drains?.length > 0 && panel(title, h("ul", { class: "lines drains" }, drains.map((drain) => h("li", { key: `${drain.Service} ${scope(drain)}` },
+      !this.#service && h("strong", { class: "service" }, h("a", { href: to("services", drain.Service) }, drain.Service)),
+      h("span", null, drain.Node && drain.ID ? h("a", { href: toInstance(drain.Service, drain.Node, drain.ID) }, scope(drain)) : scope(drain), `: ${drain.Weight === null ? "out of traffic" : `weight ${drain.Weight}`} until `,
         h("time", { datetime: drain.Until }, localTime(drain.Until)), (!drain.Node || !drain.ID || drain.Instances.length === 0) && ` (${some(drain.Instances.length, "instance")})`),
-      h("button", { type: "button", class: "quiet", "aria-label": `End drain: ${scope(drain)}`, onClick: () => this.#end(drain) }, "End drain"),
+      may("write", "service", drain.Service) && h("button", { type: "button", class: "quiet", "aria-label": `End drain: ${scope(drain)}`, onClick: () => this.#end(drain) }, "End drain"),
       h("span", { class: "hint" }, `“${drain.Reason}”, started `, age(drain.Since), drain.Author && ` ${authorText(drain.Author)}`)))));
   }
 
@@ -72,7 +91,7 @@ export class Drains {
     ];
     const send = async () => {
       try {
-        await ask(this.#path, { method: "PUT", query });
+        await ask(path(instance.Service), { method: "PUT", query });
       } catch (error) {
         wasRefused ||= error.status === CONFLICT;
         throw error;
@@ -90,7 +109,7 @@ export class Drains {
       if (!await confirm("End this drain?", text, "End drain")) return;
     }
     try {
-      await ask(this.#path, { method: "DELETE", query: { node: drain.Node, id: drain.ID } });
+      await ask(path(drain.Service), { method: "DELETE", query: { node: drain.Node, id: drain.ID } });
       tell(`The drain of ${scope(drain)} has ended.`);
     } catch (error) {
       tell(error.message, "critical");

@@ -1,0 +1,121 @@
+// @ts-check
+// The page of one instance: its addresses, tags, metadata and checks, and its maintenance.
+
+import { AGENTLESS, checkList, checkTexts } from "../../lib/check.js";
+import { h } from "../../lib/dom.js";
+import { agent, ask, datacenter, part } from "../../lib/api.js";
+import { badge, empty, field, form, head, pairs, panel, shell, socket, tags, tell } from "../../lib/parts.js";
+import { may, readOnly } from "../../lib/permissions.js";
+import { to, withQuery } from "../../lib/route.js";
+import { ORDER, state } from "../../lib/states.js";
+import { isDrained } from "./drains.js";
+
+/** @param {Instance} instance */
+export const addressOf = ({ Node: node, Service: service }) => service.SocketPath || socket(service.Address || node.Address, service.Port);
+
+/** @param {Instance} instance */
+export const instanceBadge = (instance) => badge(state(instance.Checks), isDrained(instance) ? "drained" : undefined);
+
+/**
+ * All addresses and the locality, as names and values.
+ * @param {Instance} instance
+ */
+function locations(instance) {
+  const { Node: node, Service: service } = instance;
+  const locality = service.Locality ?? node.Locality;
+  return [
+    ["Address", addressOf(instance)],
+    ...(service.Ports ?? []).map((port) => [`Port: ${port.Name}`, `${port.Port}${port.Default ? " (default)" : ""}`]),
+    ...Object.entries(service.TaggedAddresses ?? {}).map(([name, tagged]) => [`Address: ${name}`, socket(tagged.Address, tagged.Port)]),
+    ["Locality", [locality?.Region, locality?.Zone].filter(Boolean).join(", ")],
+  ];
+}
+
+/**
+ * The texts by which a search finds an instance.
+ * @param {Instance} instance
+ */
+export const instanceTexts = (instance) => [
+  instance.Service.ID,
+  instance.Node.Node,
+  instance.Node.Address,
+  ...locations(instance).map(([, value]) => value),
+  ...instance.Service.Tags,
+  ...Object.entries(instance.Service.Meta ?? {}).map((pair) => pair.join(":")),
+  ...instance.Checks.flatMap(checkTexts),
+];
+
+/** @param {string[][]} entries */
+const codePairs = (entries) => entries.map(([name, value]) => [name, value && h("code", null, value)]);
+
+/**
+ * @param {Instance & { key: string, state: Status }} instance
+ * @param {import("./drains.js").Drains} drains
+ * @param {import("./health.js").HealthHistory} history
+ */
+export function instancePage(instance, drains, history) {
+  const { Node: node, Service: service } = instance;
+  const name = service.Service;
+  const metadata = Object.entries(service.Meta ?? {}).map(([key, value]) => [key, value || '""']);
+  const checks = instance.Checks.toSorted((one, other) => ORDER[one.Status] - ORDER[other.Status]);
+  const mayWrite = may("write", "service", name);
+  const isLocal = !datacenter() && node.Node === agent.value?.NodeName;
+  const timeline = h("a", { class: "button", href: withQuery(to("timeline"), { service: name, node: node.Node }) }, "Timeline");
+
+  return [
+    head(service.ID, {
+      back: [to("services", name), name],
+      sub: [instanceBadge(instance), " on ", h("a", { href: to("nodes", node.Node) }, node.Node)],
+      actions: [readOnly("service", name), timeline, drains.button(instance, ""), mayWrite && isLocal && maintenanceButton(instance)],
+    }),
+    drains.listFor(instance),
+    h("div", { class: "grid", key: "about" },
+      panel("About", pairs([
+        ...codePairs(locations(instance)),
+        ["Weights", `${service.Weights.Passing} passing, ${service.Weights.Warning} warning`],
+        ["Last changed", `at index ${service.ModifyIndex}`],
+      ])),
+      service.Tags.length + metadata.length > 0 && panel("Tags and metadata", tags(service.Tags, Infinity), pairs(codePairs(metadata)))),
+    panel("Checks",
+      history.isAvailable && [history.bar(instance), history.legend()],
+      checks.length === 0 && empty("No checks: the instance counts as passing."),
+      checkList(node, checks, name)),
+    mayWrite && !isLocal && maintenanceCommand(instance),
+  ];
+}
+
+/** @param {Instance} instance */
+const isInMaintenance = (instance) => instance.Checks.some((check) => check.CheckID === `_service_maintenance:${instance.Service.ID}`);
+
+/** @param {Instance} instance */
+function maintenanceCommand(instance) {
+  const where = instance.Node.Node === AGENTLESS ? "at an agent with agentless.registrations" : "on its host";
+  const command = `lictor maint -${isInMaintenance(instance) ? "disable" : "enable"} -service=${shell(instance.Service.ID)}`;
+  return h("p", { class: "hint" }, `For maintenance, run ${where}: `, h("code", null, command));
+}
+
+/** @param {Instance} instance */
+function maintenanceButton(instance) {
+  const id = instance.Service.ID;
+  if (!isInMaintenance(instance)) return h("button", { type: "button", onClick: () => startMaintenance(id) }, "Maintenance …");
+  const onClick = () => setMaintenance(id, false, "").catch((error) => tell(error.message, "critical"));
+  return h("button", { type: "button", onClick }, "End maintenance");
+}
+
+/** @param {string} id */
+function startMaintenance(id) {
+  let reason = "";
+  /** @param {FieldEvent} event */
+  const onInput = (event) => { reason = event.target.value; };
+  const fields = () => [
+    h("p", null, `${id} will be critical, and excluded from lookups of healthy instances, until maintenance ends.`),
+    field("Reason", h("input", { type: "text", autofocus: true, onInput })),
+  ];
+  form("Maintenance", fields, () => setMaintenance(id, true, reason), { action: "Start maintenance" });
+}
+
+/** @type {(id: string, enable: boolean, reason: string) => Promise<void>} */
+async function setMaintenance(id, enable, reason) {
+  await ask(`/v1/agent/service/maintenance/${part(id)}`, { method: "PUT", query: { enable: String(enable), reason } });
+  tell(`Maintenance of ${id} has ${enable ? "started" : "ended"}.`);
+}
