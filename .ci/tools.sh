@@ -68,6 +68,9 @@ test_tools() {
     command -v patroni >/dev/null || missing+=(patroni postgresql python3-consul)
     # Docker Compose runs two datacenters, if containers can be started.
     ! docker version >/dev/null 2>&1 || docker-compose version >/dev/null 2>&1 || missing+=(docker-compose)
+    # The shell and the root certificates of the container image.
+    [ -f /usr/share/doc/busybox-static/copyright ] || missing+=(busybox-static)
+    [ -d /usr/share/ca-certificates/mozilla ] || missing+=(ca-certificates)
     # `tests/run programs` installs PyPI packages with pip.
     python3 -m pip --version >/dev/null 2>&1 || missing+=(python3 python3-pip python3-venv)
     [ ${#missing[@]} = 0 ] || debian_packages "${missing[@]}"

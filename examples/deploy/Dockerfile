@@ -1,4 +1,4 @@
-# Container images that contain only the binaries.
+# Container images, built from the source for the architecture of the machine.
 #
 #   docker build -f examples/deploy/Dockerfile --target lictor -t lictor .    servers, sidecars, and all commands
 #   docker build -f examples/deploy/Dockerfile --target hello -t hello .      the example service and its client
@@ -7,17 +7,23 @@
 # (cli/src/container.rs). For images from existing binaries see examples/multi-dc/Dockerfile.
 
 FROM rust:1.95-bookworm AS build
+RUN apt-get update -q && apt-get install -q -y --no-install-recommends busybox-static ca-certificates python3
 WORKDIR /source
 COPY . .
-# Static binaries need no other files in the image.
+# `release` builds sooner. `dist` makes smaller and faster programs.
+ARG PROFILE=dist
+# The images have no shared libraries. With --target, the flag does not apply to the macros and build scripts.
 ENV RUSTFLAGS="-C target-feature=+crt-static"
-RUN cargo build --profile dist --locked --target x86_64-unknown-linux-gnu -p lictor -p hello -p hello-client \
- && mkdir -p /programs \
- && cd target/x86_64-unknown-linux-gnu/dist && cp lictor hello hello-client /programs/ \
- && /source/examples/deploy/image.sh /image /programs/lictor
+RUN echo "Compiling: about 10 minutes on 2 cores with the profile release, longer with dist" \
+ && platform=$(rustc --print host-tuple) \
+ && cargo build --profile "$PROFILE" --locked --target "$platform" -p lictor -p hello -p hello-client \
+ && examples/deploy/image.sh /image "target/$platform/$PROFILE/lictor" \
+ && mkdir /examples \
+ && cp "target/$platform/$PROFILE/hello" "target/$platform/$PROFILE/hello-client" LICENSE-* /examples/ \
+ && python3 examples/deploy/notices.py --target "$platform" --libc libc6-dev hello hello-client >/examples/THIRD-PARTY-NOTICES
 
 FROM scratch AS hello
-COPY --from=build /programs/hello /programs/hello-client /
+COPY --from=build /examples /
 USER 65532:65532
 ENTRYPOINT ["/hello"]
 

@@ -1,45 +1,98 @@
 #!/usr/bin/env bash
-# Builds a release from one static binary: an archive, the Debian package, the container image, and their checksums.
+# Builds a release. Each architecture has one static binary, as an archive, a Debian package and a container image.
 #
-#   examples/deploy/release.sh [DIRECTORY]     a new directory; by default target/release-VERSION
+#   examples/deploy/release.sh [DIRECTORY]                  a new directory; by default target/release-VERSION
+#   examples/deploy/release.sh -a ARCHITECTURE [DIRECTORY]  only x86_64, or only aarch64
 #
-# Needs Debian with Rust, dpkg-dev and Docker. See examples/deploy/README.md.
+# examples/deploy/README.md lists what it needs.
 set -euo pipefail
-fail() { echo "release.sh: $1" >&2; exit 1; }
-case ${1:-} in -*) fail "usage: examples/deploy/release.sh [DIRECTORY]" ;; esac
-output=${1:+$(realpath -m "$1")}
+USAGE='usage: examples/deploy/release.sh [-a ARCHITECTURE] [DIRECTORY]'
+caller=$PWD
 cd "$(dirname "$0")/../.."
+source examples/deploy/common.sh
+
+# Fails before the first build, which takes long.
+check_cross_tools() {
+    local alternative="or leave out $architecture with -a $NATIVE_ARCHITECTURE"
+    [ -d "$(rustc --print target-libdir --target "$platform")" ] ||
+        fail "Rust has no library for $platform: run \`rustup target add $platform\`, $alternative"
+    [ -f "$("$architecture-linux-gnu-gcc" -print-file-name=libc.a 2>/dev/null)" ] ||
+        fail "cannot link for $architecture: install gcc-${architecture/_/-}-linux-gnu and $(libc_package), $alternative"
+}
+
+build_program() {
+    local linker=CARGO_TARGET_${architecture^^}_UNKNOWN_LINUX_GNU_LINKER
+    is_native || local -x "$linker=${!linker:-$architecture-linux-gnu-gcc}"
+    # With --target, the flag does not apply to the macros and build scripts.
+    RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" PROGRAMS=lictor examples/deploy/build.sh --target "$platform"
+}
+
+# write_archive PROGRAM NAME
+write_archive() {
+    mkdir "$stage/$2"
+    cp "$1" README.md CHANGELOG.md SECURITY.md LICENSE-* examples/deploy/lictor.{service,hcl} "$stage/$2/"
+    notices lictor >"$stage/$2/THIRD-PARTY-NOTICES"
+    tar --create --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX \
+        --directory="$stage" "$2" | gzip -9 --no-name >"$stage/files/$2.tar.gz"
+}
+
+# write_image PROGRAM NAME
+write_image() {
+    local context=$stage/$2.image
+    local tag=lictor:$version
+
+    examples/deploy/image.sh -a "$architecture" "$context/root" "$1"
+    docker build --quiet --platform "linux/$debian_architecture" --tag "$tag" \
+        --file examples/multi-dc/Dockerfile "$context" >/dev/null
+    docker save "$tag" | gzip --no-name >"$stage/files/$2.image.tar.gz"
+
+    # The engine keeps no image that this machine cannot run.
+    is_native || docker rmi "$tag" >/dev/null
+}
+
+# The native one is last, so that its image keeps the tag.
+architectures=(aarch64 x86_64)
+[ "$NATIVE_ARCHITECTURE" != aarch64 ] || architectures=(x86_64 aarch64)
+while getopts :a: flag; do
+    case $flag in
+    a) architectures=("$OPTARG") ;;
+    *) fail "$USAGE" ;;
+    esac
+done
+shift $((OPTIND - 1))
+[ $# -le 1 ] || fail "$USAGE"
+
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
-platform=$(rustc --print host-tuple)
-: "${output:=$target/release-$version}"
+output=$(cd "$caller" && realpath -m "${1:-$target/release-$version}")
 : "${SOURCE_DATE_EPOCH:=$(git log -1 --format=%ct 2>/dev/null || stat --format=%Y Cargo.lock)}"
 export SOURCE_DATE_EPOCH
 
 [ ! -e "$output" ] || fail "$output exists: remove it, or name another directory"
 docker version >/dev/null 2>&1 || fail "Docker does not respond, and the image needs it: start the engine"
-command -v dpkg-shlibdeps >/dev/null || fail "dpkg-shlibdeps is missing, and the package needs it: install dpkg-dev"
-
-# With --target, the flag does not apply to the macros and build scripts.
-RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" PROGRAMS=lictor examples/deploy/build.sh --target "$platform"
-program=$target/$platform/dist/lictor
+require dpkg-shlibdeps dpkg-dev
+require python3 python3
+for architecture in "${architectures[@]}"; do
+    select_architecture "$architecture"
+    is_native || check_cross_tools
+done
 
 # The directory appears only when it is complete.
 mkdir -p "$(dirname "$output")"
 stage=$(mktemp -d "$output.XXXXXX")
 trap 'rm -r "$stage"' EXIT
-name=lictor-$version-linux-${platform%%-*}
-mkdir "$stage/files" "$stage/$name"
+mkdir "$stage/files"
 
-cp "$program" README.md CHANGELOG.md SECURITY.md LICENSE-* examples/deploy/lictor.{service,hcl} "$stage/$name/"
-tar --create --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner --mode=u=rwX,go=rX \
-    --directory="$stage" "$name" | gzip -9 --no-name >"$stage/files/$name.tar.gz"
+for architecture in "${architectures[@]}"; do
+    select_architecture "$architecture"
+    program=$target/$platform/dist/lictor
+    name=lictor-$version-linux-$architecture
 
-examples/deploy/deb.sh -o "$stage/files" "$program"
-
-examples/deploy/image.sh "$stage/image/root" "$program"
-docker build --quiet --tag "lictor:$version" --file examples/multi-dc/Dockerfile "$stage/image" >/dev/null
-docker save "lictor:$version" | gzip --no-name >"$stage/files/$name.image.tar.gz"
+    build_program
+    write_archive "$program" "$name"
+    examples/deploy/deb.sh -a "$architecture" -o "$stage/files" "$program"
+    write_image "$program" "$name"
+done
 
 (cd "$stage/files" && sha256sum -- * >../SHA256SUMS && mv ../SHA256SUMS .)
 mv "$stage/files" "$output"

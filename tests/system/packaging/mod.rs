@@ -1,8 +1,10 @@
 //! Packages, images and dependencies.
 
+mod aarch64;
 mod compose;
 mod dependencies;
 mod image;
+mod notices;
 mod optimized;
 mod package;
 mod restart;

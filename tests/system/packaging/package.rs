@@ -13,6 +13,8 @@ use lictor_tests::{
 };
 use tempfile::TempDir;
 
+use super::notices;
+
 /// Longest time to wait for the agent on a busy machine.
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -100,6 +102,8 @@ fn installed_it_runs(debian: &Debian) {
     ] {
         let _ = debian.printed(&format!("test -s /usr/share/{file}"));
     }
+    notices::assert_complete(&debian.printed(&format!("cat {}", notices::INSTALLED)), env::consts::ARCH);
+    assert!(debian.printed("dpkg-query --show --showformat='${Depends}' lictor").contains("ca-certificates"));
 }
 
 fn replaced_it_runs_anew(debian: &Debian) {

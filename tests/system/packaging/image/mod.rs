@@ -4,12 +4,14 @@
 //! The image is built from the binaries under test without a download. The test removes its containers, network and
 //! image.
 
+mod contents;
+
 use std::{fs, net::SocketAddr, path::Path, process, time::Duration};
 
 use lictor_tests::{
     command::{attempt, succeeded},
     containers::{docker, image_context},
-    dns, http,
+    dns, http, installed,
     skips::skip,
     tier, wait,
 };
@@ -34,6 +36,7 @@ impl Engine {
             skip("docker", &format!("no Docker Engine answers: {error}"));
             return None;
         }
+        installed::find("busybox", "busybox-static")?;
         image_context(directory, &["lictor"]);
         let engine = Self { name: format!("lictor-{test}-{}", process::id()), containers: Vec::new() };
         let name = engine.name.as_str();
@@ -53,10 +56,14 @@ impl Engine {
 
     /// Starts a container in the test's network and returns its name.
     fn start(&mut self, name: &str, options: &[&str], command: &str) -> String {
+        self.start_with_arguments(name, options, &command.split(' ').collect::<Vec<_>>())
+    }
+
+    fn start_with_arguments(&mut self, name: &str, options: &[&str], arguments: &[&str]) -> String {
         let container = format!("{}-{name}", self.name);
         self.containers.push(container.clone());
         let named = ["run", "-d", "--name", &container, "--network", &self.name];
-        succeeded(docker().args(named).args(options).arg(&self.name).args(command.split(' ')));
+        succeeded(docker().args(named).args(options).arg(&self.name).args(arguments));
         container
     }
 
