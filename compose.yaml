@@ -5,33 +5,43 @@
 # The applications are registered by their labels (docs/src/containers.md). All sidecars see the same Docker Engine here,
 # so each takes only the containers whose label `host` names it. Its socket gives them full control of this machine.
 #
-#   docker compose up -d                  builds the images and starts everything
+#   docker compose up -d                  starts everything; the first build takes about 10 minutes on 2 cores
+#   http://127.0.0.1:8501/ui/             the web UI
 #   examples/multi-dc/tour.sh             demonstrates the cluster
 #   docker compose down -v                stops everything and deletes its data
 #
-# LICTOR_IMAGE and HELLO_IMAGE select other images. Ports on this machine, on 127.0.0.1 only: each sidecar's HTTP (8501,
-# 8502 in dc1, 8511 in dc2) and DNS (8601, 8602, 8611), and a port that a sidecar forwards to a service (8581).
+# LICTOR_IMAGE and HELLO_IMAGE select other images of this machine: nothing pulls them.
+# Ports on this machine, on 127.0.0.1 only: each sidecar's HTTP (8501, 8502 in dc1, 8511 in dc2) and DNS (8601, 8602,
+# 8611), and a port that a sidecar forwards to a service (8581).
+
+# One service builds each image, and the others use it.
+x-build: &build
+  context: .
+  dockerfile: examples/deploy/Dockerfile
+  args: {PROFILE: release}
 
 x-server: &server
   image: ${LICTOR_IMAGE:-lictor}
-  build: {context: ., dockerfile: examples/deploy/Dockerfile, target: lictor}
+  pull_policy: never
   healthcheck: &healthcheck {test: [CMD, /lictor, info], interval: 15s, timeout: 3s, start_period: 10s}
   environment: {CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21"}'}
 
 x-sidecar: &sidecar
   image: ${LICTOR_IMAGE:-lictor}
-  build: {context: ., dockerfile: examples/deploy/Dockerfile, target: lictor}
+  pull_policy: never
   healthcheck: *healthcheck
   environment:
     # Root may use Docker's socket, whose group differs between machines.
     CONSUL_DISABLE_PERM_MGMT: "1"
-    CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21", "docker": {"enabled": true}}'
+    # Names outside `.consul` go to Docker's resolver, which asks those of this machine.
+    CONSUL_LOCAL_CONFIG: >-
+      {"consul_version": "1.21", "docker": {"enabled": true}, "ui_config": {"enabled": true}, "recursors": ["127.0.0.11"]}
 
 x-docker-socket: &docker-socket /var/run/docker.sock:/var/run/docker.sock
 
 x-hello: &hello
   image: ${HELLO_IMAGE:-hello}
-  build: {context: ., dockerfile: examples/deploy/Dockerfile, target: hello}
+  pull_policy: never
   entrypoint: ["/hello"]
 
 x-hello-labels: &hello-labels
@@ -42,12 +52,13 @@ x-hello-labels: &hello-labels
 
 x-client: &client
   image: ${HELLO_IMAGE:-hello}
-  build: {context: ., dockerfile: examples/deploy/Dockerfile, target: hello}
+  pull_policy: never
   entrypoint: ["/hello-client"]
 
 services:
   dc1-server-1:
     <<: *server
+    build: {<<: *build, target: lictor}
     command: >-
       agent -server -bootstrap-expect=3 -datacenter=dc1 -node=dc1-server-1
       -bind=0.0.0.0 -advertise=10.81.1.11 -advertise-wan=10.81.0.11 -client=0.0.0.0
@@ -93,6 +104,7 @@ services:
 
   dc1-hello-1:
     <<: *hello
+    build: {<<: *build, target: hello}
     command: --listen 0.0.0.0:9000 --name dc1-hello-1
     labels: {<<: *hello-labels, host: dc1-sidecar-1}
     network_mode: service:dc1-sidecar-1

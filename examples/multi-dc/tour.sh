@@ -41,6 +41,8 @@ until_true "6 servers are in the WAN pool" members dc1-server-2 6 -wan
 until_true "both sidecars of dc1 have passing instances" passing $HTTP 2
 until_true "the sidecar of dc2 has a passing instance" passing $OTHER_HTTP 1
 seen "dc1: 3 servers, 2 sidecars; dc2: 3 servers, 1 sidecar; datacenters: $(get $HTTP /v1/catalog/datacenters)"
+[ "$(status /ui/)" = 200 ] || failed "the web UI: status $(status /ui/)"
+seen "the web UI is at http://$HTTP/ui/"
 
 step "A sidecar looks up a service in its own datacenter"
 [ "$(answer hello.service.consul)" = "10.81.1.21 10.81.1.22 " ] || failed "DNS: $(answer hello.service.consul)"
