@@ -296,6 +296,8 @@ def access(page, agent):
         page.click("Use current version")
         assert page.field("Description").get_property("value") == "theirs"
         page.click("Cancel")
+        page.go("access/policies")
+        page.title("Policies")
         agent.delete(f"/v1/acl/policy/{made}")
     with step("edit: a role is created, changed and deleted", page):
         page.go("access/roles")
