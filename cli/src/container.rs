@@ -26,7 +26,7 @@ use std::{
 };
 
 use anyhow::Context;
-use nix::unistd::{Gid, Uid, setgid, setgroups, setuid};
+use nix::unistd::Uid;
 
 /// The name under which the image invokes the program.
 const ENTRY_POINT: &str = "docker-entrypoint.sh";
@@ -122,9 +122,8 @@ impl Image {
             }
         }
 
-        let changed =
-            setgroups(&[]).and_then(|()| setgid(Gid::from_raw(group))).and_then(|()| setuid(Uid::from_raw(user)));
-        changed.with_context(|| format!("cannot change to user {user} (set CONSUL_DISABLE_PERM_MGMT=1 to stay root)"))
+        lictor_sys::user::change_to(user, group)
+            .with_context(|| format!("cannot change to user {user} (set CONSUL_DISABLE_PERM_MGMT=1 to stay root)"))
     }
 }
 

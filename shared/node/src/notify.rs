@@ -10,7 +10,6 @@ use std::{
     mem::MaybeUninit,
     os::{
         fd::BorrowedFd,
-        linux::net::SocketAddrExt,
         unix::{
             ffi::OsStrExt,
             net::{SocketAddr, UnixDatagram},
@@ -18,6 +17,7 @@ use std::{
     },
 };
 
+use lictor_sys::platform::abstract_address;
 use rustix::{
     net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
     time::{ClockId, clock_gettime},
@@ -85,7 +85,7 @@ fn message(state: State) -> String {
 /// A name that starts with `@` is in the abstract namespace.
 fn send(socket: &OsStr, message: &str, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     let address = match socket.as_bytes() {
-        [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
+        [b'@', name @ ..] => abstract_address(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };
     let datagram = UnixDatagram::unbound()?;
@@ -120,7 +120,7 @@ mod tests {
         let path = dir.path().join("notify");
         let of_path = UnixDatagram::bind(&path).unwrap();
         let name = format!("lictor-notify-{}", std::process::id());
-        let abstractly = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name).unwrap()).unwrap();
+        let abstractly = UnixDatagram::bind_addr(&abstract_address(name.as_bytes()).unwrap()).unwrap();
         for (socket, address) in [(of_path, path.into_os_string()), (abstractly, format!("@{name}").into())] {
             let notifier = Notifier::to(Some(address));
             notifier.report(State::Ready);

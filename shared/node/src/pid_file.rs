@@ -1,12 +1,14 @@
 //! The file with the process ID (`-pid-file`), for scripts that send signals.
 //!
 //! Creation fails while the file names a running process of this program, since two agents would share one file. A file
-//! left behind by a dead process is replaced, even if another program now has that ID.
+//! left behind by a dead process is replaced, on Linux even if another program now has that ID.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
+
+use lictor_sys::platform::may_run_this_program;
 
 /// Why the file cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -27,7 +29,7 @@ pub struct PidFile {
 impl PidFile {
     /// Writes this process's ID.
     pub fn create(path: &Path) -> Result<Self, PidFileError> {
-        if let Some(pid) = read_pid(path).filter(|pid| *pid != std::process::id() && runs_this_program(*pid)) {
+        if let Some(pid) = read_pid(path).filter(|pid| *pid != std::process::id() && may_run_this_program(*pid)) {
             return Err(PidFileError::InUse { path: path.into(), pid });
         }
         fs::write(path, format!("{}\n", std::process::id()))
@@ -48,13 +50,6 @@ impl Drop for PidFile {
 
 fn read_pid(path: &Path) -> Option<u32> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
-}
-
-/// Whether the process is running and has this program's name.
-fn runs_this_program(pid: u32) -> bool {
-    let name = |process: &str| fs::read_to_string(format!("/proc/{process}/comm")).ok();
-    let other = name(&pid.to_string());
-    other.is_some() && other == name("self")
 }
 
 #[cfg(test)]

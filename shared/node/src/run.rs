@@ -50,6 +50,7 @@ pub async fn run(
     profiler: Option<TakeProfile>,
     mut listeners: Listeners,
 ) -> Result<(), RoleError> {
+    lictor_sys::platform::note_start();
     let mut signals = Signals::install()?;
     let notifier = Notifier::from_environment();
     let _pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;

@@ -1,8 +1,8 @@
 //! The snapshot that a command reads: a local file, or a file in a bucket, which is downloaded first.
 
 use std::{
-    env, fmt,
-    os::fd::AsRawFd,
+    env, fmt, fs, io,
+    os::fd::AsFd,
     path::{Path, PathBuf},
 };
 
@@ -10,6 +10,8 @@ use anyhow::{Context, anyhow};
 use clap::Args;
 use lictor_net::outbound::without_passwords;
 use lictor_server::backups::bucket::{AddressingStyle, Bucket, BucketError, BucketSettings};
+use lictor_sys::platform::descriptor_path;
+use tempfile::{NamedTempFile, TempPath};
 use tokio::fs::File;
 
 /// How many files of a folder an error names.
@@ -33,15 +35,31 @@ pub struct SourceFlags {
 }
 
 /// A snapshot on this host.
-pub struct LocalFile {
-    path: PathBuf,
-    /// A download has no name in any directory, so an interrupted command leaves no secrets behind.
-    _download: Option<File>,
+pub enum LocalFile {
+    Given(PathBuf),
+    /// A download without a name in any directory, so that an interrupted command leaves no secrets behind.
+    Unnamed {
+        path: PathBuf,
+        _open: fs::File,
+    },
+    /// A download on a system that cannot open such a file again.
+    Temporary(TempPath),
 }
 
 impl LocalFile {
+    fn for_download() -> io::Result<Self> {
+        let (file, name) = NamedTempFile::new()?.into_parts();
+        Ok(match descriptor_path(file.as_fd()) {
+            Some(path) => Self::Unnamed { path, _open: file },
+            None => Self::Temporary(name),
+        })
+    }
+
     pub fn path(&self) -> &Path {
-        &self.path
+        match self {
+            Self::Given(path) | Self::Unnamed { path, .. } => path,
+            Self::Temporary(path) => path,
+        }
     }
 }
 
@@ -49,14 +67,13 @@ impl SourceFlags {
     /// Downloads the snapshot if it is in a bucket.
     pub async fn fetch(&self) -> anyhow::Result<LocalFile> {
         let Some(location) = self.file.to_str().and_then(|text| text.strip_prefix("s3://")) else {
-            return Ok(LocalFile { path: self.file.clone(), _download: None });
+            return Ok(LocalFile::Given(self.file.clone()));
         };
-        let file = self.download(location).await.with_context(|| format!("Error downloading snapshot {self}"))?;
-        Ok(LocalFile { path: format!("/proc/self/fd/{}", file.as_raw_fd()).into(), _download: Some(file) })
+        self.download(location).await.with_context(|| format!("Error downloading snapshot {self}"))
     }
 
     /// `location` is `BUCKET/FOLDER/FILE`.
-    async fn download(&self, location: &str) -> anyhow::Result<File> {
+    async fn download(&self, location: &str) -> anyhow::Result<LocalFile> {
         let (folder, name) = location.rsplit_once('/').unwrap_or((location, ""));
         let bucket = self.open(folder)?;
         if name.is_empty() {
@@ -65,9 +82,10 @@ impl SourceFlags {
 
         let write_failed =
             || format!("cannot write to {} (set TMPDIR to another directory)", env::temp_dir().display());
-        let mut file = File::from_std(tempfile::tempfile().with_context(write_failed)?);
+        let local = LocalFile::for_download().with_context(write_failed)?;
+        let mut file = File::create(local.path()).await.with_context(write_failed)?;
         match bucket.get(name, &mut file).await {
-            Ok(()) => Ok(file),
+            Ok(()) => Ok(local),
             Err(BucketError::LocalFile(reason)) => Err(anyhow!(reason).context(write_failed())),
             Err(error) if error.is_missing_file() => Err(anyhow!("{error} (end a folder with / to see its files)")),
             Err(error) => Err(error.into()),

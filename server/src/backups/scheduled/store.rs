@@ -16,7 +16,7 @@ use lictor_base::{
 };
 use lictor_config::{BackupPlace, Config};
 use lictor_registry::state::StateWithKeys;
-use lictor_telemetry::host;
+use lictor_sys::host;
 
 use super::space::Space;
 use crate::backups::bucket::{Bucket, BucketError};

@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use lictor_sys::platform;
 use rustix::net::{SocketType, getsockname, listen, sockopt};
 use tokio::{
     net::{TcpListener, UnixListener},
@@ -79,10 +80,10 @@ impl Address {
             let address = unix::UnixListener::from(socket.try_clone().ok()?).local_addr().ok()?;
             address.as_pathname().filter(|path| path.exists()).map(Path::to_owned)
         };
-        match (sockopt::socket_type(socket), sockopt::socket_acceptconn(socket), ip) {
+        match (sockopt::socket_type(socket), platform::is_listening(socket.as_fd()), ip) {
             (Ok(SocketType::DGRAM), _, Some(address)) => Self::Udp(address),
-            (Ok(SocketType::STREAM), Ok(true), Some(address)) => Self::Tcp(address),
-            (Ok(SocketType::STREAM), Ok(true), None) => path().map_or(Self::Unusable, Self::Unix),
+            (Ok(SocketType::STREAM), true, Some(address)) => Self::Tcp(address),
+            (Ok(SocketType::STREAM), true, None) => path().map_or(Self::Unusable, Self::Unix),
             _ => Self::Unusable,
         }
     }

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use lictor_sys::platform::set_user_timeout;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -52,19 +53,14 @@ pub fn listen(address: SocketAddr, limit: Duration) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     // Accepted connections inherit the option.
-    set_user_timeout(&socket, limit)?;
+    set_user_timeout(socket.as_fd(), limit)?;
     socket.bind(address)?;
     socket.listen(QUEUED_CONNECTIONS.into())
 }
 
-/// Lets the system close a connection whose peer does not acknowledge data within `limit`.
-pub fn set_user_timeout(socket: impl AsFd, limit: Duration) -> io::Result<()> {
-    Ok(sockopt::set_tcp_user_timeout(socket, u32::try_from(limit.as_millis()).unwrap_or(u32::MAX))?)
-}
-
-/// As [`set_user_timeout`], also while the connection is idle.
+/// Lets the system close a connection whose peer does not acknowledge data within `limit`, also while it is idle.
 pub fn close_when_unacknowledged(stream: &TcpStream, limit: Duration) -> io::Result<()> {
-    set_user_timeout(stream, limit)?;
+    set_user_timeout(stream.as_fd(), limit)?;
     sockopt::set_tcp_keepidle(stream, KEEPALIVE_IDLE)?;
     sockopt::set_tcp_keepintvl(stream, KEEPALIVE_INTERVAL)?;
     Ok(sockopt::set_socket_keepalive(stream, true)?)

@@ -1,6 +1,5 @@
-//! What a node reports about itself: metrics and the sinks that receive them, traces, its log as a stream, and statistics of its host.
+//! What a node reports about itself: metrics and the sinks that receive them, traces, and its log as a stream.
 
-pub mod host;
 pub mod log_interval;
 pub mod metrics;
 pub mod monitor;

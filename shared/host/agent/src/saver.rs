@@ -7,7 +7,7 @@
 //! registry instead of an outdated file, and a full disk does not stop registrations.
 
 use std::{
-    fs, io,
+    io,
     path::PathBuf,
     sync::{Arc, LazyLock, Weak},
     time::Duration,
@@ -34,8 +34,7 @@ const BACKGROUND_DELAY: Duration = Duration::from_secs(1);
 const COMPACTION_DELAY: Duration = Duration::from_secs(60);
 
 /// Distinguishes a crash of the agent, which containers outlive, from a reboot.
-static BOOT: LazyLock<Option<u32>> =
-    LazyLock::new(|| fs::read("/proc/sys/kernel/random/boot_id").ok().map(|id| crc32fast::hash(&id)));
+static BOOT: LazyLock<Option<u32>> = LazyLock::new(|| lictor_sys::platform::boot_id().map(|id| crc32fast::hash(&id)));
 
 /// Why the journal lacks a change.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -218,9 +218,7 @@ fn node_name(given: &Partial) -> Resolved<String> {
 }
 
 fn host_name() -> Option<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
-    let name = name.trim();
-    (!name.is_empty()).then(|| name.to_string())
+    Some(lictor_sys::host::name()).filter(|name| !name.is_empty())
 }
 
 fn datacenter(given: &Partial) -> Resolved<String> {

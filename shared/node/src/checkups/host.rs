@@ -9,7 +9,7 @@ use std::{
 use lictor_config::{Config, dns};
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_net::resolve::{DNS_PORT, RESOLVER_FILE, listed_servers};
-use lictor_telemetry::host;
+use lictor_sys::host;
 
 /// A disk is nearly full with less than a tenth and less than this many bytes free. At a tenth of that, it is an error.
 const ENOUGH_BYTES: u64 = 5 << 30;

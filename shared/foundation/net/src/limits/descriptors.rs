@@ -11,6 +11,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const RESERVE: u64 = 96;
 /// Minimum number of descriptors to divide.
 const MIN_SHARED: u64 = 32;
+/// The limit to ask for if the system names no maximum. macOS names none, but may refuse more than this (`OPEN_MAX`).
+const WITHOUT_MAXIMUM: u64 = 10_240;
 
 /// A port that accepts connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,10 +55,11 @@ fn share_of(descriptors: Option<u64>, port: Port) -> usize {
 /// `select` and cannot handle more than 1024.
 pub fn raise_descriptors() {
     let limit = getrlimit(Resource::Nofile);
-    if limit.current == limit.maximum {
+    let wanted = limit.maximum.unwrap_or(WITHOUT_MAXIMUM);
+    if limit.current.is_none_or(|current| current >= wanted) {
         return;
     }
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum }) {
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), ..limit }) {
         tracing::debug!(%error, ?limit, "cannot raise the limit of file descriptors");
     }
 }

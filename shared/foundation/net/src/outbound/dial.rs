@@ -4,17 +4,14 @@
 use std::{
     fs, io,
     net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
-    os::unix::net::UnixDatagram,
     sync::LazyLock,
     time::Duration,
 };
 
 use futures_util::TryFutureExt;
 use lictor_base::reason::system_reason;
-use rustix::{
-    io::Errno,
-    net::{AddressFamily, SocketFlags, SocketType, netdevice::name_to_index},
-};
+use lictor_sys::{interfaces, platform};
+use rustix::{io::Errno, net::AddressFamily};
 use tokio::net::TcpStream;
 
 use crate::staggered::first_success;
@@ -62,8 +59,7 @@ fn in_order_of_attempts(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
 /// response can still be read.
 async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
-    let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;
+    let socket = platform::tcp_socket(family)?;
     match rustix::net::connect(&socket, &address) {
         Ok(()) | Err(Errno::INPROGRESS) => {}
         Err(error) => return Err(error.into()),
@@ -88,7 +84,7 @@ async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 /// Parses an IPv6 address with the name or the index of an interface, such as `fe80::1%eth0`.
 pub(super) fn zoned_address(host: &str, port: u16) -> Option<SocketAddr> {
     let (ip, zone) = bare(host).split_once('%')?;
-    let index = zone.parse().ok().or_else(|| name_to_index(UnixDatagram::unbound().ok()?, zone).ok())?;
+    let index = zone.parse().ok().or_else(|| interfaces::index(zone))?;
     Some(SocketAddrV6::new(ip.parse().ok()?, port, 0, index).into())
 }
 

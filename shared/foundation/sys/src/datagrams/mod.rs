@@ -12,8 +12,9 @@
 //! built on the stack directly before the call, from buffers that the [`Batch`] owns, and dropped after it,
 //! so no pointer outlives the borrow that it was made from. Data written by the kernel is only read as bytes.
 //!
-//! The caller provides the sockets: this crate opens none and keeps no descriptor. Linux only.
+//! The caller provides the sockets: this module opens none and keeps no descriptor.
 
+mod calls;
 mod peer;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use std::{
     ptr,
 };
 
+use calls::{Calls, Message};
 pub use peer::{Peer, enable_packet_info};
 
 /// The most datagrams in a batch. With this many, the cost of the call per datagram is negligible.
@@ -44,6 +46,7 @@ pub enum Waits {
 /// Received datagrams and their answers, in reusable buffers.
 #[derive(Debug)]
 pub struct Batch {
+    calls: Calls,
     /// A single allocation, so that pages that are never used are never mapped.
     questions: Box<[u8]>,
     question_bytes: usize,
@@ -81,12 +84,17 @@ impl Batch {
     /// Creates a batch for datagrams of up to `question_bytes`. Each answer longer than
     /// `answer_bytes` costs an allocation.
     pub fn new(question_bytes: usize, answer_bytes: usize) -> Self {
+        Self::with_calls(Calls::default(), question_bytes, answer_bytes)
+    }
+
+    fn with_calls(calls: Calls, question_bytes: usize, answer_bytes: usize) -> Self {
         Self {
+            calls,
             questions: vec![0; BATCH * question_bytes].into_boxed_slice(),
             question_bytes,
             slots: (0..BATCH).map(|_| Slot::default()).collect(),
             received: 0,
-            joins: true,
+            joins: calls != Calls::Portable,
             can_join: true,
             answer_bytes,
         }
@@ -130,14 +138,10 @@ impl Batch {
             header.msg_hdr.msg_iovlen = 1;
         }
 
-        let flags = if waits == Waits::Yes { libc::MSG_WAITFORONE } else { libc::MSG_DONTWAIT };
         // SAFETY: each header points to its own part of `questions` and to the address and
         // control data of its own slot, with their true lengths. These and `vectors` are
         // neither moved nor used otherwise until the call returns.
-        let count = unsafe {
-            libc::recvmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), BATCH as u32, flags as _, ptr::null_mut())
-        };
-        let count = usize::try_from(count).map_err(|_| io::Error::last_os_error())?;
+        let count = unsafe { self.calls.receive(socket, &mut headers, waits) }?;
 
         for (slot, header) in self.slots.iter_mut().zip(&headers).take(count) {
             slot.length = (header.msg_len as usize).min(self.question_bytes);
@@ -182,15 +186,13 @@ impl Batch {
             }
 
             // SAFETY: as in `receive`, for the first `count` headers, each of which has its own part of `vectors`.
-            let sent = unsafe { libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), count as u32, 0) };
-            match usize::try_from(sent) {
-                Ok(sent) if sent > 0 => {
+            match unsafe { self.calls.send(socket, &mut headers[..count]) } {
+                Ok(sent) => {
                     let is_sent = |index: &usize| messages[..sent].contains(&leaders[*index]);
                     (0..self.received).filter(is_sent).for_each(|index| self.slots[index].answer.clear());
                 }
-                _ if headers[0].msg_hdr.msg_iovlen > 1 => self.can_join = false,
-                _ => {
-                    let error = io::Error::last_os_error();
+                Err(_) if headers[0].msg_hdr.msg_iovlen > 1 => self.can_join = false,
+                Err(error) => {
                     self.slots[messages[0]].answer.clear();
                     return Err(error);
                 }
@@ -240,7 +242,7 @@ fn empty_vectors() -> [libc::iovec; BATCH] {
     [libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 }; BATCH]
 }
 
-fn empty_headers() -> [libc::mmsghdr; BATCH] {
+fn empty_headers() -> [Message; BATCH] {
     // SAFETY: a zeroed header is valid: null pointers with length 0, and no flags.
     unsafe { mem::zeroed() }
 }

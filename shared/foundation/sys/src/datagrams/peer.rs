@@ -12,6 +12,8 @@ const CONTROL_BYTES: usize = 64;
 const DATA_OFFSET: usize = mem::size_of::<libc::cmsghdr>();
 /// The size of a control message with the length of joined answers, aligned.
 const SEGMENT_BYTES: usize = DATA_OFFSET + 8;
+/// The type of that message. Only Linux knows it, and only there are answers joined.
+const UDP_SEGMENT: libc::c_int = 103;
 
 /// The destination of an answer, and the local address to send it from.
 #[derive(Clone)]
@@ -97,6 +99,13 @@ impl Peer {
         if is_known {
             self.control.0[DATA_OFFSET + interface..DATA_OFFSET + interface + 4].fill(0);
         }
+        // macOS reports the local address in one field, and takes it from another.
+        if cfg!(target_os = "macos") && is_known && level == libc::IPPROTO_IP {
+            let reported = DATA_OFFSET + mem::offset_of!(libc::in_pktinfo, ipi_addr);
+            self.control
+                .0
+                .copy_within(reported..reported + 4, DATA_OFFSET + mem::offset_of!(libc::in_pktinfo, ipi_spec_dst));
+        }
     }
 
     /// Whether an answer for `other` leaves between the same two addresses.
@@ -116,8 +125,8 @@ impl Peer {
             // SAFETY: zeros are a valid header.
             let mut control: libc::cmsghdr = unsafe { mem::zeroed() };
             control.cmsg_len = (DATA_OFFSET + mem::size_of::<u16>()) as _;
-            control.cmsg_level = libc::SOL_UDP;
-            control.cmsg_type = libc::UDP_SEGMENT;
+            control.cmsg_level = libc::IPPROTO_UDP;
+            control.cmsg_type = UDP_SEGMENT;
             let space = &mut self.control.0[length..length + SEGMENT_BYTES];
             // SAFETY: the space is longer than a header.
             unsafe { space.as_mut_ptr().cast::<libc::cmsghdr>().write_unaligned(control) };

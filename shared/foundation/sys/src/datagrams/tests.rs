@@ -1,4 +1,4 @@
-//! Tests with real sockets on loopback.
+//! Tests with real sockets on loopback, each with both kinds of calls.
 
 use std::{
     io::ErrorKind,
@@ -10,6 +10,26 @@ use std::{
 use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(10);
+
+macro_rules! with_both_calls {
+    ($($name:ident,)*) => {
+        mod linux {
+            $(#[test] fn $name() { super::$name(super::Calls::Linux) })*
+        }
+        mod portable {
+            $(#[test] fn $name() { super::$name(super::Calls::Portable) })*
+        }
+    };
+}
+
+with_both_calls! {
+    each_gets_its_own_answer_and_an_empty_one_is_not_sent,
+    more_than_a_batch_comes_in_order_and_what_is_too_long_is_cut,
+    unsendable_datagram_does_not_block_others,
+    joined_answers_arrive_as_datagrams,
+    from_a_wildcard_each_is_answered_from_the_address_it_asked,
+    a_socket_that_is_shut_down_ends_the_wait,
+}
 
 fn server(address: &str) -> (UdpSocket, SocketAddr) {
     let socket = UdpSocket::bind(address).expect("a free port");
@@ -37,12 +57,11 @@ fn receive(batch: &mut Batch, socket: &UdpSocket) -> usize {
     batch.receive(socket.as_fd(), Waits::Yes).expect("datagrams")
 }
 
-#[test]
-fn each_gets_its_own_answer_and_an_empty_one_is_not_sent() {
+fn each_gets_its_own_answer_and_an_empty_one_is_not_sent(calls: Calls) {
     for address in ["127.0.0.1:0", "[::1]:0"] {
         let (socket, address) = server(address);
         let clients: Vec<UdpSocket> = (0..3).map(|_| client(address)).collect();
-        let mut batch = Batch::new(16, 16);
+        let mut batch = Batch::with_calls(calls, 16, 16);
         for (number, client) in clients.iter().enumerate() {
             client.send(format!("question {number}").as_bytes()).expect("sent");
         }
@@ -61,14 +80,13 @@ fn each_gets_its_own_answer_and_an_empty_one_is_not_sent() {
     }
 }
 
-#[test]
-fn more_than_a_batch_comes_in_order_and_what_is_too_long_is_cut() {
+fn more_than_a_batch_comes_in_order_and_what_is_too_long_is_cut(calls: Calls) {
     let (socket, address) = server("127.0.0.1:0");
     let client = client(address);
     for number in 0..BATCH + 3 {
         client.send(&[u8::try_from(number).expect("small"); 6]).expect("sent");
     }
-    let mut batch = Batch::new(4, 16);
+    let mut batch = Batch::with_calls(calls, 4, 16);
     assert_eq!(receive(&mut batch, &socket), BATCH);
     assert!(batch.exchanges().zip(0..).all(|(exchange, number)| exchange.question == [number; 4]));
     assert_eq!(receive(&mut batch, &socket), 3);
@@ -76,14 +94,13 @@ fn more_than_a_batch_comes_in_order_and_what_is_too_long_is_cut() {
     assert!(rest.into_iter().map(usize::from).eq(BATCH..BATCH + 3));
 }
 
-#[test]
-fn unsendable_datagram_does_not_block_others() {
+fn unsendable_datagram_does_not_block_others(calls: Calls) {
     let (socket, address) = server("127.0.0.1:0");
     let client = client(address);
     for _ in 0..3 {
         client.send(b"?").expect("sent");
     }
-    let mut batch = Batch::new(16, 16);
+    let mut batch = Batch::with_calls(calls, 16, 16);
     assert_eq!(receive(&mut batch, &socket), 3);
     for (exchange, length) in batch.exchanges().zip([1, 70_000, 2]) {
         exchange.answer.resize(length, b'!');
@@ -94,8 +111,7 @@ fn unsendable_datagram_does_not_block_others() {
     assert_eq!((heard(&client), heard(&client)), (b"!".to_vec(), b"!!".to_vec()));
 }
 
-#[test]
-fn joined_answers_arrive_as_datagrams() {
+fn joined_answers_arrive_as_datagrams(calls: Calls) {
     for address in ["127.0.0.1:0", "[::1]:0"] {
         let (socket, address) = server(address);
         enable_packet_info(socket.as_fd(), address.is_ipv6()).expect("an option of every such socket");
@@ -106,7 +122,7 @@ fn joined_answers_arrive_as_datagrams() {
                 client.send(b"?").expect("sent");
             }
         }
-        let mut batch = Batch::new(16, 16);
+        let mut batch = Batch::with_calls(calls, 16, 16);
         assert_eq!(receive(&mut batch, &socket), 2 * lengths.len());
         for (number, exchange) in batch.exchanges().enumerate() {
             exchange.answer.resize(lengths[number / 2], b'a' + u8::try_from(number).expect("small"));
@@ -130,8 +146,7 @@ fn joined_answers_arrive_as_datagrams() {
     }
 }
 
-#[test]
-fn from_a_wildcard_each_is_answered_from_the_address_it_asked() {
+fn from_a_wildcard_each_is_answered_from_the_address_it_asked(calls: Calls) {
     for (wildcard, asked) in [("0.0.0.0:0", ["127.0.0.1", "127.0.0.2"]), ("[::]:0", ["::1", "127.0.0.3"])] {
         let (socket, address) = server(wildcard);
         enable_packet_info(socket.as_fd(), address.is_ipv6()).expect("an option of every such socket");
@@ -140,7 +155,7 @@ fn from_a_wildcard_each_is_answered_from_the_address_it_asked() {
         for client in &clients {
             client.send(b"?").expect("sent");
         }
-        let mut batch = Batch::new(16, 16);
+        let mut batch = Batch::with_calls(calls, 16, 16);
         assert_eq!(receive(&mut batch, &socket), 2);
         batch.exchanges().for_each(|exchange| exchange.answer.push(b'!'));
         batch.send(socket.as_fd()).expect("sent");
@@ -153,13 +168,12 @@ fn from_a_wildcard_each_is_answered_from_the_address_it_asked() {
     }
 }
 
-#[test]
-fn a_socket_that_is_shut_down_ends_the_wait() {
+fn a_socket_that_is_shut_down_ends_the_wait(calls: Calls) {
     let (socket, _) = server("127.0.0.1:0");
     let (began, waits) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
         let waiting = scope.spawn(|| {
-            let mut batch = Batch::new(16, 16);
+            let mut batch = Batch::with_calls(calls, 16, 16);
             began.send(()).expect("heard");
             let count = receive(&mut batch, &socket);
             batch.exchanges().map(|exchange| exchange.question.len()).collect::<Vec<_>>() == vec![0; count]

@@ -2,8 +2,8 @@
 //!
 //! As in Consul, an invalid address or rule does not prevent a start. It causes a warning and has no effect.
 
+use lictor_sys::host;
 use lictor_telemetry::{
-    host,
     metrics::consul::Naming,
     sinks::{Address, Dialect, Sink},
 };

@@ -3,10 +3,8 @@
 use std::{io, path::Path};
 
 use lictor_consul_json::number::Number;
-use lictor_telemetry::{
-    host::{Cpu, Disk, Memory, System},
-    metrics::as_f64,
-};
+use lictor_sys::host::{Cpu, Disk, Memory, System};
+use lictor_telemetry::metrics::as_f64;
 use serde_json::{Value, json};
 
 /// Creates the response. `collected_ns` is the current time in nanoseconds

@@ -20,8 +20,8 @@ use lictor_registry::{
     state::State,
     view::Reader,
 };
+use lictor_sys::host;
 use lictor_telemetry::{
-    host,
     metrics::{self, Series, as_f64},
     monitor::{self, Watch},
 };

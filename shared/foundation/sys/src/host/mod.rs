@@ -1,22 +1,21 @@
-//! Information about this host and this process from `/proc`. Nothing is cached. A missing file or an unexpected format
-//! gives zeros and empty texts, because this information is for display only.
+//! Information about this host and this process. Nothing is cached.
 //!
-//! `parse` parses the files, whose format depends on the system.
+//! Details from `/proc` are for display only. They are zeros and empty texts if a file is missing, as on macOS, or has an
+//! unexpected format.
 
-mod parse;
+pub(crate) mod parse;
 
 use std::{
+    ffi::CStr,
     fs,
     path::Path,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 pub use self::parse::{Cpu, Memory};
+pub use crate::platform::process;
 
-/// Clock ticks per second in `/proc`. This is the same on every Linux system (`USER_HZ`).
-const TICKS_PER_SECOND: f64 = 100.0;
-
-fn read(path: impl AsRef<Path>) -> String {
+pub(crate) fn read(path: impl AsRef<Path>) -> String {
     fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
 }
 
@@ -40,9 +39,12 @@ pub struct System {
     pub machine_id: String,
 }
 
-/// Reads the host's name.
+/// The host's name; empty if it has none.
 pub fn name() -> String {
-    read("/proc/sys/kernel/hostname").trim().into()
+    let mut name = [0_u8; 257];
+    // SAFETY: the call writes at most the given number of bytes. If it fails, the name stays empty.
+    unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len() - 1) };
+    CStr::from_bytes_until_nul(&name).unwrap_or_default().to_string_lossy().trim().into()
 }
 
 /// Reads the system information.
@@ -130,18 +132,6 @@ impl Process {
     }
 }
 
-/// Reads the information about this process.
-pub fn process() -> Process {
-    let [processor, started] = parse::process_ticks(&read("/proc/self/stat"))
-        .map(|ticks| Duration::try_from_secs_f64(crate::metrics::as_f64(ticks) / TICKS_PER_SECOND).unwrap_or_default());
-    Process {
-        resident_bytes: parse::number_after(&read("/proc/self/status"), "VmRSS:").saturating_mul(1024),
-        open_files: fs::read_dir("/proc/self/fd").map(Iterator::count).unwrap_or_default(),
-        processor,
-        started: started + Duration::from_secs(parse::number_after(&read("/proc/stat"), "btime")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,13 +140,10 @@ mod tests {
     fn this_host_can_be_read() {
         let system = system();
         let memory = memory();
-        let process = process();
         assert!(!system.hostname.is_empty() && system.booted_s > 0 && system.processes > 0, "{system:?}");
         assert!(memory.total > memory.available && memory.available > 0, "{memory:?}");
         assert!(!cpus().is_empty());
         assert!(disk(Path::new("/")).unwrap().total > 0);
         assert!(disk(Path::new("/nothing/here")).is_err());
-        assert!(process.resident_bytes > 0 && process.open_files > 0, "{process:?}");
-        assert!(process.uptime() < Duration::from_secs(24 * 3600), "{process:?}");
     }
 }
