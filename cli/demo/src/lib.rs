@@ -1,8 +1,8 @@
 //! `lictor demo`: demonstrates a cluster on this machine, step by step.
 //!
 //! Three servers, two sidecars and two instances of a service run as real processes of this program on loopback.
-//! `plan.rs` assigns addresses and ports, `process.rs` starts and stops processes, `steps.rs` contains the steps and
-//! their conditions, and `report.rs` prints them. In all cases, including failed steps and signals, every process is
+//! `plan.rs` assigns addresses and ports, `process.rs` starts and stops processes, `steps.rs` and `outages.rs` contain
+//! the steps, and `report.rs` prints them. In all cases, including failed steps and signals, every process is
 //! stopped and the temporary directory removed before `run` returns.
 
 mod conditions;
@@ -10,6 +10,7 @@ mod directory;
 mod dns;
 mod failure;
 mod lookups;
+mod outages;
 mod plan;
 mod ports;
 mod process;

@@ -2,28 +2,20 @@
 //!
 //! Steps wait for conditions, not for fixed times, and check them as a user would: over HTTP and DNS.
 
-use std::{fs, time::Instant};
+use std::fs;
 
 use hickory_proto::rr::RecordType;
-use lictor_api_client::members::{self, Member};
-use serde_json::{Value, json};
+use lictor_api_client::members;
+use serde_json::Value;
 
 use super::{
     Demo,
-    conditions::{
-        QUESTION, all_alive, call, call_forwarded, common_leader, found_everywhere, get, has_node, lookup, passing, put,
-    },
+    conditions::{all_alive, call, call_forwarded, common_leader, found_everywhere, get, lookup, passing, put},
     dns,
     failure::{ConditionPending, Failure},
-    lookups::Lookups,
+    outages,
     plan::SERVICE,
-    report::seconds,
 };
-
-/// The node that is registered while there is no leader.
-const WRITTEN_NODE: &str = "written-after-the-kill";
-/// Number of successful lookups required before the leader is killed.
-const LOOKUPS_BEFORE: u64 = 100;
 
 /// Runs all steps.
 pub async fn run(demo: &mut Demo) -> Result<(), Failure> {
@@ -33,11 +25,13 @@ pub async fn run(demo: &mut Demo) -> Result<(), Failure> {
     instances_are_found(demo).await?;
     stopped_instance_leaves(demo).await?;
     started_instance_returns(demo).await?;
-    let killed = leader_is_killed(demo).await?;
-    killed_server_returns(demo, &killed).await?;
+    let killed = outages::leader_is_killed(demo).await?;
+    outages::killed_server_returns(demo, &killed).await?;
     instance_is_drained(demo).await?;
     proxy_takes_turns(demo).await?;
-    consumers_are_known(demo).await
+    consumers_are_known(demo).await?;
+    outages::all_servers_are_killed(demo).await?;
+    outages::all_servers_return(demo).await
 }
 
 async fn servers_elect_a_leader(demo: &mut Demo) -> Result<(), Failure> {
@@ -147,70 +141,6 @@ async fn started_instance_returns(demo: &mut Demo) -> Result<(), Failure> {
     })
     .await?;
     demo.report.done("back in the DNS of each host, without a new registration")?;
-    Ok(())
-}
-
-/// Kills the leader and returns its name.
-async fn leader_is_killed(demo: &mut Demo) -> Result<String, Failure> {
-    demo.report.step("The leader is killed: lookups continue, writes recover")?;
-    let leader =
-        demo.wait_until("the leader is known", async |plan| common_leader(plan, plan.servers.iter()).await).await?;
-    let lookups = Lookups::start(&demo.plan.sidecars, QUESTION);
-    demo.wait_until("lookups run in the background, on both hosts", async |plan| match lookups.counts().total {
-        total if total >= LOOKUPS_BEFORE => Ok(()),
-        total => Err(ConditionPending::new(&plan.sidecars[0].name, format!("{total} lookups"))),
-    })
-    .await?;
-
-    demo.processes.kill(&leader).await?;
-    let killed = Instant::now();
-    demo.report.text(&format!("{leader} is killed (SIGKILL)"))?;
-    let body = json!({ "Node": WRITTEN_NODE, "Address": "192.0.2.1" }).to_string();
-    demo.wait_until("sidecar-1 accepts a write", async |plan| {
-        put(&plan.sidecars[0], "/v1/catalog/register", body.clone()).await
-    })
-    .await?;
-    let outage = seconds(killed.elapsed());
-    demo.report.done(&format!("writes work again {outage} after the kill"))?;
-
-    demo.wait_until("sidecar-2 has the written data, and the two remaining servers agree on a leader", async |plan| {
-        has_node(&plan.sidecars[1], WRITTEN_NODE).await?;
-        common_leader(plan, plan.servers.iter().filter(|server| server.name != leader)).await
-    })
-    .await?;
-    demo.wait_until(&format!("sidecar-1 reports {leader} as failed"), async |plan| {
-        let members: Vec<Member> = get(&plan.sidecars[0], "/v1/agent/members").await?;
-        match members.iter().find(|member| member.name == leader) {
-            Some(member) if member.status() == "failed" => Ok(()),
-            member => {
-                Err(ConditionPending::new(&plan.sidecars[0].name, member.map_or("unknown member", Member::status)))
-            }
-        }
-    })
-    .await?;
-
-    let counts = lookups.finish().await;
-    if let Some(first) = counts.first_failure {
-        return Err(Failure::Lookups { failed: counts.failed, total: counts.total, first });
-    }
-    let slowest = counts.slowest.as_secs_f64() * 1000.0;
-    let lookups = format!("{} lookups in the meantime: none failed, the slowest took {slowest:.1} ms", counts.total);
-    demo.report.done(&lookups)?;
-    demo.report.add_to_summary(format!("The leader was killed: writes worked again after {outage}; {lookups}."));
-    Ok(leader)
-}
-
-async fn killed_server_returns(demo: &mut Demo, killed: &str) -> Result<(), Failure> {
-    demo.report.step(&format!("{killed} restarts with its data directory"))?;
-    let index = demo.plan.servers.iter().position(|server| server.name == killed).unwrap_or_default();
-    demo.processes.start(killed, &demo.plan.agent_arguments(&demo.plan.servers[index]))?;
-    demo.wait_until("it has the data written during its absence, and all members are alive", async |plan| {
-        has_node(&plan.servers[index], WRITTEN_NODE).await?;
-        common_leader(plan, plan.servers.iter()).await?;
-        all_alive(plan, &plan.sidecars[0]).await
-    })
-    .await?;
-    demo.report.done(&format!("{killed} has caught up"))?;
     Ok(())
 }
 
