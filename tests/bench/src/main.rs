@@ -34,7 +34,7 @@ use clap::Parser;
 
 use crate::{
     report::Report,
-    sections::{Effort, SECTIONS, Section},
+    sections::{BESIDE_CONSUL, Effort, SECTIONS, Section},
 };
 
 /// Measures Lictor against its budgets
@@ -46,7 +46,7 @@ struct Arguments {
     /// Fewer and shorter runs, which show only large changes
     #[arg(long)]
     quick: bool,
-    /// Also measure this Consul program, as the reference of the section `fleet`
+    /// Also measure this Consul program, as the reference of the sections `consul` and `fleet`
     #[arg(long, value_name = "PROGRAM", value_parser = existing_program)]
     consul: Option<&'static Path>,
     /// Also write the results to this file, as Markdown
@@ -82,6 +82,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let usual = SECTIONS.iter().filter(|section| !(effort.is_quick && section.is_slow));
+    let usual = usual.filter(|section| effort.consul.is_some() || section.name != BESIDE_CONSUL);
     let chosen = if arguments.only.is_empty() { usual.collect() } else { arguments.only };
     if let Err(problem) = supervise::can_run(&chosen) {
         report::complain(&problem);

@@ -166,12 +166,14 @@ fn machine(effort: Effort) -> String {
     let memory = fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let memory =
         memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<f64>().ok());
+    let consul = effort.consul.map(|program| invoke(&program.to_string_lossy(), &["version"]));
     format!(
-        "{}; {cores} cores of {model}, {:.0} GiB; Linux {}; {}{}",
+        "{}; {cores} cores of {model}, {:.0} GiB; Linux {}; {}{}{}",
         invoke("date", &["-u", "+%F"]),
         memory.unwrap_or_default() / 1024.0 / 1024.0,
         kernel.trim(),
         invoke("rustc", &["--version"]),
+        consul.map(|text| format!("; {}", text.lines().next().unwrap_or_default())).unwrap_or_default(),
         if effort.is_quick { "; quick" } else { "" }
     )
 }

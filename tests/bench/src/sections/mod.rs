@@ -4,6 +4,7 @@ mod acl;
 mod agentless;
 mod checks;
 mod churn;
+mod consul;
 mod copies;
 mod discovery;
 mod dns;
@@ -65,8 +66,21 @@ const fn section(
     Section { name, about, programs, is_slow: false, limit: Duration::from_secs(150), run }
 }
 
+/// The section that needs `--consul`.
+pub const BESIDE_CONSUL: &str = "consul";
+
 /// All sections, in the order in which they run.
 pub const SECTIONS: &[Section] = &[
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(900),
+        ..section(
+            BESIDE_CONSUL,
+            "the same work by turns with Consul, which is the reference",
+            &["wrk", "dnsperf"],
+            consul::run,
+        )
+    },
     section("dns", "DNS answers of a sidecar", &["dnsperf", "unbound"], dns::run),
     section("encrypted-dns", "DNS over TLS at a sidecar", &["dnsperf"], encrypted_dns::run),
     section("health", "`/v1/health/service/NAME?passing` of a sidecar", &["wrk"], health::run),

@@ -13,7 +13,7 @@ const SECONDS: u64 = 2;
 /// A counter with a different start in each run, so that each run writes different data.
 pub(super) const COUNT: &str = "local count = os.time() % 1000 * 7\n";
 /// Registers one of a thousand instances on a hundred hosts, with a new port each time.
-const REGISTRATION: &str = r#"
+pub(super) const REGISTRATION: &str = r#"
 request = function()
   count = count + 1
   local id = count % 1000
