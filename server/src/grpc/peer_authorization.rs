@@ -116,7 +116,7 @@ impl PeerPolicy {
     pub(super) fn check(&self, method: &str, peer: &Peer) -> Result<(), Status> {
         let refused = Callers::of(method).check_peer(peer, self.tls.rpc_verifies(), &self.datacenter);
         refused.map_err(|refusal| {
-            refusal.count("rpc", peer, method);
+            refusal.count("rpc", Some(format_args!("{peer:?}")), method);
             let reason = match peer {
                 Peer::Plain | Peer::Anonymous => "without a certificate".to_owned(),
                 Peer::Unnamed => "with a certificate that names neither a server nor a client".to_owned(),

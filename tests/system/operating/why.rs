@@ -128,7 +128,7 @@ fn each_way_to_be_absent_has_its_reason() {
         "critical.service.consul has no answer at host (NXDOMAIN)",
         "check \"c\" is critical (since 20",
         "| disk\n",
-        "-> Mend",
+        "fix the cause",
     ];
     assert!(code == 2 && parts.iter().all(|part| text.contains(part)), "{text}");
     expect(&tokenless, "healthy", false, "withheld dns-token unavailable");

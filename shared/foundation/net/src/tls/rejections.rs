@@ -1,7 +1,7 @@
 //! Counts connections and calls that TLS rejects, by reason, and logs some of them.
 
 use std::{
-    fmt::{Debug, Display},
+    fmt::Display,
     io,
     time::{Duration, Instant},
 };
@@ -74,11 +74,12 @@ impl TlsRejection {
     }
 
     /// Counts the event and logs it if the last line is old enough. `port` is the name of an interface, or `outgoing`.
-    pub fn count(self, port: &'static str, peer: impl Debug, detail: impl Display) {
+    pub fn count(self, port: &'static str, peer: Option<impl Display>, detail: impl Display) {
         TLS_REFUSED.count(self as usize);
         let Some(meanwhile) = self.take_suppressed(Instant::now()) else { return };
         let reason = TLS_REFUSALS[self as usize];
-        tracing::warn!(port, reason, ?peer, %detail, meanwhile, "TLS: connection rejected");
+        let peer = peer.map(tracing::field::display);
+        tracing::warn!(port, reason, peer, %detail, meanwhile, "TLS: connection rejected");
     }
 
     /// The number of events since the last log line; `None` if this one must not be logged.

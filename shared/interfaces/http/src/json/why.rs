@@ -249,7 +249,10 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
     let selection = selection_reason(instance, standing, facts);
     let failing = instance.checks.iter().filter(|check| check.status != Status::Passing);
     let weight = service.drain_weight.map(|weight| {
-        let summary = format!("A drain has changed its weight from {} to {weight}", service.weights.passing);
+        let summary = match service.weights.passing {
+            registered if registered == weight => format!("A drain holds its weight at {weight}"),
+            registered => format!("A drain has changed its weight from {registered} to {weight}"),
+        };
         reason("weight", summary, undrain(facts))
     });
     selection.into_iter().chain(failing.map(|check| check_reason(check, instance, facts))).chain(weight).collect()
@@ -264,7 +267,7 @@ fn selector_flags(facts: &Explanation) -> String {
 
 /// Only the servers know the selectors of a drain.
 fn undrain(facts: &Explanation) -> String {
-    format!("To end it now, give lictor undrain its selectors from: lictor drain -list {}", selector_flags(facts))
+    format!("To see the drains: lictor drain -list {0}. To end them all: lictor undrain {0}", selector_flags(facts))
 }
 
 fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
@@ -288,12 +291,12 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
         Status::Critical if check.id.as_str() == SERF_HEALTH => reason(
             "node",
             "The agent of its node does not respond",
-            format!("Start the agent on {node}, or mend its network"),
+            format!("Start the agent on {node}, or repair its network"),
         ),
         Status::Warning if !facts.only_passing => reason("warning", format!("{of} check {name:?} warns"), ""),
         Status::Warning => {
             let summary = format!("{of} check {name:?} warns, and this agent has dns_config.only_passing");
-            reason("warning", summary, format!("Mend what the check tests on {node}"))
+            reason("warning", summary, format!("On {node}, fix the cause, or correct the check"))
         }
         _ if check.kind == "ttl" => {
             let remedy = format!(
@@ -305,9 +308,11 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
         _ if check.output.is_empty() && !check.kind.is_empty() && is_external(&instance.node) => {
             reason("check", format!("{of} check {name:?} is critical, and has no result yet"), "")
         }
-        _ => {
-            reason("check", format!("{of} check {name:?} is critical"), format!("Mend what the check tests on {node}"))
-        }
+        _ => reason(
+            "check",
+            format!("{of} check {name:?} is critical"),
+            format!("On {node}, fix the cause, or correct the check"),
+        ),
     };
     Reason { output: check.output.to_string(), since: (check.since > Time(0)).then(|| moment(check.since)), ..found }
 }
@@ -363,7 +368,7 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             "unknown",
             format!("No {kind} {name:?} is registered{scope}"),
             format!(
-                "If it was: lictor history {}. If its host should register it, run this command there. \
+                "To see whether it was removed: lictor history {}. If its host should register it, run this command there. \
                  For a container: lictor doctor",
                 selector_flags(facts)
             ),
