@@ -5,6 +5,7 @@
 //! Exit codes are Consul's: 1 for an invalid flag, 127 for a missing or unknown command.
 
 use std::{
+    borrow::Cow,
     ffi::{OsStr, OsString},
     io::{self, Write},
     path::Path,
@@ -46,6 +47,7 @@ use crate::{
         rtt::RttFlags,
         services::ServicesCommand,
         snapshot::SnapshotCommand,
+        status::StatusFlags,
         tls::TlsCommand,
         troubleshoot::TroubleshootCommand,
         usage::{consumers::ConsumersFlags, top::TopFlags},
@@ -55,6 +57,7 @@ use crate::{
         why::WhyFlags,
     },
     consul_syntax, help,
+    suggestions::suggestion,
 };
 
 /// Lengths of the parts of a UUID (RFC 9562).
@@ -96,7 +99,7 @@ pub enum Command {
     Debug(Box<DebugFlags>),
     /// Say what is wrong with the cluster, and what to do
     Doctor(DoctorFlags),
-    /// Take instances of a service out of traffic for some time, or change their weight
+    /// Take instances or a whole host out of traffic for some time, or change their share
     Drain(DrainFlags),
     /// Let Envoy follow services at an agent
     #[command(subcommand)]
@@ -161,6 +164,8 @@ pub enum Command {
     /// Save the registry to a file, restore it, or inspect a file
     #[command(subcommand)]
     Snapshot(SnapshotCommand),
+    /// Show the services with their health, failing ones first
+    Status(StatusFlags),
     /// Create a certificate authority, and certificates for servers, sidecars and clients
     #[command(subcommand)]
     Tls(TlsCommand),
@@ -237,20 +242,9 @@ impl UsageError {
 pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Command, UsageError> {
     let mut line = command_line();
     let words = consul_syntax::translated(words, &line);
-    let (invocation, no_such_command) = invocation(&words, &line);
-
-    let matches = line.try_get_matches_from_mut(words);
+    let matches = line.try_get_matches_from_mut(&words);
     let read = matches.and_then(|matches| CommandLine::from_arg_matches(&matches));
-    read.map(|line| line.command).map_err(|error| match error.kind() {
-        ErrorKind::DisplayHelp => UsageError::Help(error.render().to_string()),
-        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            UsageError::NoCommand { help: error.render().to_string(), code: no_such_command }
-        }
-        ErrorKind::InvalidSubcommand => {
-            UsageError::Invalid { line: one_line(&error, &invocation), code: no_such_command }
-        }
-        _ => UsageError::Invalid { line: one_line(&error, &invocation), code: 1 },
-    })
+    read.map(|line| line.command).map_err(|error| Invocation::of(&words, &line).refusal(&error))
 }
 
 /// The definition of the whole command line, for completion and manual pages.
@@ -258,13 +252,51 @@ pub fn command_line() -> clap::Command {
     help::grouped(with_go_booleans(CommandLine::command()))
 }
 
-/// The first paragraph of clap's message as one line, with a reference to the command's
-/// help. IDs are removed, because one in a wrong place may be a token's secret.
-fn one_line(error: &clap::Error, command: &str) -> String {
-    let text = error.render().to_string();
-    let paragraph: Vec<&str> = text.lines().take_while(|line| !line.is_empty()).map(str::trim).collect();
-    let message = paragraph.join(" ");
-    format!("{} (see {command} --help)", without_ids(message.strip_prefix("error: ").unwrap_or(&message)))
+/// The known beginning of a command line.
+struct Invocation<'a> {
+    /// The name under which the program was started.
+    program: Cow<'a, str>,
+    /// The names of the commands, down to `command`.
+    names: Vec<&'a str>,
+    command: &'a clap::Command,
+}
+
+impl<'a> Invocation<'a> {
+    fn of(words: &'a [OsString], line: &'a clap::Command) -> Self {
+        let program = words.first().and_then(|path| Path::new(path).file_name()).map(OsStr::to_string_lossy);
+        let mut names = Vec::new();
+        let mut command = line;
+        for word in words.iter().skip(1) {
+            let Some(found) = command.find_subcommand(word) else { break };
+            names.push(found.get_name());
+            command = found;
+        }
+        Self { program: program.unwrap_or("lictor".into()), names, command }
+    }
+
+    fn refusal(&self, error: &clap::Error) -> UsageError {
+        let code = if self.names.is_empty() { NO_SUCH_COMMAND } else { 1 };
+        match error.kind() {
+            ErrorKind::DisplayHelp => UsageError::Help(error.render().to_string()),
+            ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
+                UsageError::NoCommand { help: error.render().to_string(), code }
+            }
+            ErrorKind::InvalidSubcommand => UsageError::Invalid { line: self.one_line(error), code },
+            _ => UsageError::Invalid { line: self.one_line(error), code: 1 },
+        }
+    }
+
+    /// The first paragraph of clap's message as one line, with a suggestion and a reference to the command's
+    /// help. IDs are removed, because one in a wrong place may be a token's secret.
+    fn one_line(&self, error: &clap::Error) -> String {
+        let text = error.render().to_string();
+        let paragraph: Vec<&str> = text.lines().take_while(|line| !line.is_empty()).map(str::trim).collect();
+        let message = without_ids(paragraph.join(" ").trim_start_matches("error: "));
+
+        let advice = suggestion(error, &self.names, self.command).map(|advice| format!(": {advice}"));
+        let command = [&[&*self.program], &self.names[..]].concat().join(" ");
+        format!("{message}{} (see {command} --help)", advice.unwrap_or_default())
+    }
 }
 
 fn without_ids(text: &str) -> String {
@@ -274,22 +306,6 @@ fn without_ids(text: &str) -> String {
         if word.split('-').map(str::len).eq(ID_PARTS) { piece.replace(word, "<ID>") } else { piece.to_owned() }
     };
     text.split_inclusive(is_separator).map(redact).collect()
-}
-
-/// The command as the user wrote it, with its parents, and the exit code if a subcommand is missing or unknown.
-fn invocation(words: &[OsString], line: &clap::Command) -> (String, u8) {
-    let program = words.first().and_then(|path| Path::new(path).file_name()).map(OsStr::to_string_lossy);
-    let mut invocation = program.unwrap_or("lictor".into()).into_owned();
-    let mut command = line;
-    let mut code = NO_SUCH_COMMAND;
-    for word in words.iter().skip(1) {
-        let Some(found) = command.find_subcommand(word) else { break };
-        invocation.push(' ');
-        invocation.push_str(found.get_name());
-        command = found;
-        code = 1;
-    }
-    (invocation, code)
 }
 
 /// Parses a duration greater than zero.
@@ -355,7 +371,7 @@ mod tests {
             ("lictor catalog nodes -near", 1, "(see lictor catalog nodes --help)"),
             ("lictor catalog sevices", 1, "(see lictor catalog --help)"),
             ("lictor services register -meta=x", 1, "not KEY=VALUE (see lictor services register --help)"),
-            ("lictor memmbers", NO_SUCH_COMMAND, "unrecognized subcommand 'memmbers' (see lictor --help)"),
+            ("lictor memmbers", NO_SUCH_COMMAND, "'memmbers': did you mean 'members'? (see lictor --help)"),
         ] {
             let Err(UsageError::Invalid { line: message, code: given }) = parse(words(line)) else { panic!("{line}") };
             assert_eq!((given, message.lines().count()), (code, 1), "{message}");

@@ -15,6 +15,8 @@ use std::{
 use clap::{Arg, Command};
 use lictor_config::go_style_args;
 
+use crate::time_values;
+
 /// Flags that take a name or an ID. Scripts pass unset variables to them (`-id="$ID"`),
 /// so an empty value means that the flag is not set, as with Go's flags. For other
 /// flags an empty value is a value: it clears a description, or is an error.
@@ -123,6 +125,8 @@ fn translated_arguments(words: &[OsString], command: &Command) -> Vec<OsString> 
                 next += 1;
                 Some(following.clone())
             });
+            let normalized = value.as_ref().and_then(|value| time_values::normalized(flag, value.to_str()?));
+            let value = normalized.map(OsString::from).or(value);
             let is_unset = value.as_ref().is_some_and(|value| value.is_empty()) && is_name(flag, name);
             translated.extend((!is_unset).then(|| long_flag(name, value)));
             continue;
@@ -206,6 +210,7 @@ mod tests {
             (&["watch", "-type=nodes", "--", "ls", "-la"], &["watch", "--type=nodes", "--", "ls", "-la"]),
             (&["watch", "-passingonly", "-tag=a"], &["watch", "--passingonly", "--tag=a"]),
             (&["watch", "-passingonly", "false"], &["watch", "--passingonly=false"]),
+            (&["invite", "-ttl", "2d"], &["invite", "--ttl=48h0m0s"]),
             (&["help", "kv", "get"], &["kv", "get", "--help"]),
             (&["-v"], &["version"]),
         ] {

@@ -29,7 +29,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         ],
     ),
     ("Register and find services", &["services", "catalog", "history", "watch", "forward", "envoy", "grpc"]),
-    ("Understand and steer traffic", &["why", "consumers", "top", "drain", "undrain"]),
+    ("Understand and steer traffic", &["status", "why", "consumers", "top", "drain", "undrain"]),
     ("Configuration and locks", &["kv", "lock"]),
     ("Access control", &["acl", "login", "logout"]),
     ("Learn", &["demo", "completion", "version"]),

@@ -12,11 +12,13 @@ mod consul_syntax;
 mod container;
 mod help;
 mod observability;
+mod suggestions;
+mod time_values;
 
 use std::{io, process::ExitCode};
 
 use arguments::Command;
-use lictor_api_client::permission_advice;
+use lictor_api_client::{client::ClientError, permission_advice};
 use lictor_terminal::warning::warn;
 use tikv_jemallocator::Jemalloc;
 
@@ -59,6 +61,11 @@ async fn print_error(error: &anyhow::Error) {
     warn(&format!("{error:#}"));
     if let Some(advice) = permission_advice::advice(error).await {
         warn(&format!("{advice}."));
+    }
+    if error.chain().filter_map(|cause| cause.downcast_ref()).any(ClientError::may_need_tls) {
+        warn(
+            "If this port serves HTTPS, begin the address with https:// and give the CA with -ca-file or CONSUL_CACERT.",
+        );
     }
 }
 

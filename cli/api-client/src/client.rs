@@ -3,7 +3,14 @@
 //! It is independent of endpoints and commands. Its errors read like those of Consul's own client, because scripts
 //! match on them: `Get "http://127.0.0.1:8500/v1/agent/self": dial tcp 127.0.0.1:8500: connect: connection refused`.
 
-use std::{io, time::Duration};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, Stream};
@@ -38,6 +45,8 @@ const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
 const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 /// The header of a response without the rows that the caller may not see.
 const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
+/// The header that says what a caller without a token may do.
+const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 
 /// Why a request has no usable response.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +79,14 @@ pub enum ClientError {
     },
 }
 
+impl ClientError {
+    /// Whether a request without TLS broke off after the connection was made, as it does at a port for HTTPS.
+    pub fn may_need_tls(&self) -> bool {
+        let is_plain_tcp = |url: &str| url.starts_with("http://") && !url.starts_with("http://localhost/");
+        matches!(self, Self::NoResponse { url, reason: TransportError::Transfer(_), .. } if is_plain_tcp(url))
+    }
+}
+
 /// A client for the HTTP API of an agent, or for another server.
 #[derive(Clone, Debug)]
 pub struct Agent {
@@ -80,6 +97,7 @@ pub struct Agent {
     token_origin: Option<&'static str>,
     timeout: Duration,
     body_max_bytes: usize,
+    may_lack_rows: Arc<AtomicBool>,
 }
 
 /// A successful response, or one with status 404.
@@ -109,6 +127,7 @@ impl Agent {
             token_origin: None,
             timeout: REQUEST_TIMEOUT,
             body_max_bytes: BODY_MAX_BYTES,
+            may_lack_rows: Arc::default(),
         })
     }
 
@@ -136,6 +155,11 @@ impl Agent {
     /// The source of the token, or `None` if no token is sent.
     pub fn token_origin(&self) -> Option<&'static str> {
         self.token_origin
+    }
+
+    /// Whether access control may have hidden rows of a response so far.
+    pub fn may_lack_rows(&self) -> bool {
+        self.may_lack_rows.load(Relaxed)
     }
 
     /// Adds a header to every request.
@@ -267,7 +291,13 @@ impl Agent {
             _ => "Put",
         };
         let exchange = async { self.begin(method, path, body).await?.finish(self.body_max_bytes).await };
-        self.within_timeout(verb, path, exchange).await
+        let (status, answer) = self.within_timeout(verb, path, exchange).await?;
+
+        // Agents tell only callers with a token that rows are missing.
+        let needs_token =
+            self.token_origin.is_none() && answer.headers.get(DEFAULT_POLICY).is_some_and(|policy| policy == "deny");
+        self.may_lack_rows.fetch_or(answer.is_filtered || needs_token, Relaxed);
+        Ok((status, answer))
     }
 
     fn status_error(&self, status: StatusCode, body: &[u8]) -> ClientError {

@@ -1,4 +1,4 @@
-//! Advice for errors with status 401 or 403: which token the agent saw, and how to use another one.
+//! Advice for errors with status 401 or 403, and for empty lists: which token the agent saw, and how to use another one.
 //!
 //! The error message itself is Consul's, because scripts match on it; the advice is
 //! a second line below it. It names a token by its accessor ID and its source, never
@@ -11,6 +11,7 @@ use lictor_base::error_phrases::{
     ACL_DISABLED, ACL_NOT_FOUND, ALREADY_BOOTSTRAPPED, NOT_BOOTSTRAPPED, PERMISSION_DENIED,
 };
 use lictor_registry::model::ANONYMOUS;
+use lictor_terminal::warning::warn;
 use serde::Deserialize;
 
 use crate::client::{Agent, ClientError};
@@ -48,6 +49,17 @@ pub async fn advice(error: &anyhow::Error) -> Option<String> {
         StatusCode::FORBIDDEN if NOT_BOOTSTRAPPED.is_in(reason) => Some(NO_TOKENS.into()),
         StatusCode::FORBIDDEN if ACL_NOT_FOUND.is_in(reason) => Some(not_found(agent).await),
         _ => None,
+    }
+}
+
+/// Says on standard error if access control may be the reason for an empty list.
+pub fn explain_empty_list(agent: &Agent) {
+    match agent.token_origin() {
+        _ if !agent.may_lack_rows() => {}
+        Some(origin) => warn(&format!("Results are limited to what the token from {origin} may read.")),
+        None => {
+            warn(&format!("No token was given, so access control may hide results. Give one with {TOKEN_SOURCES}."))
+        }
     }
 }
 

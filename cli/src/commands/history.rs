@@ -6,6 +6,7 @@ use clap::Args;
 use lictor_api_client::{
     client::{Agent, ClientError},
     history::{self, Author, Mark},
+    permission_advice::explain_empty_list,
     query::Query,
     target::{self, HttpFlags},
 };
@@ -18,12 +19,12 @@ use serde::Deserialize;
 use serde_json::Value;
 
 const EXAMPLES: &str = "\
-A POINT is an index, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
+A POINT is an index, a date, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
 For changes of keys, see: lictor kv history
 
 Examples:
   What happened to a service last night:
-    lictor history -service=web -since=12h
+    lictor history web -since=12h
   Who changed tokens and policies:
     lictor history -kind=token,policy
   New events as they happen:
@@ -39,6 +40,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[command(after_long_help = EXAMPLES)]
 pub struct HistoryFlags {
     /// Only this service, and the health of its nodes
+    #[arg(value_name = "SERVICE", conflicts_with = "service")]
+    name: Option<String>,
+    /// The same as SERVICE
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
     /// Only this node, and the services on it
@@ -82,7 +86,7 @@ struct Event {
 pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
     let is_json = flags.format.is_json();
-    let query = Query::new("/v1/lictor/history/events").maybe("service", flags.service.as_deref());
+    let query = Query::new("/v1/lictor/history/events").maybe("service", flags.name.or(flags.service).as_deref());
     let query = query.maybe("node", flags.node.as_deref()).each("kind", &flags.kind).read(&flags.http);
     let limit = flags.limit.unwrap_or(if flags.since.is_some() { 0 } else { 50 });
     let page = history::changes(&agent, &query.clone().maybe("since", flags.since.as_deref()), limit).await?;
@@ -92,6 +96,9 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
         return Ok(ExitCode::SUCCESS);
     }
     page.omissions().chain([page.coverage_notice()]).for_each(|message| warn(&message));
+    if page.entries.is_empty() && !page.is_filtered {
+        explain_empty_list(&agent);
+    }
     print(&page.entries, is_json, out)?;
 
     if flags.follow {

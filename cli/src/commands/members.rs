@@ -6,6 +6,7 @@ use anyhow::Context;
 use clap::Args;
 use lictor_api_client::{
     members::{Member, detailed_table, sorted, table},
+    permission_advice::explain_empty_list,
     query::Query,
     target::{self, HttpFlags},
 };
@@ -64,6 +65,7 @@ pub async fn run(flags: MembersFlags, out: &mut impl io::Write) -> anyhow::Resul
     let mut members = members.unwrap_or_default();
     members.retain(|member| status.is_match(member.status()));
     if members.is_empty() {
+        explain_empty_list(&agent);
         return Ok(ExitCode::from(NO_MATCH));
     }
 

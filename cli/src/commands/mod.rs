@@ -27,6 +27,7 @@ pub mod operator;
 pub mod rtt;
 pub mod services;
 pub mod snapshot;
+pub mod status;
 pub mod tls;
 pub mod troubleshoot;
 pub mod usage;
@@ -83,6 +84,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Rtt(flags) => rtt::run(flags, out).await,
         Command::Services(command) => services::run(command, out).await,
         Command::Snapshot(command) => snapshot::run(command, out).await,
+        Command::Status(flags) => status::run(flags, out).await,
         Command::Tls(command) => tls::run(command, out),
         Command::Top(flags) => usage::top::run(flags, out).await,
         Command::Troubleshoot(command) => troubleshoot::run(command, out).await,

@@ -35,9 +35,12 @@ const OUTPUT_LINES: usize = 5;
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct WhyFlags {
-    /// The name of a service, or a DNS name
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
-    name: String,
+    /// The name of a service, a DNS name, or a URL
+    #[arg(value_parser = NonEmptyStringValueParser::new(), required_unless_present = "service")]
+    name: Option<String>,
+    /// The same as NAME
+    #[arg(long, value_name = "NAME", conflicts_with = "name")]
+    service: Option<String>,
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
@@ -50,12 +53,25 @@ pub async fn run(flags: WhyFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         bail!("-datacenter: name it as DNS clients do, such as NAME.service.{datacenter}.consul");
     }
     let agent = target::agent(&flags.http)?;
-    let query = Query::of("/v1/lictor/why", &flags.name);
+    let name = flags.name.or(flags.service).unwrap_or_default();
+    let query = Query::of("/v1/lictor/why", host_of(&name));
     let why: WhyRow = agent.get(query.as_str()).await.map_err(|error| explain(error, "cannot explain lookups"))?;
     let text = if flags.format.is_json() { format::json(&why)? } else { text(&why) };
     // A closed output must not turn the exit code into success.
     let _ = write!(out, "{text}");
     Ok(if why.has_answer { ExitCode::SUCCESS } else { ExitCode::from(NO_ANSWER) })
+}
+
+/// The host of a URL, or of a DNS name with a port. The name of a service stays as it is.
+fn host_of(text: &str) -> &str {
+    let rest = match text.split_once("://") {
+        Some((_, rest)) => rest.trim_start_matches('/'),
+        None if text.contains('.') => text,
+        None => return text,
+    };
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
+    let host_and_port = authority.rsplit('@').next().unwrap_or(authority);
+    host_and_port.split(':').next().unwrap_or(host_and_port)
 }
 
 fn text(why: &WhyRow) -> String {
@@ -102,4 +118,22 @@ fn describe(reason: &Reason, indent: &str) -> Vec<String> {
         (reason.output.lines().count() > OUTPUT_LINES).then(|| format!("{indent}  | ... (-format=json has the rest)"));
     let remedy = (!reason.remedy.is_empty()).then(|| format!("{indent}  -> {}", reason.remedy));
     [format!("{indent}{}{since}", reason.summary)].into_iter().chain(output).chain(more).chain(remedy).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_names_its_host() {
+        for (text, expected) in [
+            ("team/web:1", "team/web:1"),
+            ("web.service.consul:8080", "web.service.consul"),
+            ("http://web.service.consul:8080/a?b=c", "web.service.consul"),
+            ("postgres://user:secret@db.service.consul/shop", "db.service.consul"),
+            ("xds:///web", "web"),
+        ] {
+            assert_eq!(host_of(text), expected);
+        }
+    }
 }

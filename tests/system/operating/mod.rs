@@ -2,6 +2,7 @@
 
 mod doctor;
 mod drains;
+mod everyday;
 mod probes;
 mod usage;
 mod why;

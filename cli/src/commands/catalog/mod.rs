@@ -10,6 +10,7 @@ use std::{
 };
 
 use clap::Subcommand;
+use lictor_api_client::{client::Agent, permission_advice::explain_empty_list};
 
 /// What to list.
 #[derive(Debug, Subcommand)]
@@ -31,7 +32,8 @@ pub async fn run(command: CatalogCommand, out: &mut impl io::Write) -> anyhow::R
 }
 
 /// Reports an empty result. It is not an error: the exit code is 0, as in Consul.
-fn report_no_match(of: &str) -> anyhow::Result<ExitCode> {
+fn report_no_match(of: &str, agent: &Agent) -> anyhow::Result<ExitCode> {
     writeln!(io::stderr(), "No {of} match the given query - try expanding your search.")?;
+    explain_empty_list(agent);
     Ok(ExitCode::SUCCESS)
 }

@@ -99,12 +99,13 @@ pub async fn run(flags: NodesFlags, out: &mut impl io::Write) -> anyhow::Result<
     };
     let query = query.maybe("near", flags.near.as_deref()).each("node-meta", &flags.node_meta);
     let query = query.maybe("filter", flags.filter.as_deref()).read(&flags.http);
-    let nodes: Option<Vec<Node>> = target::agent(&flags.http)?.get(query.as_str()).await.context(failure)?;
+    let agent = target::agent(&flags.http)?;
+    let nodes: Option<Vec<Node>> = agent.get(query.as_str()).await.context(failure)?;
     let nodes = nodes.unwrap_or_default();
 
     let text = match (flags.format.is_json(), flags.detailed) {
         (true, _) => json(&nodes)?,
-        (false, _) if nodes.is_empty() => return report_no_match("nodes"),
+        (false, _) if nodes.is_empty() => return report_no_match("nodes", &agent),
         (false, true) => {
             let header = ["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"];
             aligned(&header, nodes.iter().map(Node::detailed_row))

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, io, process::ExitCode};
 use anyhow::Context;
 use clap::Args;
 use lictor_api_client::{
+    client::Agent,
     query::Query,
     target::{self, HttpFlags},
 };
@@ -64,10 +65,11 @@ struct NodeService {
 
 /// Prints the names.
 pub async fn run(flags: ServicesFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let services = find(&flags).await?;
+    let agent = target::agent(&flags.http)?;
+    let services = find(&agent, &flags).await?;
     let text = match (flags.format.is_json(), flags.tags) {
         (true, _) => json(&services)?,
-        (false, _) if services.is_empty() => return report_no_match("services"),
+        (false, _) if services.is_empty() => return report_no_match("services", &agent),
         (false, true) => {
             let rows: Vec<Vec<String>> = services.into_iter().map(|(name, tags)| vec![name, tags.join(",")]).collect();
             table::lines(&rows, TAGS_GAP)
@@ -79,8 +81,7 @@ pub async fn run(flags: ServicesFlags, out: &mut impl io::Write) -> anyhow::Resu
 }
 
 /// The tags of each service, sorted by name.
-async fn find(flags: &ServicesFlags) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
-    let agent = target::agent(&flags.http)?;
+async fn find(agent: &Agent, flags: &ServicesFlags) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
     let query = match &flags.node {
         Some(node) => Query::of("/v1/catalog/node", node),
         None => Query::new("/v1/catalog/services"),

@@ -17,7 +17,7 @@ use similar::TextDiff;
 use super::{history::Change, history_path};
 
 const EXAMPLES: &str = "\
-A POINT is an index, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
+A POINT is an index, a date, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
 
 Examples:
   The last change of a key:

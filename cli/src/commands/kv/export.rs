@@ -5,6 +5,7 @@ use std::{io, process::ExitCode};
 use clap::Args;
 use lictor_api_client::{
     keys::{entries, path},
+    permission_advice::explain_empty_list,
     target::{self, HttpFlags},
 };
 
@@ -27,6 +28,9 @@ pub async fn run(flags: ExportFlags, out: &mut impl io::Write) -> anyhow::Result
     let found = entries(&agent, &query).await?.into_iter();
     let keys: Vec<Exported> =
         found.map(|entry| Exported { value: entry.encoded().into(), flags: entry.flags, key: entry.key }).collect();
+    if keys.is_empty() {
+        explain_empty_list(&agent);
+    }
     write!(out, "{}", export_format::write(&keys)?)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -11,6 +11,7 @@ use lictor_api_client::{
     client::Agent,
     history::{self, PAGE_LIMIT, Page, key_path},
     keys::{Entry, entries, path},
+    permission_advice::explain_empty_list,
     target::{self, HttpFlags},
 };
 use lictor_terminal::{
@@ -74,6 +75,9 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         let query = query.pair("keys", "").pair("separator", &flags.separator).read(&flags.http);
         let answer = agent.find(query.as_str()).await?;
         let keys: Vec<String> = if answer.found { agent.decode(query.as_str(), &answer.body)? } else { Vec::new() };
+        if keys.is_empty() {
+            explain_empty_list(&agent);
+        }
         keys.iter().try_for_each(|key| writeln!(out, "{}", field(key)))?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -94,6 +98,9 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     }
 
+    if found.is_empty() && flags.at.is_none() {
+        explain_empty_list(&agent);
+    }
     for (number, entry) in found.iter().enumerate() {
         if flags.detailed {
             print_detailed(&flags, entry, out)?;

@@ -6,6 +6,7 @@ use clap::Args;
 use lictor_api_client::{
     history::{self, Author, Mark},
     keys::Entry,
+    permission_advice::explain_empty_list,
     target::{self, HttpFlags},
 };
 use lictor_terminal::{
@@ -19,7 +20,7 @@ use serde::Deserialize;
 use super::{history_path, recursion_hint};
 
 const EXAMPLES: &str = "\
-A POINT is an index, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
+A POINT is an index, a date, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
 Former values are shown only with write permission on the key.
 
 Examples:
@@ -72,7 +73,8 @@ pub(super) struct Change {
 /// The key is missing, no history is kept, or the request fails.
 pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let query = history_path("keys", &flags.key, flags.recurse)?.maybe("since", flags.since.as_deref());
-    let page = history::changes(&target::agent(&flags.http)?, &query.read(&flags.http), flags.limit).await?;
+    let agent = target::agent(&flags.http)?;
+    let page = history::changes(&agent, &query.read(&flags.http), flags.limit).await?;
     if flags.format.is_json() {
         write!(out, "{}", format::json(&page)?)?;
         return Ok(ExitCode::SUCCESS);
@@ -82,6 +84,7 @@ pub async fn run(flags: HistoryFlags, out: &mut impl io::Write) -> anyhow::Resul
     if rows.is_empty() {
         let hint = recursion_hint(&flags.key, flags.recurse);
         warn(&format!("No changes of {:?} are recorded{hint}", flags.key));
+        explain_empty_list(&agent);
     } else {
         write!(out, "{}", table::aligned(&["Index", "Time", "Operation", "Key", "Former value", "By"], rows))?;
     }

@@ -2,27 +2,30 @@
 
 use std::{io, process::ExitCode};
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::{
     client::Agent,
-    history::{self, Page},
+    history::{self, Mark, Page},
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_terminal::{text::one_line, warning::warn};
+use lictor_base::text::shell_word;
+use lictor_terminal::{age::relative, text::one_line, warning::warn};
 use serde::Deserialize;
 
 use super::{history_path, recursion_hint};
 
 const EXAMPLES: &str = "\
-A POINT is an index, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
+A POINT is an index, a date, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
 Keys that were created since are deleted. A key that is locked, purged, excluded or written meanwhile is
 skipped; the exit code is then 2. The restore consists of ordinary writes, so it can be undone too.
 
 Examples:
   What would bring a prefix back to ten minutes ago:
     lictor kv restore -recurse -to=10m -dry-run web/
+  Undo the last change of a key:
+    lictor kv restore -undo web/limit
   Undo the change that `lictor kv history` shows with index 4711:
     lictor kv restore -to=4710 web/limit";
 
@@ -42,8 +45,11 @@ pub struct RestoreFlags {
     #[arg(long)]
     recurse: bool,
     /// The point to go back to: an index, a time in RFC 3339, or a duration such as 10m
-    #[arg(long, value_name = "POINT", required = true)]
-    to: String,
+    #[arg(long, value_name = "POINT", required_unless_present = "undo")]
+    to: Option<String>,
+    /// Go back to just before the last change
+    #[arg(long, conflicts_with = "to")]
+    undo: bool,
     /// Only print what would change
     #[arg(long)]
     dry_run: bool,
@@ -58,7 +64,25 @@ struct Write {
     operation: String,
 }
 
-/// Restores the keys, and prints a line for each.
+/// The numbers of written keys.
+#[derive(Default)]
+struct Tally {
+    created: usize,
+    changed: usize,
+    deleted: usize,
+}
+
+impl Tally {
+    fn count(&mut self, write: &Write) {
+        match write.operation.as_str() {
+            "create" => self.created += 1,
+            "delete" => self.deleted += 1,
+            _ => self.changed += 1,
+        }
+    }
+}
+
+/// Restores the keys, and prints a line for each. A summary goes to standard error.
 ///
 /// # Errors
 /// The key is missing, the history does not reach back that far, or a request fails.
@@ -66,14 +90,24 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let agent = target::agent(&flags.http)?;
     let query = history_path("restore", &flags.key, flags.recurse)?.in_datacenter(&flags.http);
 
+    let changes = history_path("keys", &flags.key, flags.recurse)?.in_datacenter(&flags.http).pair("limit", "1");
+    let latest: Page<Mark> = history::page(&agent, &changes).await?;
+    let to = match (&flags.to, latest.entries.first()) {
+        (Some(to), _) => to.clone(),
+        (None, Some(change)) => change.index.saturating_sub(1).to_string(),
+        (None, None) => {
+            bail!("The history shows no change at {:?}{}", flags.key, recursion_hint(&flags.key, flags.recurse))
+        }
+    };
+
     // A duration moves with the clock. With its index, all pages and a repetition mean the same point.
-    let first = query.clone().pair("to", &flags.to).pair("limit", "1").pair("dry-run", "");
+    let first = query.clone().pair("to", &to).pair("limit", "1").pair("dry-run", "");
     let index = post(&agent, &first).await?.index;
     let query =
         query.pair("to", &index.to_string()).pair("limit", PAGE_KEYS).maybe("dry-run", flags.dry_run.then_some(""));
 
     let mut after = String::new();
-    let mut written = 0;
+    let mut tally = Tally::default();
     let mut skipped = 0;
     loop {
         let page = post(&agent, &query.clone().pair("after", &after)).await;
@@ -81,7 +115,7 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
             page.with_context(|| format!("The restore is incomplete; to continue, repeat it with -to={index}"))?;
         page.entries.iter().try_for_each(|write| writeln!(out, "{} {}", write.operation, one_line(&write.key)))?;
         page.gaps.iter().for_each(|gap| warn(&format!("Skipped {gap}")));
-        written += page.entries.len();
+        page.entries.iter().for_each(|write| tally.count(write));
         skipped += page.gaps.len();
         after = page.next;
         if after.is_empty() {
@@ -89,6 +123,8 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
         }
     }
 
+    let Tally { created, changed, deleted } = tally;
+    let written = created + changed + deleted;
     if written + skipped == 0 {
         warn(&format!(
             "Nothing at {:?} differs from index {index}{}",
@@ -101,7 +137,36 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let verb = if flags.dry_run { "Would restore" } else { "Restored" };
     let rest = if skipped == 0 { String::new() } else { format!("; {skipped} skipped") };
     writeln!(out, "{verb} {keys} to index {index}{rest}")?;
+    if written > 0 {
+        warn(&format!(
+            "{created} created, {changed} changed, {deleted} deleted{}",
+            describe_point(&agent, changes, index).await
+        ));
+    }
+    if written > 0 && !flags.dry_run {
+        warn(&format!("To undo this: {}", undo_command(&flags, latest.index)));
+    }
     Ok(if skipped == 0 { ExitCode::SUCCESS } else { ExitCode::from(SKIPPED) })
+}
+
+/// Dates an index by the last change before it. Empty if that cannot be read, because the restore has succeeded anyway.
+async fn describe_point(agent: &Agent, changes: Query, index: u64) -> String {
+    let query = changes.pair("before", &format!("{index}.{}", u32::MAX));
+    let Ok(page) = history::page::<Mark>(agent, &query).await else { return String::new() };
+    match page.entries.first() {
+        Some(change) => format!(", to the state of {} ({})", change.seconds(), relative(&change.time)),
+        None => format!(", to the state before all changes since {}", page.complete_since.seconds()),
+    }
+}
+
+fn undo_command(flags: &RestoreFlags, index: u64) -> String {
+    let mut words = vec!["lictor kv restore".to_owned()];
+    words.extend(flags.http.datacenter.as_ref().map(|name| format!("-datacenter={}", shell_word(name))));
+    words.extend(flags.recurse.then(|| "-recurse".into()));
+    words.push(format!("-to={index}"));
+    words.extend(flags.key.starts_with('-').then(|| "--".into()));
+    words.push(shell_word(&flags.key));
+    words.join(" ")
 }
 
 async fn post(agent: &Agent, query: &Query) -> anyhow::Result<Page<Write>> {

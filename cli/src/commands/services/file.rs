@@ -72,7 +72,13 @@ pub fn services(paths: &[PathBuf]) -> Result<Vec<FileService>, FileError> {
 }
 
 fn in_file(path: &Path) -> Result<Vec<FileService>, FileError> {
-    in_document(read(path)?).map_err(|problem| FileError::Invalid { path: path.into(), problem: problem.explain() })
+    let document = read(path)?;
+    let has = |name| document.as_object().is_some_and(|fields| fields.keys().any(|key| fold(key) == name));
+    if has("name") && !has("service") && !has("services") {
+        let problem = "a service's fields stand at the top (enclose them: {\"service\": {...}})".into();
+        return Err(FileError::Invalid { path: path.into(), problem });
+    }
+    in_document(document).map_err(|problem| FileError::Invalid { path: path.into(), problem: problem.explain() })
 }
 
 fn read(path: &Path) -> Result<Value, FileError> {

@@ -40,6 +40,9 @@ pub struct ConsumersFlags {
     /// The name of a service
     #[arg(group = "question", value_parser = NonEmptyStringValueParser::new())]
     service: Option<String>,
+    /// The same as SERVICE
+    #[arg(long = "service", value_name = "NAME", group = "question", conflicts_with = "since")]
+    service_flag: Option<String>,
     /// List the services without lookups
     #[arg(long, group = "question")]
     unused: bool,
@@ -67,7 +70,8 @@ struct Listing {
 
 /// Prints a table, and on standard error how complete it is.
 pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let query = match &flags.service {
+    let service = flags.service.as_ref().or(flags.service_flag.as_ref());
+    let query = match service {
         Some(service) => Query::of("/v1/lictor/usage/consumers", service),
         None if flags.missing => Query::new("/v1/lictor/usage/missing"),
         None if flags.unused => Query::new("/v1/lictor/usage/unused"),
@@ -81,7 +85,7 @@ pub async fn run(flags: ConsumersFlags, out: &mut impl io::Write) -> anyhow::Res
     }
 
     let mut proxies = Vec::new();
-    let Listing { header, rows, if_empty, remark, coverage } = match &flags.service {
+    let Listing { header, rows, if_empty, remark, coverage } = match service {
         Some(service) => {
             let found: Consumers = get(&agent, &query).await?;
             proxies.extend(found.proxies.iter().map(proxy_row));

@@ -39,6 +39,9 @@ Examples:
 const REFRESH: Duration = Duration::from_secs(2);
 /// Moves the cursor to the top left, and erases the screen.
 const CLEAR: &str = "\x1b[H\x1b[J";
+/// Cuts long lines, which would scroll the first ones away.
+const NO_WRAP: &str = "\x1b[?7l";
+const WRAP: &str = "\x1b[?7h";
 
 /// Flags of `top`.
 #[derive(Args, Debug)]
@@ -70,7 +73,7 @@ pub async fn run(flags: TopFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     }
 
-    let first = text(&get(&agent, &query).await?);
+    let first = text(&get(&agent, &query).await?, is_live);
     if !is_live {
         write!(out, "{first}")?;
         return Ok(ExitCode::SUCCESS);
@@ -86,12 +89,12 @@ pub async fn run(flags: TopFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
 async fn refresh(agent: &Agent, query: &Query, mut screen: String, out: &mut impl io::Write) -> io::Result<()> {
     let mut failure = String::new();
     loop {
-        write!(out, "{CLEAR}{failure}{screen}")?;
+        write!(out, "{CLEAR}{failure}{NO_WRAP}{screen}{WRAP}")?;
         out.flush()?;
         tokio::time::sleep(REFRESH).await;
         match get(agent, query).await {
             Ok(top) => {
-                screen = text(&top);
+                screen = text(&top, true);
                 failure.clear();
             }
             Err(error) => failure = format!("Not current: {}\n", one_line(&format!("{error:#}"))),
@@ -99,7 +102,8 @@ async fn refresh(agent: &Agent, query: &Query, mut screen: String, out: &mut imp
     }
 }
 
-fn text(top: &Top) -> String {
+/// With `is_narrow`, tokens are abbreviated for a screen of 80 columns.
+fn text(top: &Top, is_narrow: bool) -> String {
     let rates = |cost: Cost| [cost.reads, cost.writes, cost.bytes / 1000.0].map(rate);
     let [reads, writes, kilobytes] = rates(top.total);
     let mut text = format!("{}  {reads} reads, {writes} writes and {kilobytes} kB per second\n", moment(Time::now()));
@@ -108,7 +112,11 @@ fn text(top: &Top) -> String {
     for (title, entries) in [("Host", &top.hosts), ("Token", &top.tokens), ("Key prefix", &top.prefixes)] {
         let columns = if title == "Host" { 5 } else { 6 };
         let row = |entry: &Entry| {
-            let name = one_line(format!("{} {:.30}", entry.name, entry.description).trim_end());
+            let name = match is_narrow && title == "Token" {
+                true => format!("{:.8} {:.24}", entry.name, entry.description),
+                false => format!("{} {:.30}", entry.name, entry.description),
+            };
+            let name = one_line(name.trim_end());
             let fields = [name, format!("{:.0}%", entry.share * 100.0)].into_iter().chain(rates(entry.cost));
             fields.chain([one_line(&entry.node)]).take(columns).collect()
         };

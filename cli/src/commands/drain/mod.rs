@@ -1,6 +1,12 @@
 //! `lictor drain` and `lictor undrain`: take instances of a service out of traffic from any host, and bring them back.
+//!
+//! A drain of the servers concerns one service and has one weight. `host` and `share` compose several of them.
 
-use std::{io, process::ExitCode};
+mod host;
+mod instances;
+mod share;
+
+use std::{collections::BTreeSet, io, process::ExitCode};
 
 use anyhow::bail;
 use clap::Args;
@@ -8,6 +14,7 @@ use lictor_api_client::{
     client::{Agent, ClientError},
     history::Author,
     own_endpoints,
+    permission_advice::explain_empty_list,
     query::Query,
     target::{self, HttpFlags},
 };
@@ -22,6 +29,7 @@ use lictor_terminal::{
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::share::Share;
 use crate::consul_syntax::Selector;
 
 const EXAMPLES: &str = "\
@@ -29,23 +37,30 @@ A drain also applies to instances that are registered later, and ends by itself.
 
 Examples:
   Take the instances of web on one host out of traffic:
-    lictor drain -service=web -node=host-1 -for=2h -reason='kernel update'
-  Give one instance a smaller share:
-    lictor drain -service=web -id=web-3 -weight=1 -reason=canary
+    lictor drain web -node=host-1 -for=2h -reason='new disk'
+  The same for all services that the host has now:
+    lictor drain -node=host-1 -reason='kernel update'
+  Give one instance a twentieth of the traffic:
+    lictor drain web -id=web-3 -share=5% -for=1d -reason=canary
   Show all drains, and end one early:
     lictor drain -list
-    lictor undrain -service=web -node=host-1";
+    lictor undrain web -node=host-1";
+
+const DRAINS: &str = "/v1/lictor/drains";
 
 /// Selects instances.
 #[derive(Args, Debug)]
 struct Selectors {
     /// The name of the service
+    #[arg(value_name = "SERVICE", conflicts_with = "service")]
+    name: Option<Selector>,
+    /// The same as SERVICE
     #[arg(long, value_name = "NAME")]
     service: Option<Selector>,
     /// Only the instances with this ID
     #[arg(long, value_name = "ID")]
     id: Option<Selector>,
-    /// Only the instances on this node
+    /// Only the instances on this node; without a service, those of all its services
     #[arg(long, value_name = "NODE")]
     node: Option<Selector>,
 }
@@ -65,11 +80,14 @@ pub struct DrainFlags {
     /// Give the instances this weight, instead of taking them out of traffic
     #[arg(long, value_name = "NUMBER")]
     weight: Option<String>,
+    /// Give the instances about this part of the traffic, such as 5%, by raising the weight of the others
+    #[arg(long, value_name = "PERCENT", conflicts_with = "weight")]
+    share: Option<Share>,
     /// Drain even the last healthy instances, or instances that are not registered yet
     #[arg(long)]
     force: bool,
     /// List the drains: all, or those that name the given service, node and ID
-    #[arg(long, conflicts_with_all = ["reason", "duration", "weight"])]
+    #[arg(long, conflicts_with_all = ["reason", "duration", "weight", "share"])]
     list: bool,
     #[command(flatten)]
     format: FormatFlags,
@@ -80,7 +98,7 @@ pub struct DrainFlags {
 /// Flags of `undrain`.
 #[derive(Args, Debug)]
 #[command(
-    after_long_help = "It ends all drains that name the given service, node and ID. A wider drain stays.\n\nExample:\n  lictor undrain -service=web -node=host-1"
+    after_long_help = "It ends all drains that name the given service, node and ID. A wider drain stays.\n\nExample:\n  lictor undrain web -node=host-1"
 )]
 pub struct UndrainFlags {
     #[command(flatten)]
@@ -109,30 +127,82 @@ fn explain(error: ClientError) -> anyhow::Error {
     if can_be_forced { anyhow::anyhow!("{error} (-force)") } else { error }
 }
 
+/// What a command changes.
+enum Scope<'a> {
+    Service(&'a str),
+    Host(&'a str),
+}
+
 impl Selectors {
-    fn query(&self, http: &HttpFlags) -> anyhow::Result<Query> {
-        let Some(service) = &self.service else {
-            bail!("-service is missing: name the service, or see: lictor drain -list")
-        };
-        let query = Query::of("/v1/lictor/drains", service).maybe("node", self.node.as_deref());
-        Ok(query.maybe("id", self.id.as_deref()).in_datacenter(http))
+    fn service(&self) -> Option<&str> {
+        self.name.as_deref().or(self.service.as_deref())
     }
 
-    /// Compares the node and the ID of a drain. Without `unset_matches_any`, an unset selector matches only an
+    fn scope(&self) -> anyhow::Result<Scope<'_>> {
+        match (self.service(), &self.node, &self.id) {
+            (Some(service), ..) => Ok(Scope::Service(service)),
+            (None, Some(node), None) => Ok(Scope::Host(node)),
+            _ => bail!("-service is missing: name the service, or only a -node, or see: lictor drain -list"),
+        }
+    }
+
+    /// The path of the drain of a service's selected instances.
+    fn query(&self, service: &str) -> Query {
+        Query::of(DRAINS, service).maybe("node", self.node.as_deref()).maybe("id", self.id.as_deref())
+    }
+
+    /// Compares the node and the ID of a drain or an instance. Without `unset_matches_any`, an unset selector matches only an
     /// empty field.
-    fn select(&self, drain: &Drain, unset_matches_any: bool) -> bool {
+    fn select(&self, node: &str, id: &str, unset_matches_any: bool) -> bool {
         let matches = |wanted: &Option<Selector>, actual: &str| match wanted {
             Some(wanted) => wanted.to_lowercase() == actual.to_lowercase(),
             None => unset_matches_any || actual.is_empty(),
         };
-        matches(&self.node, &drain.node) && matches(&self.id, &drain.id)
+        matches(&self.node, node) && matches(&self.id, id)
     }
 
     /// The drains of the service, or all, each with its JSON.
     async fn drains(&self, agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<(Drain, Value)>> {
-        let query = Query::of("/v1/lictor/drains", self.service.as_deref().unwrap_or_default()).read(http);
+        let query = Query::of(DRAINS, self.service().unwrap_or_default()).read(http);
         let rows: Vec<Value> = agent.get(query.as_str()).await.map_err(explain)?;
         rows.into_iter().map(|row| Ok((Drain::deserialize(&row)?, row))).collect()
+    }
+}
+
+impl DrainFlags {
+    /// Begins the drain at a path.
+    async fn put(&self, agent: &Agent, path: Query, weight: Option<&str>) -> anyhow::Result<()> {
+        let query = path
+            .in_datacenter(&self.http)
+            .maybe("for", self.duration.as_deref())
+            .maybe("reason", self.reason.as_deref())
+            .maybe("weight", weight)
+            .maybe("force", self.force.then_some(""));
+        agent.put(query.as_str(), "").await.map(drop).map_err(explain)
+    }
+
+    async fn begin(&self, agent: &Agent) -> anyhow::Result<()> {
+        let scope = self.selectors.scope()?;
+        if self.reason.is_none() {
+            bail!("-reason is missing: say why, for those who find the drain");
+        }
+        match (scope, self.share) {
+            (Scope::Host(_), Some(_)) => bail!("-share is a part of one service's traffic: name the service"),
+            (Scope::Host(node), None) => host::begin(agent, node, self).await,
+            (Scope::Service(service), Some(share)) => share::begin(agent, service, share, self).await,
+            (Scope::Service(service), None) => {
+                self.put(agent, self.selectors.query(service), self.weight.as_deref()).await?;
+                share::warn_of_equal_weights(agent, service, self).await;
+                Ok(())
+            }
+        }
+    }
+
+    /// Prints a remark, unless the output is JSON.
+    fn remark(&self, text: &str) {
+        if !self.format.is_json() {
+            warn(text);
+        }
     }
 }
 
@@ -165,13 +235,7 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
     let agent = target::agent(&flags.http)?;
     let selectors = &flags.selectors;
     if !flags.list {
-        let query = selectors.query(&flags.http)?.maybe("for", flags.duration.as_deref());
-        let Some(reason) = &flags.reason else { bail!("-reason is missing: say why, for those who find the drain") };
-        let query = query
-            .pair("reason", reason)
-            .maybe("weight", flags.weight.as_deref())
-            .maybe("force", flags.force.then_some(""));
-        agent.put(query.as_str(), "").await.map_err(explain)?;
+        flags.begin(&agent).await?;
     }
 
     let mut drains = match selectors.drains(&agent, &flags.http).await {
@@ -181,27 +245,36 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
         }
         drains => drains?,
     };
-    drains.retain(|(drain, _)| selectors.select(drain, flags.list));
+    drains.retain(|(drain, _)| flags.share.is_some() || selectors.select(&drain.node, &drain.id, flags.list));
 
     if flags.format.is_json() {
         write!(out, "{}", format::json(&drains.iter().map(|(_, row)| row).collect::<Vec<_>>())?)?;
     } else if drains.is_empty() {
         warn("There are no drains of services and nodes that you may read");
+        explain_empty_list(&agent);
     } else {
         write!(out, "{}", table(&drains))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ends drains, and prints those of the service that remain.
+/// Ends drains, and prints those of the same services that remain.
 ///
 /// # Errors
 /// There is no such drain, a request fails, or `out` cannot be written to.
 pub async fn undrain(flags: UndrainFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    agent.delete(flags.selectors.query(&flags.http)?.as_str()).await.map_err(explain)?;
+    let services = match flags.selectors.scope()? {
+        Scope::Service(service) => BTreeSet::from([service.to_owned()]),
+        Scope::Host(node) => host::drained_services(&agent, node, &flags).await?,
+    };
+    for service in &services {
+        agent.delete(flags.selectors.query(service).in_datacenter(&flags.http).as_str()).await.map_err(explain)?;
+    }
+
     // The drain has ended even if this fails.
-    let remaining = flags.selectors.drains(&agent, &flags.http).await.unwrap_or_default();
+    let mut remaining = flags.selectors.drains(&agent, &flags.http).await.unwrap_or_default();
+    remaining.retain(|(drain, _)| flags.selectors.service().is_some() || services.contains(&drain.service));
     match remaining.is_empty() {
         true => writeln!(out, "The drain has ended")?,
         false => write!(out, "The drain has ended. These remain:\n{}", table(&remaining))?,

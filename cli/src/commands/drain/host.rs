@@ -1,0 +1,109 @@
+//! Drains a whole host, with one drain for each service that it has.
+//!
+//! The drains are separate writes. So the reasons for which the servers would refuse one are checked before the first.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, bail};
+use hyper::{Method, StatusCode};
+use lictor_api_client::{
+    client::{Agent, ClientError},
+    permission_advice::explain_empty_list,
+    query::Query,
+    target::HttpFlags,
+};
+use lictor_base::text::shell_word;
+use serde_json::{Value, json};
+
+use super::{DrainFlags, UndrainFlags, instances::Weights};
+
+/// The service by which clients find the servers. It belongs to no application.
+const SERVERS: &str = "consul";
+
+pub async fn begin(agent: &Agent, node: &str, flags: &DrainFlags) -> anyhow::Result<()> {
+    let services = services_on(agent, node, &flags.http).await?;
+    require_permissions(agent, &services, &flags.http).await?;
+    if !flags.force && flags.weight.is_none() {
+        require_other_instances(agent, &services, flags).await?;
+    }
+
+    for (done, service) in services.iter().enumerate() {
+        let written = flags.put(agent, flags.selectors.query(service), flags.weight.as_deref()).await;
+        written.with_context(|| match done {
+            0 => format!("Cannot drain {service:?}"),
+            _ => format!(
+                "Only {done} of {} services are drained; repeat the command, or use undrain -node={}",
+                services.len(),
+                shell_word(node)
+            ),
+        })?;
+    }
+    Ok(())
+}
+
+/// The services with a drain that names the node.
+pub async fn drained_services(agent: &Agent, node: &str, flags: &UndrainFlags) -> anyhow::Result<BTreeSet<String>> {
+    let mut drains = flags.selectors.drains(agent, &flags.http).await?;
+    drains.retain(|(drain, _)| flags.selectors.select(&drain.node, &drain.id, true));
+    drains.dedup_by_key(|(drain, _)| drain.service.to_lowercase());
+    if drains.is_empty() {
+        explain_empty_list(agent);
+        bail!("There is no drain of node {node:?} (see: lictor drain -list)");
+    }
+
+    let services = drains.into_iter().map(|(drain, _)| drain.service).collect();
+    require_permissions(agent, &services, &flags.http).await?;
+    Ok(services)
+}
+
+async fn services_on(agent: &Agent, node: &str, http: &HttpFlags) -> anyhow::Result<BTreeSet<String>> {
+    let query = Query::of("/v1/catalog/node-services", node).in_datacenter(http);
+    let response = agent.get_response(query.as_str()).await?;
+    if response.is_filtered {
+        bail!("The token may not read all services of node {node:?}: use another token, or name a service");
+    }
+
+    let found: Value = agent.decode(query.as_str(), &response.body)?;
+    let names = found["Services"].as_array().into_iter().flatten().filter_map(|row| row["Service"].as_str());
+    let services: BTreeSet<String> = names.filter(|name| *name != SERVERS).map(Into::into).collect();
+    if services.is_empty() {
+        explain_empty_list(agent);
+        bail!("No service was found on node {node:?} (see: lictor catalog nodes)");
+    }
+    Ok(services)
+}
+
+async fn require_permissions(agent: &Agent, services: &BTreeSet<String>, http: &HttpFlags) -> anyhow::Result<()> {
+    let query = Query::new("/v1/internal/acl/authorize").in_datacenter(http);
+    for service in services {
+        let question = json!([{"Resource": "service", "Segment": service, "Access": "write"}]);
+        let body = match agent.send(Method::POST, query.as_str(), question.to_string()).await {
+            // Access control is disabled.
+            Err(ClientError::Status { status: StatusCode::UNAUTHORIZED, .. }) => return Ok(()),
+            body => body?,
+        };
+        if agent.decode::<Value>(query.as_str(), &body)?[0]["Allow"] != true {
+            bail!(
+                "Nothing was changed, because the token lacks service:write on {service:?}: use another token, or name a service"
+            );
+        }
+    }
+    Ok(())
+}
+
+async fn require_other_instances(agent: &Agent, services: &BTreeSet<String>, flags: &DrainFlags) -> anyhow::Result<()> {
+    let mut last = Vec::new();
+    for service in services {
+        let weights = Weights::read(agent, service, flags).await?;
+        if !weights.selected.is_empty() && weights.others.is_empty() {
+            last.push(format!("{service:?}{}", if weights.is_partial { " (that the token may read)" } else { "" }));
+        }
+    }
+    if !last.is_empty() {
+        bail!(
+            "Nothing was drained, because the node has the last healthy instances of {}: add -force if that is intended",
+            last.join(", ")
+        );
+    }
+    Ok(())
+}

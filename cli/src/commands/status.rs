@@ -1,0 +1,245 @@
+//! `lictor status`: the services with their health, failing ones first, and the checks that fail.
+//!
+//! It reads counts and failing checks, never all instances, so its cost stays small in a large registry.
+
+use std::{collections::BTreeMap, io, process::ExitCode};
+
+use anyhow::{Context, bail};
+use clap::Args;
+use lictor_api_client::{
+    client::Agent,
+    permission_advice::explain_empty_list,
+    query::Query,
+    target::{self, HttpFlags},
+};
+use lictor_base::text::shell_word;
+use lictor_registry::model::MAINTENANCE;
+use lictor_terminal::{
+    format::{self, FormatFlags},
+    table::aligned,
+    text::one_line,
+};
+use serde::{Deserialize, Serialize};
+
+const EXAMPLES: &str = "\
+A service is down if instances fail and none is healthy, and degraded if some fail. Instances in maintenance mode count as drained.
+It exits with 2 if a service is down, and with 1 if the agent cannot be asked.
+
+Examples:
+  All services:
+    lictor status
+  Only those that need attention:
+    lictor status -failing
+  One service, in another datacenter:
+    lictor status web -datacenter=dc2";
+
+/// The exit code if a service is down.
+const DOWN: u8 = 2;
+/// The most characters of a check's output in the table.
+const OUTPUT_CHARACTERS: usize = 100;
+
+/// Flags of `status`.
+#[derive(Args, Debug)]
+#[command(after_long_help = EXAMPLES)]
+pub struct StatusFlags {
+    /// Only this service
+    #[arg(value_name = "SERVICE", conflicts_with = "service")]
+    name: Option<String>,
+    /// The same as SERVICE
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    /// Leave out the passing services
+    #[arg(long)]
+    failing: bool,
+    #[command(flatten)]
+    format: FormatFlags,
+    #[command(flatten)]
+    http: HttpFlags,
+}
+
+/// The state of a service, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Health {
+    Down,
+    Degraded,
+    Drained,
+    Warning,
+    Passing,
+}
+
+/// Numbers of instances.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Counts {
+    passing: usize,
+    warning: usize,
+    critical: usize,
+    drained: usize,
+}
+
+impl Counts {
+    fn health(self) -> Health {
+        match self {
+            Self { passing: 0, warning: 0, critical: 0, .. } => Health::Drained,
+            Self { passing: 0, warning: 0, .. } => Health::Down,
+            Self { critical: 1.., .. } => Health::Degraded,
+            Self { warning: 1.., .. } => Health::Warning,
+            _ => Health::Passing,
+        }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Service {
+    name: String,
+    status: Health,
+    #[serde(flatten)]
+    instances: Counts,
+    #[serde(skip)]
+    nodes: Vec<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Summary {
+    name: String,
+    instance_count: usize,
+    nodes: Vec<String>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Check {
+    node: String,
+    service_name: String,
+    #[serde(rename = "ServiceID")]
+    service_id: String,
+    name: String,
+    status: String,
+    output: String,
+}
+
+impl Check {
+    fn concerns(&self, service: &Service) -> bool {
+        match self.service_name.as_str() {
+            "" => service.nodes.contains(&self.node),
+            name => name.to_lowercase() == service.name.to_lowercase(),
+        }
+    }
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Report {
+    services: Vec<Service>,
+    failing_checks: Vec<Check>,
+}
+
+/// Prints the tables.
+///
+/// # Errors
+/// A request fails, or the named service is not registered.
+pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let agent = target::agent(&flags.http)?;
+    let mut services = services(&agent, &flags.http).await.context("Error listing services")?;
+    let mut failing_checks = failing_checks(&agent, &flags.http).await.context("Error listing checks")?;
+
+    if let Some(name) = flags.name.or(flags.service) {
+        services.retain(|service| service.name.to_lowercase() == name.to_lowercase());
+        let Some(service) = services.first() else {
+            explain_empty_list(&agent);
+            bail!("No service {name:?} was found (see: lictor why {})", shell_word(&name));
+        };
+        failing_checks.retain(|check| check.concerns(service));
+    }
+
+    let totals = totals(&services);
+    let is_any_down = services.iter().any(|service| service.status == Health::Down);
+    services.retain(|service| !flags.failing || service.status != Health::Passing);
+    let report = Report { services, failing_checks };
+    let text = if flags.format.is_json() { format::json(&report)? } else { report.tables() + &totals };
+    // A closed output must not turn the exit code into success.
+    let _ = write!(out, "{text}");
+    if report.services.is_empty() && !flags.format.is_json() {
+        explain_empty_list(&agent);
+    }
+    Ok(if is_any_down { ExitCode::from(DOWN) } else { ExitCode::SUCCESS })
+}
+
+/// All services, the worst first.
+async fn services(agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<Service>> {
+    let query = Query::new("/v1/internal/ui/services").read(http);
+    let count = async |filter: String| -> anyhow::Result<BTreeMap<String, usize>> {
+        let rows: Vec<Summary> = agent.get(query.clone().pair("filter", &filter).as_str()).await?;
+        Ok(rows.into_iter().map(|row| (row.name, row.instance_count)).collect())
+    };
+    let all: Vec<Summary> = agent.get(query.as_str()).await?;
+    let drained = count(format!("Checks.Type == {MAINTENANCE}")).await?;
+    let critical = count(format!("Checks.Status == critical and not Checks.Type == {MAINTENANCE}")).await?;
+    let warning = count("Checks.Status == warning and not Checks.Status == critical".into()).await?;
+
+    let service = |Summary { name, instance_count, nodes }| {
+        let [warning, critical, drained] =
+            [&warning, &critical, &drained].map(|counts| counts.get(&name).copied().unwrap_or(0));
+        // An instance may have changed between the requests.
+        let passing = instance_count.saturating_sub(warning + critical + drained);
+        let instances = Counts { passing, warning, critical, drained };
+        Service { name, status: instances.health(), instances, nodes }
+    };
+    let mut services: Vec<Service> = all.into_iter().map(service).collect();
+    services.sort_by_key(|service| service.status);
+    Ok(services)
+}
+
+async fn failing_checks(agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<Check>> {
+    let mut checks = Vec::new();
+    for state in ["critical", "warning"] {
+        let query = Query::of("/v1/health/state", state).pair("filter", &format!("Type != {MAINTENANCE}"));
+        checks.extend(agent.get::<Vec<Check>>(query.read(http).as_str()).await?);
+    }
+    Ok(checks)
+}
+
+fn word(health: Health) -> String {
+    format!("{health:?}").to_lowercase()
+}
+
+/// A line such as `3 services: 1 down, 2 passing`. The services are sorted by their state.
+fn totals(services: &[Service]) -> String {
+    let groups = services.chunk_by(|one, other| one.status == other.status);
+    let parts: Vec<String> = groups.map(|group| format!("{} {}", group.len(), word(group[0].status))).collect();
+    match services {
+        [] => "No services\n".into(),
+        [only] => format!("1 service: {}\n", word(only.status)),
+        _ => format!("{} services: {}\n", services.len(), parts.join(", ")),
+    }
+}
+
+impl Report {
+    /// The tables that have rows, each followed by an empty line.
+    fn tables(&self) -> String {
+        let service_row = |service: &Service| {
+            let Counts { passing, warning, critical, drained } = service.instances;
+            let counts = [passing, warning, critical, drained].map(|count| count.to_string());
+            [one_line(&service.name), word(service.status)].into_iter().chain(counts).collect()
+        };
+        let check_row = |check: &Check| {
+            let instance = if check.service_id.is_empty() { "(all)" } else { &check.service_id };
+            let output = format!("{:.OUTPUT_CHARACTERS$}", check.output.trim().lines().next().unwrap_or_default());
+            [&check.node, instance, &check.name, &check.status, &output].map(one_line).to_vec()
+        };
+
+        let mut text = String::new();
+        if !self.services.is_empty() {
+            let header = ["Service", "Status", "Passing", "Warning", "Critical", "Drained"];
+            text += &(aligned(&header, self.services.iter().map(service_row)) + "\n");
+        }
+        if !self.failing_checks.is_empty() {
+            let header = ["Node", "Instance", "Check", "Status", "Output"];
+            text += &(aligned(&header, self.failing_checks.iter().map(check_row)) + "\n");
+        }
+        text
+    }
+}

@@ -1,0 +1,147 @@
+//! Everyday commands on a cluster from `init`: `status`, drains of a host and of a share, undoing keys, and a missing token.
+
+use lictor_tests::cluster::Cluster;
+
+use super::*;
+
+/// Runs a command of the operator. Returns the exit code, and the output with single spaces.
+fn admin(cluster: &Cluster, command: &str) -> (i32, String) {
+    let output = cluster.files().admin(&command.split(' ').collect::<Vec<_>>()).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    (output.status.code().unwrap(), text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+#[track_caller]
+fn expect(cluster: &Cluster, command: &str, code: i32, text: &str) -> String {
+    let (found, output) = admin(cluster, command);
+    assert!(found == code && output.contains(text), "{command}: {found}: {output}");
+    output
+}
+
+/// Registers `(node, service, status)`. An instance's ID is `SERVICE-NODE`.
+fn register_all(cluster: &Cluster, instances: &[(&str, &str, &str)]) {
+    for (node, service, status) in instances {
+        let id = format!("{service}-{node}");
+        let check =
+            json!({"CheckID": id, "Name": "port", "ServiceID": id, "Status": status, "Output": "first\nsecond"});
+        let mut body =
+            json!({"Node": node, "Address": "127.0.0.9", "Service": {"ID": id, "Service": service, "Port": 80}});
+        if !status.is_empty() {
+            body["Check"] = check;
+        }
+        put(&cluster.servers[0], "/v1/catalog/register", &body);
+    }
+}
+
+fn new_token(cluster: &Cluster, rules: &str) -> String {
+    put(&cluster.servers[0], "/v1/acl/policy", &json!({"Name": "limited", "Rules": rules}));
+    let token = expect(cluster, "acl token create -policy-name=limited -expires-ttl=1d -format=json", 0, "Expiration");
+    serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().into()
+}
+
+#[test]
+fn status_has_failing_services_first_also_without_servers() {
+    let mut cluster = Cluster::init(1, 1);
+    register_all(
+        &cluster,
+        &[
+            ("a", "api", "warning"),
+            ("a", "old", "critical"),
+            ("a", "web", ""),
+            ("b", "web", "critical"),
+            ("b", "work", "critical"),
+        ],
+    );
+    expect(&cluster, "drain old -reason=retired", 0, "no traffic");
+
+    let rows = "work down 0 0 1 0 web degraded 1 0 1 0 old drained 0 0 0 1 api warning 0 1 0 0";
+    expect(&cluster, "status", 2, &format!("{rows} consul passing 1 0 0 0 Node"));
+    expect(&cluster, "status -failing", 2, &format!("{rows} Node"));
+    expect(&cluster, "status WEB", 0, "Output b web-b port critical first 1 service: degraded");
+    expect(&cluster, "status -service=work -format=json", 2, r#""Status": "down""#);
+    expect(&cluster, "status wbe", 1, "lictor why wbe");
+
+    let sidecar = &cluster.sidecars[0];
+    let at_sidecar = format!("status -http-addr=http://{}", sidecar.address(sidecar.ports.http));
+    expect(&cluster, &at_sidecar, 2, rows);
+    cluster.kill_servers();
+    expect(&cluster, &format!("{at_sidecar} -stale"), 2, rows);
+}
+
+#[test]
+fn a_host_is_drained_wholly_or_not_at_all() {
+    let cluster = Cluster::init(1, 0);
+    register_all(&cluster, &[("a", "api", ""), ("b", "api", ""), ("a", "web", "passing"), ("b", "web", "critical")]);
+    let limited = new_token(&cluster, &format!(r#"{READS_CATALOG} service "api" {{ policy = "write" }}"#));
+
+    expect(&cluster, "drain -node=a -reason=kernel", 1, r#"last healthy instances of "web""#);
+    expect(&cluster, &format!("drain -node=a -reason=kernel -force -token={limited}"), 1, r#"service:write on "web""#);
+    expect(&cluster, "drain -node=c -reason=kernel", 1, r#"No service was found on node "c""#);
+    expect(&cluster, "drain -list", 0, "There are no drains");
+
+    register_all(&cluster, &[("b", "web", "passing")]);
+    expect(&cluster, "drain -node=a -reason=kernel -for=3d", 0, "(in 3d)");
+    expect(&cluster, "status", 0, "api passing 1 0 0 1 consul passing 1 0 0 0 web passing 1 0 0 1");
+    expect(&cluster, "undrain -node=A", 0, "The drain has ended");
+    expect(&cluster, "status", 0, "api passing 2 0 0 0 consul passing 1 0 0 0 web passing 2 0 0 0");
+    expect(&cluster, "undrain -node=a", 1, "There is no drain");
+}
+
+#[test]
+fn a_canary_gets_its_share_with_default_weights() {
+    let cluster = Cluster::init(1, 0);
+    register_all(&cluster, &[("a", "web", ""), ("b", "web", "passing")]);
+    let weights = || {
+        let instances = cluster.servers[0].http().json("/v1/health/service/web").unwrap();
+        [0, 1].map(|at| instances[at]["Service"]["Weights"]["Passing"].clone())
+    };
+
+    expect(&cluster, "drain web -id=web-b -weight=1 -reason=canary", 0, "use -share");
+    expect(&cluster, "drain web -id=web-b -share=5% -reason=canary", 0, "get 5.0%");
+    assert_eq!(weights(), [19, 1]);
+    expect(&cluster, "drain web -id=web-b -share=25% -reason=canary", 0, "get 25.0%");
+    assert_eq!(weights(), [3, 1]);
+    expect(&cluster, "undrain web", 0, "The drain has ended");
+    assert_eq!(weights(), [1, 1]);
+}
+
+#[test]
+fn a_restore_says_what_it_did_and_how_to_undo_it() {
+    let cluster = Cluster::init(1, 0);
+    let write = |commands: &[&str]| commands.iter().for_each(|command| _ = expect(&cluster, command, 0, "Success"));
+    write(&["kv put app/a 1", "kv put app/b 1"]);
+    let point = cluster.servers[0].http().json("/v1/kv/app/b").unwrap()[0]["ModifyIndex"].take();
+    write(&["kv put app/a 2", "kv delete app/b", "kv put app/c 2", "kv put app/d 2"]);
+
+    let restore = format!("kv restore -recurse -to={point} app/");
+    let output = expect(&cluster, &restore, 0, "1 created, 1 changed, 2 deleted, to the state of 20");
+    let (_, undo) = output.split_once("To undo this: lictor ").unwrap();
+    expect(&cluster, undo, 0, "Restored 4 keys");
+    assert_eq!(admin(&cluster, "kv get -recurse app/").1, "app/a:2 app/c:2 app/d:2");
+
+    write(&["kv delete -recurse app/"]);
+    expect(&cluster, "kv restore -recurse -undo app/", 0, "3 created, 0 changed, 0 deleted");
+    expect(&cluster, "kv restore -undo other", 1, "no change");
+}
+
+#[test]
+fn an_empty_list_names_the_missing_token_only_on_standard_error() {
+    let cluster = Cluster::init(1, 1);
+    for (command, code, out) in [
+        ("members", 2, ""),
+        ("catalog services", 0, ""),
+        ("catalog nodes", 0, ""),
+        ("kv export", 0, "[]\n"),
+        ("kv get -keys", 0, ""),
+        ("kv get -recurse", 0, ""),
+        ("history web -since=2026-01-31", 0, ""),
+        ("drain -list", 0, ""),
+        ("status", 0, "No services\n"),
+    ] {
+        let output = cluster.sidecars[0].command(&command.split(' ').collect::<Vec<_>>());
+        assert_eq!((output.status.code(), &output.stdout[..]), (Some(code), out.as_bytes()), "{command}: {output:?}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("No token was given"), "{command}: {output:?}");
+    }
+    assert_eq!(admin(&cluster, "kv export"), (0, "[]".into()));
+    expect(&cluster, &format!("members -http-addr=http://{}", cluster.servers[0].address(8501)), 1, "https://");
+}
