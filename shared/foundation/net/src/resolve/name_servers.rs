@@ -13,13 +13,12 @@ use std::{
 use futures_util::future::join_all;
 use hickory_resolver::{
     NameServerPool, PoolContext, TlsConfig,
-    config::NameServerConfig,
+    config::{NameServerConfig, ResolverOpts},
     net::{DnsError, DnsHandle, NetError, runtime::TokioRuntimeProvider, xfer::FirstAnswer},
     proto::{
         op::{DnsRequest, DnsRequestOptions, DnsResponse, Query},
         rr::{Name, RData, RecordType},
     },
-    system_conf::parse_resolv_conf,
 };
 use tokio::time::{sleep, timeout};
 
@@ -43,17 +42,26 @@ pub(super) struct NameServers {
 impl NameServers {
     /// Returns `None` if the text names no usable server, or requires TCP.
     pub fn parse(text: &str) -> Option<Self> {
-        let (config, mut options) = parse_resolv_conf(text).ok()?;
         let addresses = listed_servers(text);
         if addresses.is_empty() || text.contains("use-vc") {
             return None;
         }
 
-        let search_list = match config.search() {
-            [] => config.domain().into_iter().cloned().collect(),
-            listed => listed.to_vec(),
-        };
-        options.timeout = options.timeout.clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+        // Like the C library, it skips lines that it does not understand.
+        let (config, _) = resolv_conf::Config::parse_with_errors(text.as_bytes());
+        let domain = |text: &String| Name::from_str_relaxed(text).ok();
+        // Some tools write `--` for an empty list.
+        let listed = config.get_last_search_or_domain().filter(|text| *text != "--");
+        let mut search_list: Vec<Name> = listed.map(domain).collect::<Option<_>>()?;
+        if search_list.is_empty() {
+            search_list.extend(config.get_system_domain().as_ref().and_then(domain));
+        }
+
+        let mut options = ResolverOpts::default();
+        options.ndots = config.ndots as usize;
+        options.attempts = config.attempts as usize;
+        options.edns0 = config.edns0;
+        options.timeout = Duration::from_secs(config.timeout.into()).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
         // A port outside the system's range may be that of a service that is about to start.
         options.os_port_selection = true;
         Some(Self { addresses, search_list, context: Arc::new(PoolContext::new(options, TlsConfig::new().ok()?)) })
