@@ -1,6 +1,6 @@
 //! Entry point of the container image, compatible with the entry script of Consul's official image: `agent` gets the
 //! image's directories, `CONSUL_LOCAL_CONFIG` is written to a configuration file, and a process that starts as root
-//! drops to an unprivileged user.
+//! drops to an unprivileged user. Another program of the image, such as `sh`, runs as the user that started it.
 //!
 //! This module acts only if the program is invoked as [`ENTRY_POINT`], as the image does. `docker exec NAME consul
 //! members` and installations on a host use other names. The environment variables are those of the script:
@@ -15,7 +15,7 @@
 
 use std::{
     env,
-    ffi::OsString,
+    ffi::{OsStr, OsString},
     fs,
     os::unix::{
         fs::{MetadataExt, chown},
@@ -27,6 +27,8 @@ use std::{
 
 use anyhow::Context;
 use nix::unistd::Uid;
+
+use crate::arguments::command_line;
 
 /// The name under which the image invokes the program.
 const ENTRY_POINT: &str = "docker-entrypoint.sh";
@@ -40,7 +42,7 @@ const UNPRIVILEGED_ID: u32 = 65532;
 /// # Errors
 /// A file cannot be written, the user cannot be changed, or the program cannot be executed.
 pub fn enter() -> anyhow::Result<()> {
-    let mut words = env::args_os();
+    let mut words = env::args_os().peekable();
     let called = words.next().unwrap_or_default();
     if Path::new(&called).file_name() != Some(ENTRY_POINT.as_ref()) {
         return Ok(());
@@ -50,12 +52,23 @@ pub fn enter() -> anyhow::Result<()> {
     let program = env::current_exe().context("cannot determine the path of this program")?;
     let image = Image::new(|name| env::var(name).ok().filter(|value| !value.is_empty()));
     image.write_settings()?;
+    if let Some(other) = words.next_if(|word| is_other_program(word)) {
+        return Err(Command::new(&other).args(words).exec()).with_context(|| other.display().to_string());
+    }
     if Uid::effective().is_root() && env::var_os("CONSUL_DISABLE_PERM_MGMT").is_none() {
         image.drop_privileges()?;
     }
 
     let error = Command::new(&program).arg0(NAME).args(image.arguments(words.collect())).exec();
     Err(error).with_context(|| program.display().to_string())
+}
+
+/// Commands take precedence, because the image also has programs named `watch`, `top` and `login`.
+fn is_other_program(word: &OsStr) -> bool {
+    let name = Path::new(word).file_name().unwrap_or_default();
+    let path = env::var_os("PATH").unwrap_or_default();
+    let exists = Path::new(word).is_file() || env::split_paths(&path).any(|directory| directory.join(word).is_file());
+    exists && name != NAME && name != "lictor" && command_line().find_subcommand(word).is_none()
 }
 
 /// The image's settings, from the environment.

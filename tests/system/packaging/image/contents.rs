@@ -40,6 +40,7 @@ fn the_image_has_what_operators_and_commands_need() {
     the_notices_are_complete(&agent);
     the_roots_are_those_of_mozilla(&agent);
     the_roots_verify_an_https_check(&mut engine, &agent);
+    other_programs_run_unless_a_command_has_their_name(&mut engine);
     the_demo_passes(&mut engine);
 }
 
@@ -65,6 +66,16 @@ fn commands_start_programs_and_write_to_tmp(agent: &str) {
     ] {
         let printed = shell(agent, script).unwrap();
         assert!(printed.contains(expected), "{script}: {printed}");
+    }
+}
+
+fn other_programs_run_unless_a_command_has_their_name(engine: &mut Engine) {
+    for (name, command, expected) in [("shell", "sh -c whoami", "root"), ("top", "top -help", "cost the servers")] {
+        let container = engine.start(name, &[], command);
+        wait::until(command, LIMIT, || {
+            let printed = attempt(docker().args(["logs", &container]))?;
+            wait::ensure(printed.contains(expected), || printed.clone())
+        });
     }
 }
 
