@@ -9,9 +9,11 @@ use std::{io, process::ExitCode, time::Duration};
 use anyhow::{Context, anyhow};
 use clap::Args;
 use lictor_api_client::{
-    client::Agent,
+    client::{Agent, ClientError},
+    keys,
     target::{self, HttpFlags},
 };
+use lictor_base::error_phrases::PERMISSION_DENIED;
 use lictor_net::outbound::Outbound;
 use lictor_terminal::{format::indented, warning::warn};
 use lictor_watch::{
@@ -102,8 +104,7 @@ pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<
     let subject = Subject::new(&parameters(&flags)).map_err(|problem| anyhow!("-type={}: {problem}", flags.kind))?;
     let handler = handler(&flags)?;
     let agent = target::agent(&flags.http)?;
-    // Checks the address first: the watch itself would retry forever.
-    agent.get::<Value>("/v1/agent/self").await.context("Error querying Consul agent")?;
+    probe(&agent, &flags).await.context("Error querying Consul agent")?;
 
     let mut changes = Changes::new(WatchSource(agent.with_timeout(QUERY_TIMEOUT)), subject);
     let outbound = Outbound::default();
@@ -125,6 +126,20 @@ pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<
     tokio::select! {
         result = watching => result.map(|()| ExitCode::SUCCESS),
         stopped = tokio::signal::ctrl_c() => Ok(stopped.map(|()| ExitCode::SUCCESS)?),
+    }
+}
+
+/// Checks the address and the token, because the watch itself would retry forever.
+async fn probe(agent: &Agent, flags: &WatchFlags) -> Result<(), ClientError> {
+    match agent.get::<Value>("/v1/agent/self").await {
+        // The token of an application is valid, but may not read the agent. Lists are filtered for it, and only a key is refused.
+        Err(ClientError::Status { reason, .. })
+            if agent.token_origin().is_some() && PERMISSION_DENIED.is_in(&reason) =>
+        {
+            let Some(key) = &flags.key else { return Ok(()) };
+            agent.find(keys::path(key).read(&flags.http).as_str()).await.map(drop)
+        }
+        answered => answered.map(drop),
     }
 }
 
