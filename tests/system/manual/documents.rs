@@ -1,7 +1,7 @@
 //! Links in the book (`docs/`) resolve, and every log message is explained. `tests/manual/` runs the commands.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     ffi::OsStr,
     fs,
     path::{Component, Path, PathBuf},
@@ -85,12 +85,15 @@ fn links_lead_somewhere_and_no_page_is_missing() {
     let mut wrong = Vec::new();
     let summary = book.join("SUMMARY.md");
     let pages = files(&book, "md");
+    let mut known = BTreeMap::new();
+    let mut has_anchor =
+        |page: &Path, anchor: &str| known.entry(page.to_owned()).or_insert_with(|| anchors(page)).contains(anchor);
     for page in &pages {
         for (to, anchor) in links(page) {
             let from = page.display();
             if !to.is_file() {
                 wrong.push(format!("{from}: there is no {}", to.display()));
-            } else if anchor.as_ref().is_some_and(|anchor| !anchors(&to).contains(anchor)) {
+            } else if anchor.as_ref().is_some_and(|anchor| !has_anchor(&to, anchor)) {
                 wrong.push(format!("{from}: {} has no {}", to.display(), anchor.unwrap_or_default()));
             }
         }
