@@ -7,9 +7,9 @@
 //! lists the keys that are ignored or rejected. `resolve` fills in defaults, expands address templates,
 //! validates the result and creates a [`Config`]. This module starts nothing and writes no files.
 //!
-//! An agent starts with every configuration that Consul accepts. Ignored and
+//! An agent reads the configuration files of Consul. Ignored and
 //! incomplete settings cause warnings (`warnings`). Errors are limited to protections
-//! that Lictor does not provide and to settings that Consul rejects as well.
+//! that Lictor does not provide, to gossip keys of 24 bytes, and to settings that Consul rejects as well.
 //!
 //! `settings/table.rs` defines the simple settings, and `CONTRIBUTING.md` describes how to add one.
 

@@ -567,7 +567,6 @@ settings! {
 
     section UPGRADE {
         /// Keeps the cluster's level until `lictor operator upgrade finish`, so that servers can return to the previous release.
-        /// Release 0.2.0 refuses this key.
         upgrade_hold: Option<bool> = false, "upgrade.hold", SWITCH, RESTART;
     }
 

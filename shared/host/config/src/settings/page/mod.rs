@@ -101,9 +101,8 @@ const RULES: &[&str] = &[
      environment, and flags. Later values replace earlier ones, but lists are concatenated and maps are merged by key.",
     "Keys are case-insensitive, and underscores are optional. An unknown key is an error that names the file and the \
      key.",
-    "An agent starts with every configuration that Consul starts with. It logs warnings about settings that are \
-     ignored or not used as written. It refuses only settings for [protections](#refused) that Lictor does not \
-     provide.",
+    "An agent reads Consul's files, and logs warnings about settings that are ignored or not used as written. It \
+     refuses a gossip key of 24 bytes, and settings for [protections](#refused) that Lictor does not provide.",
     "A time is a text with a unit: `\"300ms\"`, `\"10s\"`, `\"1h30m\"`.",
     "Flags are written as `-flag=value`, or as `-flag value` if the type is not true or false. Flags for lists can be \
      repeated.",

@@ -64,7 +64,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "The web page", intro: "[The web page](page.md) describes its content.", rows: PAGE },
     Section {
         title: "TLS",
-        intro: "`tls.*` stands for four stanzas: `tls.internal_rpc` (between servers, and from sidecars to servers), \
+        intro: "`tls.*` stands for five stanzas: `tls.internal_rpc` (between servers, and from sidecars to servers), \
                 `tls.https`, `tls.grpc`, `tls.dns` (encrypted DNS), and `tls.defaults`, which applies to the settings that the others do not \
                 have. The older keys at the top level apply if the stanzas do not have the setting. A reload reads the \
                 files again, but cannot enable or disable TLS between nodes. \
