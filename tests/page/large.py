@@ -109,7 +109,7 @@ return { files: own.length, sent: sum('transferSize'), packed: sum('encodedBodyS
 
 def weight(page):
     """The transfer size of the page with all views."""
-    with step("the page is under 190 kB over the wire", page):
+    with step("the page is under 150 kB over the wire", page):
         page.cdp("Network.clearBrowserCache")
         page.open()
         for place in page.js("return [...document.querySelectorAll('nav a')].map((each) => each.innerText)"):
@@ -117,4 +117,4 @@ def weight(page):
             page.settled()
         found = page.js(WEIGHT)
         figure("the page, bytes", f"{found['sent']} over the wire with headers, {found['packed']} packed, {found['plain']} plain, {found['files']} files")
-        assert found["files"] > 25 and found["sent"] < 190_000, found
+        assert found["files"] > 25 and found["sent"] < 150_000, found

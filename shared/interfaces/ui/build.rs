@@ -1,11 +1,11 @@
-//! Lists the files of the web page, so that none can be missing in the program.
+//! Embeds all files of the web page in the program, the scripts without their comments.
 
 use std::{
     env,
     ffi::OsStr,
     fmt::Write as _,
     fs, io,
-    path::{self, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 const PAGE: &str = "page";
@@ -19,10 +19,16 @@ fn main() -> io::Result<()> {
     let mut list = String::new();
     for path in &files {
         let name = path.strip_prefix(PAGE).map_err(io::Error::other)?;
-        let content = format!("include_str!({:?})", path::absolute(path)?);
-        writeln!(list, "({name:?}, {content}),").map_err(io::Error::other)?;
+        let text = fs::read_to_string(path)?;
+        let content = if path.extension() == Some("js".as_ref()) { without_comments(&text) } else { text };
+        writeln!(list, "({name:?}, {content:?}),").map_err(io::Error::other)?;
     }
     fs::write(out.join("files.rs"), format!("&[{list}]"))
+}
+
+/// Empties the lines that begin with `// `. So errors in a browser still name the lines of the source.
+fn without_comments(script: &str) -> String {
+    script.lines().flat_map(|line| [if line.trim_start().starts_with("// ") { "" } else { line }, "\n"]).collect()
 }
 
 /// Finds all files below a directory.

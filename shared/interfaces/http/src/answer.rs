@@ -251,7 +251,10 @@ pub(super) struct StaticAnswer(Mutex<Answer>);
 
 impl StaticAnswer {
     /// The body must not be streamed.
-    pub fn new(answer: Answer) -> Self {
+    pub fn new(mut answer: Answer) -> Self {
+        if let Content::Whole(body) = &mut answer.body {
+            *body = SharedBody::lasting(body.plain().clone());
+        }
         Self(Mutex::new(answer))
     }
 

@@ -23,6 +23,7 @@ const ACCEPT_ENCODING: HeaderValue = HeaderValue::from_static("Accept-Encoding")
 pub(crate) struct SharedBody {
     plain: Bytes,
     compressed: OnceCell<Bytes>,
+    level: Compression,
     /// Set when a large body is counted (`large_responses`).
     pub reservation: OnceLock<Reservation>,
     /// Set when a smaller body counts against its only client (`memory`).
@@ -31,7 +32,22 @@ pub(crate) struct SharedBody {
 
 impl SharedBody {
     pub fn new(plain: Bytes) -> Arc<Self> {
-        Arc::new(Self { plain, compressed: OnceCell::new(), reservation: OnceLock::new(), lease: OnceLock::new() })
+        Self::with_level(plain, Compression::fast())
+    }
+
+    /// A body that is kept while the process runs, and so is worth a slower compression.
+    pub fn lasting(plain: Bytes) -> Arc<Self> {
+        Self::with_level(plain, Compression::default())
+    }
+
+    fn with_level(plain: Bytes, level: Compression) -> Arc<Self> {
+        Arc::new(Self {
+            plain,
+            level,
+            compressed: OnceCell::new(),
+            reservation: OnceLock::new(),
+            lease: OnceLock::new(),
+        })
     }
 
     pub fn plain(&self) -> &Bytes {
@@ -51,7 +67,7 @@ impl SharedBody {
 
     /// Compresses a large body before it is sent, outside the runtime. The cost is similar to that of a scan.
     pub async fn compress(&self, claimant: Claimant) {
-        self.compressed.get_or_init(|| scans::run(claimant, || gzip(&self.plain))).await;
+        self.compressed.get_or_init(|| scans::run(claimant, || gzip(&self.plain, self.level))).await;
     }
 
     /// The bytes to send, compressed if the body is long enough and the client accepts that. Sets the matching headers.
@@ -76,7 +92,7 @@ impl SharedBody {
 
     fn compressed(&self) -> Bytes {
         self.compressed.get().cloned().unwrap_or_else(|| {
-            let compressed = gzip(&self.plain);
+            let compressed = gzip(&self.plain, self.level);
             // A longer one would exceed `weight_bytes`. JSON of the catalog is always shorter.
             if compressed.len() <= self.plain.len() / 2 {
                 let _ = self.compressed.set(compressed.clone());
@@ -106,8 +122,8 @@ impl AsRef<[u8]> for BeingSent {
     }
 }
 
-fn gzip(body: &[u8]) -> Bytes {
-    let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 4), Compression::fast());
+fn gzip(body: &[u8], level: Compression) -> Bytes {
+    let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 4), level);
     let mut compressed = encoder.write_all(body).and_then(|()| encoder.finish()).expect("it is written to memory");
     compressed.shrink_to_fit();
     compressed.into()
