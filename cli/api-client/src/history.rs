@@ -3,6 +3,7 @@
 use std::fmt;
 
 use anyhow::bail;
+use lictor_registry::model::timeline::Cause;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
@@ -84,6 +85,12 @@ pub struct Author {
     description: String,
     node: String,
     address: String,
+}
+
+impl Author {
+    pub fn is_key_restore(&self) -> bool {
+        self.cause == Cause::KeyRestore.as_str()
+    }
 }
 
 impl fmt::Display for Author {

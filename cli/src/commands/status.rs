@@ -18,6 +18,7 @@ use lictor_terminal::{
     format::{self, FormatFlags},
     table::aligned,
     text::one_line,
+    warning::warn,
 };
 use serde::{Deserialize, Serialize};
 
@@ -135,6 +136,10 @@ impl Check {
 struct Report {
     services: Vec<Service>,
     failing_checks: Vec<Check>,
+    /// Without a leader, the agent reports the last state that it has received.
+    known_leader: bool,
+    /// Whether access control may have hidden something.
+    may_be_incomplete: bool,
 }
 
 /// Prints the tables.
@@ -143,14 +148,15 @@ struct Report {
 /// A request fails, or the named service is not registered.
 pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let mut services = services(&agent, &flags.http).await.context("Error listing services")?;
+    let (mut services, known_leader) = services(&agent, &flags.http).await.context("Error listing services")?;
     let mut failing_checks = failing_checks(&agent, &flags.http).await.context("Error listing checks")?;
 
     if let Some(name) = flags.name.or(flags.service) {
         services.retain(|service| service.name.to_lowercase() == name.to_lowercase());
         let Some(service) = services.first() else {
             explain_empty_list(&agent);
-            bail!("No service {name:?} was found (see: lictor why {})", shell_word(&name));
+            let suffix = flags.http.datacenter.map(|name| format!(".service.{name}.consul")).unwrap_or_default();
+            bail!("No service {name:?} was found (see: lictor why {})", shell_word(&format!("{name}{suffix}")));
         };
         failing_checks.retain(|check| check.concerns(service));
     }
@@ -158,24 +164,29 @@ pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result
     let totals = totals(&services);
     let is_any_down = services.iter().any(|service| service.status == Health::Down);
     services.retain(|service| !flags.failing || service.status != Health::Passing);
-    let report = Report { services, failing_checks };
+    let report = Report { services, failing_checks, known_leader, may_be_incomplete: agent.may_lack_rows() };
     let text = if flags.format.is_json() { format::json(&report)? } else { report.tables() + &totals };
     // A closed output must not turn the exit code into success.
     let _ = write!(out, "{text}");
+    if !known_leader && !flags.format.is_json() {
+        warn("No leader is known: this is the last state that the agent has received (see: lictor doctor)");
+    }
     if report.services.is_empty() && !flags.format.is_json() {
         explain_empty_list(&agent);
     }
     Ok(if is_any_down { ExitCode::from(DOWN) } else { ExitCode::SUCCESS })
 }
 
-/// All services, the worst first.
-async fn services(agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<Service>> {
+/// All services, the worst first, and whether the agent knows a leader.
+async fn services(agent: &Agent, http: &HttpFlags) -> anyhow::Result<(Vec<Service>, bool)> {
     let query = Query::new("/v1/internal/ui/services").read(http);
     let count = async |filter: String| -> anyhow::Result<BTreeMap<String, usize>> {
         let rows: Vec<Summary> = agent.get(query.clone().pair("filter", &filter).as_str()).await?;
         Ok(rows.into_iter().map(|row| (row.name, row.instance_count)).collect())
     };
-    let all: Vec<Summary> = agent.get(query.as_str()).await?;
+    let response = agent.get_response(query.as_str()).await?;
+    let known_leader = response.headers.get("x-consul-knownleader").is_none_or(|known| known != "false");
+    let all: Vec<Summary> = agent.decode(query.as_str(), &response.body)?;
     let drained = count(format!("Checks.Type == {MAINTENANCE}")).await?;
     let critical = count(format!("Checks.Status == critical and not Checks.Type == {MAINTENANCE}")).await?;
     let warning = count("Checks.Status == warning and not Checks.Status == critical".into()).await?;
@@ -190,7 +201,7 @@ async fn services(agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<Service
     };
     let mut services: Vec<Service> = all.into_iter().map(service).collect();
     services.sort_by_key(|service| service.status);
-    Ok(services)
+    Ok((services, known_leader))
 }
 
 async fn failing_checks(agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<Check>> {

@@ -54,7 +54,7 @@ pub async fn run(flags: WhyFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
     }
     let agent = target::agent(&flags.http)?;
     let name = flags.name.or(flags.service).unwrap_or_default();
-    let query = Query::of("/v1/lictor/why", host_of(&name));
+    let query = Query::of("/v1/lictor/why", &behind_proxy(host_of(&name)));
     let why: WhyRow = agent.get(query.as_str()).await.map_err(|error| explain(error, "cannot explain lookups"))?;
     let text = if flags.format.is_json() { format::json(&why)? } else { text(&why) };
     // A closed output must not turn the exit code into success.
@@ -72,6 +72,14 @@ fn host_of(text: &str) -> &str {
     let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
     let host_and_port = authority.rsplit('@').next().unwrap_or(authority);
     host_and_port.split(':').next().unwrap_or(host_and_port)
+}
+
+/// The name that the service proxy looks up for `[TAG.]SERVICE.localhost`.
+fn behind_proxy(host: &str) -> String {
+    match host.strip_suffix(".localhost") {
+        Some(tagged) if tagged.contains('.') => format!("{tagged}.service.consul"),
+        service => service.unwrap_or(host).into(),
+    }
 }
 
 fn text(why: &WhyRow) -> String {
@@ -132,8 +140,10 @@ mod tests {
             ("http://web.service.consul:8080/a?b=c", "web.service.consul"),
             ("postgres://user:secret@db.service.consul/shop", "db.service.consul"),
             ("xds:///web", "web"),
+            ("http://web.localhost:8580/", "web"),
+            ("blue.web.localhost", "blue.web.service.consul"),
         ] {
-            assert_eq!(host_of(text), expected);
+            assert_eq!(behind_proxy(host_of(text)), expected);
         }
     }
 }

@@ -66,6 +66,10 @@ fn status_has_failing_services_first_also_without_servers() {
     expect(&cluster, &at_sidecar, 2, rows);
     cluster.kill_servers();
     expect(&cluster, &format!("{at_sidecar} -stale"), 2, rows);
+    wait::until("status notices the loss", LIMIT, || {
+        let (_, output) = admin(&cluster, &at_sidecar);
+        wait::ensure(output.contains(rows) && output.contains("No leader is known"), || output.clone())
+    });
 }
 
 #[test]
@@ -80,9 +84,10 @@ fn a_host_is_drained_wholly_or_not_at_all() {
     expect(&cluster, "drain -list", 0, "There are no drains");
 
     register_all(&cluster, &[("b", "web", "passing")]);
-    expect(&cluster, "drain -node=a -reason=kernel -for=3d", 0, "(in 3d)");
+    expect(&cluster, "drain api -node=a -reason=corrupt -for=3d", 0, "(in 3d)");
+    expect(&cluster, "drain -node=a -reason=kernel -datacenter=dc1", 0, "(in 3d) corrupt");
     expect(&cluster, "status", 0, "api passing 1 0 0 1 consul passing 1 0 0 0 web passing 1 0 0 1");
-    expect(&cluster, "undrain -node=A", 0, "The drain has ended");
+    expect(&cluster, "undrain -node=A", 0, "corrupt");
     expect(&cluster, "status", 0, "api passing 2 0 0 0 consul passing 1 0 0 0 web passing 2 0 0 0");
     expect(&cluster, "undrain -node=a", 1, "There is no drain");
 }
@@ -101,6 +106,7 @@ fn a_canary_gets_its_share_with_default_weights() {
     assert_eq!(weights(), [19, 1]);
     expect(&cluster, "drain web -id=web-b -share=25% -reason=canary", 0, "get 25.0%");
     assert_eq!(weights(), [3, 1]);
+    expect(&cluster, "drain web -id=web-a -share=5% -reason=second", 1, "another drain sets a weight");
     expect(&cluster, "undrain web", 0, "The drain has ended");
     assert_eq!(weights(), [1, 1]);
 }
@@ -121,6 +127,9 @@ fn a_restore_says_what_it_did_and_how_to_undo_it() {
 
     write(&["kv delete -recurse app/"]);
     expect(&cluster, "kv restore -recurse -undo app/", 0, "3 created, 0 changed, 0 deleted");
+    expect(&cluster, "kv restore -recurse -undo app/", 1, "part of a restore");
+    let address = format!("-http-addr=http://{}", cluster.servers[0].address(8500));
+    expect(&cluster, &format!("kv restore {address} -undo app/a"), 0, "To undo this: lictor kv restore -http-addr=");
     expect(&cluster, "kv restore -undo other", 1, "no change");
 }
 

@@ -2,9 +2,9 @@
 //!
 //! The drains are separate writes. So the reasons for which the servers would refuse one are checked before the first.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, io, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use hyper::{Method, StatusCode};
 use lictor_api_client::{
     client::{Agent, ClientError},
@@ -12,16 +12,29 @@ use lictor_api_client::{
     query::Query,
     target::HttpFlags,
 };
-use lictor_base::text::shell_word;
+use lictor_base::{
+    duration,
+    text::shell_word,
+    time::{Time, parse_moment},
+};
 use serde_json::{Value, json};
 
-use super::{DrainFlags, UndrainFlags, instances::Weights};
+use super::{DrainFlags, UndrainFlags, instances::Weights, table};
 
 /// The service by which clients find the servers. It belongs to no application.
 const SERVERS: &str = "consul";
+/// What the servers take without `-for`.
+const DEFAULT_DURATION: Duration = Duration::from_secs(30 * 60);
 
 pub async fn begin(agent: &Agent, node: &str, flags: &DrainFlags) -> anyhow::Result<()> {
-    let services = services_on(agent, node, &flags.http).await?;
+    let mut services = services_on(agent, node, &flags.http).await?;
+    if services.is_empty() {
+        explain_empty_list(agent);
+        bail!("No service was found on node {node:?} (check its name: lictor catalog nodes)");
+    }
+    let kept = drained_for_longer(agent, flags).await?;
+    services.retain(|service| !kept.contains(&service.to_lowercase()));
+
     require_permissions(agent, &services, &flags.http).await?;
     if !flags.force && flags.weight.is_none() {
         require_other_instances(agent, &services, flags).await?;
@@ -41,19 +54,38 @@ pub async fn begin(agent: &Agent, node: &str, flags: &DrainFlags) -> anyhow::Res
     Ok(())
 }
 
-/// The services with a drain that names the node.
-pub async fn drained_services(agent: &Agent, node: &str, flags: &UndrainFlags) -> anyhow::Result<BTreeSet<String>> {
+/// The services, in lower case, whose drain on the node would be shortened or turned into a weight.
+async fn drained_for_longer(agent: &Agent, flags: &DrainFlags) -> anyhow::Result<BTreeSet<String>> {
+    let duration = flags.duration.as_deref().map_or(Ok(DEFAULT_DURATION), duration::parse);
+    let duration = duration.map_err(|problem| anyhow!("-for: {}", problem.explain()))?;
+    let end = Time(Time::now().0 + u64::try_from(duration.as_millis())?);
+
+    let mut drains = flags.selectors.drains(agent, &flags.http).await?;
+    drains.retain(|(drain, _)| drain.weight.is_none() && flags.selectors.select(&drain.node, &drain.id, false));
+    drains.retain(|(drain, _)| flags.weight.is_some() || parse_moment(&drain.until) > Some(end));
+    Ok(drains.iter().map(|(drain, _)| drain.service.to_lowercase()).collect())
+}
+
+/// Ends all drains that name the node, and prints them.
+pub async fn end(agent: &Agent, node: &str, flags: &UndrainFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
+    // Fails for a token that would see only some of the drains.
+    services_on(agent, node, &flags.http).await?;
     let mut drains = flags.selectors.drains(agent, &flags.http).await?;
     drains.retain(|(drain, _)| flags.selectors.select(&drain.node, &drain.id, true));
-    drains.dedup_by_key(|(drain, _)| drain.service.to_lowercase());
     if drains.is_empty() {
         explain_empty_list(agent);
         bail!("There is no drain of node {node:?} (see: lictor drain -list)");
     }
 
-    let services = drains.into_iter().map(|(drain, _)| drain.service).collect();
+    let mut services: Vec<String> = drains.iter().map(|(drain, _)| drain.service.clone()).collect();
+    services.dedup_by_key(|service| service.to_lowercase());
+    let services = BTreeSet::from_iter(services);
     require_permissions(agent, &services, &flags.http).await?;
-    Ok(services)
+    for service in &services {
+        let ended = flags.delete(agent, service).await;
+        ended.with_context(|| format!("Cannot end the drain of {service:?}; repeat the command"))?;
+    }
+    Ok(write!(out, "These drains have ended:\n{}", table(&drains))?)
 }
 
 async fn services_on(agent: &Agent, node: &str, http: &HttpFlags) -> anyhow::Result<BTreeSet<String>> {
@@ -65,16 +97,15 @@ async fn services_on(agent: &Agent, node: &str, http: &HttpFlags) -> anyhow::Res
 
     let found: Value = agent.decode(query.as_str(), &response.body)?;
     let names = found["Services"].as_array().into_iter().flatten().filter_map(|row| row["Service"].as_str());
-    let services: BTreeSet<String> = names.filter(|name| *name != SERVERS).map(Into::into).collect();
-    if services.is_empty() {
-        explain_empty_list(agent);
-        bail!("No service was found on node {node:?} (see: lictor catalog nodes)");
-    }
-    Ok(services)
+    Ok(names.filter(|name| *name != SERVERS).map(Into::into).collect())
 }
 
 async fn require_permissions(agent: &Agent, services: &BTreeSet<String>, http: &HttpFlags) -> anyhow::Result<()> {
-    let query = Query::new("/v1/internal/acl/authorize").in_datacenter(http);
+    // Agents answer this question only for their own datacenter.
+    if http.datacenter.is_some() {
+        return Ok(());
+    }
+    let query = Query::new("/v1/internal/acl/authorize");
     for service in services {
         let question = json!([{"Resource": "service", "Segment": service, "Access": "write"}]);
         let body = match agent.send(Method::POST, query.as_str(), question.to_string()).await {

@@ -6,7 +6,7 @@ mod host;
 mod instances;
 mod share;
 
-use std::{collections::BTreeSet, io, process::ExitCode};
+use std::{io, process::ExitCode};
 
 use anyhow::bail;
 use clap::Args;
@@ -71,7 +71,7 @@ struct Selectors {
 pub struct DrainFlags {
     #[command(flatten)]
     selectors: Selectors,
-    /// Why, for those who find the drain
+    /// Why, for those who find the drain; required
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
     /// How long the drain lasts [default: 30m]
@@ -206,6 +206,13 @@ impl DrainFlags {
     }
 }
 
+impl UndrainFlags {
+    async fn delete(&self, agent: &Agent, service: &str) -> anyhow::Result<()> {
+        let query = self.selectors.query(service).in_datacenter(&self.http);
+        agent.delete(query.as_str()).await.map(drop).map_err(explain)
+    }
+}
+
 fn table(drains: &[(Drain, Value)]) -> String {
     let any = |name: &str| if name.is_empty() { "any".to_owned() } else { name.to_owned() };
     let row = |(drain, _): &(Drain, Value)| {
@@ -258,23 +265,19 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
     Ok(ExitCode::SUCCESS)
 }
 
-/// Ends drains, and prints those of the same services that remain.
+/// Ends drains, and prints those of the service that remain.
 ///
 /// # Errors
 /// There is no such drain, a request fails, or `out` cannot be written to.
 pub async fn undrain(flags: UndrainFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let services = match flags.selectors.scope()? {
-        Scope::Service(service) => BTreeSet::from([service.to_owned()]),
-        Scope::Host(node) => host::drained_services(&agent, node, &flags).await?,
-    };
-    for service in &services {
-        agent.delete(flags.selectors.query(service).in_datacenter(&flags.http).as_str()).await.map_err(explain)?;
+    match flags.selectors.scope()? {
+        Scope::Service(service) => flags.delete(&agent, service).await?,
+        Scope::Host(node) => return host::end(&agent, node, &flags, out).await.map(|()| ExitCode::SUCCESS),
     }
 
     // The drain has ended even if this fails.
-    let mut remaining = flags.selectors.drains(&agent, &flags.http).await.unwrap_or_default();
-    remaining.retain(|(drain, _)| flags.selectors.service().is_some() || services.contains(&drain.service));
+    let remaining = flags.selectors.drains(&agent, &flags.http).await.unwrap_or_default();
     match remaining.is_empty() {
         true => writeln!(out, "The drain has ended")?,
         false => write!(out, "The drain has ended. These remain:\n{}", table(&remaining))?,

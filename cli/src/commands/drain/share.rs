@@ -27,6 +27,13 @@ impl FromStr for Share {
 }
 
 pub async fn begin(agent: &Agent, service: &str, share: Share, flags: &DrainFlags) -> anyhow::Result<()> {
+    let drains = flags.selectors.drains(agent, &flags.http).await?;
+    let is_replaced =
+        |node: &str, id: &str| (node.is_empty() && id.is_empty()) || flags.selectors.select(node, id, false);
+    if drains.iter().any(|(drain, _)| drain.weight.is_some() && !is_replaced(&drain.node, &drain.id)) {
+        bail!("No share of {service:?} was set: another drain sets a weight (end it, or use -weight)");
+    }
+
     let weights = Weights::read(agent, service, flags).await?;
     let raised = raised_weight(&weights, share).with_context(|| format!("No share of {service:?} was set"))?;
 

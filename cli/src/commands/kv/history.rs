@@ -62,7 +62,7 @@ pub(super) struct Change {
     pub at: Mark,
     key: String,
     operation: String,
-    author: Author,
+    pub author: Author,
     former: Option<Entry>,
     former_state: String,
 }

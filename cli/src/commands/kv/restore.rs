@@ -14,7 +14,7 @@ use lictor_base::text::shell_word;
 use lictor_terminal::{age::relative, text::one_line, warning::warn};
 use serde::Deserialize;
 
-use super::{history_path, recursion_hint};
+use super::{history::Change, history_path, recursion_hint};
 
 const EXAMPLES: &str = "\
 A POINT is an index, a date, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
@@ -44,7 +44,7 @@ pub struct RestoreFlags {
     /// All keys that start with KEY
     #[arg(long)]
     recurse: bool,
-    /// The point to go back to: an index, a time in RFC 3339, or a duration such as 10m
+    /// The point to go back to: an index, a date, a time in RFC 3339, or a duration such as 10m
     #[arg(long, value_name = "POINT", required_unless_present = "undo")]
     to: Option<String>,
     /// Go back to just before the last change
@@ -91,10 +91,15 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let query = history_path("restore", &flags.key, flags.recurse)?.in_datacenter(&flags.http);
 
     let changes = history_path("keys", &flags.key, flags.recurse)?.in_datacenter(&flags.http).pair("limit", "1");
-    let latest: Page<Mark> = history::page(&agent, &changes).await?;
+    let latest: Page<Change> = history::page(&agent, &changes).await?;
     let to = match (&flags.to, latest.entries.first()) {
         (Some(to), _) => to.clone(),
-        (None, Some(change)) => change.index.saturating_sub(1).to_string(),
+        (None, Some(change)) if flags.recurse && change.author.is_key_restore() => {
+            bail!(
+                "The last change is part of a restore, which has many indexes: use the command that it printed, or -to"
+            )
+        }
+        (None, Some(change)) => change.at.index.saturating_sub(1).to_string(),
         (None, None) => {
             bail!("The history shows no change at {:?}{}", flags.key, recursion_hint(&flags.key, flags.recurse))
         }
@@ -161,6 +166,8 @@ async fn describe_point(agent: &Agent, changes: Query, index: u64) -> String {
 
 fn undo_command(flags: &RestoreFlags, index: u64) -> String {
     let mut words = vec!["lictor kv restore".to_owned()];
+    // At another agent, the same index may be one of another datacenter.
+    words.extend(flags.http.http_addr.as_ref().map(|address| format!("-http-addr={}", shell_word(address))));
     words.extend(flags.http.datacenter.as_ref().map(|name| format!("-datacenter={}", shell_word(name))));
     words.extend(flags.recurse.then(|| "-recurse".into()));
     words.push(format!("-to={index}"));
