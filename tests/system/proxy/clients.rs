@@ -24,6 +24,8 @@ fn no_request_fails_while_instances_change_and_servers_are_down() {
     command.arg("-B").arg(source::root().join("tests/proxy/scenario.py")).arg(binary::path("lictor"));
     command.args([proxy.0, database].into_iter().chain((0..9).map(|_| ports::free())).map(|port| port.to_string()));
     command.env("PYTHONPATH", python::packages("tests/xds"));
+    // Starting PostgreSQL as another user forks, and gRPC's handlers for that are unsafe while other threads make calls.
+    command.env("GRPC_ENABLE_FORK_SUPPORT", "0");
     command.env("CONSUL_HTTP_ADDR", host.address(host.ports.http).to_string());
     command.env("CONSUL_HTTP_TOKEN", token["SecretID"].as_str().unwrap());
     let mut scenario = Process::start("scenario", host.directory(), &mut command);
