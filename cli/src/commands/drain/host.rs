@@ -17,12 +17,11 @@ use lictor_base::{
     text::shell_word,
     time::{Time, parse_moment},
 };
+use lictor_registry::model::SERVER_SERVICE;
 use serde_json::{Value, json};
 
 use super::{DrainFlags, UndrainFlags, instances::Weights, table};
 
-/// The service by which clients find the servers. It belongs to no application.
-const SERVERS: &str = "consul";
 /// What the servers take without `-for`.
 const DEFAULT_DURATION: Duration = Duration::from_secs(30 * 60);
 
@@ -97,7 +96,7 @@ async fn services_on(agent: &Agent, node: &str, http: &HttpFlags) -> anyhow::Res
 
     let found: Value = agent.decode(query.as_str(), &response.body)?;
     let names = found["Services"].as_array().into_iter().flatten().filter_map(|row| row["Service"].as_str());
-    Ok(names.filter(|name| *name != SERVERS).map(Into::into).collect())
+    Ok(names.filter(|name| *name != SERVER_SERVICE).map(Into::into).collect())
 }
 
 async fn require_permissions(agent: &Agent, services: &BTreeSet<String>, http: &HttpFlags) -> anyhow::Result<()> {
