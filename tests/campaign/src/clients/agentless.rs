@@ -89,6 +89,19 @@ fn own_ip(caller: &Caller) -> Option<IpAddr> {
     Some(socket.local_addr().ok()?.ip())
 }
 
+/// Sends a heartbeat for each TTL check that should pass and does not.
+fn renew_ttls(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let agents = installation.agents(datacenter).into_iter().cycle();
+    for (row, agent) in read_at_leader(installation, datacenter, HEALTH)?.iter().zip(agents) {
+        let check = &row["Checks"][0];
+        if check["Type"] == "ttl" && check["Status"] != "passing" && row["Service"]["Tags"][0] == "passing" {
+            let path = format!("/v1/agent/check/pass/{}", check["CheckID"].as_str().unwrap_or_default());
+            installation.nodes[agent].http().put(&path, &Value::Null)?;
+        }
+    }
+    Ok(())
+}
+
 impl Workload for Agentless {
     fn write(&self, caller: &mut Caller) {
         let Some(ip) = own_ip(caller) else { return };
@@ -120,22 +133,17 @@ impl Workload for Agentless {
     }
 
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
-        let mut wrong = Vec::new();
-        for datacenter in 0..installation.schedule.datacenters.len() {
-            let agents = installation.agents(datacenter).into_iter().cycle();
-            for (row, agent) in read_at_leader(installation, datacenter, HEALTH)?.iter().zip(agents) {
+        installation.datacenters().try_for_each(|datacenter| renew_ttls(installation, datacenter))?;
+        for datacenter in installation.datacenters() {
+            for row in read_at_leader(installation, datacenter, HEALTH)? {
                 let expected = &row["Service"]["Tags"][0];
                 let check = &row["Checks"][0];
-                if check["Status"] == *expected {
-                    continue;
-                } else if check["Type"] == "ttl" && expected == "passing" {
-                    let path = format!("/v1/agent/check/pass/{}", check["CheckID"].as_str().unwrap_or_default());
-                    installation.nodes[agent].http().put(&path, &Value::Null)?;
+                if check["Status"] != *expected {
+                    return Err(Oracle::Agentless.violated(format!("not {expected}: {check}")));
                 }
-                wrong.push(format!("not {expected}: {check}"));
             }
         }
-        wrong.pop().map_or(Ok(()), |wrong| Err(Oracle::Agentless.violated(wrong)))
+        Ok(())
     }
 
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {

@@ -4,8 +4,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Mutex,
+    time::Duration,
 };
 
+use lictor_tests::wait;
 use rand::{Rng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
@@ -18,6 +20,8 @@ use crate::{
 
 const DRAINS: &str = "/v1/lictor/drains/steered";
 const WEIGHT: u64 = 7;
+/// Agents report their lookups about every 2 s.
+const REPORT_DELAY: Duration = Duration::from_secs(4);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Drain {
@@ -121,6 +125,17 @@ fn compare(agent: &Node, drains: &BTreeMap<String, Drain>) -> Result<(), String>
     Ok(())
 }
 
+/// Checks that the leader knows every agent as a consumer.
+fn check_consumers(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let agents = agents_of(installation, datacenter);
+    let Some(first) = agents.first() else { return Ok(()) };
+    let usage = first.http().json("/v1/lictor/usage/consumers/steered")?;
+    match agents.iter().find(|agent| rows(&usage["Consumers"]).all(|row| row["Node"] != agent.name)) {
+        Some(agent) => Err(Oracle::Steering.violated(format!("{} is no consumer in {usage}", agent.name))),
+        None => Ok(()),
+    }
+}
+
 impl Workload for Drains {
     fn write(&self, caller: &mut Caller) {
         if caller.random.random_bool(0.4) { self.change_drain(caller) } else { Self::change_instance(caller) }
@@ -135,18 +150,10 @@ impl Workload for Drains {
             }
         }
 
-        // These may have been the agents' first lookups. All datacenters report them before the next attempt.
-        for datacenter in installation.datacenters() {
-            let agents = agents_of(installation, datacenter);
-            let Some(first) = agents.first() else { continue };
-            let usage = first.http().json("/v1/lictor/usage/consumers/steered")?;
-            if let Some(agent) =
-                agents.iter().find(|agent| rows(&usage["Consumers"]).all(|row| row["Node"] != agent.name))
-            {
-                return Err(Oracle::Steering.violated(format!("{} is no consumer in {usage}", agent.name)));
-            }
-        }
-        Ok(())
+        // These may have been the agents' first lookups, and this may be the last attempt.
+        let reported =
+            || installation.datacenters().try_for_each(|datacenter| check_consumers(installation, datacenter));
+        wait::attempt(REPORT_DELAY, reported)
     }
 
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {

@@ -120,6 +120,7 @@ trait Workload: Send + Sync {
     fn write(&self, _caller: &mut Caller) {}
 
     /// Checks what must hold once the installation is calm. It is repeated until it succeeds or the time is up.
+    /// The first call may be the last, so it must not depend on the requests of an earlier call.
     fn converged(&self, _installation: &Installation) -> Result<(), Violation> {
         Ok(())
     }
