@@ -16,6 +16,7 @@ use std::{
 
 use lictor_backend::coalesce::{Coalesce, SharedRequest};
 use lictor_base::{tasks::Tasks, time::Time};
+use lictor_telemetry::log_interval::LogInterval;
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
@@ -69,8 +70,10 @@ impl Saver {
 
     /// Saves before a change goes to the servers, which must get it even if the disk fails or hangs.
     pub(super) async fn save_ahead(&self) {
+        static WARNINGS: LogInterval = LogInterval::seconds(60);
+
         // A failed write is logged and repeated.
-        if timeout(SAVE_AHEAD_LIMIT, self.save()).await.is_err() {
+        if timeout(SAVE_AHEAD_LIMIT, self.save()).await.is_err() && WARNINGS.is_over() {
             tracing::warn!(limit = ?SAVE_AHEAD_LIMIT, "the registration journal is slow; sending a change before it is saved");
         }
     }

@@ -167,6 +167,15 @@ async fn health_of_a_container_outlives_a_crash_but_no_reboot() {
     }
 }
 
+fn container(status: Status) -> ContainerService {
+    ContainerService {
+        container: "c1".into(),
+        definition: service(&json!({"Name": "web", "Meta": BTreeMap::from(ownership("c1", "web"))})),
+        status,
+        output: String::new(),
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn crash_undoes_no_change_of_a_container_that_the_servers_have() {
     let registry = Registry::new();
@@ -175,12 +184,6 @@ async fn crash_undoes_no_change_of_a_container_that_the_servers_have() {
     agent.adopted().await;
     register(&agent, &json!({"Name": "other"})).await;
 
-    let container = |status| ContainerService {
-        container: "c1".into(),
-        definition: service(&json!({"Name": "web", "Meta": BTreeMap::from(ownership("c1", "web"))})),
-        status,
-        output: String::new(),
-    };
     // The container starts, fails and ends.
     for expected in [Some(Status::Passing), Some(Status::Critical), None] {
         agent.load_containers(&Vec::from_iter(&expected.map(container)), &BTreeSet::new());
@@ -191,4 +194,25 @@ async fn crash_undoes_no_change_of_a_container_that_the_servers_have() {
         agent.adopted().await;
         assert_eq!(agent.check("container:web").map(|check| check.status), expected);
     }
+}
+
+#[test]
+fn servers_get_a_container_while_the_disk_hangs() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build().unwrap();
+    runtime.block_on(async {
+        let registry = Registry::new();
+        let (agent, _tasks) = process(&registry, data_dir.path());
+        agent.adopted().await;
+        register(&agent, &json!({"Name": "other"})).await;
+
+        // Occupies the only thread that can write the journal, until the test ends.
+        let (_end, ended) = tokio::sync::oneshot::channel::<()>();
+        tokio::task::spawn_blocking(|| ended.blocking_recv());
+
+        agent.load_containers(&[&container(Status::Passing)], &BTreeSet::new());
+        registry.base_shows("the container", |state| status(state, "container:web") == Some(Status::Passing)).await;
+        let journal = fs::read_to_string(data_dir.path().join(FILE_NAME)).unwrap();
+        assert!(!journal.contains("container:web"), "{journal}");
+    });
 }
