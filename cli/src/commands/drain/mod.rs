@@ -138,11 +138,14 @@ impl Selectors {
         self.name.as_deref().or(self.service.as_deref())
     }
 
-    fn scope(&self) -> anyhow::Result<Scope<'_>> {
+    fn scope(&self, http: &HttpFlags) -> anyhow::Result<Scope<'_>> {
         match (self.service(), &self.node, &self.id) {
             (Some(service), ..) => Ok(Scope::Service(service)),
             (None, Some(node), None) => Ok(Scope::Host(node)),
-            _ => bail!("-service is missing: name the service, or only a -node, or see: lictor drain -list"),
+            _ => bail!(
+                "-service is missing: name the service, or only a -node, or see: {}",
+                http.command_line("drain -list")
+            ),
         }
     }
 
@@ -182,7 +185,7 @@ impl DrainFlags {
     }
 
     async fn begin(&self, agent: &Agent) -> anyhow::Result<()> {
-        let scope = self.selectors.scope()?;
+        let scope = self.selectors.scope(&self.http)?;
         if self.reason.is_none() {
             bail!("-reason is missing: say why, for those who find the drain");
         }
@@ -271,7 +274,7 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
 /// There is no such drain, a request fails, or `out` cannot be written to.
 pub async fn undrain(flags: UndrainFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    match flags.selectors.scope()? {
+    match flags.selectors.scope(&flags.http)? {
         Scope::Service(service) => flags.delete(&agent, service).await?,
         Scope::Host(node) => return host::end(&agent, node, &flags, out).await.map(|()| ExitCode::SUCCESS),
     }
