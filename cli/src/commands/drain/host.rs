@@ -67,7 +67,7 @@ fn drained_for_longer(drains: &[Drain], flags: &DrainFlags) -> anyhow::Result<BT
     Ok(longer.map(|drain| drain.service.to_lowercase()).collect())
 }
 
-/// Says so if the service had another weight on the node, such as a canary's.
+/// Warns if the service had another weight on the node, such as a canary's.
 fn report_replaced_weight(before: &[Drain], service: &str, flags: &DrainFlags) {
     let replaced =
         before.iter().find(|drain| drain.id.is_empty() && drain.service.to_lowercase() == service.to_lowercase());

@@ -43,7 +43,7 @@ pub async fn begin(agent: &Agent, service: &str, share: Share, flags: &DrainFlag
 
     let percent = percent_at(&weights, raised);
     flags.remark(&format!(
-        "The instances get {percent:.1}% from clients that use weights. Address records in DNS have none."
+        "The instances get {percent:.1}% from clients that use weights. Address records in DNS have no weights."
     ));
     Ok(())
 }
@@ -79,7 +79,7 @@ fn percent_at(weights: &Weights, weight_of_others: u16) -> f64 {
     100.0 * selected / (selected + weights.others.len() as f64 * f64::from(weight_of_others))
 }
 
-/// Says so if `-weight` is overridden, or has left all instances equal.
+/// Warns if `-weight` is overridden, or has left all instances equal.
 pub async fn warn_of_ineffective_weight(agent: &Agent, service: &str, flags: &DrainFlags) {
     let Some(weight) = flags.weight.as_ref().and_then(|weight| weight.parse::<u64>().ok()) else { return };
     // The drain has begun even if this fails.

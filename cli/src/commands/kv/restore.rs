@@ -165,7 +165,7 @@ async fn describe_point(agent: &Agent, changes: Query, index: u64) -> String {
 }
 
 fn undo_command(flags: &RestoreFlags, index: u64) -> String {
-    // At another agent, the same index may be one of another datacenter.
+    // At another agent, the same index may belong to another datacenter.
     let mut words = vec![flags.http.command_line("kv restore")];
     words.extend(flags.recurse.then(|| "-recurse".into()));
     words.push(format!("-to={index}"));
