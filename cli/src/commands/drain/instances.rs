@@ -17,6 +17,7 @@ impl Weights {
     pub async fn read(agent: &Agent, service: &str, flags: &DrainFlags) -> anyhow::Result<Self> {
         let query = Query::of("/v1/health/service", service)
             .pair("filter", "not Checks.Status == critical")
+            .pair("uncounted", "")
             .in_datacenter(&flags.http);
         let response = agent.get_response(query.as_str()).await?;
         let instances: Vec<Value> = agent.decode(query.as_str(), &response.body)?;
