@@ -138,6 +138,10 @@ impl Selectors {
         self.name.as_deref().or(self.service.as_deref())
     }
 
+    fn is_empty(&self) -> bool {
+        self.service().is_none() && self.node.is_none() && self.id.is_none()
+    }
+
     fn scope(&self, http: &HttpFlags) -> anyhow::Result<Scope<'_>> {
         match (self.service(), &self.node, &self.id) {
             (Some(service), ..) => Ok(Scope::Service(service)),
@@ -260,7 +264,14 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
     if flags.format.is_json() {
         write!(out, "{}", format::json(&drains.iter().map(|(_, row)| row).collect::<Vec<_>>())?)?;
     } else if drains.is_empty() {
-        warn("There are no drains of services and nodes that you may read");
+        if selectors.is_empty() {
+            warn("There are no drains of services and nodes that you may read");
+        } else {
+            warn(&format!(
+                "There are no drains with these selectors. To see all: {}",
+                flags.http.command_line("drain -list")
+            ));
+        }
         explain_empty_list(&agent);
     } else {
         write!(out, "{}", table(&drains))?;

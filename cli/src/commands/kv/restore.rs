@@ -7,6 +7,7 @@ use clap::Args;
 use lictor_api_client::{
     client::Agent,
     history::{self, Mark, Page},
+    permission_advice::explain_empty_list,
     query::Query,
     target::{self, HttpFlags},
 };
@@ -101,6 +102,7 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
         }
         (None, Some(change)) => change.at.index.saturating_sub(1).to_string(),
         (None, None) => {
+            explain_empty_list(&agent);
             bail!("The history shows no change at {:?}{}", flags.key, recursion_hint(&flags.key, flags.recurse))
         }
     };
