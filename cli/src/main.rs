@@ -60,7 +60,7 @@ async fn command_line() -> ExitCode {
 async fn print_error(error: &anyhow::Error) {
     warn(&format!("{error:#}"));
     if let Some(advice) = permission_advice::advice(error).await {
-        warn(&format!("{advice}."));
+        warn(&advice);
     }
     if error.chain().filter_map(|cause| cause.downcast_ref()).any(ClientError::may_need_tls) {
         warn(

@@ -28,7 +28,7 @@ const DISABLED: &str = "Access control is disabled at this agent, so it has no t
 const NO_TOKENS: &str = "This cluster has no tokens yet. To create the first one: lictor acl bootstrap";
 
 const BOOTSTRAPPED: &str = "The first token was already created: use a management token. If all of them are lost, \
-    write the reset index to the file acl-bootstrap-reset in the leader's data directory, and repeat this command";
+    write the reset index to the file acl-bootstrap-reset in the leader's data directory, and repeat this command.";
 
 /// The caller's token according to the agent.
 #[derive(Deserialize)]
@@ -38,7 +38,7 @@ struct Caller {
     accessor: String,
 }
 
-/// Advice for an error that is caused by missing permissions, without a final full stop or line feed.
+/// Advice for an error that is caused by missing permissions. No full stop follows a command, because users copy it.
 pub async fn advice(error: &anyhow::Error) -> Option<String> {
     let refusal = error.chain().find_map(|cause| cause.downcast_ref::<ClientError>());
     let Some(ClientError::Status { status, reason, agent }) = refusal else { return None };
@@ -70,11 +70,11 @@ async fn missing_permission(agent: &Agent) -> String {
         return match caller {
             Some(accessor) if accessor != ANONYMOUS.to_string() => format!(
                 "No token was given, and the agent's default token (accessor {accessor}) lacks the permission. Give \
-                 a token with {TOKEN_SOURCES}"
+                 a token with {TOKEN_SOURCES}."
             ),
             _ => format!(
-                "No token was given. Give one with {TOKEN_SOURCES}. To create the first token of a cluster: \
-                 lictor acl bootstrap"
+                "No token was given. Give one with {TOKEN_SOURCES}. A cluster from `lictor init` has its first token \
+                 in admin.env. To create that of another cluster: lictor acl bootstrap"
             ),
         };
     };
@@ -83,25 +83,25 @@ async fn missing_permission(agent: &Agent) -> String {
             "The token from {origin} (accessor {accessor}) lacks the permission. To show its permissions, with a \
              token that has acl:read: lictor acl token read -accessor-id={accessor} -expanded"
         ),
-        None => format!("The token from {origin} lacks the permission. Give another one with {TOKEN_SOURCES}"),
+        None => format!("The token from {origin} lacks the permission. Give another one with {TOKEN_SOURCES}."),
     }
 }
 
 /// Advice for "not found": either the token or the requested object does not exist.
 async fn not_found(agent: &Agent) -> String {
     let Some(origin) = agent.token_origin() else {
-        return "The requested object does not exist: check its name or ID".into();
+        return "The requested object does not exist: check its name or ID.".into();
     };
     match caller(agent).await {
         Ok(accessor) => format!(
             "The token from {origin} (accessor {accessor}) is valid, so the requested object does not exist: check \
-             its name or ID"
+             its name or ID."
         ),
         Err(ClientError::Status { status: StatusCode::FORBIDDEN, .. }) => format!(
             "Unknown token from {origin}: it is misspelled, expired or deleted, or it is an accessor ID instead of a \
-             secret. Give another one with {TOKEN_SOURCES}"
+             secret. Give another one with {TOKEN_SOURCES}."
         ),
-        Err(_) => format!("The token from {origin} is unknown, or the requested object does not exist"),
+        Err(_) => format!("The token from {origin} is unknown, or the requested object does not exist."),
     }
 }
 

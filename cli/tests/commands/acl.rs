@@ -310,7 +310,9 @@ fn denied_request_names_the_token_and_the_remedy() {
         let code = status.split(' ').next().unwrap();
         assert_eq!((printed.code, lines.len()), (1, 2), "{printed:?}");
         assert!(lines[0].ends_with(&format!("Unexpected response code: {code} ({reason})")), "{printed:?}");
-        assert!(expected.iter().all(|part| lines[1].contains(part)) && lines[1].ends_with('.'), "{printed:?}");
+        assert!(expected.iter().all(|part| lines[1].contains(part)), "{printed:?}");
+        let ends_with_command = lines[1].contains(": lictor ");
+        assert_eq!(lines[1].ends_with('.'), !ends_with_command, "{printed:?}");
         assert!(!printed.err.contains("secret-1"), "{printed:?}");
     }
 }

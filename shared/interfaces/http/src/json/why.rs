@@ -267,7 +267,7 @@ fn selector_flags(facts: &Explanation) -> String {
 
 /// Only the servers know the selectors of a drain.
 fn undrain(facts: &Explanation) -> String {
-    format!("To see the drains: lictor drain -list {0}. To end them all: lictor undrain {0}", selector_flags(facts))
+    format!("`lictor drain -list {0}` shows the drains. To end them all: lictor undrain {0}", selector_flags(facts))
 }
 
 fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reason {
@@ -368,7 +368,7 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             "unknown",
             format!("No {kind} {name:?} is registered{scope}"),
             format!(
-                "To see whether it was removed: lictor history {}. If its host should register it, run this command there. \
+                "`lictor history {}` shows whether it was removed. If its host should register it, run `lictor why` there. \
                  For a container: lictor doctor",
                 selector_flags(facts)
             ),
