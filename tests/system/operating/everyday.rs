@@ -121,12 +121,40 @@ fn a_canary_gets_its_share_with_default_weights() {
     expect(&cluster, "drain web -id=web-b -weight=1 -reason=canary", 0, "use -share");
     expect(&cluster, "drain web -id=web-b -share=5% -reason=canary", 0, "get 5.0%");
     assert_eq!(weights(), [19, 1]);
+    expect(&cluster, "drain -list -node=b", 0, "no drains with these selectors");
     expect(&cluster, "drain web -id=web-b -share=25% -reason=canary", 0, "get 25.0%");
     assert_eq!(weights(), [3, 1]);
     expect(&cluster, "drain web -id=web-a -share=5% -reason=second", 1, "another drain sets a weight");
     expect(&cluster, "drain web -id=web-b -weight=50 -reason=canary", 0, "Another drain sets weight 3");
     expect(&cluster, "undrain web", 0, "The drain has ended");
     assert_eq!(weights(), [1, 1]);
+}
+
+#[test]
+fn an_operators_commands_leave_a_service_unused() {
+    let cluster = Cluster::init(1, 0);
+    register_all(&cluster, &[("a", "idle", ""), ("b", "idle", "")]);
+    expect(&cluster, "drain -node=a -reason=kernel", 0, "kernel");
+    expect(&cluster, "undrain -node=a", 0, "ended");
+    expect(&cluster, "drain idle -id=idle-b -share=5% -reason=canary", 0, "get 5.0%");
+    expect(&cluster, "status idle", 0, "passing");
+
+    // A report with this lookup also has all earlier ones.
+    cluster.servers[0].http().get("/v1/health/service/marker").unwrap();
+    wait::until("the agent reports", LIMIT, || {
+        let (_, output) = admin(&cluster, "consumers -missing");
+        wait::ensure(output.contains("marker"), || output.clone())
+    });
+    expect(&cluster, "consumers -unused", 0, "idle 2 none known");
+}
+
+#[test]
+fn the_command_in_a_refusal_works_as_printed() {
+    let cluster = Cluster::init(1, 0);
+    let reader = new_token(&cluster, READS_CATALOG);
+    let output = expect(&cluster, &format!("kv put -token={reader} a 1"), 1, "lacks the permission");
+    let (_, command) = output.rsplit_once(": lictor ").unwrap();
+    expect(&cluster, command, 0, "service_prefix");
 }
 
 #[test]
@@ -162,6 +190,7 @@ fn an_empty_list_names_the_missing_token_only_on_standard_error() {
         ("kv get -keys", 0, ""),
         ("kv get -recurse", 0, ""),
         ("history web -since=2026-01-31", 0, ""),
+        ("kv restore -recurse -undo app/", 1, ""),
         ("drain -list", 0, ""),
         ("status", 1, "No services\n"),
     ] {
