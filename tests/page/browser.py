@@ -42,6 +42,7 @@ PROVOKED = {
     "missing permission": r"/v1/\S* - Failed to load resource: .* 403 ",
     "rejected request": r"/v1/\S* - Failed to load resource: .* 400 ",
     "refused drain": r"/v1/lictor/drains/\S* - Failed to load resource: .* 409 ",
+    "failed transaction": r"/v1/txn\S* - Failed to load resource: .* 409 ",
     "lost datacenter": r"/v1/\S* - Failed to load resource: .* 503 ",
     "no leader": r"/v1/\S* - Failed to load resource: .* 500 ",
     "duplicate name": r"/v1/\S* - Failed to load resource: .* 500 ",

@@ -1,13 +1,13 @@
 """everything.py PART [PIECE ...]: tests the page of real agents in a real browser.
 
 PART is `open` (without access control), `guarded` (with it), `large` (1,000 services), `far` (another datacenter),
-`leader` (three servers), `traffic` (drains and lookups, with access control) or `production` (a cluster from `init`).
+`leader` (three servers), `traffic` (drains and lookups, with access control), `production` or `names` (both on a cluster from `init`).
 
 Environment variables: LICTOR_SERVER and LICTOR_SIDECAR are the agents' addresses (host:port),
 LICTOR_NODE is the sidecar's name, and LICTOR_TOKEN a management token. For `far`, LICTOR_SERVER is in the other
 datacenter, and LICTOR_FAR is its process ID. For `leader`, LICTOR_SERVERS lists all servers as JSON, and LICTOR_PROCESS
 is the sidecar's process ID. LICTOR_PAGE_PATH is the path of the page if it is not /ui/. LICTOR_PAGE_PICTURES is a
-directory for screenshots of failures. For `production`, LICTOR_ADMIN is the path of admin.env, and LICTOR_PROGRAM that of lictor.
+directory for screenshots of failures. For `production` and `names`, LICTOR_ADMIN is the path of admin.env, and LICTOR_PROGRAM that of lictor.
 """
 
 import json
@@ -22,6 +22,7 @@ import kept_fields
 import large
 import leader
 import live
+import odd_names
 import production
 import readable
 import secrecy
@@ -128,5 +129,5 @@ def steering():
 
 if __name__ == "__main__":
     {"open": lambda: small(False, sys.argv[2:]), "guarded": lambda: small(True, sys.argv[2:]), "large": big, "far": far, "leader": leading, "traffic": steering,
-     "production": production.everything}[sys.argv[1]]()
+     "production": production.everything, "names": odd_names.everything}[sys.argv[1]]()
     sys.exit(verdict())

@@ -105,9 +105,8 @@ fn instances_are_drained_and_the_lookups_of_a_thousand_services_are_mapped() {
     run("traffic", &cluster.servers[0], &cluster.sidecars[0], &[("LICTOR_FORWARDED", address)]);
 }
 
-#[tier(programs)]
-#[test]
-fn a_cluster_from_init_is_operated_with_long_names_and_narrow_tokens() {
+/// Runs one part of the scripts against a cluster from `lictor init`.
+fn run_after_init(part: &str) {
     if !is_possible() {
         return;
     }
@@ -116,7 +115,19 @@ fn a_cluster_from_init_is_operated_with_long_names_and_narrow_tokens() {
         ("LICTOR_ADMIN", cluster.files().directory().join("admin.env").display().to_string()),
         ("LICTOR_PROGRAM", binary::path("lictor").display().to_string()),
     ];
-    run("production", &cluster.servers[0], &cluster.sidecars[0], &more);
+    run(part, &cluster.servers[0], &cluster.sidecars[0], &more);
+}
+
+#[tier(programs)]
+#[test]
+fn a_cluster_from_init_is_operated_with_long_names_and_narrow_tokens() {
+    run_after_init("production");
+}
+
+#[tier(programs)]
+#[test]
+fn an_action_on_an_odd_name_changes_nothing_else() {
+    run_after_init("names");
 }
 
 #[tier(programs)]

@@ -4,6 +4,8 @@
 const TOKEN = "lictor-token";
 /// Timeout for a response, without the requested wait time, in ms.
 const LIMIT_MS = 30000;
+/// The status of a `Refusal` for any redirect. Browsers hide the real one, and the target.
+const REDIRECTED = 300;
 
 /// An error response from the agent, or a failed request.
 export class Refusal extends Error {
@@ -15,6 +17,13 @@ export class Refusal extends Error {
 
 /// Input that the page itself rejects.
 export class InputError extends Error {}
+
+/// A name that cannot be a part of a URL's path. No request was sent, and a retry cannot succeed.
+export class NameError extends InputError {
+  constructor(name, remedy = "Use a name without them.") {
+    super(`The page cannot request “${name}”: a URL loses extra slashes and the segments “.” and “..”. ${remedy}`);
+  }
+}
 
 /// An observable `value`.
 export class Cell extends EventTarget {
@@ -60,10 +69,32 @@ export const datacenter = () => new URLSearchParams(location.search).get("dc") ?
 /// Escapes a path segment.
 export const part = encodeURIComponent;
 
+/// Whether a path that ends with this name would lead elsewhere. Escaping does not help: browsers resolve escaped dots,
+/// and reverse proxies and the agent decode slashes before they normalize a path.
+export const isUnaskable = (name) => /\/\/|\/\.\.?(\/|$)/.test(`/${name}`);
+
+/// The error for the first name in an escaped path that would be normalized, or null.
+export function nameError(path) {
+  const names = path.split("/").slice(1).map(decodeURIComponent);
+  const found = names.find((name, at) => isUnaskable(at < names.length - 1 ? `${name}/` : name));
+  return found === undefined ? null : new NameError(found);
+}
+
+/// The page's only `fetch`. It follows no redirect, which would take the token and the body to another route.
+export async function send(url, options) {
+  const answer = await fetch(url, { ...options, cache: "no-store", redirect: "manual" });
+  if (answer.type !== "opaqueredirect") return answer;
+  throw new Refusal(REDIRECTED, "The response is a redirect, which the page does not follow. If a proxy requires a new login, reload the page.");
+}
+
 /// Sends a request. `query` is an object; `body` is sent as JSON unless it is a string or a Blob. Returns
 /// `{ body, index, status, headers, tookMs }`. Status 404 is an error unless `orNothing` is set; `body` is then null.
+/// Escape each name in `path` with `part`. One that would change the route is a `NameError`.
 /** @param {string} path @param {RequestOptions} options */
 export async function ask(path, { method = "GET", query = {}, body, signal, orNothing = false, asText = false, limitMs = LIMIT_MS, secret = token.value } = {}) {
+  const refused = nameError(path);
+  if (refused) throw refused;
+
   const url = new URL(path, location.origin);
   for (const [name, value] of Object.entries({ dc: datacenter(), ...query })) {
     if (value !== "" && value != null && value !== false) url.searchParams.set(name, value === true ? "" : value);
@@ -75,11 +106,11 @@ export async function ask(path, { method = "GET", query = {}, body, signal, orNo
   const until = method === "GET" ? AbortSignal.timeout(limitMs) : null, began = performance.now();
   let answer, text;
   try {
-    answer = await fetch(url, { method, headers, signal: AbortSignal.any([signal, until].filter(Boolean)), cache: "no-store", body: body === undefined || typeof body === "string" || body instanceof Blob ? body : JSON.stringify(body) });
+    answer = await send(url, { method, headers, signal: AbortSignal.any([signal, until].filter(Boolean)), body: body === undefined || typeof body === "string" || body instanceof Blob ? body : JSON.stringify(body) });
     note(answer.headers);
     text = await answer.text();
   } catch (error) {
-    if (signal?.aborted) throw error;
+    if (signal?.aborted || error instanceof Refusal) throw error;
     // Requests for another datacenter are forwarded by the agent. A
     // timeout may mean that only that datacenter does not respond.
     learn(until?.aborted && url.searchParams.has("dc") ? { isAnswering: false } : { isReachable: false });

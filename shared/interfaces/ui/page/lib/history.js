@@ -1,7 +1,7 @@
 // Requests to the history (`/v1/lictor/history/`), and the fields that all its entries have: time and author.
 
 import { h } from "./dom.js";
-import { ask, token } from "./api.js";
+import { ask, NameError, token } from "./api.js";
 import { sleep } from "./live.js";
 import { ago, trouble } from "./parts.js";
 
@@ -39,7 +39,7 @@ export async function askHistory(path, options) {
 
 /// Runs `load` now, after a change of the token, and every `pollMs` if that is set, until `signal` is aborted. Runs do
 /// not overlap, are at least `pauseMs` apart, and wait while the tab is hidden. An error goes to `fail`, and the run is
-/// repeated. Returns a function that requests another run.
+/// repeated unless it is a `NameError`. Returns a function that requests another run.
 export function reloading({ load, fail, pauseMs, pollMs, signal }) {
   let isDue = false;
   let isRunning = false;
@@ -57,6 +57,7 @@ export function reloading({ load, fail, pauseMs, pollMs, signal }) {
       } catch (error) {
         if (signal.aborted) return;
         nextMs = error.status >= 400 && error.status < 500 ? REFUSED_MS : FAILED_MS;
+        if (error instanceof NameError) nextMs = 0;
         fail(error);
       }
       if (nextMs) timer = setTimeout(again, nextMs);

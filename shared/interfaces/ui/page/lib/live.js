@@ -5,7 +5,7 @@
 // and polling every `POLL_MS` covers the rest. At most one request of each kind is in flight. Failed requests are
 // retried with increasing pauses, and immediately when the agent responds again.
 
-import { ask, datacenter, freshness, leader, learn, part, Refusal, token } from "./api.js";
+import { ask, datacenter, freshness, leader, learn, nameError, part, Refusal, send, token } from "./api.js";
 
 /// Polling interval for data without blocking queries, in ms.
 export const POLL_MS = 900;
@@ -53,7 +53,7 @@ async function keep(signal) {
     try {
       heard();
       const headers = token.value ? { "X-Consul-Token": token.value } : {};
-      const answer = await fetch("/v1/internal/ui/changes", { headers, signal: AbortSignal.any([signal, silence.signal]), cache: "no-store" });
+      const answer = await send("/v1/internal/ui/changes", { headers, signal: AbortSignal.any([signal, silence.signal]) });
       if (!answer.ok) throw new Refusal(answer.status, await answer.text());
       await lines(answer.body, (line) => {
         heard();
@@ -166,6 +166,12 @@ class Pause {
 /// polls every `pollMs` if that is set or the endpoint does not block. Returns a function that reloads immediately.
 /** @param {string} path @param {WatchOptions} options */
 export function watch(path, { query = {}, tables, node, service, pollMs, signal, take, fail }) {
+  const refused = nameError(path);
+  if (refused) {
+    fail?.(refused);
+    return () => {};
+  }
+
   const question = { path, query, take, fail, isShown: false, isRefused: false };
   if (!tables || datacenter()) return hold(question, pollMs, signal);
   const pause = new Pause(), isOlder = (index, indexes) => index > 0 && tables.some((table) => indexes?.[table] > index);

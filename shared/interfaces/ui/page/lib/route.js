@@ -1,9 +1,11 @@
 // The page's location. Every view has a URL that can be shared: the path selects the
 // view and its subject, the query parameters (`filter`, `dc`, ...) its settings.
 
-import { Cell, datacenter } from "./api.js";
+import { Cell, datacenter, isUnaskable } from "./api.js";
 
 const base = new URL(document.baseURI).pathname;
+/// Stands in the path for a name that would be normalized there. The query parameter `named` then has the name.
+const PLACEHOLDER = "-";
 
 /// The current location: `{ names: [..], query: URLSearchParams }` with the decoded path segments.
 export const place = new Cell(read());
@@ -13,17 +15,19 @@ function read() {
   const names = rest.split("/").map(decode);
   while (names.length > 1 && names.at(-1) === "") names.pop();
   if (names[0] === "numbers") names[0] = "metrics";
-  return { names, query: new URLSearchParams(location.search) };
+  const query = new URLSearchParams(location.search);
+  return { names: names.map((name) => (name === PLACEHOLDER ? query.get("named") ?? name : name)), query };
 }
 
 function decode(text) {
   try { return decodeURIComponent(text); } catch { return text; }
 }
 
-/// The URL of a location in the same datacenter. `names` are escaped here.
+/// The URL of a location in the same datacenter. `names` are escaped here. At most one is from the registry.
 export function to(...names) {
-  const dc = datacenter();
-  return base + names.map(encodeURIComponent).join("/") + (dc ? `?dc=${encodeURIComponent(dc)}` : "");
+  const named = names.find((name) => name && isUnaskable(`${name}/`));
+  const segments = names.map((name) => (name === named ? PLACEHOLDER : encodeURIComponent(name)));
+  return withQuery(base + segments.join("/"), { named, dc: datacenter() });
 }
 
 /// Adds query parameters to a URL of `to`, without empty ones.

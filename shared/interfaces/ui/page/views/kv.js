@@ -2,12 +2,12 @@
 // key. A folder is the common prefix of keys up to a slash.
 
 import { h, Part } from "../lib/dom.js";
-import { ask, datacenter, token } from "../lib/api.js";
+import { ask, datacenter, isUnaskable, token } from "../lib/api.js";
 import { sleep, watch } from "../lib/live.js";
 import { go, look, place } from "../lib/route.js";
 import { choice, empty, field, form, head, search, table, tell, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
-import { at, crumbs, folder, isUnaskable, path, plain, seen } from "./kv/names.js";
+import { at, crumbs, folder, path, plain, seen, unaskableNotice } from "./kv/names.js";
 import { button, keyBox } from "./kv/key.js";
 import { restoreFolder } from "./kv/restore.js";
 import { exportKeys, importKeys } from "./kv/transfer.js";
@@ -49,8 +49,7 @@ class Level extends Part {
   start(signal) {
     const who = `${datacenter()} ${token.value}`;
     if (kept?.prefix === this.prefix && kept.who === who) this.#take(kept.keys);
-    if (isUnaskable(this.prefix)) this.#error = new Error("Browsers cannot request keys with this prefix.");
-    else watch(path(this.prefix), {
+    watch(path(this.prefix), {
       query: { keys: true, separator: "/" }, signal,
       take: (keys) => {
         this.#take(keys ?? []);
@@ -91,16 +90,18 @@ class Level extends Part {
 
   show() {
     const filter = place.value.query.get("filter") ?? "", prefix = this.prefix, rows = this.#filtered(filter), all = this.#names.length;
+    if (isUnaskable(prefix)) return [crumbs(prefix, true), head(seen(prefix)), unaskableNotice(prefix, ["export", "delete -recurse"])];
+
     const showsDeleted = place.value.query.has("deleted");
-    const scope = isUnaskable(prefix) ? "" : place.value.query.get("in") ?? "";
+    const scope = place.value.query.get("in") ?? "";
     const folders = this.#names.findLastIndex((key) => key.endsWith("/") && key !== prefix) + 1;
     return [
       crumbs(prefix, true),
       head(prefix ? seen(prefix.slice(folder(prefix.slice(0, -1)).length)) : "Key/value", {
         sub: this.#keys && [`${count(folders, "folder", "folders")}, ${count(all - folders, "key", "keys")}`, filter && !scope && `; ${rows.length.toLocaleString("en")} shown`],
-        actions: !isUnaskable(prefix) && this.#actions(showsDeleted),
+        actions: this.#actions(showsDeleted),
       }),
-      showsDeleted && !isUnaskable(prefix) && this.#keys && h("kv-deleted", { key: "deleted", class: "view", ".prefix": prefix, ".names": this.#keys }),
+      showsDeleted && this.#keys && h("kv-deleted", { key: "deleted", class: "view", ".prefix": prefix, ".names": this.#keys }),
       h("div", { class: "bar", key: "bar" },
         search(filter, (text) => this.#search(text), "Search keys"),
         choice("Search in", SCOPES, scope, (value) => look({ in: value })),
@@ -149,7 +150,7 @@ class Level extends Part {
   /// Opens the key with this name if it exists, else the level with this prefix.
   async #go(text) {
     let found = [];
-    if (text && !isUnaskable(text)) found = await ask(path(text), { query: { keys: true, separator: "/" }, orNothing: true }).then(({ body }) => body ?? [], () => []);
+    if (text) found = await ask(path(text), { query: { keys: true, separator: "/" }, orNothing: true }).then(({ body }) => body ?? [], () => []);
     const isPrefix = !text || text.endsWith("/") || (found.length > 0 && !found.includes(text));
     go(at(isPrefix ? { prefix: found.length === 1 && found[0] === `${text}/` ? found[0] : text } : { key: text }));
   }

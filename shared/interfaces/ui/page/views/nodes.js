@@ -2,10 +2,10 @@
 
 import { checkList, checkTexts } from "../lib/check.js";
 import { h, Part } from "../lib/dom.js";
-import { agent, ask, datacenter, leader, part } from "../lib/api.js";
+import { agent, ask, datacenter, isUnaskable, leader, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { go, look, place, to, toInstance, withQuery } from "../lib/route.js";
-import { badge, choice, confirm, counts, empty, field, form, head, matches, menu, pairs, panel, rowTags, search, socket, some, table, tell, trouble, waiting } from "../lib/parts.js";
+import { badge, choice, confirm, counts, empty, field, form, head, isSameName, matches, menu, pairs, panel, rowTags, search, socket, some, table, tell, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
 import { ORDER, state, STATES, worst } from "../lib/states.js";
 import "./nodes/distances.js";
@@ -105,15 +105,18 @@ class NodePage extends Part {
   #isWhole = false;
 
   start(signal) {
-    watch(`/v1/internal/ui/node/${part(this.name)}`, {
+    // A node that no path can name is taken from the lists, so that it can still be inspected and removed.
+    const usesLists = isUnaskable(this.name);
+    const isOwn = (row) => isSameName(row.Node, this.name);
+    watch(usesLists ? "/v1/internal/ui/nodes" : `/v1/internal/ui/node/${part(this.name)}`, {
       query: { since: "1" },
       tables: TABLES, node: this.name, signal,
-      take: (node) => { this.#node = node; this.#error = null; this.update(); },
+      take: (body) => { this.#node = usesLists ? body?.find(isOwn) ?? null : body; this.#error = null; this.update(); },
       fail: (error) => { this.#error = error; this.update(); },
     });
-    watch(`/v1/session/node/${part(this.name)}`, {
+    watch(usesLists ? "/v1/session/list" : `/v1/session/node/${part(this.name)}`, {
       signal,
-      take: (rows) => { this.#sessions = rows ?? []; this.#sessionError = null; this.update(); },
+      take: (rows) => { this.#sessions = rows?.filter(isOwn) ?? []; this.#sessionError = null; this.update(); },
       fail: (error) => { this.#sessionError = error; this.update(); },
     });
     followServers(signal, (servers) => { this.#servers = servers; this.update(); });
@@ -167,10 +170,12 @@ class NodePage extends Part {
   }
 
   #locks() {
+    // A table draws its rows again only for a new array, and the permission for their buttons arrives later.
+    const rows = this.#sessions?.slice();
     return h("section", { class: "view", key: "sessions", "aria-label": "Sessions" }, h("h2", null, "Sessions"), trouble(this.#sessionError),
       !this.#sessions ? !this.#sessionError && waiting()
         : !this.#sessions.length ? empty("No sessions, or none that this token may see.")
-        : table("Sessions", ["Session", "ID", "When it ends", "TTL", "Action"], this.#sessions, (session) => session.ID, (session) => [
+        : table("Sessions", ["Session", "ID", "When it ends", "TTL", "Action"], rows, (session) => session.ID, (session) => [
           h("a", { href: to("sessions", session.ID) }, session.Name || "(no name)"), h("code", null, session.ID), ending(session), session.TTL || "no TTL",
           may("write", "session", session.Node) && h("button", { type: "button", class: "quiet", "aria-label": `End session ${session.Name || session.ID}`, onClick: () => endSession(session) }, "End …"),
         ], "node-sessions"));

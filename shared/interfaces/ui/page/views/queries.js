@@ -1,7 +1,7 @@
 // Prepared queries: the list, and a single query with its definition, its results, and the rendering of templates.
 
 import { h, Part } from "../lib/dom.js";
-import { agent, ask, datacenter, part } from "../lib/api.js";
+import { agent, ask, datacenter, isUnaskable, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { go, look, place, to } from "../lib/route.js";
 import { badge, confirm, duration, empty, field, head, line, matches, pairs, panel, rowTags, search, socket, table, tags, tell, trouble, waiting } from "../lib/parts.js";
@@ -102,6 +102,11 @@ class QueryPage extends Part {
   #answerError = null;
 
   start(signal) {
+    // No ID has a slash, and `NAME/execute` is another route.
+    if (this.query.includes("/")) {
+      this.#row = null;
+      return;
+    }
     watch(`/v1/query/${part(this.query)}`, {
       tables: ["queries"], signal,
       take: (rows) => { this.#row = rows?.[0] ?? null; this.#error = null; this.update(); },
@@ -126,12 +131,14 @@ class QueryPage extends Part {
 
   #ask(row) {
     const isFor = isTemplate(row), name = place.value.query.get("name") ?? "", dc = datacenter();
-    const asked = isFor ? name || `${row.Name}NAME` : row.Name || row.ID;
+    const fitsPath = (text) => !isUnaskable(`${text}/execute`);
+    const nameOrId = fitsPath(row.Name) ? row.Name : row.ID;
+    const asked = isFor ? name || `${row.Name}NAME` : nameOrId;
     return h("section", { class: "panel", key: "ask", "aria-label": "Result" }, h("h2", null, "Result"),
       // Keyed, because the line for DNS disappears while the name is invalid in DNS.
       h("div", { class: "ways", key: "lines" },
         /^\w[\w.-]*$/.test(asked) && line(`dig @127.0.0.1 -p ${agent.value?.DNSPort || 8600} ${asked}.query.${dc ? `${dc}.` : ""}${agent.value?.Domain || "consul"} SRV`),
-        line(`curl '${location.origin}/v1/query/${part(asked).replaceAll("'", "%27")}/execute${dc ? `?dc=${part(dc).replaceAll("'", "%27")}` : ""}'`)),
+        fitsPath(asked) && line(`curl '${location.origin}/v1/query/${part(asked).replaceAll("'", "%27")}/execute${dc ? `?dc=${part(dc).replaceAll("'", "%27")}` : ""}'`)),
       h("form", { class: "asking", key: "asking", onSubmit: (event) => { event.preventDefault(); this.#run("execute", row); } },
         isFor && field("Name", h("input", { type: "text", required: true, value: name, placeholder: `${row.Name}…`, autocomplete: "off", spellcheck: "false",
           onInput: (event) => look({ name: event.target.value }) })),

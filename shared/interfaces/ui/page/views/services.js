@@ -1,7 +1,7 @@
 // Services: the list, and a single service with its instances and consumers.
 
 import { h, Part } from "../lib/dom.js";
-import { agent, datacenter, part } from "../lib/api.js";
+import { agent, datacenter, isUnaskable, NameError, part } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { look, place, to, toInstance, withQuery } from "../lib/route.js";
 import { badge, choice, counts, empty, head, isSameName, line, matches, menu, panel, rowTags, search, shell, table, tabs, tags, trouble, waiting } from "../lib/parts.js";
@@ -24,6 +24,10 @@ class Services extends Part {
 
   show() {
     const name = place.value.names[1];
+    if (name && isUnaskable(name)) {
+      const remedy = "Register the service under another name. The views of its nodes list its instances.";
+      return [head(name, { back: [to("services"), "Services"] }), trouble(new NameError(name, remedy))];
+    }
     return name ? h("service-page", { key: name, class: "view", ".name": name }) : h("service-list", { key: "", class: "view" });
   }
 }

@@ -147,7 +147,7 @@ class SessionPage extends Part {
     this.#isAsking = true;
     this.update();
     try {
-      const below = this.#below;
+      const below = this.#below.toWellFormed();
       const { body } = await ask(`/v1/kv/${part(below)}`, { query: { recurse: true }, orNothing: true });
       this.#held = { below, keys: (body ?? []).filter((row) => row.Session === this.session).map((row) => row.Key) };
       this.#heldError = null;

@@ -35,8 +35,8 @@ class Item extends Part {
     token.listen(forget, signal);
     addEventListener("pagehide", forget, { signal });
     signal.addEventListener("abort", () => { this.#forget(); this.replaceChildren(); });
-    // Lists contain neither rules nor configurations.
-    if (this.kind === "policies" || this.kind === "auth-methods") {
+    // Lists contain neither rules nor configurations. No ID has a slash, and `name/NAME` is another route.
+    if ((this.kind === "policies" || this.kind === "auth-methods") && !this.id.includes("/")) {
       watch(`${KINDS[this.kind].one}/${part(this.id)}`, {
         ...updates(this.kind), signal,
         take: (row) => { this.#detail = row; this.#error = null; this.update(); },

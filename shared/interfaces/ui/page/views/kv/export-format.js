@@ -2,7 +2,6 @@
 // The file format of `lictor kv export` and `lictor kv import`.
 
 import { InputError } from "../../lib/api.js";
-import { isUnaskable } from "./names.js";
 
 /**
  * Parses JSON in which flags become strings, because parsing rounds 64-bit numbers.
@@ -49,7 +48,7 @@ function parseEntry(entry, at) {
 
   /** @param {string} problem */
   const invalid = (problem) => new InputError(`Entry ${at + 1} (${key}): ${problem}.`);
-  if (isUnaskable(key) || !key.isWellFormed()) throw invalid("browsers cannot request this key. Use lictor kv import");
+  if (!key.isWellFormed()) throw invalid("the key is not valid Unicode. Remove its unpaired surrogate");
   if (namespace && namespace !== "default") throw invalid(`Lictor has no namespaces. Remove the namespace ${namespace}`);
   if (typeof flags !== "string" || !/^\d+$/.test(flags) || BigInt(flags) >= 2n ** 64n) throw invalid(`the flags are ${flags}. Use an unsigned 64-bit number`);
   if (typeof value !== "string") throw invalid("the value must be a string in Base64");

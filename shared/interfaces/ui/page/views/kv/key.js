@@ -2,12 +2,12 @@
 // saved or discarded. A save uses the index at which the edit began, so it never overwrites an unseen change.
 
 import { h, Part } from "../../lib/dom.js";
-import { ask, part } from "../../lib/api.js";
+import { ask, isUnaskable, part } from "../../lib/api.js";
 import { watch } from "../../lib/live.js";
 import { go, leaving, to } from "../../lib/route.js";
 import { bytes, choice, confirm, copy, download, field, head, pairs, panel, tell, trouble, waiting } from "../../lib/parts.js";
 import { may, permissions, readOnly } from "../../lib/permissions.js";
-import { at, crumbs, folder, isUnaskable, path, plain, seen } from "./names.js";
+import { at, crumbs, folder, path, plain, seen, unaskableNotice } from "./names.js";
 import { confirmSave } from "./review.js";
 import { bytesOf, difference, fault, hex, kindOf, lineEnd, textOf } from "./text.js";
 import "./editor.js";
@@ -127,7 +127,7 @@ class KeyPage extends Part {
         actions: now && [readOnly("key", this.name), copy(this.name, "Copy key"), !isNew && button("Download", () => this.#download()), this.#mayWrite && button("Upload …", () => this.#choose()),
           !isNew && this.#mayWrite && button("Delete …", () => this.#delete(), { class: "danger" })],
       }),
-      isUnaskable(this.name) && h("p", { class: "notice warning" }, "Browsers cannot request this key. Use ", h("code", null, `lictor kv get ${this.name}`), "."),
+      isUnaskable(this.name) && unaskableNotice(this.name, ["get", "delete"]),
       trouble(this.#error),
       !now ? !this.#error && !isUnaskable(this.name) && waiting()
         : h("div", { class: "kv-key", key: "key" }, this.#base.text === null ? this.#binary() : this.#editor(), this.#about(now.row)),

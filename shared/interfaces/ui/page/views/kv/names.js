@@ -1,7 +1,8 @@
 // Names of keys: their URLs on the page and at the agent, and their formatting.
 
 import { h } from "../../lib/dom.js";
-import { part } from "../../lib/api.js";
+import { NameError, part } from "../../lib/api.js";
+import { line, shell } from "../../lib/parts.js";
 import { to } from "../../lib/route.js";
 
 /// The URL of a folder (`{ prefix }`) or a key (`{ key }`). The name is
@@ -15,8 +16,16 @@ export function at(what) {
 /// The path of a key in the agent's API.
 export const path = (key) => `/v1/kv/${part(key)}`;
 
-/// Whether browsers cannot request the key: they remove the path segments `.` and `..`, escaped or not.
-export const isUnaskable = (key) => key === "." || key === "..";
+/// Stands in the place of a key or folder that the page cannot request. `commands` are those of `lictor kv` that can.
+export function unaskableNotice(name, commands) {
+  // The commands remove one leading slash, so `/` alone would mean all keys.
+  const argument = shell(name.startsWith("/") ? `/${name}` : name);
+  const endOfFlags = name.startsWith("-") ? "-- " : "";
+  return [
+    h("p", { class: "notice warning" }, new NameError(plain(name), "Use the command line:").message),
+    commands.map((command) => line(`lictor kv ${command} ${endOfFlags}${argument}`)),
+  ];
+}
 
 /// Makes invisible characters and those that change the text direction visible.
 export const plain = (text) => text.replace(/^ +| +$/g, (spaces) => "␣".repeat(spaces.length))

@@ -2,7 +2,7 @@
 // The export of a folder to a file, and the import of such a file after a preview.
 
 import { h } from "../../lib/dom.js";
-import { ask, InputError, Refusal } from "../../lib/api.js";
+import { ask, InputError, isUnaskable, Refusal } from "../../lib/api.js";
 import { download, field, form, some, tell } from "../../lib/parts.js";
 import { formatExport, parseExport, parseWithFlags } from "./export-format.js";
 import { keyBox } from "./key.js";
@@ -12,8 +12,32 @@ import { bytesOf } from "./text.js";
 
 /** @typedef {KeyRow & KeyWrite} PlannedWrite `ModifyIndex` is that of the key at the preview, or 0. */
 
+/** The status of a transaction whose operation has failed. */
+const CONFLICT = 409;
+const CHANGED = "it has changed since the preview";
+
+/**
+ * Runs one operation as a transaction, which has the key in its body. Only keys that no path can name need it: in
+ * Base64, the largest values exceed the size limit of a transaction.
+ * @type {(operation: object) => Promise<KeyRow[]>}
+ */
+async function transact(operation) {
+  const body = JSON.stringify([{ KV: operation }]).replace(/"Flags":"0*(\d+)"/, '"Flags":$1');
+  try {
+    const answer = await ask("/v1/txn", { method: "PUT", body, asText: true });
+    /** @type {{ KV: KeyRow }[]} */
+    const results = parseWithFlags(answer.body).Results ?? [];
+    return results.map((result) => result.KV);
+  } catch (error) {
+    if (!(error instanceof Refusal) || error.status !== CONFLICT) throw error;
+    const reason = JSON.parse(error.message).Errors[0].What;
+    throw new Refusal(CONFLICT, reason.endsWith("index is stale") ? CHANGED : reason);
+  }
+}
+
 /** @type {(prefix: string) => Promise<KeyRow[]>} */
 async function rowsBelow(prefix) {
+  if (isUnaskable(prefix)) return transact({ Verb: "get-tree", Key: prefix });
   const { body } = await ask(path(prefix), { query: { recurse: true }, asText: true, orNothing: true });
   return body ? parseWithFlags(body) : [];
 }
@@ -42,8 +66,14 @@ function coveringPrefixes(keys) {
 /** @type {(file: File, prefix: string) => Promise<{ writes: PlannedWrite[], unchanged: number }>} */
 async function plan(file, prefix) {
   const start = prefix.toWellFormed().replace(/^\/+|\/+$/g, "");
-  const rows = parseExport(await file.text());
-  const wanted = new Map(rows.map((row) => [start ? `${start}/${row.Key.replace(/^\/+/, "")}` : row.Key, row]));
+  /** @type {Map<string, KeyRow>} */
+  const wanted = new Map();
+  for (const row of parseExport(await file.text())) {
+    const key = start ? `${start}/${row.Key.replace(/^\/+/, "")}` : row.Key;
+    const other = wanted.get(key);
+    if (other && other.Key !== row.Key) throw new InputError(`Both ${other.Key} and ${row.Key} would become ${key}. Rename one in the file.`);
+    wanted.set(key, row);
+  }
 
   /** @type {Map<string, KeyRow>} */
   const present = new Map();
@@ -68,11 +98,15 @@ async function plan(file, prefix) {
  */
 async function write(row) {
   try {
+    if (isUnaskable(row.Key)) {
+      await transact({ Verb: "cas", Key: row.Key, Index: row.ModifyIndex, Flags: row.Flags, Value: row.Value });
+      return null;
+    }
     const query = { cas: row.ModifyIndex, flags: row.Flags };
     const { body } = await ask(path(row.Key), { method: "PUT", query, body: new Blob([bytesOf(row.Value)]) });
-    return body === true ? null : "it has changed since the preview";
+    return body === true ? null : CHANGED;
   } catch (error) {
-    if (error instanceof Refusal && [400, 403, 413].includes(error.status)) return error.message;
+    if (error instanceof Refusal && [400, 403, CONFLICT, 413].includes(error.status)) return error.message;
     throw error;
   }
 }

@@ -3,7 +3,7 @@
 
 import { AGENTLESS, checkList, checkTexts } from "../../lib/check.js";
 import { h } from "../../lib/dom.js";
-import { agent, ask, datacenter, part } from "../../lib/api.js";
+import { agent, ask, datacenter, isUnaskable, NameError, part } from "../../lib/api.js";
 import { badge, empty, field, form, head, pairs, panel, shell, socket, tags, tell } from "../../lib/parts.js";
 import { may, readOnly } from "../../lib/permissions.js";
 import { to, withQuery } from "../../lib/route.js";
@@ -59,6 +59,7 @@ export function instancePage(instance, drains, history) {
   const metadata = Object.entries(service.Meta ?? {}).map(([key, value]) => [key, value || '""']);
   const checks = instance.Checks.toSorted((one, other) => ORDER[one.Status] - ORDER[other.Status]);
   const mayWrite = may("write", "service", name);
+  const hasMaintenance = !isUnaskable(service.ID);
   const isLocal = !datacenter() && node.Node === agent.value?.NodeName;
   const timeline = h("a", { class: "button", href: withQuery(to("timeline"), { service: name, node: node.Node }) }, "Timeline");
 
@@ -66,7 +67,7 @@ export function instancePage(instance, drains, history) {
     head(service.ID, {
       back: [to("services", name), name],
       sub: [instanceBadge(instance), " on ", h("a", { href: to("nodes", node.Node) }, node.Node)],
-      actions: [readOnly("service", name), timeline, drains.button(instance, ""), mayWrite && isLocal && maintenanceButton(instance)],
+      actions: [readOnly("service", name), timeline, drains.button(instance, ""), mayWrite && hasMaintenance && isLocal && maintenanceButton(instance)],
     }),
     drains.listFor(instance),
     h("div", { class: "grid", key: "about" },
@@ -80,7 +81,8 @@ export function instancePage(instance, drains, history) {
       history.isAvailable && [history.bar(instance), history.legend()],
       checks.length === 0 && empty("No checks: the instance counts as passing."),
       checkList(node, checks, name)),
-    mayWrite && !isLocal && maintenanceCommand(instance),
+    mayWrite && hasMaintenance && !isLocal && maintenanceCommand(instance),
+    mayWrite && !hasMaintenance && h("p", { class: "hint" }, new NameError(service.ID, "Use a drain instead of maintenance.").message),
   ];
 }
 
