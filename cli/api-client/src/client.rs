@@ -20,7 +20,10 @@ use hyper::{
     body::{Body, Frame, Incoming},
     header::{self, HeaderName, HeaderValue, InvalidHeaderValue},
 };
-use lictor_base::query::encode;
+use lictor_base::{
+    path_names::{UnfitName, check_names},
+    query::encode,
+};
 use lictor_net::{
     outbound::{TransferError, exchange},
     tls::client_settings::ClientTlsSettings,
@@ -51,6 +54,9 @@ const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl
 /// Why a request has no usable response.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
+    /// The request was not sent.
+    #[error(transparent)]
+    UnfitName(#[from] UnfitName),
     /// No response was received.
     #[error("{verb} {url:?}: {reason}")]
     NoResponse {
@@ -252,19 +258,19 @@ impl Agent {
             let exchange = self.begin_with(Method::PUT, path, StreamBody::new(chunks(file))).await?;
             exchange.finish(self.body_max_bytes).await
         };
-        let (status, answer) = self.within_timeout("Put", path, exchange).await?;
+        let (status, answer) = self.run_step("Put", path, exchange).await?;
         if status.is_success() { Ok(answer) } else { Err(self.status_error(status, &answer.body)) }
     }
 
     /// Sends a GET request and streams the response. The timeout applies until the response begins.
     pub async fn stream(&self, path: &str) -> Result<StreamingResponse, ClientError> {
-        let exchange = self.within_timeout("Get", path, self.begin(Method::GET, path, Bytes::new())).await?;
+        let exchange = self.run_step("Get", path, self.begin(Method::GET, path, Bytes::new())).await?;
         if exchange.status.is_success() {
             return Ok(exchange);
         }
 
         let status = exchange.status;
-        let body = self.within_timeout("Get", path, exchange.read_body(self.body_max_bytes)).await?;
+        let body = self.run_step("Get", path, exchange.read_body(self.body_max_bytes)).await?;
         Err(self.status_error(status, &body))
     }
 
@@ -291,7 +297,7 @@ impl Agent {
             _ => "Put",
         };
         let exchange = async { self.begin(method, path, body).await?.finish(self.body_max_bytes).await };
-        let (status, answer) = self.within_timeout(verb, path, exchange).await?;
+        let (status, answer) = self.run_step(verb, path, exchange).await?;
 
         // Agents tell only callers with a token that rows are missing.
         let needs_token =
@@ -305,13 +311,14 @@ impl Agent {
         ClientError::Status { status, reason, agent: Box::new(self.clone()) }
     }
 
-    /// Applies the timeout to a step of a request, and adds the request's method and URL to its error.
-    async fn within_timeout<T>(
+    /// Runs a step of a request within the timeout, unless a name would change the path. Its error gets the method and the URL.
+    async fn run_step<T>(
         &self,
         verb: &'static str,
         path: &str,
         step: impl Future<Output = Result<T, TransportError>>,
     ) -> Result<T, ClientError> {
+        check_names(path)?;
         let result = timeout(self.timeout, step).await.unwrap_or(Err(TransportError::Timeout(self.timeout)));
         result.map_err(|reason| ClientError::NoResponse { verb, url: self.url(path), reason })
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     client::{Agent, ClientError},
-    own_endpoints,
+    keys, own_endpoints,
     query::Query,
 };
 
@@ -18,7 +18,7 @@ pub const PAGE_LIMIT: usize = 10_000;
 
 /// The path of an endpoint for a key or, with `recurse`, a prefix. A leading slash is ignored.
 pub fn key_path(endpoint: &str, key: &str, recurse: bool) -> Query {
-    let query = Query::of(&format!("/v1/lictor/history/{endpoint}"), key.strip_prefix('/').unwrap_or(key));
+    let query = Query::of(&format!("/v1/lictor/history/{endpoint}"), keys::from_argument(key));
     query.maybe("recurse", recurse.then_some(""))
 }
 

@@ -2,9 +2,11 @@
 
 use anyhow::Context;
 use base64::{Engine, prelude::BASE64_STANDARD};
+use lictor_base::path_names::fits_in_path;
 use serde::Deserialize;
+use serde_json::json;
 
-use crate::{client::Agent, query::Query};
+use crate::{client::Agent, query::Query, transaction};
 
 /// A key with its metadata.
 #[derive(Debug, Default, Deserialize)]
@@ -41,14 +43,33 @@ impl Entry {
     }
 }
 
-/// The path of a key. A leading slash is ignored.
-pub fn path(key: &str) -> Query {
-    Query::of("/v1/kv", key.strip_prefix('/').unwrap_or(key))
+/// The key that a user means on the command line, where a leading slash is ignored.
+pub fn from_argument(argument: &str) -> &str {
+    argument.strip_prefix('/').unwrap_or(argument)
 }
 
-/// The keys at a path. Empty if the path does not exist.
-pub async fn entries(agent: &Agent, query: &Query) -> anyhow::Result<Vec<Entry>> {
-    let answer = agent.find(query.as_str()).await.context("Error querying Consul agent")?;
+/// The path of exactly this key.
+pub fn path(key: &str) -> Query {
+    Query::of("/v1/kv", key)
+}
+
+/// Reads a key of any name, or with `recurse` all keys with this prefix. `with_parameters` adds those of the read.
+pub async fn entries(
+    agent: &Agent,
+    key: &str,
+    recurse: bool,
+    with_parameters: impl FnOnce(Query) -> Query,
+) -> anyhow::Result<Vec<Entry>> {
+    if !fits_in_path(key) {
+        // The verb `get` fails for a missing key.
+        let operation = json!({"Verb": "get-tree", "Key": key});
+        let mut rows = transaction::on_keys(agent, &with_parameters(transaction::path()), operation).await?;
+        rows.retain(|row| recurse || row.key == key);
+        return Ok(rows);
+    }
+
+    let query = with_parameters(if recurse { path(key).pair("recurse", "") } else { path(key) });
+    let answer = agent.find(query.as_str()).await?;
     if !answer.found {
         return Ok(Vec::new());
     }

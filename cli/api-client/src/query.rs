@@ -14,7 +14,8 @@ impl Query {
         Self(path.into())
     }
 
-    /// Creates a path and appends an encoded segment: names and IDs may contain any character.
+    /// Creates a path and appends an encoded segment: names and IDs may contain any character. The client refuses
+    /// to send one that is an [`UnfitName`](lictor_base::path_names::UnfitName).
     pub fn of(path: &str, name: &str) -> Self {
         Self(format!("{path}/{}", encode(name)))
     }

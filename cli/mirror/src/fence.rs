@@ -6,14 +6,12 @@
 
 use anyhow::{Context, bail};
 use lictor_api_client::keys::Entry;
+use lictor_api_client::transaction::Transaction;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{
-    registry::{Registry, Transaction},
-    side::Pair,
-};
+use super::{registry::Registry, side::Pair};
 
 /// The keys that the mirror uses itself. They are not mirrored.
 pub const OWN_KEYS: &str = "lictor/mirror/";

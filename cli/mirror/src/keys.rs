@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, mem, sync::Arc};
 use anyhow::Context;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_api_client::keys::{Entry, path};
-use lictor_base::error_phrases;
+use lictor_base::{error_phrases, path_names::fits_in_path};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -97,24 +97,43 @@ impl Keys {
         Ok(locks::acquire(change.name, &content, &session, lock == Lock::Held))
     }
 
-    /// Writes a value that is too long for a transaction.
-    async fn write_alone(&self, to: &Registry, change: &Change<'_>, item: &Item) -> anyhow::Result<Outcome> {
-        let fields = item.fields();
-        let value = BASE64_STANDARD.decode(fields.get("Value").and_then(Value::as_str).unwrap_or_default())?;
-        let index = change.present.map_or("0", |present| present.handle.as_str());
-        let flags = fields.get("Flags").map(Value::to_string).unwrap_or_default();
-        let query = path(change.name).pair("cas", index).pair("flags", &flags);
-
+    /// Writes a value that may be too long for a transaction with the fence.
+    async fn write_alone(&self, batch: &Batch<'_>, change: &Change<'_>, item: &Item) -> anyhow::Result<Outcome> {
         let refused = |reason| Ok(Outcome::Written(vec![UnwrittenItem { name: change.name.into(), reason }]));
-        match to.put_bytes(query, value).await {
-            Ok(answer) if answer.trim_ascii() == b"true" => Ok(Outcome::Written(Vec::new())),
-            Ok(_) => refused(None),
-            Err(error) => match refusal(&error) {
+        let to = batch.target();
+        let written = if fits_in_path(change.name) {
+            put(to, change, item).await
+        } else {
+            // Only a transaction can have created this key, so the value fits in one.
+            match to.transact(&self.operations(batch, change).await?).await {
+                Ok(executed) => match executed.failure() {
+                    Some(reason) if !error_phrases::is_conflict(reason) => return refused(Some(reason.into())),
+                    failure => Ok(failure.is_none()),
+                },
+                Err(error) => Err(error),
+            }
+        };
+
+        match written {
+            Ok(true) => Ok(Outcome::Written(Vec::new())),
+            Ok(false) => refused(None),
+            Err(error) => match error.downcast_ref().and_then(refusal) {
                 Some(reason) => refused(Some(reason)),
-                None => Err(error.into()),
+                None => Err(error),
             },
         }
     }
+}
+
+/// Writes a key without a transaction. Returns false if it has changed since it was read.
+async fn put(to: &Registry, change: &Change<'_>, item: &Item) -> anyhow::Result<bool> {
+    let fields = item.fields();
+    let value = BASE64_STANDARD.decode(fields.get("Value").and_then(Value::as_str).unwrap_or_default())?;
+    let index = change.present.map_or("0", |present| present.handle.as_str());
+    let flags = fields.get("Flags").map(Value::to_string).unwrap_or_default();
+
+    let query = path(change.name).pair("cas", index).pair("flags", &flags);
+    Ok(to.put_bytes(query, value).await?.trim_ascii() == b"true")
 }
 
 impl Domain for Keys {
@@ -205,7 +224,7 @@ impl Domain for Keys {
 
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
         if let Some((change, item)) = too_long(batch.changes) {
-            return self.write_alone(batch.target(), change, item).await;
+            return self.write_alone(batch, change, item).await;
         }
 
         let mut operations = Vec::new();

@@ -7,6 +7,7 @@ use lictor_api_client::{
     client::{Agent, AgentResponse, ClientError},
     keys::{self, Entry},
     query::Query,
+    transaction::{self, Transaction},
 };
 use lictor_base::error_phrases;
 use lictor_registry::lineage::Lineage;
@@ -90,7 +91,8 @@ impl Registry {
 
     /// Reads a key that may not exist.
     pub async fn key(&self, key: &str) -> anyhow::Result<Option<Entry>> {
-        Ok(self.read::<Vec<Entry>>(keys::path(key)).await?.and_then(|mut rows| rows.pop()))
+        let rows = keys::entries(&self.agent, key, false, |query| query.pair("consistent", "")).await;
+        Ok(rows.with_context(|| self.side.to_string())?.pop())
     }
 
     /// Waits until the index of a path differs from `index`, and returns it. An index of 0 returns the current one.
@@ -136,9 +138,7 @@ impl Registry {
     /// # Errors
     /// The request fails. Failed operations are in the response.
     pub async fn transact(&self, operations: &[Value]) -> anyhow::Result<Transaction> {
-        let body = serde_json::to_vec(operations)?;
-        let answer = self.agent.put_or_conflict("/v1/txn", body).await.with_context(|| self.side.to_string())?;
-        self.decode("/v1/txn", &answer)
+        transaction::execute(&self.agent, &transaction::path(), operations).await.with_context(|| self.side.to_string())
     }
 
     /// Its current lineage; `None` for Consul and for Lictor 0.1.0.
@@ -161,30 +161,13 @@ impl Registry {
     }
 }
 
-/// The response to a transaction.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Transaction {
-    /// The written rows, without values.
-    pub results: Option<Vec<Value>>,
-    /// The failed operations. If there are any, none was executed.
-    pub errors: Option<Vec<OperationError>>,
-}
-
-/// A failed operation of a transaction.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct OperationError {
-    /// The number of the operation, from 0.
-    pub op_index: usize,
-    /// The reason for the failure.
-    pub what: String,
-}
-
 /// The reason if the registry refuses this write, but may accept others. `None` if it is unavailable.
 pub fn refusal(error: &ClientError) -> Option<String> {
-    let ClientError::Status { status, reason, .. } = error else { return None };
-    (!is_temporary(*status, reason)).then(|| error.to_string())
+    match error {
+        ClientError::Status { status, reason, .. } if is_temporary(*status, reason) => None,
+        ClientError::Status { .. } | ClientError::UnfitName(_) => Some(error.to_string()),
+        ClientError::NoResponse { .. } | ClientError::Json { .. } => None,
+    }
 }
 
 fn is_temporary(status: StatusCode, reason: &str) -> bool {

@@ -4,10 +4,11 @@
 //! last change below the prefix, and costs a fraction of the values. So the keys are divided into subtrees by prefix, and
 //! a subtree is read again if its index or its names have changed. A few keys are always read with one request.
 
-use std::{collections::HashMap, iter, ops::Bound};
+use std::{collections::HashMap, ops::Bound};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use lictor_api_client::{keys::Entry, query::Query};
+use lictor_api_client::keys::{Entry, path};
+use lictor_base::path_names::fits_in_path;
 
 use super::{
     fence::OWN_KEYS,
@@ -16,8 +17,6 @@ use super::{
     registry::Registry,
 };
 
-/// The path below which the API has the keys.
-const KEYS: &str = "/v1/kv";
 /// Minimum number of keys that are divided into subtrees, and of a subtree that is divided further.
 const DIVIDED_MIN: usize = 1000;
 /// The minimum number of subtrees. There are more if prefixes have different numbers of keys.
@@ -42,7 +41,7 @@ pub async fn read(
     indexes: &mut Indexes,
     item: impl Fn(&Entry) -> anyhow::Result<Item>,
 ) -> anyhow::Result<Items> {
-    let all = Query::of(KEYS, "");
+    let all = path("");
     if former.len() < DIVIDED_MIN {
         indexes.clear();
         let rows: Vec<Entry> = registry.rows(all.pair("recurse", "")).await?;
@@ -90,7 +89,7 @@ impl Subtree<'_> {
 
     /// Reads its index, and its keys if the index differs from `known`.
     async fn read(&self, registry: &Registry, known: Option<u64>) -> anyhow::Result<(u64, Option<Vec<Entry>>)> {
-        let query = Query::of(KEYS, self.prefix);
+        let query = path(self.prefix);
         if self.is_key {
             let (index, rows) = registry.rows_at(query).await?;
             return Ok((index, Some(rows)));
@@ -116,7 +115,7 @@ fn divide<'a>(names: &'a [String], length: usize, max: usize, subtrees: &mut Vec
         parts.map(|part| (prefix_after(&part[0], common), part))
     };
 
-    if names.len() <= max || !parts().all(|(prefix, _)| is_unambiguous(prefix)) {
+    if names.len() <= max || !parts().all(|(prefix, _)| fits_in_path(prefix)) {
         subtrees.push(Subtree { prefix: &first[..length], is_key: false, names });
         return;
     }
@@ -133,17 +132,6 @@ fn divide<'a>(names: &'a [String], length: usize, max: usize, subtrees: &mut Vec
 fn prefix_after(name: &str, length: usize) -> &str {
     let next = name[length..].chars().next().map_or(0, char::len_utf8);
     &name[..length + next]
-}
-
-/// Whether Consul finds the prefix in a URL. It normalizes paths, and would take `a//b` for `a/b`.
-fn is_unambiguous(prefix: &str) -> bool {
-    let mut parts = iter::once("v1").chain(prefix.split('/')).peekable();
-    while let Some(part) = parts.next() {
-        if matches!(part, "." | "..") || (part.is_empty() && parts.peek().is_some()) {
-            return false;
-        }
-    }
-    true
 }
 
 #[cfg(test)]
@@ -172,15 +160,6 @@ mod tests {
         }
     }
 
-    #[test]
-    fn ambiguous_prefixes() {
-        for (prefix, expected) in
-            [("", true), ("a/", true), ("a/.b", true), ("/a", false), ("a//", false), ("a/.", false), ("../a", false)]
-        {
-            assert_eq!(is_unambiguous(prefix), expected, "{prefix}");
-        }
-    }
-
     proptest! {
         #[test]
         fn a_prefix_selects_the_names_of_its_subtree(names in prop::collection::btree_set("[abé/.]{1,6}", 0..40)) {
@@ -194,7 +173,7 @@ mod tests {
                     false => name.starts_with(subtree.prefix),
                 });
                 prop_assert!(selected.eq(subtree.names));
-                prop_assert!(is_unambiguous(subtree.prefix));
+                prop_assert!(fits_in_path(subtree.prefix));
             }
         }
     }

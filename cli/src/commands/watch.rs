@@ -13,7 +13,7 @@ use lictor_api_client::{
     keys,
     target::{self, HttpFlags},
 };
-use lictor_base::error_phrases::PERMISSION_DENIED;
+use lictor_base::{error_phrases::PERMISSION_DENIED, path_names::check_names};
 use lictor_net::outbound::Outbound;
 use lictor_terminal::{format::indented, warning::warn};
 use lictor_watch::{
@@ -102,6 +102,8 @@ impl Source for WatchSource {
 /// Invalid flags, an agent that cannot be reached at the start, or a failed program.
 pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let subject = Subject::new(&parameters(&flags)).map_err(|problem| anyhow!("-type={}: {problem}", flags.kind))?;
+    // The watch itself would retry forever.
+    check_names(&subject.path)?;
     let handler = handler(&flags)?;
     let agent = target::agent(&flags.http)?;
     probe(&agent, &flags).await.context("Error querying Consul agent")?;

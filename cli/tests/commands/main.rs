@@ -86,3 +86,37 @@ fn under_the_name_consul_it_is_the_same() {
     assert_eq!(invoke(&consul, &[], nobody).code, 127);
     std::fs::remove_dir_all(&directory).unwrap();
 }
+
+#[test]
+fn no_request_has_a_name_that_would_change_its_path() {
+    for line in [
+        "kv put NAME x",
+        "kv delete -purge NAME",
+        "kv history NAME",
+        "services deregister -id=NAME",
+        "maint -enable -service=NAME",
+        "force-leave NAME",
+        "event -name=NAME",
+        "undrain NAME",
+        "acl auth-method delete -name=NAME",
+        "acl policy delete -name=NAME",
+        "catalog nodes -service=NAME",
+        "watch -type=key -key=NAME",
+    ] {
+        for name in ["odd/../../acl/token", "odd//x"] {
+            let agent = MockAgent::new(&[("", "[]")]);
+            let printed = agent.invoke(&line.replace("NAME", name));
+            assert!(
+                printed.code == 1 && printed.err.contains(&format!("the name {name:?} cannot")),
+                "{line}: {printed:?}"
+            );
+            assert!(!agent.asked().concat().contains("odd"), "{line}: {:?}", agent.asked());
+        }
+    }
+}
+
+#[test]
+fn an_agent_without_an_endpoint_is_said_to_need_an_upgrade() {
+    let printed = MockAgent::new(&[]).invoke("operator upgrade status");
+    assert!(printed.code == 1 && printed.err.contains("upgrade them"), "{printed:?}");
+}

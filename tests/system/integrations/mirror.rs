@@ -362,3 +362,33 @@ fn a_host_changes_over_and_back() {
     // The mirror copies a node before its services.
     wait::until("the copied instance", LIMIT, is_found);
 }
+
+#[test]
+fn odd_names_are_copied_and_removed_without_touching_others() {
+    let mut mirrored = Mirrored::start();
+    let [consul, lictor] = mirrored.clients();
+    let transact = |operation: Value| put(&consul, "/v1/txn", &json!([{"KV": operation}]));
+    for key in ["/large", "a/../../event/fire/large"] {
+        transact(json!({"Verb": "set", "Key": key, "Value": "AAAA".repeat(100_000)}));
+    }
+    let session = consul.require("PUT", "/v1/session/create", b"").unwrap().json().unwrap()["ID"].clone();
+    transact(json!({"Verb": "lock", "Key": "job//lock", "Session": session}));
+    for node in ["a/../b", "b"] {
+        register(&consul, node, 80);
+    }
+    mirrored.mirror(&["-both"]);
+    wait::until("everything is copied", LIMIT, || mirrored.are_equal());
+    assert_eq!(key(&lictor, "large"), None);
+
+    put(&consul, "/v1/catalog/deregister", &json!({"Node": "a/../b"}));
+    wait::until("only that node is removed", LIMIT, || {
+        let instances = lictor.json("/v1/catalog/service/app")?;
+        wait::ensure(instances[0]["Node"] == "b" && instances[1].is_null(), || instances.to_string())
+    });
+
+    assert!(lictor.json("/v1/kv/job?recurse").unwrap()[0]["Session"].is_string());
+    transact(json!({"Verb": "unlock", "Key": "job//lock", "Session": session}));
+    let moved = mirrored.command(&["move-locks", "job/", "-timeout=1m"]);
+    assert!(moved.status.success(), "{moved:?}");
+    assert_eq!(lictor.json("/v1/kv/job?recurse").unwrap()[0]["Session"], Value::Null);
+}

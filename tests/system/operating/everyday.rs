@@ -106,6 +106,7 @@ fn a_token_that_sees_part_of_a_host_ends_none_of_its_drains() {
     expect(&cluster, "drain -node=a -reason=kernel -force", 0, "kernel");
 
     expect(&cluster, &format!("undrain -node=a -token={narrow}"), 1, "may not read all services");
+    expect(&cluster, &format!("drain -list -service=web -token={narrow}"), 0, "selectors that you may read");
     expect(&cluster, "status", 0, "api drained 0 0 0 1 web drained 0 0 0 1");
 }
 
@@ -200,4 +201,37 @@ fn an_empty_list_names_the_missing_token_only_on_standard_error() {
     }
     assert_eq!(admin(&cluster, "kv export"), (0, "[]".into()));
     expect(&cluster, &format!("members -http-addr=http://{}", cluster.servers[0].address(8501)), 1, "https://");
+}
+
+#[test]
+fn a_host_with_a_service_that_fits_in_no_url_is_not_drained_in_part() {
+    let cluster = Cluster::init(1, 0);
+    register_all(&cluster, &[("a", "api", ""), ("a", "web/../db", ""), ("b", "db", "")]);
+    expect(&cluster, "drain -node=a -reason=kernel -force", 1, r#"the name "web/../db" cannot be part of a URL"#);
+    expect(&cluster, "drain -list", 0, "There are no drains");
+}
+
+#[test]
+fn keys_with_odd_names_are_exported_deleted_and_imported_exactly() {
+    let cluster = Cluster::init(1, 0);
+    let http = cluster.servers[0].http();
+    let names = ["..", "/app/x", "app/../../acl/token", "app/./x", "app//x", "app//xy", "app/x"];
+    // The value is `{}`, which would create a token.
+    let writes = names.map(|key| json!({"KV": {"Verb": "set", "Key": key, "Value": "e30=", "Flags": 7}}));
+    http.put("/v1/txn", &json!(writes)).unwrap();
+    let tokens = http.json("/v1/acl/tokens").unwrap();
+    let exported = expect(&cluster, "kv export", 0, "acl/token");
+
+    assert_eq!(admin(&cluster, "kv get -recurse app//"), (0, "app//x:{} app//xy:{}".into()));
+    assert_eq!(admin(&cluster, "kv get .."), (0, "{}".into()));
+    expect(&cluster, "kv get app//", 1, "No key exists");
+    expect(&cluster, "kv delete -cas -modify-index=1 app//x", 1, "Did not delete");
+    for arguments in ["-recurse app//", "..", "//app/x", "app/../../acl/token", "app/./x"] {
+        expect(&cluster, &format!("kv delete {arguments}"), 0, "Success");
+    }
+    assert_eq!(http.json("/v1/kv/?keys"), Ok(json!(["app/x"])));
+
+    expect(&cluster, &format!("kv import {}", exported.replace(' ', "")), 0, "Imported");
+    assert_eq!(admin(&cluster, "kv export"), (0, exported));
+    assert_eq!(http.json("/v1/acl/tokens"), Ok(tokens));
 }

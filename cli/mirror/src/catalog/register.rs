@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use lictor_api_client::query::Query;
+use lictor_base::path_names::fits_in_path;
 use serde_json::{Value, json};
 
 use super::{MEMBER_CHECK, MEMBER_COPY, node_of};
@@ -56,16 +57,30 @@ async fn write_node(batch: &Batch<'_>, node: &str, changes: Vec<Change<'_>>) -> 
 /// Removes a node with everything on it, unless it has changed since it was last read: an agent may just have joined with
 /// this name. Returns the reason if the node stays.
 async fn remove_node(target: &Registry, name: &str) -> anyhow::Result<Option<String>> {
-    let row: Option<Value> = target.read(Query::of("/v1/catalog/node", name)).await?;
-    let checks: Option<Vec<Value>> = target.read(Query::of("/v1/health/node", name)).await?;
-    let Some(index) = row.as_ref().and_then(|row| row["Node"]["ModifyIndex"].as_u64()) else { return Ok(None) };
-    if checks.iter().flatten().any(|check| check["CheckID"] == MEMBER_CHECK) {
+    let (row, checks) = read_node(target, name).await?;
+    let Some(index) = row["ModifyIndex"].as_u64() else { return Ok(None) };
+    if checks.iter().any(|check| check["CheckID"] == MEMBER_CHECK) {
         return Ok(Some("an agent has joined with the name of this node".into()));
     }
 
     let node = json!({"Node": name, "ModifyIndex": index});
     let removed = target.transact(&[json!({"Node": {"Verb": "delete-cas", "Node": node}})]).await?;
-    Ok(removed.errors.and_then(|errors| errors.into_iter().next()).map(|error| error.what))
+    Ok(removed.failure().map(Into::into))
+}
+
+/// The row of a node, or null, and its checks.
+async fn read_node(registry: &Registry, name: &str) -> anyhow::Result<(Value, Vec<Value>)> {
+    if fits_in_path(name) {
+        let mut entry: Value = registry.read(Query::of("/v1/catalog/node", name)).await?.unwrap_or_default();
+        let checks = registry.read(Query::of("/v1/health/node", name)).await?.unwrap_or_default();
+        return Ok((entry.get_mut("Node").map(Value::take).unwrap_or_default(), checks));
+    }
+
+    let is_own = |row: &Value| row["Node"] == name;
+    let nodes = registry.rows(Query::new("/v1/catalog/nodes")).await?;
+    let mut checks = registry.rows(Query::new("/v1/health/state/any")).await?;
+    checks.retain(is_own);
+    Ok((nodes.into_iter().find(is_own).unwrap_or_default(), checks))
 }
 
 /// A request that writes some items.

@@ -8,8 +8,11 @@ use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::{Context, bail};
 use futures_util::future::try_join_all;
-use lictor_api_client::keys::{Entry, path};
-use lictor_base::duration;
+use lictor_api_client::{
+    keys::{Entry, path},
+    query::Query,
+};
+use lictor_base::{duration, path_names::fits_in_path};
 use lictor_terminal::{text::field, warning::warn_line};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
@@ -17,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::status;
 use crate::{
     arguments::MoveLocksFlags,
+    domain::Domain,
     item::Item,
     keys::Keys,
     locks, node, permissions,
@@ -120,7 +124,7 @@ async fn wait_for(registry: &Registry, key: &str, exists: bool) -> anyhow::Resul
 
 /// Acquires the lock when it is free. Returns the key as it was before; `None` if it did not exist.
 async fn acquire(registry: &Registry, session: &str, key: &str, copy: &Item) -> anyhow::Result<Option<Entry>> {
-    let query = path(key);
+    let query = if fits_in_path(key) { path(key) } else { Query::new(Keys::WATCHED) };
     let mut is_announced = false;
     loop {
         let index = registry.changed(query.as_str(), 0).await?;

@@ -14,6 +14,7 @@ use lictor_api_client::{
 };
 use lictor_base::{
     duration,
+    path_names::check_names,
     text::shell_word,
     time::{Time, parse_moment},
 };
@@ -35,6 +36,10 @@ pub async fn begin(agent: &Agent, node: &str, flags: &DrainFlags) -> anyhow::Res
     let kept = drained_for_longer(&drains, flags)?;
     services.retain(|service| !kept.contains(&service.to_lowercase()));
 
+    for service in &services {
+        let checked = check_names(flags.selectors.query(service).as_str());
+        checked.context("Nothing was drained; drain the other services by name")?;
+    }
     require_permissions(agent, &services, &flags.http).await?;
     if !flags.force && flags.weight.is_none() {
         require_no_weights(&drains)?;

@@ -268,7 +268,7 @@ pub async fn drain(flags: DrainFlags, out: &mut impl io::Write) -> anyhow::Resul
             warn("There are no drains of services and nodes that you may read");
         } else {
             warn(&format!(
-                "There are no drains with these selectors. To see all: {}",
+                "There are no drains with these selectors that you may read. To see all: {}",
                 flags.http.command_line("drain -list")
             ));
         }

@@ -5,11 +5,15 @@ use std::{io, process::ExitCode};
 use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::{
+    client::Agent,
     history::{changes, explain, key_path},
-    keys::path,
+    keys::{from_argument, path},
     target::{self, HttpFlags},
+    transaction,
 };
+use lictor_base::path_names::fits_in_path;
 use lictor_terminal::warning::warn;
+use serde_json::json;
 
 use super::{recursion_hint, required_key};
 
@@ -66,18 +70,33 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
         return purge(&flags, key, out).await;
     }
 
-    let query = if flags.recurse { path(key).pair("recurse", "") } else { path(key) };
-    let query = if flags.cas { query.pair("cas", &flags.modify_index.to_string()) } else { query };
-    let query = query.in_datacenter(&flags.http);
     let agent = target::agent(&flags.http)?;
-    let answer = agent.delete(query.as_str()).await.with_context(|| format!("Error! Did not delete key {key}"))?;
-    if !agent.decode::<bool>(query.as_str(), &answer)? {
-        bail!("Error! Did not delete key {key}: CAS failed");
-    }
+    delete(&agent, &flags, from_argument(key)).await.with_context(|| format!("Error! Did not delete key {key}"))?;
 
     let what = if flags.recurse { "Deleted keys with prefix" } else { "Deleted key" };
     writeln!(out, "Success! {what}: {key}")?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn delete(agent: &Agent, flags: &DeleteFlags, key: &str) -> anyhow::Result<()> {
+    let (verb, query) = if flags.recurse {
+        ("delete-tree", path(key).pair("recurse", ""))
+    } else if flags.cas {
+        ("delete-cas", path(key).pair("cas", &flags.modify_index.to_string()))
+    } else {
+        ("delete", path(key))
+    };
+    if !fits_in_path(key) {
+        let operation = json!({"Verb": verb, "Key": key, "Index": flags.modify_index});
+        return transaction::on_keys(agent, &transaction::path().in_datacenter(&flags.http), operation).await.map(drop);
+    }
+
+    let query = query.in_datacenter(&flags.http);
+    let answer = agent.delete(query.as_str()).await?;
+    if !agent.decode::<bool>(query.as_str(), &answer)? {
+        bail!("CAS failed");
+    }
+    Ok(())
 }
 
 async fn purge(flags: &DeleteFlags, key: &str, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
@@ -85,7 +104,8 @@ async fn purge(flags: &DeleteFlags, key: &str, out: &mut impl io::Write) -> anyh
     let query = key_path("keys", key, flags.recurse).in_datacenter(&flags.http);
 
     // A mistyped name must not pass for a removed secret. Without the permission to look, the purge goes ahead in silence.
-    let present = if flags.recurse { path(key).pair("keys", "").pair("separator", "/") } else { path(key) };
+    let present = path(from_argument(key));
+    let present = if flags.recurse { present.pair("keys", "").pair("separator", "/") } else { present };
     let is_absent = agent.find(present.in_datacenter(&flags.http).as_str()).await.is_ok_and(|answer| !answer.found);
     let is_unknown = is_absent && changes(&agent, &query, 1).await.is_ok_and(|page| page.entries.is_empty());
 

@@ -4,12 +4,14 @@ use std::{io, process::ExitCode};
 
 use clap::Args;
 use lictor_api_client::{
-    keys::{entries, path},
     permission_advice::explain_empty_list,
     target::{self, HttpFlags},
 };
 
-use super::export_format::{self, Exported};
+use super::{
+    entries,
+    export_format::{self, Exported},
+};
 
 /// Flags of `kv export`.
 #[derive(Args, Debug, Default)]
@@ -24,8 +26,7 @@ pub struct ExportFlags {
 /// Prints the keys.
 pub async fn run(flags: ExportFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let query = path(&flags.prefix).pair("recurse", "").read(&flags.http);
-    let found = entries(&agent, &query).await?.into_iter();
+    let found = entries(&agent, &flags.prefix, true, &flags.http).await?.into_iter();
     let keys: Vec<Exported> =
         found.map(|entry| Exported { value: entry.encoded().into(), flags: entry.flags, key: entry.key }).collect();
     if keys.is_empty() {

@@ -10,7 +10,7 @@ use clap::Args;
 use lictor_api_client::{
     client::Agent,
     history::{self, PAGE_LIMIT, Page, key_path},
-    keys::{Entry, entries, path},
+    keys::{Entry, from_argument, path},
     permission_advice::explain_empty_list,
     target::{self, HttpFlags},
 };
@@ -20,7 +20,7 @@ use lictor_terminal::{
     warning::warn,
 };
 
-use super::required_key;
+use super::{entries, required_key};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -70,9 +70,9 @@ pub struct GetFlags {
 /// The key is missing or does not exist, or the request fails.
 pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let query = if flags.keys || flags.recurse { path(&flags.key) } else { path(required_key(&flags.key)?) };
+    let key = if flags.keys || flags.recurse { &flags.key } else { required_key(&flags.key)? };
     if flags.keys {
-        let query = query.pair("keys", "").pair("separator", &flags.separator).read(&flags.http);
+        let query = path(from_argument(key)).pair("keys", "").pair("separator", &flags.separator).read(&flags.http);
         let answer = agent.find(query.as_str()).await?;
         let keys: Vec<String> = if answer.found { agent.decode(query.as_str(), &answer.body)? } else { Vec::new() };
         if keys.is_empty() {
@@ -82,10 +82,9 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     }
 
-    let query = if flags.recurse { query.pair("recurse", "") } else { query };
     let found = match &flags.at {
         Some(at) => entries_at(&agent, &flags, at).await?,
-        None => entries(&agent, &query.read(&flags.http)).await?,
+        None => entries(&agent, key, flags.recurse, &flags.http).await?,
     };
 
     if !flags.recurse {

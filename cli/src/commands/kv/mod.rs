@@ -16,9 +16,15 @@ mod restore;
 
 use std::{io, process::ExitCode};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use clap::Subcommand;
-use lictor_api_client::{history::key_path, query::Query};
+use lictor_api_client::{
+    client::Agent,
+    history::key_path,
+    keys::{self, Entry},
+    query::Query,
+    target::HttpFlags,
+};
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -70,4 +76,10 @@ fn required_key(key: &str) -> anyhow::Result<&str> {
         bail!("Missing KEY argument");
     }
     Ok(key)
+}
+
+/// Reads the key of an argument, or with `recurse` all keys with that prefix.
+async fn entries(agent: &Agent, argument: &str, recurse: bool, http: &HttpFlags) -> anyhow::Result<Vec<Entry>> {
+    let found = keys::entries(agent, keys::from_argument(argument), recurse, |query| query.read(http)).await;
+    found.context("Error querying Consul agent")
 }

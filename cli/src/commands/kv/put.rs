@@ -5,7 +5,7 @@ use std::{io, process::ExitCode};
 use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::{
-    keys::path,
+    keys::{from_argument, path},
     target::{self, HttpFlags},
 };
 use lictor_terminal::{input, warning::warn};
@@ -86,7 +86,7 @@ pub async fn run(flags: PutFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
     let value =
         if flags.base64 { input::from_base64(&given).context("Error! Cannot base 64 decode data")? } else { given };
 
-    let mut query = path(key);
+    let mut query = path(from_argument(key));
     if flags.flags != 0 {
         query = query.pair("flags", &flags.flags.to_string());
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use lictor_api_client::{
     client::{Agent, ClientError},
-    keys::{Entry, path},
+    keys::{Entry, from_argument, path},
     query::Query,
     target::HttpFlags,
 };
@@ -43,12 +43,12 @@ impl Store {
 
     /// Reads the key. Waits for a change after `index`, unless it is 0.
     pub async fn key(&self, key: &str, index: u64) -> anyhow::Result<KeysResponse> {
-        self.read(path(key), index).await
+        self.read(path(from_argument(key)), index).await
     }
 
     /// Reads all keys below a prefix.
     pub async fn below(&self, prefix: &str, index: u64) -> anyhow::Result<KeysResponse> {
-        self.read(path(prefix).pair("recurse", ""), index).await
+        self.read(path(from_argument(prefix)).pair("recurse", ""), index).await
     }
 
     async fn read(&self, query: Query, index: u64) -> anyhow::Result<KeysResponse> {
@@ -63,7 +63,7 @@ impl Store {
 
     /// Writes a key with these parameters. Returns whether the write was applied.
     pub async fn put(&self, key: &str, parameters: &[(&str, &str)], value: Vec<u8>) -> anyhow::Result<bool> {
-        let query = parameters.iter().fold(path(key), |query, (name, value)| query.pair(name, value));
+        let query = parameters.iter().fold(path(from_argument(key)), |query, (name, value)| query.pair(name, value));
         Ok(self.agent.put(self.query(query).as_str(), value).await?.trim_ascii() == b"true")
     }
 

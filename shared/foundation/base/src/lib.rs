@@ -12,6 +12,7 @@ pub mod error_phrases;
 pub mod file_stamp;
 pub mod hcl;
 pub mod network;
+pub mod path_names;
 pub mod process;
 pub mod query;
 pub mod reason;

@@ -160,7 +160,8 @@ async fn clone(flags: &CloneFlags, out: &mut impl io::Write) -> anyhow::Result<(
     let accessor = flags.which.accessor(&client).await?;
     let mut body = Row::new();
     row::set(&mut body, "Description", flags.description.as_deref());
-    let answer = client.put(Query::new(&format!("{}/{accessor}/clone", TOKEN.item_path)), body).await;
+    let answer =
+        client.put(Query::new(&format!("{}/clone", Query::of(TOKEN.item_path, &accessor).as_str())), body).await;
     let answer = answer.with_context(|| format!("Error cloning token {}", lookup::truncated(&accessor)))?;
     flags.show.print(out, &answer, show::token)
 }

@@ -337,9 +337,11 @@ impl Server {
             return failure.into();
         }
 
-        if let Some(redirect) = path_redirect::redirect(path, head.uri.query()) {
-            route::metrics::count_unknown(redirect.status());
-            return redirect;
+        if let Some(answer) = path_redirect::redirect(&head.method, path, head.uri.query())
+            && !self.is_view_of_page(path)
+        {
+            route::metrics::count_unknown(answer.status());
+            return answer;
         }
         if head.method == Method::OPTIONS
             && let Some(answer) = self.router.options(&page::table_path(&self.context.settings.page, path))
@@ -350,6 +352,11 @@ impl Server {
         let span =
             tracing::debug_span!("request", method = %head.method, path = redaction::path(path, &self.context.reader));
         self.route_request(head, body, arrival).instrument(span).await
+    }
+
+    /// Whether the web page interprets the path. Escaped slashes there belong to a name.
+    fn is_view_of_page(&self, path: &str) -> bool {
+        path.starts_with(self.context.settings.page.path.as_str()) && path_redirect::clean(path) == path
     }
 
     async fn route_request(&self, head: Parts, body: Incoming, arrival: Arrival) -> Answer {

@@ -1,21 +1,41 @@
 //! Normalizes paths like Go's HTTP server, which Consul's clients rely on.
 //!
-//! `//v1/kv/a`, `/v1/./kv/a` and `/v1/kv/%2Fa` all mean `/v1/kv/a`; requests for them are redirected (301).
+//! `//v1/kv/a`, `/v1/./kv/a` and `/v1/kv/%2Fa` all mean `/v1/kv/a`; requests for them are redirected (301). Clients repeat a
+//! redirected write with its body and token. So a write is refused if a name in its path, which another user may have chosen,
+//! could lead it elsewhere.
 
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode, header};
-use lictor_base::query::decode_path;
+use http::{HeaderValue, Method, StatusCode, header};
+use lictor_base::{path_names::fits_in_path, query::decode_path};
 
-use crate::answer::Answer;
+use crate::{Failure, answer::Answer};
 
-/// The redirect to the normalized path; `None` if the path is already normalized.
-pub(crate) fn redirect(path: &str, query: Option<&str>) -> Option<Answer> {
+/// The redirect to the normalized path, or the refusal of a write; `None` if the path is already normalized.
+pub(crate) fn redirect(method: &Method, path: &str, query: Option<&str>) -> Option<Answer> {
     if !may_be_unclean(path) {
         return None;
     }
     let decoded = decode_path(path);
     let clean = clean(&decoded);
-    (clean != decoded).then(|| redirect_to(&clean, query))
+    if clean == decoded {
+        return None;
+    }
+
+    if method.is_safe() || has_only_surplus_slashes(path) {
+        return Some(redirect_to(&clean, query));
+    }
+    let reason = format!(
+        "Nothing was changed, because the path {decoded:?} would be taken for {clean:?}. \
+         Correct the name, or give it in a request body, as for /v1/txn"
+    );
+    Some(Failure::BadRequest(reason).into())
+}
+
+/// Whether the path is unclean only as a result of joining a base URL, a prefix and a name. Such a path keeps its route.
+fn has_only_surplus_slashes(path: &str) -> bool {
+    let after_base = path.split('/').skip_while(|segment| matches!(*segment, "" | "." | "v1"));
+    // Some clients escape the leading slash of a key.
+    after_base.map(decode_path).all(|name| fits_in_path(name.strip_prefix('/').unwrap_or(&name)))
 }
 
 /// Redirects to an unescaped path, with the query string of the request.
@@ -95,7 +115,7 @@ mod tests {
             ("/v1/kv/%2e%2e/%2E%2E/%2E%2E/x", None, Some("/x")),
             ("/..", None, Some("/")),
         ] {
-            let answer = redirect(path, query).map(|answer| answer.into_response(false));
+            let answer = redirect(&Method::GET, path, query).map(|answer| answer.into_response(false));
             let found = answer.map(|answer| {
                 assert_eq!(answer.status(), StatusCode::MOVED_PERMANENTLY);
                 answer.headers()[header::LOCATION].to_str().unwrap().to_owned()

@@ -11,7 +11,7 @@ use lictor_registry::{
 use regex::Regex;
 
 use super::*;
-use crate::route;
+use crate::{listener::path_redirect::redirect, route};
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
 
@@ -19,8 +19,8 @@ static DOCUMENT: LazyLock<Value> = LazyLock::new(document);
 pub fn problem(method: &str, target: &str, status: u16, kind: &str, body: &[u8]) -> Option<String> {
     let path = target.split('?').next().unwrap_or_default();
     let operation = described(method, path)?;
-    if status == 301 && body.is_empty() {
-        // The request was redirected before it reached an endpoint.
+    if redirect(&method.parse().unwrap(), path, None).is_some_and(|answer| answer.status() == status) {
+        // The request was redirected or refused before it reached an endpoint.
         return None;
     }
     let answer = resolve(&operation["responses"][status.to_string()]);

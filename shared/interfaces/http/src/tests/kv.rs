@@ -41,6 +41,9 @@ async fn unclean_paths_are_sent_to_the_clean_one() {
     for (method, path, place) in [
         (Method::GET, "/v1/kv//a?raw", Some("/v1/kv/a?raw")),
         (Method::PUT, "/v1/kv/%2Fa", Some("/v1/kv/a")),
+        (Method::PUT, "//v1/kv/a%2Fb", Some("/v1/kv/a/b")),
+        (Method::PUT, "/v1/./kv/a//b", Some("/v1/kv/a/b")),
+        (Method::DELETE, "/v1//kv/a/?recurse", Some("/v1/kv/a/?recurse")),
         (Method::GET, "//v1/catalog/services", Some("/v1/catalog/services")),
         (Method::GET, "/v1/kv?recurse", Some("/v1/kv/?recurse")),
         (Method::GET, "/v1/catalog/nodes/", None),
@@ -51,6 +54,23 @@ async fn unclean_paths_are_sent_to_the_clean_one() {
         assert_eq!(reply.status.as_u16(), if place.is_some() { 301 } else { 404 }, "{path}");
     }
     assert_eq!(server.get("/v1/kv/?keys").await.json(), json!([]));
+}
+
+#[tokio::test]
+async fn no_name_redirects_a_write_to_another_route() {
+    let server = server().await;
+    let names = ["a/../../acl/token", "a%2F..%2F..%2Facl%2Ftoken", "%2e%2E/x", "%2F..", "..", ".", "./", "a%2F%2F"];
+    let writes = crate::route::table().filter(|(method, _)| !method.is_safe());
+    let stems: Vec<_> = writes.filter_map(|(method, path)| Some((method, path.strip_suffix('*')?))).collect();
+    assert!(stems.len() > 30, "{stems:?}");
+
+    for (method, stem) in stems {
+        for path in names.iter().flat_map(|name| [format!("{stem}{name}"), format!("/{stem}{name}")]) {
+            let reply = server.send(method.clone(), &path, "{}").await;
+            assert_eq!((reply.status.as_u16(), reply.header("location")), (400, None), "{method} {path}");
+            assert!(reply.body.starts_with(b"Nothing was changed"), "{method} {path}");
+        }
+    }
 }
 
 #[tokio::test]

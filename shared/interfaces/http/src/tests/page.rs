@@ -36,6 +36,8 @@ async fn the_page_is_at_every_address_that_is_no_file() {
     for (path, kind) in [
         ("/ui/", "text/html; charset=utf-8"),
         ("/ui/services/web.v2", "text/html; charset=utf-8"),
+        ("/ui/services/a%2F%2Fb", "text/html; charset=utf-8"),
+        ("/ui/nodes/..%2F..%2Fv1%2Fkv%2Fa", "text/html; charset=utf-8"),
         ("/ui/kv?key=../../etc/passwd", "text/html; charset=utf-8"),
         ("/ui/main.js", "text/javascript; charset=utf-8"),
         ("/ui/lib/dom.js", "text/javascript; charset=utf-8"),
