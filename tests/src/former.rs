@@ -2,17 +2,19 @@
 //! `target/tmp`. `LICTOR_FORMER` names another program instead.
 
 use std::{
-    env, fs,
+    env, fs, io,
     path::{Path, PathBuf},
     process::Command,
 };
 
-use crate::{binary, command::attempt, skips::skip};
+use crate::{binary, command::attempt, skips::skip, source};
 
-/// The commit of the previous release, 0.2.0. `.ci/allowed-skips` reads this line.
-pub const COMMIT: &str = "60c1b4c65ef8c619aeac39a3e4880063f693fcee";
+/// The commit of the previous release, 0.3.0. `.ci/allowed-skips` reads this line.
+pub const COMMIT: &str = "3a99e564fdbddafac1dabeebe6cbfd09316ca2de";
 /// Environment variable with the path of a program to use instead.
 const OVERRIDE: &str = "LICTOR_FORMER";
+/// A file of Cargo's configuration, which overrides the release's manifest.
+const PROFILES: &str = "profiles.toml";
 
 /// The program's path, or `None` after a skip named `history` if the repository does not have [`COMMIT`].
 ///
@@ -62,6 +64,7 @@ pub fn build() -> Result<PathBuf, String> {
         let source = directory.join("source");
         let output = directory.join("output");
         extract(&source)?;
+        adopt_profiles(&source).map_err(|error| format!("{}: {error}", source.display()))?;
         compile(&source, &output)?;
         let finished = fs::remove_dir_all(&source).and_then(|()| fs::rename(output.join("debug/lictor"), &program));
         finished.map_err(|error| format!("{}: {error}", directory.display()))?;
@@ -82,10 +85,18 @@ fn extract(source: &Path) -> Result<(), String> {
     attempt(Command::new("tar").current_dir(source).arg("-xf").arg(&archive)).map(drop)
 }
 
+/// Gives the release the current profiles, which end the manifest. With its own, it would compile the dependencies again.
+fn adopt_profiles(release: &Path) -> io::Result<()> {
+    let manifest = fs::read_to_string(source::root().join("Cargo.toml"))?;
+    let start = manifest.find("\n[profile.").unwrap_or(manifest.len());
+    fs::write(release.join(PROFILES), &manifest[start..])
+}
+
 /// Compiles only the release's own crates: it shares the intermediate files of the current build.
 fn compile(source: &Path, output: &Path) -> Result<(), String> {
     let mut cargo = binary::cargo();
     cargo.current_dir(source).args(["build", "--quiet", "--locked", "--bin=lictor", "--target-dir"]).arg(output);
+    cargo.args(["--config", PROFILES]);
     // The whole workspace selects the features that the current build has given the dependencies.
     cargo.arg("--workspace").env("CARGO_BUILD_BUILD_DIR", binary::target()).env("CARGO_INCREMENTAL", "0");
     // A wrapper changes the file names of a workspace's own crates. Without one, they would replace the current ones.

@@ -120,18 +120,17 @@ fn earlier_copies_give_way_and_a_restore_starts_the_ttl_again() {
 #[test]
 fn registrations_wait_for_the_end_of_an_upgrade() {
     let Some(former) = former::find() else { return };
-    let mut server = Agent::server("server", 1).with_config_directory().of_program(&former).started();
+    let mut server = Agent::server("server", 1).of_program(&former).argument("-hcl=upgrade { hold = true }").started();
     let host = Agent::sidecar("host").with_config_directory().joining([&server.ports]).started();
     configure(&host, REGISTRATIONS);
     let is_refused = |text| {
         let error = host.http().put(REGISTER, &web(&json!({"TTL": "1h"}))).unwrap_err();
         wait::ensure(error.contains(text), || error)
     };
-    wait::until("the former leader refuses", LIMIT, || is_refused("upgrade the servers"));
+    wait::until("the former leader refuses", LIMIT, || is_refused("needs cluster level 3"));
 
     server.kill();
     server.upgrade();
-    server.write_file("hold.hcl", "upgrade { hold = true }");
     server.start();
     wait::until("the level refuses", LIMIT, || is_refused("needs cluster level 3"));
     server.http().require("POST", "/v1/lictor/upgrade/finish", b"").unwrap();

@@ -63,7 +63,6 @@ fn discard_writes(
     let start = now();
     operate(installation)?;
     settle(installation, datacenter)?;
-    super::secrets::expect_new_certificates(installation, datacenter);
     // Other datacenters get their tokens from the primary one.
     let concerns_all = datacenter == 0 && installation.schedule.has(Feature::AccessControl);
     let mut timeline = installation.timeline();
@@ -140,13 +139,9 @@ fn start_new_cluster(installation: &mut Installation, datacenter: usize) -> Resu
 pub fn correct_join_addresses(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
     let addresses: Vec<_> =
         installation.servers(datacenter).iter().map(|&at| installation.nodes[at].address()).collect();
-    let finds_them = |node: &Node| match node.runs_previous_release && !node.is_server {
-        // It may wait five minutes for the former address of a new server.
-        true => addresses.iter().all(|address| node.joins_any(&[*address])),
-        false => node.joins_any(&addresses),
-    };
-    let misled = installation
-        .select(|node| node.datacenter == datacenter && installation.needs_retry_join(node) && !finds_them(node));
+    let misled = installation.select(|node| {
+        node.datacenter == datacenter && installation.needs_retry_join(node) && !node.joins_any(&addresses)
+    });
     heal(installation, |at| misled.contains(&at))?;
     installation.kill(&misled);
     Ok(misled.iter().try_for_each(|&at| installation.start(at))?)

@@ -10,14 +10,10 @@ use super::{Outcome, Performed, gather, heal, settle};
 use crate::{
     installation::{Fault, Installation, tokens},
     oracles::health,
-    schedule::Feature,
-    timeline::{Trouble, now},
 };
 
 /// Changes of tokens are tried during faults, too. Whether they succeed does not matter: oracles compare with the leader.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(3);
-/// A sidecar of the previous release requests a certificate when it has reached no server for this long.
-const CERTIFICATE_DELAY: Duration = Duration::from_secs(30);
 const NO_LEADER: Outcome = Outcome::Skipped("the primary datacenter did not accept it");
 
 fn primary(installation: &Installation) -> Option<http::Client> {
@@ -49,15 +45,7 @@ pub fn rotate_secret(installation: &mut Installation, datacenter: usize) -> Perf
     settle(installation, datacenter)?;
     let server = installation.operator(datacenter);
     installation.retry(|_| Ok(server.require("POST", "/v1/operator/rotate-secret", b"")?))?;
-    expect_new_certificates(installation, datacenter);
     Ok(Outcome::Done)
-}
-
-/// The servers have a new CA, and forget the former one when they restart.
-pub fn expect_new_certificates(installation: &Installation, datacenter: usize) {
-    if installation.schedule.has(Feature::AutoEncrypt) && installation.schedule.has(Feature::PreviousRelease) {
-        installation.timeline().record_ongoing(Trouble::Procedure(datacenter), now(), CERTIFICATE_DELAY);
-    }
 }
 
 pub fn rotate_gossip_key(installation: &mut Installation) -> Performed {

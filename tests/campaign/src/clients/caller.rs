@@ -13,7 +13,6 @@ use super::{Shared, locked, taken};
 use crate::{
     installation::{HTTP_PORT, tokens},
     oracles::{Oracle, Violation},
-    schedule::{Feature, Schedule},
     timeline::{Span, Timeline, now},
 };
 
@@ -110,16 +109,12 @@ pub struct Demands(Mutex<Vec<Demand>>);
 
 impl Demands {
     /// Returns a summary, and the first request that failed although its agent reached a majority.
-    pub(super) fn judge(&self, timeline: &Timeline, schedule: &Schedule) -> (String, Option<Violation>) {
+    pub(super) fn judge(&self, timeline: &Timeline) -> (String, Option<Violation>) {
         let mut demands = taken(&self.0);
         let all = demands.len();
         demands.retain(|demand| timeline.has_majority(demand.agent, demand.span));
         let longest = demands.iter().map(|demand| demand.span.length()).max().unwrap_or_default();
-        let mut failed: Vec<_> = demands.iter().filter_map(|demand| Some((demand, demand.failure.as_ref()?))).collect();
-        if schedule.has(Feature::PreviousRelease) {
-            // A server of 0.2.0 that stops during a forwarded read makes this the sidecar's response.
-            failed.retain(|(_, failure)| !failure.ends_with("500 rpc error: this node is stopping"));
-        }
+        let failed: Vec<_> = demands.iter().filter_map(|demand| Some((demand, demand.failure.as_ref()?))).collect();
         let violation = failed.first().map(|(first, failure)| {
             let name = &timeline.members[first.agent].name;
             let count = failed.len();

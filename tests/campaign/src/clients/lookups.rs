@@ -14,8 +14,6 @@ use crate::{
     timeline::{Span, Timeline, Trouble, now},
 };
 
-const OF_PROXY: &str = "proxy: ";
-
 #[derive(Default)]
 pub struct Lookups {
     /// The agent, the time, and the fault.
@@ -39,7 +37,7 @@ fn check_proxy(caller: &mut Caller) -> Option<String> {
     let proxy = http::Client::at((caller.address, PROXY_PORT).into());
     let answer = proxy.send("OPTIONS", "http://web.service.consul/", &[("Max-Forwards", "0")], b"");
     let wrong = answer.map_or_else(Some, |answer| (answer.status != 200).then(|| answer.text()));
-    wrong.map(|wrong| format!("{OF_PROXY}{wrong}"))
+    wrong.map(|wrong| format!("proxy: {wrong}"))
 }
 
 impl Workload for Lookups {
@@ -66,11 +64,6 @@ impl Workload for Lookups {
         locked(&self.indexes).clear();
         let mut made = taken(&self.made);
         made.retain(|(agent, span, _)| is_promised(timeline, *agent, *span));
-        // The agent may have run the previous release at the time, which has no proxy.
-        let lacks_proxy = |wrong: &String| wrong.starts_with(OF_PROXY) && wrong.contains("Connection refused");
-        if installation.schedule.has(Feature::PreviousRelease) {
-            made.retain(|(_, _, wrong)| !wrong.as_ref().is_some_and(lacks_proxy));
-        }
         // Slow lines lose queries, too.
         let is_excused =
             |wrong: &&String| installation.schedule.has(Feature::SlowLines) && wrong.starts_with("DNS: Err");

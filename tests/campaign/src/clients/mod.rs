@@ -75,7 +75,7 @@ pub enum Kind {
     Drains,
     /// Containers that start, change their health and end on every host
     Containers,
-    /// External nodes and the cluster's registrations, with checks that the agents share (not with previous-release)
+    /// External nodes and the cluster's registrations, with checks that the agents share
     Agentless,
 }
 
@@ -84,7 +84,6 @@ impl Kind {
         match self {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
-            Self::Agentless => !schedule.has(Feature::PreviousRelease),
             _ => true,
         }
     }
@@ -212,7 +211,7 @@ impl Shared {
     /// Judges the records of all workloads. Returns the violations, and a line about the amount of records.
     pub fn judge(&self, installation: &Installation) -> (Vec<Violation>, String) {
         let timeline = self.timeline().clone();
-        let (mut summary, violation) = self.demands.judge(&timeline, &installation.schedule);
+        let (mut summary, violation) = self.demands.judge(&timeline);
         let mut violations = Vec::from_iter(violation);
         for (kind, workload) in &self.workloads {
             match workload.judge(installation, &timeline) {

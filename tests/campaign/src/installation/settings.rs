@@ -22,17 +22,15 @@ impl Installation {
             "node_name": node.name, "data_dir": node.data_directory(), "client_addr": node.address(),
             "ports": {"grpc": GRPC_PORT}, "log_level": "info",
             "services": [{"name": "host", "port": 22, "check": check}],
+            "service_proxy": {"enabled": true, "address": format!("{}:{PROXY_PORT}", node.address())},
+            "dns_config": {
+                "zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")},
+                "recursion_networks": ["198.18.0.0/15"],
+            },
         });
         if node.is_server {
             settings["history"] = json!({"max_bytes": HISTORY_BYTES});
             settings["backup"] = json!({"interval": "10s", "retain": 2});
-        }
-        if !node.runs_previous_release {
-            settings["service_proxy"] = json!({"enabled": true, "address": format!("{}:{PROXY_PORT}", node.address())});
-            settings["dns_config"] = json!({
-                "zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")},
-                "recursion_networks": ["198.18.0.0/15"],
-            });
         }
         if self.schedule.clients.contains(&Kind::Agentless) {
             let token = if node.is_server { "" } else { tokens::WRITER };

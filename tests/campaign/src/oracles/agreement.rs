@@ -110,9 +110,9 @@ pub fn reads(installation: &Installation, datacenter: usize) -> Result<(), Viola
         Some(MANAGEMENT),
         ALL_KEYS,
     )?;
-    let with_zone: Vec<&Node> = agents.iter().copied().filter(|node| !node.runs_previous_release).collect();
-    compare_dns(&with_zone, leader, "app.corp.example")?;
-    ["app.service.consul", "app.query.consul"].iter().try_for_each(|name| compare_dns(&agents, leader, name))
+    ["app.corp.example", "app.service.consul", "app.query.consul"]
+        .iter()
+        .try_for_each(|name| compare_dns(&agents, leader, name))
 }
 
 /// The agents of other datacenters see this one as its leader does, and accept the tokens that the primary one accepts.

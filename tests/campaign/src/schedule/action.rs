@@ -69,7 +69,7 @@ pub enum Action {
     Restart,
     /// The same with the program under test (needs previous-release)
     Upgrade,
-    /// The same with the previous release, while the manual allows that (needs previous-release; not with init-files)
+    /// The same with the previous release, while the manual allows that (needs previous-release)
     RollBack,
     /// Upgrade all servers, and end the hold (needs held-upgrade)
     FinishUpgrade,
@@ -122,8 +122,7 @@ impl Action {
             }
             // `lictor init` gives no two clusters the same keys.
             Self::ForeignDisk | Self::ForeignJoin => !schedule.has(Feature::InitFiles),
-            Self::Upgrade => schedule.has(Feature::PreviousRelease),
-            Self::RollBack => schedule.has(Feature::PreviousRelease) && !schedule.has(Feature::InitFiles),
+            Self::Upgrade | Self::RollBack => schedule.has(Feature::PreviousRelease),
             Self::FinishUpgrade => schedule.has(Feature::HeldUpgrade),
             Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret => schedule.has(Feature::AccessControl),
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),

@@ -57,12 +57,7 @@ impl Schedule {
         }
         if schedule.has(Feature::PreviousRelease) {
             // Until then, the program under test does not run.
-            let mut upgrade = step(random, Action::Upgrade, 1);
-            if schedule.has(Feature::InitFiles) {
-                // The previous release needs repairs that the manual does not have.
-                upgrade.target = Target::Agents;
-            }
-            schedule.steps.push(upgrade);
+            schedule.steps.push(step(random, Action::Upgrade, 1));
         }
         for _ in 0..ROUNDS {
             for _ in 0..random.random_range(STEPS) {

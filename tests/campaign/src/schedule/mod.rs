@@ -74,7 +74,7 @@ pub enum Feature {
     StayOnTerminate,
     /// `lictor mirror -both` connects the primary datacenter with another registry (not with access-control)
     Mirror,
-    /// All agents start with the previous release (with init-files: only one datacenter)
+    /// All agents start with the previous release
     PreviousRelease,
     /// Upgraded servers have `upgrade.hold` (needs previous-release)
     HeldUpgrade,
@@ -118,8 +118,6 @@ impl Feature {
                 Self::OF_INIT.iter().all(|feature| schedule.has(*feature))
                     && schedule.has(Self::TokenReplication) == is_federated
             }
-            // Its invited hosts cannot look up the primary datacenter.
-            Self::PreviousRelease => !(is_federated && schedule.has(Self::InitFiles)),
             Self::RemoteCopies => is_federated,
             Self::HeldUpgrade => schedule.has(Self::PreviousRelease),
             // The program that delays packets needs much CPU time.
@@ -146,7 +144,7 @@ impl Schedule {
 
     /// Whether sidecars return by themselves after a restore, and after a rotation that they have missed.
     pub fn has_returning_hosts(&self) -> bool {
-        self.has(Feature::InitFiles) || (self.has(Feature::Invitations) && !self.has(Feature::PreviousRelease))
+        self.has(Feature::InitFiles) || self.has(Feature::Invitations)
     }
 
     /// Adds the features that others imply.
