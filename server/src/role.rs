@@ -96,7 +96,9 @@ impl ServerRole {
 
 #[async_trait]
 impl Role for ServerRole {
-    const CONNECTION_PROBE: ConnectionProbe = lictor_proto::client::probe::connect;
+    fn connection_probe(&self) -> ConnectionProbe {
+        lictor_proto::client::probe::connect
+    }
 
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
         let address = SocketAddr::new(config.listen.bind, config.listen.server);

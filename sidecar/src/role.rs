@@ -35,7 +35,9 @@ pub struct SidecarRole {
 
 #[async_trait]
 impl Role for SidecarRole {
-    const CONNECTION_PROBE: ConnectionProbe = lictor_proto::client::probe::connect;
+    fn connection_probe(&self) -> ConnectionProbe {
+        lictor_proto::client::probe::connect
+    }
 
     async fn enroll(&mut self, config: &Config) -> Result<Enrolled, RoleError> {
         self.enrollment = Enrollment::begin(config).await?;

@@ -13,7 +13,10 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream::{self, Stream};
+use futures_util::{
+    future::BoxFuture,
+    stream::{self, Stream},
+};
 use http_body_util::{BodyExt, Full, Limited, StreamBody};
 use hyper::{
     HeaderMap, Method, Request, StatusCode,
@@ -284,26 +287,28 @@ impl Agent {
         if status.is_success() { Ok(answer) } else { Err(self.status_error(status, &answer.body)) }
     }
 
-    async fn exchange(
-        &self,
+    fn exchange<'a>(
+        &'a self,
         method: Method,
-        path: &str,
+        path: &'a str,
         body: Bytes,
-    ) -> Result<(StatusCode, AgentResponse), ClientError> {
-        let verb = match method {
-            Method::GET => "Get",
-            Method::DELETE => "Delete",
-            Method::POST => "Post",
-            _ => "Put",
-        };
-        let exchange = async { self.begin(method, path, body).await?.finish(self.body_max_bytes).await };
-        let (status, answer) = self.run_step(verb, path, exchange).await?;
+    ) -> BoxFuture<'a, Result<(StatusCode, AgentResponse), ClientError>> {
+        Box::pin(async move {
+            let verb = match method {
+                Method::GET => "Get",
+                Method::DELETE => "Delete",
+                Method::POST => "Post",
+                _ => "Put",
+            };
+            let exchange = async { self.begin(method, path, body).await?.finish(self.body_max_bytes).await };
+            let (status, answer) = self.run_step(verb, path, exchange).await?;
 
-        // Agents tell only callers with a token that rows are missing.
-        let needs_token =
-            self.token_origin.is_none() && answer.headers.get(DEFAULT_POLICY).is_some_and(|policy| policy == "deny");
-        self.may_lack_rows.fetch_or(answer.is_filtered || needs_token, Relaxed);
-        Ok((status, answer))
+            // Agents tell only callers with a token that rows are missing.
+            let needs_token = self.token_origin.is_none()
+                && answer.headers.get(DEFAULT_POLICY).is_some_and(|policy| policy == "deny");
+            self.may_lack_rows.fetch_or(answer.is_filtered || needs_token, Relaxed);
+            Ok((status, answer))
+        })
     }
 
     fn status_error(&self, status: StatusCode, body: &[u8]) -> ClientError {

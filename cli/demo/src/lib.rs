@@ -20,6 +20,7 @@ mod steps;
 use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::Context;
+use futures_util::future::LocalBoxFuture;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
     time::Instant,
@@ -86,25 +87,27 @@ impl Demo {
 ///
 /// # Errors
 /// The demo cannot start: no temporary directory or no free ports. A failed step is printed and sets the exit code.
-pub async fn run(flags: DemoFlags) -> anyhow::Result<ExitCode> {
-    let mut signals = Signals::new().context("cannot listen for signals")?;
-    let scratch =
-        Scratch::new().context("cannot create a directory for the demo; set TMPDIR to a writable directory")?;
-    let program = std::env::current_exe().context("cannot determine the path of this program")?;
-    let mut demo = Demo {
-        plan: Plan::new(scratch.path()).context("cannot find free ports on loopback")?,
-        processes: Processes::new(program, scratch.path()),
-        report: Report::new(),
-    };
+pub fn run(flags: DemoFlags) -> LocalBoxFuture<'static, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        let mut signals = Signals::new().context("cannot listen for signals")?;
+        let scratch =
+            Scratch::new().context("cannot create a directory for the demo; set TMPDIR to a writable directory")?;
+        let program = std::env::current_exe().context("cannot determine the path of this program")?;
+        let mut demo = Demo {
+            plan: Plan::new(scratch.path()).context("cannot find free ports on loopback")?,
+            processes: Processes::new(program, scratch.path()),
+            report: Report::new(),
+        };
 
-    let outcome = tokio::select! {
-        outcome = steps::run(&mut demo) => Some(outcome),
-        () = signals.next() => None,
-    };
-    let printed = print_outcome(outcome, &mut demo, &mut signals, flags.keep).await;
-    demo.processes.kill_all().await;
-    // Not an `io::Error`: `main` ignores broken pipes, but here the demo did not complete.
-    printed.map_err(|error| anyhow::anyhow!("cannot print: {error}"))
+        let outcome = tokio::select! {
+            outcome = steps::run(&mut demo) => Some(outcome),
+            () = signals.next() => None,
+        };
+        let printed = print_outcome(outcome, &mut demo, &mut signals, flags.keep).await;
+        demo.processes.kill_all().await;
+        // Not an `io::Error`: `main` ignores broken pipes, but here the demo did not complete.
+        printed.map_err(|error| anyhow::anyhow!("cannot print: {error}"))
+    })
 }
 
 /// Prints the result and returns the exit code. With `keep`, waits for a signal first.

@@ -37,6 +37,7 @@ use self::{
     arguments::Subcommands,
     subcommands::{diff, finish, move_locks, status},
 };
+use futures_util::future::LocalBoxFuture;
 
 /// Exit code for an error, where 1 is a result.
 const FAILED: u8 = 2;
@@ -51,12 +52,14 @@ impl MirrorCommand {
     }
 }
 
-pub async fn run(command: MirrorCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    match command.command {
-        None => run::run(command.flags).await,
-        Some(Subcommands::MoveLocks(flags)) => move_locks::run(*flags, out).await,
-        Some(Subcommands::Finish(flags)) => finish::run(*flags, out).await,
-        Some(Subcommands::Diff(flags)) => diff::run(*flags, out).await,
-        Some(Subcommands::Status(flags)) => status::run(*flags, out).await,
-    }
+pub fn run(command: MirrorCommand, mut out: &mut dyn io::Write) -> LocalBoxFuture<'_, anyhow::Result<ExitCode>> {
+    Box::pin(async move {
+        match command.command {
+            None => run::run(command.flags).await,
+            Some(Subcommands::MoveLocks(flags)) => move_locks::run(*flags, &mut out).await,
+            Some(Subcommands::Finish(flags)) => finish::run(*flags, &mut out).await,
+            Some(Subcommands::Diff(flags)) => diff::run(*flags, &mut out).await,
+            Some(Subcommands::Status(flags)) => status::run(*flags, &mut out).await,
+        }
+    })
 }

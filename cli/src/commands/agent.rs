@@ -19,11 +19,9 @@ pub async fn run(flags: AgentFlags) -> anyhow::Result<ExitCode> {
     let exporter = config.traces.as_ref().map(|settings| Exporter::start(settings, &config)).transpose()?;
 
     let profiler = Some(cpu_profiler::take as lictor_node::TakeProfile);
-    let result = if config.is_server() {
-        lictor_node::run(flags, config, level, ServerRole::default(), profiler, sockets).await
-    } else {
-        lictor_node::run(flags, config, level, SidecarRole::default(), profiler, sockets).await
-    };
+    let role: Box<dyn lictor_node::Role> =
+        if config.is_server() { Box::<ServerRole>::default() } else { Box::<SidecarRole>::default() };
+    let result = lictor_node::run(flags, config, level, role, profiler, sockets).await;
 
     if let Some(exporter) = exporter {
         exporter.stop().await;

@@ -19,7 +19,10 @@ use lictor_net::{
 };
 use tokio::{net::TcpStream, time::timeout};
 use tokio_util::either::Either;
-use tonic::codegen::{Service, http::Uri};
+use tonic::{
+    codegen::{Service, http::Uri},
+    transport::{Channel, Endpoint},
+};
 
 /// The most handshakes of a client with one server. Each retry of a request opens a connection, so hosts whose certificates are
 /// rejected would otherwise keep the servers busy.
@@ -79,6 +82,11 @@ impl Connector {
             backoff.record(server, matches!(secured, Ok(Ok(_))));
         }
         secured?
+    }
+
+    /// A channel that connects at its first use. With this function, other crates do not compile tonic's client again.
+    pub fn into_channel(self, endpoint: &Endpoint) -> Channel {
+        endpoint.connect_with_connector_lazy(self)
     }
 }
 

@@ -237,7 +237,7 @@ impl Client {
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_LIMIT);
         let connector = Connector::new(self.tls.clone(), &self.datacenter).limited(self.backoff.clone());
-        let channel = endpoint.connect_with_connector_lazy(connector);
+        let channel = connector.into_channel(&endpoint);
         let service = TracedChannel::new(channel, server);
         let origin = self.origin.clone();
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };

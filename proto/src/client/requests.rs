@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt, ready};
+use futures_util::{Stream, StreamExt, future::BoxFuture, ready};
 use lictor_acl::Credential;
 use lictor_backend::{
     Archive, BackendError, ByteStream, Fetch, Fetched, PreviousArchive, Request, Response, Restored, SaveOptions,
@@ -37,20 +37,27 @@ impl Client {
     ///
     /// # Errors
     /// [`AskError`]. Only `Unknown` means that the request may have been executed.
-    pub async fn send(&self, server: &str, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
-        match request {
-            Request::Write(command) => self.write(server, command, by).await.map(Response::Written),
-            Request::Barrier => self.barrier(server).await.map(Response::Index),
-            Request::Servers { any_server } => self.servers(server, *any_server, by).await.map(Response::Servers),
-            Request::Fetch(fetch) => self.fetch(server, fetch).await.map(Response::Fetched),
-            Request::Renew(session) => self.renew(server, *session, by).await.map(Response::Renewed),
-            Request::SaveArchive(options) => self.save_archive(server, *options, by).await.map(Response::Archive),
-            Request::RestoreArchive(archive) => {
-                self.restore_archive(server, mem::take(archive), by).await.map(Response::Restored)
+    pub fn send<'a>(
+        &'a self,
+        server: &'a str,
+        request: &'a mut Request,
+        by: &'a Credential,
+    ) -> BoxFuture<'a, Result<Response, AskError>> {
+        Box::pin(async move {
+            match request {
+                Request::Write(command) => self.write(server, command, by).await.map(Response::Written),
+                Request::Barrier => self.barrier(server).await.map(Response::Index),
+                Request::Servers { any_server } => self.servers(server, *any_server, by).await.map(Response::Servers),
+                Request::Fetch(fetch) => self.fetch(server, fetch).await.map(Response::Fetched),
+                Request::Renew(session) => self.renew(server, *session, by).await.map(Response::Renewed),
+                Request::SaveArchive(options) => self.save_archive(server, *options, by).await.map(Response::Archive),
+                Request::RestoreArchive(archive) => {
+                    self.restore_archive(server, mem::take(archive), by).await.map(Response::Restored)
+                }
+                Request::ChangeServers(change) => self.change_servers(server, change, by).await.map(Response::Changed),
+                Request::FinishUpgrade => self.finish_upgrade(server, by).await.map(Response::Changed),
             }
-            Request::ChangeServers(change) => self.change_servers(server, change, by).await.map(Response::Changed),
-            Request::FinishUpgrade => self.finish_upgrade(server, by).await.map(Response::Changed),
-        }
+        })
     }
 
     /// Proposes a command at `server` (`ip:port`), in one request with other concurrent commands.

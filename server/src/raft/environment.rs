@@ -90,5 +90,5 @@ pub(super) fn channel(endpoint: &Endpoint, connector: Connector) -> Channel {
     if simulation::shared_state::is_active() {
         return simulation::network::channel(endpoint);
     }
-    endpoint.connect_with_connector_lazy(connector)
+    connector.into_channel(endpoint)
 }

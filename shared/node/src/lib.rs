@@ -97,7 +97,7 @@ pub struct Enrolled {
 #[async_trait]
 pub trait Role: Send {
     /// Tries a new connection to a server, for `lictor doctor`.
-    const CONNECTION_PROBE: ConnectionProbe;
+    fn connection_probe(&self) -> ConnectionProbe;
 
     /// Gets the certificates and settings that the servers issue to this node, if it requests any. Waits for a server
     /// if necessary.

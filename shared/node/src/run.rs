@@ -13,6 +13,7 @@ mod startup;
 
 use std::sync::Arc;
 
+use futures_util::future::LocalBoxFuture;
 use lictor_acl::Authority;
 use lictor_agent::Agent;
 use lictor_agentless::Agentless;
@@ -42,45 +43,48 @@ use super::{
 ///
 /// # Errors
 /// What could not start or has failed, with a remedy if there is one.
-pub async fn run(
+pub fn run(
     flags: AgentFlags,
     config: Config,
     level: Level,
-    role: impl Role,
+    role: Box<dyn Role>,
     profiler: Option<TakeProfile>,
     mut listeners: Listeners,
-) -> Result<(), RoleError> {
-    lictor_sys::platform::note_start();
-    let mut signals = Signals::install()?;
-    let notifier = Notifier::from_environment();
-    let _pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
-    let (control, mut requests) = control::channel();
-    let mut files = ChangedFiles::new(&flags, &config);
+) -> LocalBoxFuture<'static, Result<(), RoleError>> {
+    Box::pin(async move {
+        lictor_sys::platform::note_start();
+        let mut signals = Signals::install()?;
+        let notifier = Notifier::from_environment();
+        let _pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
+        let (control, mut requests) = control::channel();
+        let mut files = ChangedFiles::new(&flags, &config);
 
-    // Boxed, because this large future would otherwise stay on the stack for the life of the node.
-    let starting = Box::pin(startup::start(Startup { flags, config, level, role, profiler, control }, &mut listeners));
-    let mut running = match until_started(&mut signals, starting).await {
-        Ok(started) => started?,
-        Err(signal) => {
-            if signal == ReceivedSignal::Restart {
-                handover::store_sockets(&mut listeners, &notifier);
+        // Boxed, because this large future would otherwise keep its memory for the life of the node.
+        let starting =
+            Box::pin(startup::start(Startup { flags, config, level, role, profiler, control }, &mut listeners));
+        let mut running = match until_started(&mut signals, starting).await {
+            Ok(started) => started?,
+            Err(signal) => {
+                if signal == ReceivedSignal::Restart {
+                    handover::store_sockets(&mut listeners, &notifier);
+                }
+                tracing::info!("stopped during startup");
+                return Ok(());
             }
-            tracing::info!("stopped during startup");
-            return Ok(());
+        };
+        tracing::info!("Consul agent running!");
+        notifier.report(State::Ready);
+
+        let events = EventSources { signals: &mut signals, requests: &mut requests, files: &mut files };
+        let reason = running.handle_events(events, &notifier).await;
+
+        notifier.report(State::Stopping);
+        drop(requests);
+        if matches!(reason, StopReason::Restart) {
+            handover::store_sockets(&mut running.listeners, &notifier);
         }
-    };
-    tracing::info!("Consul agent running!");
-    notifier.report(State::Ready);
-
-    let events = EventSources { signals: &mut signals, requests: &mut requests, files: &mut files };
-    let reason = running.handle_events(events, &notifier).await;
-
-    notifier.report(State::Stopping);
-    drop(requests);
-    if matches!(reason, StopReason::Restart) {
-        handover::store_sockets(&mut running.listeners, &notifier);
-    }
-    running.stop(reason).await
+        running.stop(reason).await
+    })
 }
 
 /// Waits for `starting`. Returns the signal if the operator stops the process first (because a join
@@ -100,10 +104,10 @@ async fn until_started<T>(signals: &mut Signals, starting: impl Future<Output = 
 }
 
 /// A started node: the parts that a reload or the shutdown needs.
-struct Running<R> {
+struct Running {
     configs: Configs,
     level: Level,
-    role: R,
+    role: Box<dyn Role>,
     tls: Arc<Tls>,
     pools: Pools,
     agent: Agent,

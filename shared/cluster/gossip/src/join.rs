@@ -6,7 +6,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use lictor_base::cluster::ClusterId;
 use lictor_telemetry::refusals;
 
@@ -43,27 +43,37 @@ impl Pool {
     }
 
     /// Joins `addresses`, which are some of the configured `targets`.
-    async fn join_some(&self, addresses: &[SocketAddr], targets: &[SocketAddr]) -> Result<usize, JoinError> {
-        let mut failures = self.join_all(addresses).await;
-        let refusing = failures.iter().filter(|(_, error)| error.is_other_cluster()).map(|(address, _)| *address);
-        if self.change_cluster(&refusing.collect::<Vec<_>>(), targets).await {
-            failures = self.join_all(addresses).await;
-        }
-        let joined = addresses.len() - failures.len();
-        if joined == 0 && !failures.is_empty() { Err(JoinError { failures }) } else { Ok(joined) }
+    fn join_some<'a>(
+        &'a self,
+        addresses: &'a [SocketAddr],
+        targets: &'a [SocketAddr],
+    ) -> BoxFuture<'a, Result<usize, JoinError>> {
+        Box::pin(async move {
+            let mut failures = self.join_all(addresses).await;
+            let refusing = failures.iter().filter(|(_, error)| error.is_other_cluster()).map(|(address, _)| *address);
+            if self.change_cluster(&refusing.collect::<Vec<_>>(), targets).await {
+                failures = self.join_all(addresses).await;
+            }
+            let joined = addresses.len() - failures.len();
+            if joined == 0 && !failures.is_empty() { Err(JoinError { failures }) } else { Ok(joined) }
+        })
     }
 
     /// As [`Pool::join`], for a node that has lost its servers. Skips the addresses that know no running cluster: new servers
     /// would not form one after they have heard of the failed servers.
-    pub async fn rejoin(&self, addresses: &[SocketAddr]) -> Result<usize, JoinError> {
-        let serving = self.servers_known_at(addresses).await;
-        self.join_some(&serving.into_iter().map(|pool| pool.address).collect::<Vec<_>>(), addresses).await
+    pub fn rejoin<'a>(&'a self, addresses: &'a [SocketAddr]) -> BoxFuture<'a, Result<usize, JoinError>> {
+        Box::pin(async move {
+            let serving = self.servers_known_at(addresses).await;
+            self.join_some(&serving.into_iter().map(|pool| pool.address).collect::<Vec<_>>(), addresses).await
+        })
     }
 
     /// Exchanges tables with a failed member if it is back. Another node at its address refuses that.
-    pub async fn reconnect(&self, address: SocketAddr) -> Result<(), ExchangeError> {
-        let addressee = self.shared.lock().addressee(address);
-        exchange(&self.shared, address, addressee).await
+    pub fn reconnect(&self, address: SocketAddr) -> BoxFuture<'_, Result<(), ExchangeError>> {
+        Box::pin(async move {
+            let addressee = self.shared.lock().addressee(address);
+            exchange(&self.shared, address, addressee).await
+        })
     }
 
     /// Whether a server of a cluster is alive in the pool, other than this node.

@@ -4,6 +4,7 @@
 
 use std::{io, net::SocketAddr};
 
+use futures_util::future::BoxFuture;
 use lictor_net::peers;
 use lictor_telemetry::{
     metrics::{
@@ -54,38 +55,41 @@ fn listen_error(protocol: &'static str, address: SocketAddr, reason: io::Error) 
 }
 
 /// Sends a request to the peer at `address` and returns its response.
-pub(super) async fn ask(
+pub(super) fn ask<'a>(
     address: SocketAddr,
-    envelope: &Envelope,
-    request: &Request,
-) -> Result<PoolState, ExchangeError> {
-    let connected = timeout(CONNECT_TIMEOUT, peers::connect(address)).await;
-    let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-    let mut stream = connected.map_err(|reason| ExchangeError::Connect { address, reason })?;
-    GOSSIP_TCP_CONNECT.increment();
+    envelope: &'a Envelope,
+    request: &'a Request,
+) -> BoxFuture<'a, Result<PoolState, ExchangeError>> {
+    Box::pin(async move {
+        let connected = timeout(CONNECT_TIMEOUT, peers::connect(address)).await;
+        let connected = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        let mut stream = connected.map_err(|reason| ExchangeError::Connect { address, reason })?;
+        GOSSIP_TCP_CONNECT.increment();
 
-    let sealed = envelope.seal(MessageKind::Exchange, &wire::encode(request));
-    let nonce = Envelope::nonce_of(&sealed);
-    let exchange = async {
-        write_frame(&mut stream, sealed).await?;
-        read_frame(&mut stream, MAX_FRAME_BYTES).await
-    };
-    let frame = match timeout(STREAM_TIMEOUT, exchange).await {
-        Ok(frame) => frame.map_err(|reason| ExchangeError::Stream { address, reason })?,
-        Err(_) => return Err(ExchangeError::TimedOut { address, limit: STREAM_TIMEOUT }),
-    };
+        let sealed = envelope.seal(MessageKind::Exchange, &wire::encode(request));
+        let nonce = Envelope::nonce_of(&sealed);
+        let exchange = async {
+            write_frame(&mut stream, sealed).await?;
+            read_frame(&mut stream, MAX_FRAME_BYTES).await
+        };
+        let frame = match timeout(STREAM_TIMEOUT, exchange).await {
+            Ok(frame) => frame.map_err(|reason| ExchangeError::Stream { address, reason })?,
+            Err(_) => return Err(ExchangeError::TimedOut { address, limit: STREAM_TIMEOUT }),
+        };
 
-    let protocol = |reason: String| ExchangeError::Protocol { address, reason };
-    let opened = envelope.open_reply(MessageKind::Reply, nonce, &frame).map_err(|error| protocol(error.to_string()))?;
-    match wire::decode(&opened.payload).map_err(|error| protocol(error.to_string()))? {
-        Reply::Known(pool_state) => Ok(pool_state),
-        Reply::Refused(reason) => {
-            if clusters::is_refusal(&reason) {
-                refusals::report(refusals::Protocol::Gossip, address, &reason);
+        let protocol = |reason: String| ExchangeError::Protocol { address, reason };
+        let opened =
+            envelope.open_reply(MessageKind::Reply, nonce, &frame).map_err(|error| protocol(error.to_string()))?;
+        match wire::decode(&opened.payload).map_err(|error| protocol(error.to_string()))? {
+            Reply::Known(pool_state) => Ok(pool_state),
+            Reply::Refused(reason) => {
+                if clusters::is_refusal(&reason) {
+                    refusals::report(refusals::Protocol::Gossip, address, &reason);
+                }
+                Err(ExchangeError::Refused { address, reason })
             }
-            Err(ExchangeError::Refused { address, reason })
         }
-    }
+    })
 }
 
 /// Reads one request from an accepted stream and sends the response that `answer` returns. Ends after one

@@ -80,12 +80,21 @@ impl Tasks {
 
     /// Starts a long-lived task, which must run until [`Tasks::stopping`] is cancelled. If it returns earlier or
     /// panics, [`Tasks::failed`] resolves with a message that contains `name`.
-    pub fn spawn<E: Display>(&self, name: &'static str, task: impl Future<Output = Result<(), E>> + Send + 'static) {
+    pub fn spawn<E: Display + 'static>(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = Result<(), E>> + Send + 'static,
+    ) {
+        let task: BoxedTask<_> = Box::pin(task);
         self.spawn_named(name, Box::pin(async { task.await.map_err(|error| error.to_string()) }));
     }
 
     /// Starts a long-lived task that never returns and needs no cleanup: it is dropped when the group stops.
     pub fn spawn_loop(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed_loop(name, Box::pin(task));
+    }
+
+    fn spawn_boxed_loop(&self, name: &'static str, task: BoxedTask<()>) {
         let stopping = self.stopping();
         self.spawn(name, async move {
             stopping.run_until_cancelled(task).await;
@@ -107,12 +116,19 @@ impl Tasks {
 
     /// Starts a task that completes on its own, such as one connection or one request.
     pub fn spawn_short(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let task: BoxedTask<()> = Box::pin(task);
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxedTask<()>) {
         self.tracker.spawn(task);
     }
 
     /// Starts a task that may complete on its own, and is dropped when the group stops.
     pub fn spawn_cancellable(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed_cancellable(Box::pin(task));
+    }
+
+    fn spawn_boxed_cancellable(&self, task: BoxedTask<()>) {
         let stopping = self.stopping();
         self.spawn_short(async move { stopping.run_until_cancelled(task).await.unwrap_or_default() });
     }

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use lictor_sys::platform::set_user_timeout;
 use rustix::net::sockopt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -32,20 +33,24 @@ pub fn set_bound_address(address: IpAddr) {
 }
 
 /// Connects to a node. The caller sets the timeout.
-pub async fn connect(peer: SocketAddr) -> io::Result<TcpStream> {
-    let stream = connect_from(BOUND.get().copied(), peer).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+pub fn connect(peer: SocketAddr) -> BoxFuture<'static, io::Result<TcpStream>> {
+    Box::pin(async move {
+        let stream = connect_from(BOUND.get().copied(), peer).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    })
 }
 
 /// As [`connect`], for `host:port`. The system selects the source for a name.
-pub async fn connect_to(peer: &str) -> io::Result<TcpStream> {
-    if let Ok(peer) = peer.parse() {
-        return connect(peer).await;
-    }
-    let stream = TcpStream::connect(peer).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
+pub fn connect_to(peer: &str) -> BoxFuture<'_, io::Result<TcpStream>> {
+    Box::pin(async move {
+        if let Ok(peer) = peer.parse() {
+            return connect(peer).await;
+        }
+        let stream = TcpStream::connect(peer).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    })
 }
 
 /// Opens a port for other agents. Its connections close when sent data stays unacknowledged for `limit`.

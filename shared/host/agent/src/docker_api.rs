@@ -4,6 +4,7 @@
 use std::{fmt, path::PathBuf};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -101,24 +102,31 @@ impl fmt::Display for Socket {
 ///
 /// # Errors
 /// The connection fails, or the engine responds with an error.
-pub async fn call(socket: &Socket, method: Method, path: &str, body: &Value) -> Result<Incoming, EngineError> {
-    let stream = socket.connect().await?;
-    let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
-    let request = Request::builder()
-        .method(method)
-        .uri(path)
-        .header(header::HOST, "docker")
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Full::new(body))
-        .map_err(EngineError::failed)?;
-    let response = exchange(stream, request).await.map_err(EngineError::failed)?;
-    let status = response.status();
-    if status.is_success() {
-        return Ok(response.into_body());
-    }
-    let reason: Value = decode(response.into_body(), ERROR_MAX).await.unwrap_or_default();
-    let message = reason["message"].as_str().unwrap_or_default().to_owned();
-    Err(EngineError::Refused { path: path.to_owned(), status, message })
+pub fn call<'a>(
+    socket: &'a Socket,
+    method: Method,
+    path: &'a str,
+    body: &'a Value,
+) -> BoxFuture<'a, Result<Incoming, EngineError>> {
+    Box::pin(async move {
+        let stream = socket.connect().await?;
+        let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, "docker")
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(Full::new(body))
+            .map_err(EngineError::failed)?;
+        let response = exchange(stream, request).await.map_err(EngineError::failed)?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response.into_body());
+        }
+        let reason: Value = decode(response.into_body(), ERROR_MAX).await.unwrap_or_default();
+        let message = reason["message"].as_str().unwrap_or_default().to_owned();
+        Err(EngineError::Refused { path: path.to_owned(), status, message })
+    })
 }
 
 /// Reads a body of at most `limit` bytes as JSON.

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use lictor_cloud_join::{Client, Source};
 use lictor_config::Config;
 use lictor_gossip::Pool;
@@ -25,12 +25,14 @@ impl JoinTargets {
     }
 
     /// Whether any target knows a running server of a cluster. This node then tries to join it.
-    pub async fn lead_to_cluster(&self) -> bool {
-        let join = &self.config.join;
-        let hosts = join.start.iter().chain(&join.retry).map(|host| self.ask_host(host.clone()).boxed());
-        let providers = join.providers.iter().map(|source| self.ask_provider(source).boxed());
-        let answers = hosts.chain(providers).collect();
-        timeout(LIMIT, any(answers)).await.unwrap_or(false)
+    pub fn lead_to_cluster(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let join = &self.config.join;
+            let hosts = join.start.iter().chain(&join.retry).map(|host| self.ask_host(host.clone()).boxed());
+            let providers = join.providers.iter().map(|source| self.ask_provider(source).boxed());
+            let answers = hosts.chain(providers).collect();
+            timeout(LIMIT, any(answers)).await.unwrap_or(false)
+        })
     }
 
     async fn ask_provider(&self, source: &Source) -> bool {

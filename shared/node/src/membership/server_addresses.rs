@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use futures_util::future::BoxFuture;
 use lictor_cloud_join::{Client, Source};
 use lictor_config::{Config, Proof};
 
@@ -19,28 +20,30 @@ pub enum NoServerAddress {
 
 /// Resolves the RPC addresses of servers: those of the introduction or invitation, and then the members to join, with the port of
 /// servers in this node's settings.
-pub async fn server_addresses(config: &Config) -> Result<Vec<SocketAddr>, NoServerAddress> {
-    let port = config.listen.server;
-    let mut errors = Vec::new();
-    let mut found = match config.enrollment.request.as_ref().and_then(|request| request.proof.as_ref()) {
-        Some(Proof::Introduction(named)) => find(named.servers.clone(), &named.providers, port, &mut errors).await,
-        Some(Proof::Invitation(named)) => find(named.servers.clone(), &[], port, &mut errors).await,
-        None => Vec::new(),
-    };
+pub fn server_addresses(config: &Config) -> BoxFuture<'_, Result<Vec<SocketAddr>, NoServerAddress>> {
+    Box::pin(async move {
+        let port = config.listen.server;
+        let mut errors = Vec::new();
+        let mut found = match config.enrollment.request.as_ref().and_then(|request| request.proof.as_ref()) {
+            Some(Proof::Introduction(named)) => find(named.servers.clone(), &named.providers, port, &mut errors).await,
+            Some(Proof::Invitation(named)) => find(named.servers.clone(), &[], port, &mut errors).await,
+            None => Vec::new(),
+        };
 
-    let members = [&config.join.start[..], &config.join.retry].concat();
-    for member in find(members, &config.join.providers, port, &mut errors).await {
-        let server = SocketAddr::new(member.ip(), port);
-        if !found.iter().any(|known| known.ip() == server.ip()) {
-            found.push(server);
+        let members = [&config.join.start[..], &config.join.retry].concat();
+        for member in find(members, &config.join.providers, port, &mut errors).await {
+            let server = SocketAddr::new(member.ip(), port);
+            if !found.iter().any(|known| known.ip() == server.ip()) {
+                found.push(server);
+            }
         }
-    }
 
-    match found.is_empty() {
-        false => Ok(found),
-        true if errors.is_empty() => Err(NoServerAddress::NotConfigured),
-        true => Err(NoServerAddress::Unresolved(errors)),
-    }
+        match found.is_empty() {
+            false => Ok(found),
+            true if errors.is_empty() => Err(NoServerAddress::NotConfigured),
+            true => Err(NoServerAddress::Unresolved(errors)),
+        }
+    })
 }
 
 async fn find(mut targets: Vec<String>, providers: &[Source], port: u16, errors: &mut Vec<String>) -> Vec<SocketAddr> {

@@ -72,7 +72,7 @@ pub(super) struct ProcessHandles {
 impl Components<'_> {
     pub async fn start_role(
         &self,
-        role: &mut impl Role,
+        role: &mut dyn Role,
         identity: Identity,
         writer: Writer,
     ) -> Result<LeaderLink, RoleError> {

@@ -5,7 +5,6 @@ use tokio::sync::mpsc;
 
 use super::{Running, shutdown::StopReason};
 use crate::{
-    Role,
     changed_files::ChangedFiles,
     notify::Notifier,
     signals::{ReceivedSignal, Signals},
@@ -18,7 +17,7 @@ pub(super) struct EventSources<'a> {
     pub files: &'a mut ChangedFiles,
 }
 
-impl<R: Role> Running<R> {
+impl Running {
     /// Handles events until the node must stop.
     pub(super) async fn handle_events(&mut self, events: EventSources<'_>, notifier: &Notifier) -> StopReason {
         loop {

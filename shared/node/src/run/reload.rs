@@ -7,14 +7,14 @@ use lictor_dns::LoadedSettings;
 
 use super::Running;
 use crate::{
-    Role, RoleError,
+    RoleError,
     notify::{Notifier, State},
     service_proxy,
     settings::agentless_settings,
     tokens::own_tokens,
 };
 
-impl<R: Role> Running<R> {
+impl Running {
     /// Applies all settings that can change at runtime, or none of them. Logs the result.
     pub(super) fn reload(&mut self, notifier: &Notifier) -> Result<(), RoleError> {
         notifier.report(State::Reloading);

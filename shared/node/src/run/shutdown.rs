@@ -9,7 +9,7 @@ use lictor_gossip::MemberStatus;
 use lictor_http::control::Reply;
 
 use super::Running;
-use crate::{Role, RoleError, membership::rejoin_addresses};
+use crate::{RoleError, membership::rejoin_addresses};
 
 /// Time limit for tasks to end.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -25,7 +25,7 @@ pub(super) enum StopReason {
     Failed(String),
 }
 
-impl<R: Role> Running<R> {
+impl Running {
     /// Returns an error only for [`StopReason::Failed`].
     pub(super) async fn stop(mut self, reason: StopReason) -> Result<(), RoleError> {
         let mut has_left = false;

@@ -31,18 +31,18 @@ use crate::{
 };
 
 /// The inputs of [`start`].
-pub(super) struct Startup<R> {
+pub(super) struct Startup {
     pub flags: AgentFlags,
     pub config: Config,
     pub level: Level,
-    pub role: R,
+    pub role: Box<dyn Role>,
     pub profiler: Option<TakeProfile>,
     /// Sends requests to the main loop.
     pub control: Control,
 }
 
 /// Returns when the node serves its clients. It then owns the `listeners`.
-pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listeners) -> Result<Running<R>, RoleError> {
+pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result<Running, RoleError> {
     let Startup { flags, config, level, mut role, profiler, control } = startup;
 
     // Prepare the process. Look at the data directory before any phase writes to it.
@@ -54,13 +54,13 @@ pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listener
     let dns = start_dns(&config, &groups.dns)?;
 
     // Enroll with the servers. The future is boxed because it is large for the stack of a debug build.
-    let enrolling = Box::pin(enroll(&mut role, flags, config, &dns));
+    let enrolling = Box::pin(enroll(role.as_mut(), flags, config, &dns));
     let FinalSettings { flags, config, tls } = listeners.hold_during(enrolling).await?;
 
     // Bind the sockets and open the role's data, so that errors appear before the node joins a pool.
     let has_inherited_sockets = !listeners.is_empty();
     let sockets = Sockets::bind(&config, &tls, listeners).await?;
-    let identity = prepare_role(&mut role, &config).await?;
+    let identity = prepare_role(role.as_mut(), &config).await?;
     let id = identity.id;
     tls.start(tasks);
 
@@ -87,7 +87,7 @@ pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listener
     };
 
     // Start the role, which writes the view and connects to the servers.
-    let leader_link = node.start_role(&mut role, identity, writer).await?;
+    let leader_link = node.start_role(role.as_mut(), identity, writer).await?;
     let servers = node.start_server_access(leader_link);
 
     // Start the agent, which has this host's services and checks.
@@ -110,7 +110,7 @@ pub(super) async fn start<R: Role>(startup: Startup<R>, listeners: &mut Listener
     // Serve the clients.
     let watches = node.start_watches(&http);
     let proxy = sockets.serve(node.interfaces(&http, &responder), listeners, &groups.requests);
-    node.examiner(http, dns.clone(), servers.leader_link).start(R::CONNECTION_PROBE, tasks);
+    node.examiner(http, dns.clone(), servers.leader_link).start(role.connection_probe(), tasks);
 
     let configs = Configs { flags, started: config.clone(), current: config };
     let listeners = std::mem::take(listeners);
@@ -147,8 +147,8 @@ struct FinalSettings {
 }
 
 /// Gets what the servers issue to this node, and applies the settings.
-async fn enroll<R: Role>(
-    role: &mut R,
+async fn enroll(
+    role: &mut dyn Role,
     mut flags: AgentFlags,
     mut config: Config,
     dns: &DnsInterface,
@@ -164,7 +164,7 @@ async fn enroll<R: Role>(
     Ok(FinalSettings { flags, config: Arc::new(config), tls })
 }
 
-async fn prepare_role(role: &mut impl Role, config: &Config) -> Result<Identity, RoleError> {
+async fn prepare_role(role: &mut dyn Role, config: &Config) -> Result<Identity, RoleError> {
     let cluster = OwnCluster::default();
     let id = role.prepare(config, &cluster).await?;
     Ok(Identity { id, cluster, tags: own_tags(config, id) })

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::TryFutureExt;
+use futures_util::{TryFutureExt, future::BoxFuture};
 use lictor_base::reason::system_reason;
 use lictor_sys::{interfaces, platform};
 use rustix::{io::Errno, net::AddressFamily};
@@ -31,13 +31,15 @@ pub enum DialError {
 }
 
 /// Connects to the address that accepts first. Earlier addresses are preferred. The caller sets the timeout.
-pub async fn dial(addresses: &[SocketAddr]) -> Result<TcpStream, DialError> {
-    let attempt = |address| connect(address).map_err(move |error| (address, error));
-    let attempts = in_order_of_attempts(addresses).into_iter().map(attempt).collect();
+pub fn dial(addresses: &[SocketAddr]) -> BoxFuture<'_, Result<TcpStream, DialError>> {
+    Box::pin(async move {
+        let attempt = |address| connect(address).map_err(move |error| (address, error));
+        let attempts = in_order_of_attempts(addresses).into_iter().map(attempt).collect();
 
-    first_success(attempts, ATTEMPT_DELAY).await.map_err(|errors| {
-        let first = errors.into_iter().find(|(address, _)| *address == addresses[0]);
-        first.map_or(DialError::NoAddress, |(address, error)| DialError::Failed(address, error))
+        first_success(attempts, ATTEMPT_DELAY).await.map_err(|errors| {
+            let first = errors.into_iter().find(|(address, _)| *address == addresses[0]);
+            first.map_or(DialError::NoAddress, |(address, error)| DialError::Failed(address, error))
+        })
     })
 }
 

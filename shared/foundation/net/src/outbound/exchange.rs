@@ -7,8 +7,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
 use http::{Method, Request, Response, header::CONTENT_LENGTH};
-use http_body_util::Full;
+use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::{
     body::{Body, Incoming},
     client::conn::{http1, http2},
@@ -26,6 +27,8 @@ const HEADERS_MAX: usize = 2000;
 /// Maximum size of a response's head, in bytes.
 const HEAD_BYTES_MAX: u32 = 400 << 10;
 
+type RequestBody = UnsyncBoxBody<Bytes, io::Error>;
+
 /// A request's extension that capitalizes the names of its headers, as in `Content-Type`. The listed names are sent as they are.
 #[derive(Clone, Default)]
 pub(super) struct Capitalized(pub(super) Vec<SmolStr>);
@@ -36,31 +39,41 @@ pub(super) struct Capitalized(pub(super) Vec<SmolStr>);
 /// The connection breaks, or the response is not HTTP.
 pub async fn exchange<B>(
     stream: impl Stream + 'static,
-    mut request: Request<B>,
+    request: Request<B>,
 ) -> Result<Response<Incoming>, TransferError>
 where
     B: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    // Servers respond with 411 otherwise (RFC 9110, section 8.6).
-    if request.body().is_end_stream() && [Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
-        request.headers_mut().insert(CONTENT_LENGTH, 0.into());
-    }
+    exchange_boxed(Box::new(stream), request.map(|body| body.map_err(io::Error::other).boxed_unsync())).await
+}
 
-    let capitalized = request.extensions_mut().remove::<Capitalized>();
-    let (mut sender, connection) = http1::Builder::new()
-        .title_case_headers(capitalized.is_some())
-        .allow_obsolete_multiline_headers_in_responses(true)
-        .allow_spaces_after_header_name_in_responses(true)
-        .ignore_invalid_headers_in_responses(true)
-        .max_headers(HEADERS_MAX)
-        .max_header_size(HEAD_BYTES_MAX as usize)
-        .handshake(TokioIo::new(LenientStream::new(Box::new(stream), capitalized.unwrap_or_default().0)))
-        .await?;
+/// With one type of stream and body, hyper's client is compiled once.
+fn exchange_boxed(
+    stream: Box<dyn Stream>,
+    mut request: Request<RequestBody>,
+) -> BoxFuture<'static, Result<Response<Incoming>, TransferError>> {
+    Box::pin(async move {
+        // Servers respond with 411 otherwise (RFC 9110, section 8.6).
+        if request.body().is_end_stream() && [Method::POST, Method::PUT, Method::PATCH].contains(request.method()) {
+            request.headers_mut().insert(CONTENT_LENGTH, 0.into());
+        }
 
-    let tasks = ConnectionTasks::default();
-    let response = sender.send_request(request);
-    tasks.execute(connection.with_upgrades());
-    tasks.await_response(response).await
+        let capitalized = request.extensions_mut().remove::<Capitalized>();
+        let (mut sender, connection) = http1::Builder::new()
+            .title_case_headers(capitalized.is_some())
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
+            .max_headers(HEADERS_MAX)
+            .max_header_size(HEAD_BYTES_MAX as usize)
+            .handshake(TokioIo::new(LenientStream::new(stream, capitalized.unwrap_or_default().0)))
+            .await?;
+
+        let tasks = ConnectionTasks::default();
+        let response = sender.send_request(request);
+        tasks.execute(connection.with_upgrades());
+        tasks.await_response(response).await
+    })
 }
 
 /// As [`exchange`], with HTTP/2. The request has an absolute URL.
@@ -96,7 +109,7 @@ impl ConnectionTasks {
 
 impl<F: Future<Output: Send> + Send + 'static> Executor<F> for ConnectionTasks {
     fn execute(&self, task: F) {
-        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task.map(drop).boxed()));
     }
 }
 

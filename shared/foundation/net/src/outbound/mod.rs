@@ -24,6 +24,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::future::BoxFuture;
 use lictor_base::network::Network;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -110,39 +111,45 @@ impl Outbound {
     }
 
     /// Connects to `host`, an IP address or a name. Tries all addresses of a name, and uses no proxy.
-    pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
-        let addresses = match zoned_address(host, port) {
-            Some(address) => vec![address],
-            None => {
-                let ips = self.addresses(host).await.map_err(ConnectError::Lookup)?;
-                ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
-            }
-        };
-        Ok(dial(&self.allowed(addresses)?).await?)
+    pub fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, Result<TcpStream, ConnectError>> {
+        Box::pin(async move {
+            let addresses = match zoned_address(host, port) {
+                Some(address) => vec![address],
+                None => {
+                    let ips = self.addresses(host).await.map_err(ConnectError::Lookup)?;
+                    ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
+                }
+            };
+            Ok(dial(&self.allowed(addresses)?).await?)
+        })
     }
 
     /// As [`Outbound::connect`], followed by a TLS handshake if `tls` is set.
-    pub async fn open(
-        &self,
-        host: &str,
+    pub fn open<'a>(
+        &'a self,
+        host: &'a str,
         port: u16,
         tls: Option<Protocol>,
-        trust: Trust<'_>,
-    ) -> Result<Box<dyn Stream>, ConnectError> {
-        let stream = self.connect(host, port).await?;
-        self.secure(Box::new(stream), host, tls, trust).await
+        trust: Trust<'a>,
+    ) -> BoxFuture<'a, Result<Box<dyn Stream>, ConnectError>> {
+        Box::pin(async move {
+            let stream = self.connect(host, port).await?;
+            self.secure(Box::new(stream), host, tls, trust).await
+        })
     }
 
     /// As [`Outbound::open`], through the proxy in `HTTPS_PROXY` if it applies to the host.
-    pub async fn open_through_proxy(
-        &self,
-        host: &str,
+    pub fn open_through_proxy<'a>(
+        &'a self,
+        host: &'a str,
         port: u16,
         tls: Option<Protocol>,
-        trust: Trust<'_>,
-    ) -> Result<Box<dyn Stream>, ConnectError> {
-        let stream = self.connect_through(self.proxies.for_https(host, port), host, port).await?;
-        self.secure(stream, host, tls, trust).await
+        trust: Trust<'a>,
+    ) -> BoxFuture<'a, Result<Box<dyn Stream>, ConnectError>> {
+        Box::pin(async move {
+            let stream = self.connect_through(self.proxies.for_https(host, port), host, port).await?;
+            self.secure(stream, host, tls, trust).await
+        })
     }
 
     async fn secure(

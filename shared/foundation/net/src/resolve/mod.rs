@@ -15,7 +15,7 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use hickory_resolver::{
     net::NetError,
     proto::rr::{RData, RecordType},
@@ -60,47 +60,51 @@ pub enum AddressError {
 }
 
 /// Returns the addresses of a host name.
-pub async fn lookup(name: &str) -> Result<Vec<IpAddr>, ResolveError> {
-    let files = HostFiles::current();
-    if let Some(addresses) = files.hosts.addresses(name) {
-        return Ok(addresses.to_vec());
-    }
-
-    let last_label = name.trim_end_matches('.').rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
-    match last_label.as_str() {
-        "localhost" => return Ok(LOOPBACK.to_vec()),
-        "invalid" => return Err(ResolveError::NoSuchHost),
-        _ => {}
-    }
-
-    // Such as `127.1` or `fe80::1%eth0`.
-    let is_address = name.contains(':') || last_label.parse::<u32>().is_ok();
-    let Some(servers) = files.servers.as_ref().filter(|_| !is_address) else {
-        return system::DEFAULT.lookup(name).await;
-    };
-
-    match servers.search(name, &[RecordType::A, RecordType::AAAA]).await {
-        Ok(records) => Ok(records.iter().filter_map(RData::ip_addr).collect()),
-        Err(error) if files.has_other_sources => {
-            let threads =
-                if matches!(error, ResolveError::Timeout) { &system::AFTER_TIMEOUT } else { &system::DEFAULT };
-            threads.lookup(name).await.or(Err(error))
+pub fn lookup(name: &str) -> BoxFuture<'_, Result<Vec<IpAddr>, ResolveError>> {
+    Box::pin(async move {
+        let files = HostFiles::current();
+        if let Some(addresses) = files.hosts.addresses(name) {
+            return Ok(addresses.to_vec());
         }
-        Err(error) => Err(error),
-    }
+
+        let last_label = name.trim_end_matches('.').rsplit('.').next().unwrap_or_default().to_ascii_lowercase();
+        match last_label.as_str() {
+            "localhost" => return Ok(LOOPBACK.to_vec()),
+            "invalid" => return Err(ResolveError::NoSuchHost),
+            _ => {}
+        }
+
+        // Such as `127.1` or `fe80::1%eth0`.
+        let is_address = name.contains(':') || last_label.parse::<u32>().is_ok();
+        let Some(servers) = files.servers.as_ref().filter(|_| !is_address) else {
+            return system::DEFAULT.lookup(name).await;
+        };
+
+        match servers.search(name, &[RecordType::A, RecordType::AAAA]).await {
+            Ok(records) => Ok(records.iter().filter_map(RData::ip_addr).collect()),
+            Err(error) if files.has_other_sources => {
+                let threads =
+                    if matches!(error, ResolveError::Timeout) { &system::AFTER_TIMEOUT } else { &system::DEFAULT };
+                threads.lookup(name).await.or(Err(error))
+            }
+            Err(error) => Err(error),
+        }
+    })
 }
 
 /// Resolves `text`: an IP address or a host name with an optional port, or the name of SRV records, such as `_lictor._tcp.example`.
-pub async fn addresses(text: &str, default_port: u16) -> Result<Vec<SocketAddr>, AddressError> {
-    let (host, port) = split(text, default_port)?;
-    let found = match host.parse() {
-        Ok(ip) => Ok(vec![SocketAddr::new(ip, port)]),
-        Err(_) if host.starts_with('_') && host.contains("._") => {
-            srv_targets(host, (host != text).then_some(port)).await
-        }
-        Err(_) => with_port(host, port).await,
-    };
-    found.map_err(|cause| AddressError::Unresolved { text: text.into(), cause })
+pub fn addresses(text: &str, default_port: u16) -> BoxFuture<'_, Result<Vec<SocketAddr>, AddressError>> {
+    Box::pin(async move {
+        let (host, port) = split(text, default_port)?;
+        let found = match host.parse() {
+            Ok(ip) => Ok(vec![SocketAddr::new(ip, port)]),
+            Err(_) if host.starts_with('_') && host.contains("._") => {
+                srv_targets(host, (host != text).then_some(port)).await
+            }
+            Err(_) => with_port(host, port).await,
+        };
+        found.map_err(|cause| AddressError::Unresolved { text: text.into(), cause })
+    })
 }
 
 async fn with_port(host: &str, port: u16) -> Result<Vec<SocketAddr>, ResolveError> {

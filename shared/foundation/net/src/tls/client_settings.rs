@@ -3,6 +3,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
@@ -51,12 +52,21 @@ impl Source {
 
 impl ClientTlsSettings {
     /// Performs the handshake with the agent at `host`.
-    pub async fn connect(&self, stream: TcpStream, host: &str) -> Result<TlsStream<TcpStream>, ClientTlsError> {
-        let failed = |error: &dyn std::fmt::Display| ClientTlsError::Handshake(error.to_string());
-        let name = self.server_name.as_deref().unwrap_or(host).to_owned();
-        let name = ServerName::try_from(name).map_err(|error| failed(&error))?;
-        let config = Arc::new(self.config().await?);
-        TlsConnector::from(config).connect(name, stream).await.map_err(|error| failed(&remedies::for_service(&error)))
+    pub fn connect<'a>(
+        &'a self,
+        stream: TcpStream,
+        host: &'a str,
+    ) -> BoxFuture<'a, Result<TlsStream<TcpStream>, ClientTlsError>> {
+        Box::pin(async move {
+            let failed = |error: &dyn std::fmt::Display| ClientTlsError::Handshake(error.to_string());
+            let name = self.server_name.as_deref().unwrap_or(host).to_owned();
+            let name = ServerName::try_from(name).map_err(|error| failed(&error))?;
+            let config = Arc::new(self.config().await?);
+            TlsConnector::from(config)
+                .connect(name, stream)
+                .await
+                .map_err(|error| failed(&remedies::for_service(&error)))
+        })
     }
 
     async fn config(&self) -> Result<ClientConfig, ClientTlsError> {

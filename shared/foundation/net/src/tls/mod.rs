@@ -41,6 +41,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
 use lictor_base::tasks::Tasks;
 use parking_lot::Mutex;
 use rustls::{ServerConfig, pki_types::CertificateDer};
@@ -267,16 +268,22 @@ impl Tls {
     /// # Errors
     /// The peer is not a server of this datacenter, or rejects this node. The error is counted and logged. Always fails
     /// if connections to servers do not use TLS.
-    pub async fn connect(&self, stream: TcpStream, datacenter: &str) -> io::Result<TlsStream<TcpStream>> {
-        let config = self.configs.load().rpc_client.clone();
-        let config = config.ok_or_else(|| io::Error::other("TLS is disabled for connections to servers"))?;
-        let name = self.names.handshake_name(datacenter).map_err(io::Error::other)?;
-        let server = stream.peer_addr().ok();
-        let connected = TlsConnector::from(config).connect(name, stream).await;
-        connected.inspect_err(|error| {
-            if let Some(refusal) = TlsRejection::of(error) {
-                refusal.count("outgoing", server, remedies::for_agent(error));
-            }
+    pub fn connect<'a>(
+        &'a self,
+        stream: TcpStream,
+        datacenter: &'a str,
+    ) -> BoxFuture<'a, io::Result<TlsStream<TcpStream>>> {
+        Box::pin(async move {
+            let config = self.configs.load().rpc_client.clone();
+            let config = config.ok_or_else(|| io::Error::other("TLS is disabled for connections to servers"))?;
+            let name = self.names.handshake_name(datacenter).map_err(io::Error::other)?;
+            let server = stream.peer_addr().ok();
+            let connected = TlsConnector::from(config).connect(name, stream).await;
+            connected.inspect_err(|error| {
+                if let Some(refusal) = TlsRejection::of(error) {
+                    refusal.count("outgoing", server, remedies::for_agent(error));
+                }
+            })
         })
     }
 

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{FutureExt, future::BoxFuture};
 use lictor_base::network::Network;
 use lictor_net::outbound::{HttpUrl, Outbound, host_and_port, literal_ip};
 use lictor_registry::model::{CheckDefinition, Status};
@@ -73,13 +74,13 @@ impl<'a> RemoteCheck<'a> {
         host_and_port(address).ok().map(|(host, _)| host.into())
     }
 
-    async fn probe(self, limit: Duration, outbound: &Outbound) -> (Status, String) {
+    fn probe<'b>(&'b self, limit: Duration, outbound: &'b Outbound) -> BoxFuture<'b, (Status, String)> {
         match self.protocol {
-            Protocol::Http => http::probe(self.definition, false, limit, outbound).await,
-            Protocol::Tcp => tcp::probe(self.definition, limit, outbound).await,
-            Protocol::Udp => udp::probe(self.definition, limit, outbound).await,
-            Protocol::Grpc => grpc::probe(self.definition, limit, outbound).await,
-            Protocol::H2Ping => h2ping::probe(self.definition, limit, outbound).await,
+            Protocol::Http => http::probe(self.definition, false, limit, outbound).boxed(),
+            Protocol::Tcp => tcp::probe(self.definition, limit, outbound).boxed(),
+            Protocol::Udp => udp::probe(self.definition, limit, outbound).boxed(),
+            Protocol::Grpc => grpc::probe(self.definition, limit, outbound).boxed(),
+            Protocol::H2Ping => h2ping::probe(self.definition, limit, outbound).boxed(),
         }
     }
 
@@ -122,7 +123,7 @@ impl RemoteRunner {
 
         // The futures are boxed, because a check waits most of the time.
         while let Some(_permit) = schedule.next().await {
-            let (status, output) = Box::pin(check.probe(limit, &self.outbound)).await;
+            let (status, output) = check.probe(limit, &self.outbound).await;
             if status == Status::Critical && Box::pin(check.is_outside(limit, &self.outbound)).await {
                 record(RemoteResult::Outside);
                 continue;
