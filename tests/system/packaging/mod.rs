@@ -3,6 +3,7 @@
 mod aarch64;
 mod compose;
 mod dependencies;
+mod gate;
 mod image;
 mod notices;
 mod optimized;
