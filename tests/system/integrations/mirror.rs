@@ -371,7 +371,8 @@ fn odd_names_are_copied_and_removed_without_touching_others() {
     for key in ["/large", "a/../../event/fire/large"] {
         transact(json!({"Verb": "set", "Key": key, "Value": "AAAA".repeat(100_000)}));
     }
-    let session = consul.require("PUT", "/v1/session/create", b"").unwrap().json().unwrap()["ID"].clone();
+    put(&consul, "/v1/session/create", &json!({}));
+    let session = consul.json("/v1/session/list").unwrap()[0]["ID"].clone();
     transact(json!({"Verb": "lock", "Key": "job//lock", "Session": session}));
     for node in ["a/../b", "b"] {
         register(&consul, node, 80);
