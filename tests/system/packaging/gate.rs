@@ -16,7 +16,11 @@ fn a_changed_file_selects_its_tests() {
         ("tests/campaign/schedules/upgrade.schedule", "test(/upgrade.schedule__/)"),
         ("docs/src/a (new) page.md", "test(/docs.src.a..new..page.md__/)"),
         ("docs/src/settings.md", "package(=lictor-config)"),
-        ("tests/src/wait.rs", "test(/__quick$/)"),
+        ("tests/system/proxy/wire.rs", "binary(system) & test(/^proxy::/)"),
+        ("tests/src/former.rs", "binary(system) & test(/^servers::upgrade::/)"),
+        ("tests/third-party/patroni.yaml", "binary(system) & test(/^integrations::patroni::/)"),
+        ("examples/watch-python/protocol.py", "binary(system) & test(/^interfaces::python_watch::/)"),
+        ("LICENSE-MIT", "test(/__quick$/)"),
     ] {
         let mut shell = child::command("sh");
         shell.current_dir(source::root()).args(["-c", r#"echo "$0" | .ci/affected-tests"#, file]);
