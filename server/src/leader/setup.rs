@@ -8,7 +8,7 @@ use lictor_registry::{
 };
 
 use super::{Duties, identity, propose, timeline};
-use crate::raft::Initiator;
+use crate::raft::{Initiator, RaiseError};
 
 impl Duties {
     /// Proposes the cluster's ID, the start of this term in the timeline, and the settings of autopilot, if the state
@@ -27,16 +27,24 @@ impl Duties {
             propose(raft, lead).await;
         }
 
-        let rise = LevelRise::without_archive(ClusterLevel::SUPPORTED);
         if is_new
             && reader.base().level() == ClusterLevel::V2
-            && let Err(error) = raft.raise_level(rise, Initiator::Leader).await
+            && let Err(error) = self.set_first_level().await
         {
             tracing::debug!(%error, "new cluster waits for its level");
         }
         // Last, because writes that need a level wait for it.
         if lacks_autopilot {
             propose(raft, Command::SetAutopilot { autopilot: Box::default(), expected: Some(Index(0)) }).await;
+        }
+    }
+
+    async fn set_first_level(&self) -> Result<(), RaiseError> {
+        let raise = |level, initiator| self.raft.raise_level(LevelRise::without_archive(level), initiator);
+        match raise(ClusterLevel::SUPPORTED, Initiator::Leader).await {
+            // A hold keeps the way back to the previous release, whose features a rebuilt cluster may need.
+            Err(RaiseError::Held) => raise(ClusterLevel::PREVIOUS, Initiator::Operator).await,
+            raised => raised,
         }
     }
 }

@@ -28,6 +28,8 @@ impl ClusterLevel {
     pub const V3: Self = Self(3);
     /// The highest level of this program.
     pub const SUPPORTED: Self = Self(RELEASES.len() as u32);
+    /// The highest level of the previous release.
+    pub const PREVIOUS: Self = Self(Self::SUPPORTED.0 - 1);
 
     /// The first release with this level, if this program knows it.
     #[must_use]

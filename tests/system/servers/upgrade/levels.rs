@@ -100,7 +100,7 @@ fn a_finish_without_one_server_leaves_nothing() {
     let mut cluster = Cluster::init_with(&binary::path("lictor"), 3, 0, |agent| {
         if agent.name == "server-3" { agent } else { agent.argument(format!("-hcl={HOLD}")) }
     });
-    wait_for_status(&cluster, &["Level: 2", "held", "some servers lack upgrade.hold"]);
+    wait_for_status(&cluster, &["Level: 3", "held", "some servers lack upgrade.hold"]);
     let leader = cluster.leader();
     let follower = if leader == 2 { 1 } else { 2 };
     cluster.servers[follower].kill();
@@ -108,17 +108,18 @@ fn a_finish_without_one_server_leaves_nothing() {
     let refusal = operate(&cluster, "finish").unwrap_err();
     assert!(refusal.contains(&cluster.servers[follower].name), "{refusal}");
     assert!(!cluster.servers[leader].data_directory().join("before-upgrade/1.snap").exists());
-    wait_for_status(&cluster, &["Level: 2", "Going back: possible"]);
+    wait_for_status(&cluster, &["Level: 3", "Going back: possible"]);
 }
 
 #[cfg(debug_assertions)]
 #[test]
 fn an_interrupted_rise_is_completed_despite_the_hold() {
     let mut cluster = Cluster::init_with(&binary::path("lictor"), 1, 0, |mut agent| {
-        agent.set_environment(&[("LICTOR_FAIL_POINT", "level-stored:0".into())]);
+        // The first rise is that to the level of the previous release.
+        agent.set_environment(&[("LICTOR_FAIL_POINT", "level-stored:1".into())]);
         agent.argument(format!("-hcl={HOLD}"))
     });
-    wait_for_status(&cluster, &["Level: 2", "held"]);
+    wait_for_status(&cluster, &["Level: 3", "held"]);
     operate(&cluster, "finish").unwrap_err();
 
     let server = &mut cluster.servers[0];
