@@ -62,6 +62,9 @@ def everything(page, agent, far, process):
             page.sees(text)
             straying = page.js(STRAYING, NAME)
             assert not straying, straying
+    with step("datacenters: a suggested command names the datacenter", page):
+        page.go(there("kv?prefix=limits%2F%2F"))
+        page.sees(f"lictor kv delete -recurse -datacenter={NAME} limits//")
     with step("datacenters: going back does not move an open dialog to another datacenter", page):
         page.go("kv")
         page.go(there("kv"))

@@ -139,7 +139,7 @@ async fn probe(agent: &Agent, flags: &WatchFlags) -> Result<(), ClientError> {
             if agent.token_origin().is_some() && PERMISSION_DENIED.is_in(&reason) =>
         {
             let Some(key) = &flags.key else { return Ok(()) };
-            agent.find(keys::path(key).read(&flags.http).as_str()).await.map(drop)
+            agent.find(keys::path(keys::from_argument(key)).read(&flags.http).as_str()).await.map(drop)
         }
         answered => answered.map(drop),
     }

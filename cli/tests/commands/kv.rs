@@ -77,6 +77,12 @@ fn flags_without_effect_are_warned_of() {
 fn failures_print_one_line_and_exit_with_1() {
     for (line, status, answer, err) in [
         ("kv get a", "404 Not Found", "", "Error! No key exists at: a"),
+        (
+            "kv import -prefix=./p []",
+            "200 OK",
+            "true",
+            r#"-prefix=./p: remove doubled slashes, and the parts "." and "..""#,
+        ),
         ("kv get", "200 OK", "[]", "Missing KEY argument"),
         ("kv put -cas a x", "200 OK", "false", "Error! Did not write to a: CAS failed"),
         ("kv put -acquire -session=s a x", "200 OK", "false", "Error! Did not acquire lock on a"),

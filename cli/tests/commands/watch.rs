@@ -92,3 +92,10 @@ fn invalid_watches_are_rejected() {
     }
     assert!(agent.asked().is_empty());
 }
+
+#[test]
+fn a_leading_slash_of_a_prefix_is_ignored() {
+    let agent = MockAgent::new(&[("", "[]")]);
+    assert_eq!(agent.invoke("watch -type=keyprefix -prefix=/app/").code, 0);
+    assert!(agent.asked()[1].starts_with("GET /v1/kv/app%2F?"), "{:?}", agent.asked());
+}

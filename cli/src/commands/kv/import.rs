@@ -46,13 +46,15 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
     if flags.data.is_empty() {
         bail!("Error! Missing DATA argument");
     }
+    if !fits_in_path(flags.prefix.trim_matches('/')) {
+        bail!("-prefix={}: remove doubled slashes, and the parts \".\" and \"..\"", flags.prefix);
+    }
     let entries = export_format::read(input::bytes(&flags.data)?)?;
     let agent = target::agent(&flags.http)?;
     let names: HashSet<String> = entries.iter().map(|entry| entry.key.clone()).collect();
     for entry in entries {
-        let name = name_of(&entry.key, &names);
-        let key = with_prefix(&flags.prefix, name);
-        let has_lost_slash = key == name && name != entry.key;
+        let key = target_key(&flags.prefix, &entry.key, &names);
+        let has_lost_slash = entry.key.strip_prefix('/') == Some(&key);
         let shown = if has_lost_slash { entry.key.clone() } else { key.clone() };
 
         let written = write(&agent, &flags.http, &key, entry).await;
@@ -78,17 +80,16 @@ async fn write(agent: &Agent, http: &HttpFlags, key: &str, entry: Imported) -> a
     Ok(())
 }
 
-/// Files written by hand have `/a` for `a`, as on the command line. Only an export has both, or a name that is odd anyway.
-fn name_of<'a>(key: &'a str, names: &HashSet<String>) -> &'a str {
-    let short = from_argument(key);
-    if short.is_empty() || names.contains(short) || !fits_in_path(short) { key } else { short }
-}
-
-/// Joins a prefix and a key with one slash. Without a prefix the key stays as it is.
-fn with_prefix(prefix: &str, key: &str) -> String {
+/// Joins a prefix and a key of the file with one slash. `names` has all keys of the file.
+fn target_key(prefix: &str, key: &str, names: &HashSet<String>) -> String {
+    // Files written by hand have `/a` for `a`, as on the command line. Only an export has both.
+    let short = key.trim_start_matches('/');
+    let has_twin = names.contains(short);
     match prefix.trim_matches('/') {
-        "" => key.into(),
-        prefix => format!("{prefix}/{key}"),
+        "" if has_twin || short.is_empty() || !fits_in_path(from_argument(key)) => key.into(),
+        "" => short.into(),
+        prefix if has_twin => format!("{prefix}/{key}"),
+        prefix => format!("{prefix}/{short}"),
     }
 }
 
@@ -105,11 +106,12 @@ mod tests {
             ("", "app//x", "app//x"),
             ("/", "x", "x"),
             ("", "/x", "x"),
+            ("", "//x", "//x"),
+            ("copy", "//x", "copy/x"),
             ("", "/twin", "/twin"),
             ("copy", "/twin", "copy//twin"),
         ] {
-            let name = name_of(key, &["twin".into()].into());
-            assert_eq!(with_prefix(prefix, name), expected, "{prefix:?} {key:?}");
+            assert_eq!(target_key(prefix, key, &["twin".into()].into()), expected, "{prefix:?} {key:?}");
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::query::decode_path;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the name {0:?} cannot be part of a URL, where a leading or doubled slash, \".\" and \"..\" lead elsewhere; \
-     use another name, or give it in a request body, as for /v1/txn"
+     use a name without them. Only /v1/txn reaches a key, node or instance that has such a name"
 )]
 pub struct UnfitName(pub String);
 

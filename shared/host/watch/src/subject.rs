@@ -89,8 +89,8 @@ impl Subject {
         let path = match kind {
             "service" => format!("/v1/health/service/{}", encode(required(parameters.service.as_deref(), "service")?)),
             "checks" => parameters.checks_path()?,
-            "key" => format!("/v1/kv/{}", encode(required(parameters.key.as_deref(), "key")?)),
-            "keyprefix" => format!("/v1/kv/{}", encode(required(parameters.prefix.as_deref(), "prefix")?)),
+            "key" => key_path(required(parameters.key.as_deref(), "key")?),
+            "keyprefix" => key_path(required(parameters.prefix.as_deref(), "prefix")?),
             "event" => "/v1/event/list".into(),
             _ => format!("/v1/catalog/{kind}"),
         };
@@ -121,6 +121,11 @@ impl Subject {
     pub fn may_be_absent(&self) -> bool {
         matches!(self.kind.as_str(), "key" | "keyprefix")
     }
+}
+
+/// A leading slash is ignored, as by the commands for keys.
+fn key_path(key: &str) -> String {
+    format!("/v1/kv/{}", encode(key.strip_prefix('/').unwrap_or(key)))
 }
 
 fn required<'a>(value: Option<&'a str>, parameter: &'static str) -> Result<&'a str, SubjectError> {

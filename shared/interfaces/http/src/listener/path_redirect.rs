@@ -21,7 +21,9 @@ pub(crate) fn redirect(method: &Method, path: &str, query: Option<&str>) -> Opti
         return None;
     }
 
-    if method.is_safe() || has_only_surplus_slashes(path) {
+    // Without its last slash, the prefix `app//` would have more keys.
+    let deletes_more = method == Method::DELETE && decoded.ends_with("//");
+    if method.is_safe() || (has_only_surplus_slashes(path) && !deletes_more) {
         return Some(redirect_to(&clean, query));
     }
     let reason = format!(
@@ -33,9 +35,10 @@ pub(crate) fn redirect(method: &Method, path: &str, query: Option<&str>) -> Opti
 
 /// Whether the path is unclean only as a result of joining a base URL, a prefix and a name. Such a path keeps its route.
 fn has_only_surplus_slashes(path: &str) -> bool {
-    let after_base = path.split('/').skip_while(|segment| matches!(*segment, "" | "." | "v1"));
-    // Some clients escape the leading slash of a key.
-    after_base.map(decode_path).all(|name| fits_in_path(name.strip_prefix('/').unwrap_or(&name)))
+    // Some clients escape the leading slash of a key. In other names, such as the ID `/web`, it has a meaning.
+    let path = path.to_ascii_lowercase().replacen("/v1/kv/%2f", "/v1/kv/", 1);
+    let mut after_base = path.split('/').skip_while(|segment| matches!(*segment, "" | "." | "v1"));
+    after_base.all(|name| fits_in_path(&decode_path(name)))
 }
 
 /// Redirects to an unescaped path, with the query string of the request.

@@ -74,6 +74,20 @@ async fn no_name_redirects_a_write_to_another_route() {
 }
 
 #[tokio::test]
+async fn no_redirect_removes_other_objects() {
+    let server = server().await;
+    for (method, path) in [
+        (Method::DELETE, "/v1/kv/%2F?recurse"),
+        (Method::DELETE, "/v1/kv//?recurse"),
+        (Method::DELETE, "/v1/kv/app//?recurse"),
+        (Method::DELETE, "/v1/kv/app/%2Fa"),
+        (Method::PUT, "/v1/agent/service/deregister/%2Fweb"),
+    ] {
+        assert_eq!(server.send(method, path, "").await.status.as_u16(), 400, "{path}");
+    }
+}
+
+#[tokio::test]
 async fn a_transaction_that_does_nothing_is_done() {
     let server = server().await;
     put(&server, "/v1/kv/a", "1").await;

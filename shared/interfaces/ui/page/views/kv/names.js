@@ -1,7 +1,7 @@
 // Names of keys: their URLs on the page and at the agent, and their formatting.
 
 import { h } from "../../lib/dom.js";
-import { NameError, part } from "../../lib/api.js";
+import { datacenter, NameError, part } from "../../lib/api.js";
 import { line, shell } from "../../lib/parts.js";
 import { to } from "../../lib/route.js";
 
@@ -20,10 +20,11 @@ export const path = (key) => `/v1/kv/${part(key)}`;
 export function unaskableNotice(name, commands) {
   // The commands remove one leading slash, so `/` alone would mean all keys.
   const argument = shell(name.startsWith("/") ? `/${name}` : name);
+  const where = datacenter() ? `-datacenter=${shell(datacenter())} ` : "";
   const endOfFlags = name.startsWith("-") ? "-- " : "";
   return [
     h("p", { class: "notice warning" }, new NameError(plain(name), "Use the command line:").message),
-    commands.map((command) => line(`lictor kv ${command} ${endOfFlags}${argument}`)),
+    commands.map((command) => line(`lictor kv ${command} ${where}${endOfFlags}${argument}`)),
   ];
 }
 
