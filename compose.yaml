@@ -5,7 +5,7 @@
 # The applications are registered by their labels (docs/src/containers.md). All sidecars see the same Docker Engine here,
 # so each takes only the containers whose label `host` names it. Its socket gives them full control of this machine.
 #
-#   docker compose up -d                  starts everything; the first build takes about 20 minutes on 2 cores
+#   docker compose up -d                  starts everything; the first build takes about 12 minutes on 2 cores
 #   http://127.0.0.1:8501/ui/             the web UI
 #   examples/multi-dc/tour.sh             demonstrates the cluster
 #   docker compose down -v                stops everything and deletes its data
