@@ -3,11 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::{
-    client::{Agent, ClientError},
-    keys::Entry,
-    query::Query,
-};
+use crate::{client::Agent, keys::Entry, query::Query};
 
 /// The response to a transaction.
 #[derive(Debug, Deserialize)]
@@ -44,9 +40,9 @@ pub fn path() -> Query {
 ///
 /// # Errors
 /// The request fails. Failed operations are in the response.
-pub async fn execute(agent: &Agent, query: &Query, operations: &[Value]) -> Result<Transaction, ClientError> {
-    let answer = agent.put_or_conflict(query.as_str(), json!(operations).to_string()).await?;
-    agent.decode(query.as_str(), &answer)
+pub async fn execute(agent: &Agent, query: &Query, operations: &[Value]) -> anyhow::Result<Transaction> {
+    let answer = agent.put_or_conflict(query.as_str(), serde_json::to_vec(operations)?).await?;
+    Ok(agent.decode(query.as_str(), &answer)?)
 }
 
 /// Executes one operation on keys, and returns its results.

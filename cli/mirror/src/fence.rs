@@ -5,8 +5,7 @@
 //! [`Fence::claim`] changes it. So an old transaction that is still on its way fails, as do those of another mirror.
 
 use anyhow::{Context, bail};
-use lictor_api_client::keys::Entry;
-use lictor_api_client::transaction::Transaction;
+use lictor_api_client::{keys::Entry, transaction::Transaction};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};

@@ -32,12 +32,13 @@ mod subtrees;
 
 use std::{io, process::ExitCode};
 
+use futures_util::future::LocalBoxFuture;
+
 pub use self::arguments::MirrorCommand;
 use self::{
     arguments::Subcommands,
     subcommands::{diff, finish, move_locks, status},
 };
-use futures_util::future::LocalBoxFuture;
 
 /// Exit code for an error, where 1 is a result.
 const FAILED: u8 = 2;

@@ -88,13 +88,13 @@ async fn release(registry: &Registry, key: &str, last: Option<Entry>) -> anyhow:
         None => json!({"KV": {"Verb": "delete", "Key": key}}),
     };
     let is_held = json!({"KV": {"Verb": "check-session", "Key": key, "Session": session}});
-    let errors = registry.transact(&[is_held, release]).await?.errors.unwrap_or_default();
-    let Some(error) = errors.first() else { return Ok(()) };
+    let released = registry.transact(&[is_held, release]).await?;
+    let Some(reason) = released.failure() else { return Ok(()) };
 
     // A client can have deleted the lock since it was read.
     let row = registry.key(key).await?;
     if row.is_some_and(|row| row.session.as_deref() == Some(session)) {
-        bail!("{key}: {}", error.what);
+        bail!("{key}: {reason}");
     }
     Ok(())
 }
@@ -166,5 +166,5 @@ async fn try_to_acquire(
     }});
     let lock = locks::acquire(key, &content, session, false);
     let operations: Vec<Value> = std::iter::once(unchanged).chain(lock).collect();
-    Ok(registry.transact(&operations).await?.errors.unwrap_or_default().is_empty())
+    Ok(registry.transact(&operations).await?.failure().is_none())
 }
