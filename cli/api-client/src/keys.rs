@@ -2,7 +2,8 @@
 
 use anyhow::Context;
 use base64::{Engine, prelude::BASE64_STANDARD};
-use lictor_base::path_names::fits_in_path;
+pub use lictor_base::path_names::key_of_argument as from_argument;
+use lictor_base::{error_phrases::PERMISSION_DENIED, path_names::fits_in_path};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -43,11 +44,6 @@ impl Entry {
     }
 }
 
-/// The key that a user means on the command line, where a leading slash is ignored.
-pub fn from_argument(argument: &str) -> &str {
-    argument.strip_prefix('/').unwrap_or(argument)
-}
-
 /// The path of exactly this key.
 pub fn path(key: &str) -> Query {
     Query::of("/v1/kv", key)
@@ -61,11 +57,7 @@ pub async fn entries(
     with_parameters: impl FnOnce(Query) -> Query,
 ) -> anyhow::Result<Vec<Entry>> {
     if !fits_in_path(key) {
-        // The verb `get` fails for a missing key.
-        let operation = json!({"Verb": "get-tree", "Key": key});
-        let mut rows = transaction::on_keys(agent, &with_parameters(transaction::path()), operation).await?;
-        rows.retain(|row| recurse || row.key == key);
-        return Ok(rows);
+        return entries_by_transaction(agent, &with_parameters(transaction::path()), key, recurse).await;
     }
 
     let query = with_parameters(if recurse { path(key).pair("recurse", "") } else { path(key) });
@@ -74,4 +66,20 @@ pub async fn entries(
         return Ok(Vec::new());
     }
     Ok(agent.decode(query.as_str(), &answer.body)?)
+}
+
+async fn entries_by_transaction(agent: &Agent, query: &Query, key: &str, recurse: bool) -> anyhow::Result<Vec<Entry>> {
+    // The verb `get` fails for a missing key.
+    let mut rows = transaction::on_keys(agent, query, json!({"Verb": "get-tree", "Key": key})).await?;
+    rows.retain(|row| recurse || row.key == key);
+
+    // A transaction omits the rows that the token may not read. Only a check reports the denial.
+    if rows.is_empty() {
+        let check = json!({"KV": {"Verb": "check-index", "Key": key, "Index": 1}});
+        let checked = transaction::execute(agent, query, &[check]).await?;
+        if checked.failure().is_some_and(|reason| PERMISSION_DENIED.begins(reason)) {
+            anyhow::bail!("{PERMISSION_DENIED}: the token may not read {key:?} (use one with key:read)");
+        }
+    }
+    Ok(rows)
 }

@@ -234,4 +234,9 @@ fn keys_with_odd_names_are_exported_deleted_and_imported_exactly() {
     expect(&cluster, &format!("kv import {}", exported.replace(' ', "")), 0, "Imported");
     assert_eq!(admin(&cluster, "kv export"), (0, exported));
     assert_eq!(http.json("/v1/acl/tokens"), Ok(tokens));
+
+    let token = new_token(&cluster, r#"key_prefix "db/" { policy = "read" }"#);
+    expect(&cluster, &format!("kv get -token={token} app//x"), 1, "Permission denied");
+    expect(&cluster, &format!("kv export -token={token} app//"), 1, "Permission denied");
+    expect(&cluster, &format!("kv get -token={token} db//x"), 1, "No key exists");
 }

@@ -18,6 +18,11 @@ pub fn fits_in_path(name: &str) -> bool {
     name.split_terminator('/').all(|part| !matches!(part, "" | "." | ".."))
 }
 
+/// The key that a user means in a command or a watch, where a leading slash is ignored.
+pub fn key_of_argument(argument: &str) -> &str {
+    argument.strip_prefix('/').unwrap_or(argument)
+}
+
 /// Checks a path with an optional query string, in which each name is escaped as one segment.
 pub fn check_names(target: &str) -> Result<(), UnfitName> {
     let path = target.split_once('?').map_or(target, |(path, _)| path);

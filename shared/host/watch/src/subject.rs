@@ -1,7 +1,7 @@
 //! The subject of a watch: the path to query, and how to extract the changes from the response.
 
 use bytes::Bytes;
-use lictor_base::query::encode;
+use lictor_base::{path_names::key_of_argument, query::encode};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Value, value::RawValue};
 
@@ -123,9 +123,8 @@ impl Subject {
     }
 }
 
-/// A leading slash is ignored, as by the commands for keys.
 fn key_path(key: &str) -> String {
-    format!("/v1/kv/{}", encode(key.strip_prefix('/').unwrap_or(key)))
+    format!("/v1/kv/{}", encode(key_of_argument(key)))
 }
 
 fn required<'a>(value: Option<&'a str>, parameter: &'static str) -> Result<&'a str, SubjectError> {
