@@ -144,6 +144,7 @@ impl Duties {
             missing_members: MissingMembers::default(),
             failure_limiter: FailureLimiter::default(),
             has_deferred_failures: false,
+            has_founded: false,
             pending_server_changes: HashSet::new(),
         };
 
@@ -180,6 +181,8 @@ struct DutyLoop {
     failure_limiter: FailureLimiter,
     /// Whether the last pass kept a failed node from turning critical, for its watch stream or by `failure_limiter`.
     has_deferred_failures: bool,
+    /// Whether this process was the first leader of its cluster.
+    has_founded: bool,
     /// The Raft IDs of servers whose addition or removal has outlasted a pass. Raft may complete it before the next
     /// pass, which then only logs it.
     pending_server_changes: HashSet<u64>,
@@ -246,7 +249,7 @@ impl DutyLoop {
 
         // Includes members that the pool has pruned: they must leave the catalog, too.
         let members = self.proofs.demote_unproven(self.duties.pool.known());
-        self.duties.set_up(&members).await;
+        self.duties.set_up(&members, &mut self.has_founded).await;
 
         let missing = self.missing_members.update(&members, &self.duties.reader.base(), Instant::now());
         let confirmed_failures = self.confirm_failures(&members, &missing).await;

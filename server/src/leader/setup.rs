@@ -1,5 +1,6 @@
 //! The first commands of a new cluster and of a new leader.
 
+use lictor_backend::upgrade::Progress;
 use lictor_gossip::Member;
 use lictor_registry::{
     command::Command,
@@ -12,9 +13,9 @@ use crate::raft::{Initiator, RaiseError};
 
 impl Duties {
     /// Proposes the cluster's ID, the start of this term in the timeline, and the settings of autopilot, if the state
-    /// lacks them. A new cluster gets its level here, without an archive. If a server is older, holds the level or
-    /// does not answer, `upgrade` raises it later.
-    pub(super) async fn set_up(&self, members: &[Member]) {
+    /// lacks them. A new cluster gets its level here, without an archive. If a server is older or does not answer,
+    /// `upgrade` raises it later, or a later call if there is a hold. `has_founded` remembers a new cluster for these calls.
+    pub(super) async fn set_up(&self, members: &[Member], has_founded: &mut bool) {
         let Self { raft, reader, .. } = self;
         let lacks_autopilot = reader.base().autopilot().is_none();
         let is_new = lacks_autopilot && reader.base().level() == ClusterLevel::V1;
@@ -27,8 +28,11 @@ impl Duties {
             propose(raft, lead).await;
         }
 
-        if is_new
+        *has_founded |= is_new;
+        let is_held = || matches!(raft.local_report().progress(), Some(Progress::Held { .. }));
+        if *has_founded
             && reader.base().level() == ClusterLevel::V2
+            && (is_new || is_held())
             && let Err(error) = self.set_first_level().await
         {
             tracing::debug!(%error, "new cluster waits for its level");
