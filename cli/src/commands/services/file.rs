@@ -92,7 +92,7 @@ fn read(path: &Path) -> Result<Value, FileError> {
         return Ok(Value::Object(Map::new()));
     }
 
-    let value = match path.extension().is_some_and(|extension| extension == "hcl") {
+    let value = match path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("hcl")) {
         true => hcl::parse(&text).map(Value::Object),
         false => hcl::parse_commented_json(&text),
     };
