@@ -67,14 +67,14 @@ impl Agent {
         if !is_committed {
             self.inner.local().rely_on_journal(group);
         }
-        // During the wait, another call may have discarded the file, or the commit may have made it dispensable.
+        // During the wait, another call may have set the file aside, or the commit may have made it dispensable.
         if !is_committed || matches!(saved, Err(SaveError::Outdated(_))) {
             saved = saver.save().await;
         }
 
         match saved {
             Ok(()) => Ok(outcome),
-            Err(SaveError::Discarded(_)) if is_committed => Ok(outcome),
+            Err(SaveError::SetAside(_)) if is_committed => Ok(outcome),
             Err(error) if is_committed => Err(AgentError::JournalOutdated(error.to_string())),
             Err(error) => Err(AgentError::NotSaved(error.to_string())),
         }

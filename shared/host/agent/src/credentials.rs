@@ -5,7 +5,7 @@
 //!
 //! A server needs no agent token. The servers' secret allows everything, so it is used only for what a token of the node could do.
 
-use lictor_acl::{Authority, Credential, Level, Resource, Rights, Rules};
+use lictor_acl::{Authority, Credential, Level, OwnTokens, Resource, Rights, Rules};
 use lictor_registry::{
     command::Command,
     model::{Key, SERF_HEALTH},
@@ -23,27 +23,38 @@ impl LocalTable {
         authority: &Authority,
         base: &State,
     ) -> Vec<Credential> {
-        let own = authority.own();
+        let uses_servers_secret = self.is_server
+            && (is_node_group(group) || (authority.is_enabled() && self.node_token_allows(commands, base)));
+        let servers_secret = uses_servers_secret.then(|| authority.own_credential());
+        self.select_credentials(group, self.is_new(group, base), &authority.own(), servers_secret)
+    }
+
+    /// The tokens to try after the registry has lost the group's service.
+    pub(super) fn credentials_for_return(&self, group: &Key, own: &OwnTokens) -> Vec<Credential> {
+        self.select_credentials(group, true, own, None)
+    }
+
+    fn select_credentials(
+        &self,
+        group: &Key,
+        is_new: bool,
+        own: &OwnTokens,
+        servers_secret: Option<Credential>,
+    ) -> Vec<Credential> {
         let mut registrant = self.token(group);
         if self.is_from_file(group) {
             registrant = registrant.or(&own.registration);
         }
-
-        let is_node = is_node_group(group);
-        let takes_node_health =
-            !is_node && self.checks_of(group).any(|check| check.row.id.eq_ignore_ascii_case(SERF_HEALTH));
-        if takes_node_health || (self.is_new(group, base) && !registrant.is_none()) {
+        if self.takes_node_health(group) || (is_new && !registrant.is_none()) {
             return vec![registrant.or(&own.default)];
         }
 
-        let mut all = match is_node {
+        let mut all = match is_node_group(group) {
             // The node's checks may be from files as well.
             true => vec![own.agent.clone(), registrant, own.registration.clone(), own.default.clone()],
             false => vec![registrant, own.default.clone(), own.agent.clone()],
         };
-        if self.is_server && (is_node || (authority.is_enabled() && self.node_token_allows(commands, base))) {
-            all.push(authority.own_credential());
-        }
+        all.extend(servers_secret);
         all.retain(|credential| !credential.is_none());
         all.dedup();
         // A client without a token has registered as the anonymous one.
@@ -51,8 +62,13 @@ impl LocalTable {
         all
     }
 
+    /// Whether a service has a check that would replace the health of the whole node.
+    pub(super) fn takes_node_health(&self, group: &Key) -> bool {
+        !is_node_group(group) && self.checks_of(group).any(|check| check.row.id.eq_ignore_ascii_case(SERF_HEALTH))
+    }
+
     /// Whether the registry lacks the group's service, or has it with another name or destination.
-    fn is_new(&self, group: &Key, base: &State) -> bool {
+    pub(super) fn is_new(&self, group: &Key, base: &State) -> bool {
         let registered = base.node_service(&self.node.name, group.as_str());
         self.services.get(group).is_some_and(|wanted| {
             registered.is_none_or(|found| found.name.key() != wanted.name.key() || found.proxied() != wanted.proxied())

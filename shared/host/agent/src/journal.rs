@@ -8,13 +8,16 @@
 //! The first line has the [`Header`]. Releases up to 0.2.0 keep only the groups that the servers lack. They read that line as
 //! the removal of nothing, and drop it when they remove a group. A whole file always has the node's group, so that they do.
 //!
+//! A file that cannot be written is *set aside* under another name, which needs no space. Its registrations may be outdated, but nothing
+//! else has their tokens. Those are read from it until a new file has them.
+//!
 //! The functions here block.
 
 use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{self, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use lictor_base::{durable_files, time::Time};
@@ -25,6 +28,8 @@ use crate::local_table::RowKey;
 
 /// The file's name in the data directory.
 pub(super) const FILE_NAME: &str = "registrations.journal";
+/// Its name after it was set aside.
+const ASIDE_NAME: &str = "registrations.outdated";
 /// Maximum size of the outdated lines, in bytes, before the file
 /// is rewritten. It may be larger if the current lines are.
 const OUTDATED_MAX: usize = 1 << 20;
@@ -82,6 +87,15 @@ impl JournaledGroup {
     pub(super) fn has_registrations(&self) -> bool {
         self.service.is_some() || !self.checks.is_empty()
     }
+
+    fn of_token(token: String) -> Self {
+        Self { token, ..Self::default() }
+    }
+
+    /// Whether it says nothing about the registrations, because it is from a file that was set aside.
+    pub(super) fn is_only_token(&self) -> bool {
+        !self.token.is_empty() && *self == Self::of_token(self.token.clone())
+    }
 }
 
 /// The open file.
@@ -107,10 +121,7 @@ impl Journal {
     /// The file exists and cannot be read.
     pub(super) fn open(directory: PathBuf) -> io::Result<(Self, Vec<(Key, JournaledGroup)>)> {
         let path = directory.join(FILE_NAME);
-        let content = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            content => content?,
-        };
+        let content = read(&directory)?;
 
         let mut wanted = BTreeMap::new();
         let mut lines = BTreeMap::new();
@@ -163,18 +174,13 @@ impl Journal {
         }
     }
 
-    /// Whether the last write has failed.
-    pub(super) fn has_failed(&self) -> bool {
-        self.is_behind
-    }
-
     pub(super) fn exists(&self) -> bool {
         self.path.exists()
     }
 
-    /// Deletes the file after a failed write. The next successful one creates it again, with all groups.
-    pub(super) fn discard(&self) -> io::Result<()> {
-        durable_files::remove(&self.path)
+    /// Sets the file aside after a failed write. The next successful one creates it again, with all groups.
+    pub(super) fn set_aside(&self) -> io::Result<()> {
+        durable_files::rename(&self.path, &self.path.with_file_name(ASIDE_NAME))
     }
 
     /// Writes entries and syncs the file.
@@ -224,6 +230,7 @@ impl Journal {
             durable_files::create_directory(directory)?;
         }
         durable_files::replace(&self.path, &content)?;
+        durable_files::remove(&self.path.with_file_name(ASIDE_NAME))?;
         self.file = Some(self.open_for_appending()?);
         self.bytes = content.len();
         Ok(())
@@ -241,6 +248,25 @@ impl Journal {
         self.lines.values().for_each(|line| content.extend_from_slice(line));
         Ok(content)
     }
+}
+
+/// The lines of the journal in `directory`, or else the tokens of the one that was set aside.
+pub(super) fn read(directory: &Path) -> io::Result<Vec<u8>> {
+    let read_if_present = |name| match fs::read(directory.join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        content => content.map(Some),
+    };
+    if let Some(content) = read_if_present(FILE_NAME)? {
+        return Ok(content);
+    }
+
+    let outdated = read_if_present(ASIDE_NAME)?.unwrap_or_default();
+    let mut content = Vec::new();
+    for Entry { group, wanted, .. } in outdated.split_inclusive(|byte| *byte == b'\n').filter_map(decode) {
+        let token = wanted.map(|wanted| wanted.token).filter(|token| !token.is_empty());
+        content.extend(encode(&Entry { group, wanted: token.map(JournaledGroup::of_token), header: None })?);
+    }
+    Ok(content)
 }
 
 fn encode(entry: &Entry) -> io::Result<Vec<u8>> {
@@ -274,7 +300,7 @@ mod tests {
         Entry { group: Key::new(group), wanted: None, header: None }
     }
 
-    fn ports(directory: &std::path::Path) -> Vec<(String, Option<u16>)> {
+    fn ports(directory: &Path) -> Vec<(String, Option<u16>)> {
         let (_, wanted) = Journal::open(directory.to_owned()).unwrap();
         wanted.into_iter().map(|(group, wanted)| (group.to_string(), wanted.service.map(|s| s.port))).collect()
     }

@@ -3,7 +3,7 @@
 //!
 //! [`definition`] decodes definitions of services and checks. `local_table` is the table of what should be
 //! registered. `difference` compares it with a view of the registry, and `sync` writes the differences
-//! (anti-entropy) with the right `credentials`. [`check`] runs the checks. `clock` expires TTLs and deregisters
+//! (anti-entropy) with the right `credentials`, also after their `rotation`. [`check`] runs the checks. `clock` expires TTLs and deregisters
 //! services that stay critical for too long. `maintenance` excludes services from lookups. [`containers`] has the
 //! services of containers, and [`docker_api`] calls their engine. [`Agent`] is the handle to all of it.
 //!
@@ -21,11 +21,13 @@ pub mod definition;
 mod difference;
 pub mod docker_api;
 pub mod events;
+mod files;
 mod host_file;
 mod journal;
 mod local_table;
 mod maintenance;
 mod proof;
+mod rotation;
 mod saver;
 pub mod sidecar;
 mod sync;
@@ -62,9 +64,11 @@ use tokio::{
 };
 
 pub use self::check::ScriptChecks;
+pub use self::files::{FileChecks, ensure_files_runnable, validate_files};
 pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
 pub use self::maintenance::service_maintenance;
+pub use self::saver::{UnreadableJournal, check_journal};
 use self::{
     definition::{CheckRegistration, ServiceDefinition},
     host_file::{HostFile, Registered},
@@ -125,6 +129,9 @@ pub enum AgentError {
     /// The check is not a TTL check, so it accepts no reports.
     #[error("CheckID \"{0}\" {NO_TTL}")]
     NoTtl(CheckId),
+    /// The registry lacks the check's service, and the servers reject it.
+    #[error("The servers reject the service of check \"{0}\": register it again")]
+    NotRegistered(CheckId),
     /// This agent cannot run the check.
     #[error("{0}")]
     Unsupported(check::UnsupportedCheck),
@@ -154,7 +161,7 @@ pub enum AgentError {
          it again"
     )]
     NotSaved(String),
-    /// The servers have the change, but the journal has an older state and can be neither written nor deleted.
+    /// The servers have the change, but the journal has an older state and can be neither written nor set aside.
     #[error("This change cannot be saved locally ({0}), so a restart may undo it: check data_dir and send it again")]
     JournalOutdated(String),
     /// The servers did not commit the change in time, and there is no data directory.
@@ -201,6 +208,7 @@ struct Inner {
     adopted: watch::Sender<bool>,
     /// `None`: there is no data directory.
     saver: OnceLock<Saver>,
+    journal_error: Mutex<Option<Arc<std::io::Error>>>,
     /// The file, and the checkpoint that it had at the start.
     host_file: OnceLock<(HostFile, Registered)>,
     started: Instant,
@@ -264,6 +272,7 @@ impl Agent {
                 deadlines: Notify::new(),
                 adopted: watch::Sender::new(false),
                 saver: OnceLock::new(),
+                journal_error: Mutex::default(),
                 host_file: OnceLock::new(),
                 started: Instant::now(),
                 tasks: OnceLock::new(),
@@ -434,33 +443,33 @@ impl Agent {
     }
 
     /// Records a report for a TTL check: its status and output. A new status is durable on
-    /// return; a change of the output alone is written later (`check_update_interval`).
+    /// return; a change of the output alone is written later (`check_update_interval`). The registration may take over `token`.
     ///
     /// # Errors
-    /// There is no TTL check with that ID. Also the errors of [`Agent::register_service`].
-    pub async fn report(&self, id: &CheckId, status: Status, output: &str) -> Result<(), AgentError> {
-        let has_journal = self.inner.saver.get().is_some();
-        let changed = self.change(|local| {
+    /// There is no TTL check with that ID, or lookups lack its service. Also the errors of [`Agent::register_service`].
+    pub async fn report(
+        &self,
+        id: &CheckId,
+        status: Status,
+        output: &str,
+        token: &Credential,
+    ) -> Result<(), AgentError> {
+        let inner = &self.inner;
+        let has_journal = inner.saver.get().is_some();
+        let (group, commit) = self.change(|local| {
             let (group, is_due) = local.report(id, status, output, Instant::now())?;
+            let needs_token = local.follow_token(&group, token, &inner.authority) && !local.is_committed(&group);
             // A repeated report does not confirm a status that could not be saved.
-            let waits = is_due || (has_journal && local.is_unsaved(&group));
-            Ok(waits.then(|| local.pending_commit(group)))
+            let waits = is_due || needs_token || (has_journal && local.is_unsaved(&group));
+            Ok((group.clone(), waits.then(|| local.pending_commit(group))))
         })?;
-        match changed {
-            Some(commit) => self.acknowledge(commit).await,
-            None => Ok(()),
+        if let Some(commit) = commit {
+            self.acknowledge(commit).await?;
         }
-    }
 
-    /// Replaces all services and checks from configuration files by these: adds new ones, replaces
-    /// changed ones (their checks keep their state) and deregisters missing ones. Does not wait.
-    ///
-    /// # Errors
-    /// A check cannot be run here or refers to an unknown service, or there are too many; then nothing is changed.
-    pub fn load_files(&self, services: &[ServiceDefinition], checks: &[CheckRegistration]) -> Result<(), AgentError> {
-        let nested = services.iter().flat_map(ServiceDefinition::with_sidecar).flat_map(|service| &service.checks);
-        self.ensure_runnable(nested.chain(checks), Origin::File)?;
-        self.change(|local| local.replace_files(services, checks, Instant::now()))
+        let local = inner.local();
+        let is_lost = local.rejections.contains_key(&group) && local.is_new(&group, &inner.reader.base());
+        if is_lost { Err(AgentError::NotRegistered(id.clone())) } else { Ok(()) }
     }
 
     async fn acknowledge_all(&self, commits: Vec<PendingCommit>) -> Result<(), AgentError> {
@@ -516,24 +525,6 @@ impl Agent {
         self.inner.changed.notify_one();
         self.inner.deadlines.notify_one();
         result
-    }
-}
-
-/// Validates the definitions in configuration files as [`Agent::load_files`] does at the start of an agent.
-///
-/// # Errors
-/// This agent cannot run a check, or the check's service is not defined.
-pub fn validate_files(
-    services: &[ServiceDefinition],
-    checks: &[CheckRegistration],
-    scripts: ScriptChecks,
-) -> Result<(), AgentError> {
-    let nested = services.iter().flat_map(ServiceDefinition::with_sidecar).flat_map(|service| &service.checks);
-    ensure_runnable(nested.chain(checks), Origin::File, scripts)?;
-    let is_defined = |id: &ServiceId| services.iter().any(|definition| definition.service.id.key() == id.key());
-    match checks.iter().find(|check| !check.service_id.is_empty() && !is_defined(&check.service_id)) {
-        Some(check) => Err(AgentError::UnknownService(check.service_id.clone()).in_file_of(check)),
-        None => Ok(()),
     }
 }
 

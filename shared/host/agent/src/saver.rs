@@ -4,12 +4,12 @@
 //! The journal, not the registry, is the record of this host's registrations: a restore takes the registry back in
 //! time.
 //!
-//! A journal that cannot be written is deleted, unless it has the only copy of a change. The next process then reads the
-//! registry instead of an outdated file, and a full disk does not stop registrations.
+//! A journal that cannot be written is set aside, unless it has the only copy of a change. The next process then takes only
+//! the tokens from it and the rest from the registry, and a full disk does not stop registrations.
 
 use std::{
-    io,
-    path::PathBuf,
+    io, mem,
+    path::{Path, PathBuf},
     sync::{Arc, LazyLock, Weak},
     time::Duration,
 };
@@ -27,7 +27,7 @@ use crate::{
     Agent, Inner,
     clock::Moment,
     host_file::{self, HostFile},
-    journal::{Header, Journal},
+    journal::{self, Header, Journal},
 };
 
 /// The delay of changes that no caller waits for, such as results of checks. It batches them.
@@ -45,7 +45,7 @@ static BOOT: LazyLock<Option<u32>> = LazyLock::new(|| lictor_sys::platform::boot
 pub(super) enum SaveError {
     /// There is no file now.
     #[error("{0}")]
-    Discarded(Arc<io::Error>),
+    SetAside(Arc<io::Error>),
     /// The file has an older state.
     #[error("{0}")]
     Outdated(Arc<io::Error>),
@@ -150,8 +150,9 @@ fn write_changes(agent: &Inner, journal: &mut Journal, reason: WriteReason) -> R
     journal.set_header(Header { is_whole: local.is_whole, restart, boot: *BOOT });
     drop(local);
 
-    let has_failed_before = journal.has_failed();
-    let Err(error) = journal.write(&entries) else {
+    let error = journal.write(&entries).err().map(Arc::new);
+    let has_failed_before = mem::replace(&mut *agent.journal_error.lock(), error.clone()).is_some();
+    let Some(error) = error else {
         if reason == WriteReason::Compaction {
             journal.compact();
         }
@@ -163,20 +164,34 @@ fn write_changes(agent: &Inner, journal: &mut Journal, reason: WriteReason) -> R
 
     agent.local().put_back_unjournaled(entries.into_iter().map(|entry| entry.group));
     let is_needed = agent.local().relies_on_journal();
-    if !journal.exists() || (!is_needed && journal.discard().is_ok()) {
-        return Err(SaveError::Discarded(error.into()));
+    if !journal.exists() || (!is_needed && journal.set_aside().is_ok()) {
+        return Err(SaveError::SetAside(error));
     }
-    Err(SaveError::Outdated(error.into()))
+    Err(SaveError::Outdated(error))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read the registration journal in data_dir: {0}")]
+pub struct UnreadableJournal(io::Error);
+
+/// Fails where [`Agent::open_journal`] would. Blocks.
+pub fn check_journal(data_dir: &Path) -> Result<(), UnreadableJournal> {
+    journal::read(data_dir).map(drop).map_err(UnreadableJournal)
 }
 
 impl Agent {
+    /// Why the last write of the journal has failed.
+    pub fn journal_error(&self) -> Option<Arc<io::Error>> {
+        self.inner.journal_error.lock().clone()
+    }
+
     /// Opens the journal in `data_dir` and restores the registrations of an earlier process. Call it after the first
     /// [`Agent::load_files`] and before [`Agent::start`]; without it there is no journal. `was_used` is the result of
     /// [`was_used`](crate::was_used).
     ///
     /// # Errors
     /// The file exists and cannot be read.
-    pub fn open_journal(&self, data_dir: PathBuf, was_used: bool, tasks: &Tasks) -> io::Result<()> {
+    pub fn open_journal(&self, data_dir: PathBuf, was_used: bool, tasks: &Tasks) -> Result<(), UnreadableJournal> {
         match HostFile::open(&data_dir, was_used) {
             Ok((file, content)) => {
                 self.inner.local().prover.set_key(&content.key, content.leniency);
@@ -185,7 +200,7 @@ impl Agent {
             Err(error) => host_file::report(&data_dir, &error),
         }
 
-        let (mut journal, wanted) = Journal::open(data_dir)?;
+        let (mut journal, wanted) = Journal::open(data_dir).map_err(UnreadableJournal)?;
         let groups = wanted.iter().filter(|(_, group)| group.has_registrations()).count();
         if groups > 0 {
             tracing::info!(groups, "restored unconfirmed registrations");

@@ -27,6 +27,13 @@ impl LocalTable {
         self.forgotten.clear();
         self.restored.clear();
 
+        // A journal that was set aside may have the tokens of services that were deregistered afterwards.
+        let unused = self.tokens.keys().filter(|group| self.is_deregistered(group) && self.is_committed(group));
+        for group in unused.cloned().collect::<Vec<_>>() {
+            self.tokens.remove(&group);
+            self.refreshed.insert(group);
+        }
+
         self.is_whole = true;
         self.refreshed.extend(self.services.keys().cloned().chain([Key::default()]));
         // Their entries in the journal still have the deregistrations that adoption has just applied.

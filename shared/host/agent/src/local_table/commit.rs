@@ -57,7 +57,7 @@ impl LocalTable {
         }
     }
 
-    /// Whether deleting the journal could lose an acknowledged change.
+    /// Whether setting the journal aside could lose an acknowledged change.
     pub(crate) fn relies_on_journal(&self) -> bool {
         !self.only_journaled.is_empty()
     }

@@ -93,6 +93,9 @@ impl LocalTable {
 
         for (group, wanted) in journal {
             self.restore_service(&group, &wanted);
+            if wanted.is_only_token() {
+                continue;
+            }
             for check in wanted.checks.iter().chain(&wanted.file_checks) {
                 let key = check.id.key();
                 if self.restore_check(&group, check, now.instant) && !keeps_health {

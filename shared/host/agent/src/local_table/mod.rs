@@ -237,6 +237,15 @@ impl LocalTable {
         }
     }
 
+    /// Gives an existing group another token. A rejected write is repeated immediately.
+    pub(super) fn replace_token(&mut self, group: &Key, token: Credential) {
+        if self.rejections.contains_key(group) || !self.is_committed(group) {
+            self.mark_changed(group.clone());
+        }
+        self.set_token(group, token);
+        self.refreshed.insert(group.clone());
+    }
+
     /// Sets the token for writing a group, unless it has one.
     pub(super) fn set_token_if_missing(&mut self, group: &Key, token: Credential) {
         if !token.is_none() {

@@ -42,7 +42,7 @@ async fn changes_without_servers_survive_a_kill() {
         .await;
     agent.deregister_service(&"goes".into()).await.unwrap();
     agent.deregister_check(&"loses-its-check".into()).await.unwrap();
-    agent.report(&"fails".into(), Status::Critical, "broken").await.unwrap();
+    agent.report(&"fails".into(), Status::Critical, "broken", &Credential::none()).await.unwrap();
     agent.set_service_maintenance(&"maintained".into(), Some("upgrade")).await.unwrap();
     register(&agent, &json!({"Name": "short-lived"})).await;
     agent.deregister_service(&"short-lived".into()).await.unwrap();

@@ -82,7 +82,7 @@ async fn registry_is_read_only_if_the_journal_is_not_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn journal_that_cannot_be_written_is_deleted_once_the_servers_have_its_changes() {
+async fn journal_that_cannot_be_written_is_set_aside_once_the_servers_have_its_changes() {
     let registry = Registry::new();
     let data_dir = tempfile::tempdir().unwrap();
     registry.leads.store(false, Ordering::SeqCst);
@@ -106,6 +106,35 @@ async fn journal_that_cannot_be_written_is_deleted_once_the_servers_have_its_cha
     fs::remove_dir(&obstacle).unwrap();
     register(&agent, &json!({"Name": "later"})).await;
     assert!(fs::read_to_string(&file).unwrap().contains("unconfirmed"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn tokens_outlast_restarts_on_a_full_disk() {
+    let registry = Registry::new();
+    let data_dir = tempfile::tempdir().unwrap();
+    let (agent, tasks) = process(&registry, data_dir.path());
+    agent.adopted().await;
+    register(&agent, &json!({"Name": "kept", "Token": "kept-token"})).await;
+    register(&agent, &json!({"Name": "retired", "Token": "retired-token"})).await;
+    kill(&tasks);
+
+    let obstacle = data_dir.path().join(FILE_NAME).with_extension("journal.new");
+    fs::create_dir(&obstacle).unwrap();
+    for _ in 0..2 {
+        let (agent, tasks) = process(&registry, data_dir.path());
+        agent.adopted().await;
+        agent.deregister_service(&"retired".into()).await.unwrap();
+        assert!(agent.journal_error().is_some());
+        kill(&tasks);
+    }
+
+    fs::remove_dir(&obstacle).unwrap();
+    let (agent, _tasks) = process(&registry, data_dir.path());
+    tokio::time::sleep(Duration::from_secs(62)).await;
+    assert_eq!(agent.services().iter().map(|service| &*service.id).collect::<Vec<_>>(), ["kept"]);
+    let files = fs::read_dir(data_dir.path()).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
+    let stored: String = files.collect();
+    assert_eq!(["kept-token", "retired-token"].map(|token| stored.matches(token).count()), [1, 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -386,6 +386,6 @@ async fn an_alias_of_its_own_node_does_not_count_itself() {
     let ttl = json!({"Name": "t", "ServiceID": "web", "TTL": "1h", "Status": "critical"});
     host.agent.register_check(check(&ttl), &Credential::none()).await.unwrap();
     host.turns(Status::Critical).await;
-    host.agent.report(&"t".into(), Status::Passing, "").await.unwrap();
+    host.agent.report(&"t".into(), Status::Passing, "", &Credential::none()).await.unwrap();
     host.turns(Status::Passing).await;
 }

@@ -33,7 +33,7 @@ async fn a_registration_is_in_the_registry_when_the_call_returns() {
         .register_check(check(&json!({"Name": "x", "ServiceID": "absent", "TTL": "30s"})), &Credential::none())
         .await;
     assert_eq!(unknown.unwrap_err().to_string(), "ServiceID \"absent\" does not exist");
-    let unknown = agent.report(&"absent".into(), Status::Passing, "").await;
+    let unknown = agent.report(&"absent".into(), Status::Passing, "", &Credential::none()).await;
     assert_eq!(unknown.unwrap_err().to_string(), "CheckID \"absent\" does not have associated TTL");
 }
 
@@ -43,7 +43,7 @@ async fn checks_are_kept_or_replaced_when_a_service_is_registered_again() {
     let (agent, _tasks) = started(&registry).await;
     let two = json!({"Name": "api", "Checks": [{"CheckID": "a", "TTL": "60s"}, {"CheckID": "b", "TTL": "60s"}]});
     agent.register_service(service(&two), false, &Credential::none()).await.unwrap();
-    agent.report(&"a".into(), Status::Passing, "fine").await.unwrap();
+    agent.report(&"a".into(), Status::Passing, "fine", &Credential::none()).await.unwrap();
     let one = json!({"Name": "api", "Port": 1, "Check": {"CheckID": "a", "TTL": "60s"}});
     agent.register_service(service(&one), false, &Credential::none()).await.unwrap();
     assert_eq!(agent.checks().len(), 2);

@@ -94,7 +94,7 @@ async fn status_in_a_file_applies_only_to_a_new_check() {
         agent.start(&tasks);
         agent.adopted().await;
         assert_eq!(agent.check("ttl").unwrap().status, expected);
-        agent.report(&"ttl".into(), Status::Critical, "down").await.unwrap();
+        agent.report(&"ttl".into(), Status::Critical, "down", &Credential::none()).await.unwrap();
         assert!(tasks.shutdown(Duration::from_secs(5)).await);
     }
 }
@@ -154,7 +154,7 @@ async fn files_replace_what_earlier_files_registered_and_nothing_else() {
         .load_files(&[a.clone(), service(&json!({"Name": "b"}))], &[check(&json!({"Name": "n", "TTL": "1h"}))])
         .unwrap();
     assert_eq!(ids(&agent), "a b by-http");
-    agent.report(&"a".into(), Status::Passing, "").await.unwrap();
+    agent.report(&"a".into(), Status::Passing, "", &Credential::none()).await.unwrap();
     registry.shows("both", |state| state.node_services("here").count() == 3).await;
 
     let orphan = check(&json!({"Name": "x", "ServiceID": "b", "TTL": "1h"}));

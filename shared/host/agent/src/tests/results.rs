@@ -13,7 +13,7 @@ async fn a_ttl_check_turns_critical_unless_it_is_reported() {
         .unwrap();
     for _ in 0..5 {
         tokio::time::sleep(Duration::from_secs(6)).await;
-        agent.report(&"t".into(), Status::Passing, "alive").await.unwrap();
+        agent.report(&"t".into(), Status::Passing, "alive", &Credential::none()).await.unwrap();
     }
     assert_eq!(status(&registry.reader.load(), "t"), Some(Status::Passing));
     registry
@@ -25,7 +25,7 @@ async fn a_ttl_check_turns_critical_unless_it_is_reported() {
         registry.reader.load().node_check("here", "t").unwrap().output,
         "TTL expired (last output before timeout follows): alive"
     );
-    agent.report(&"t".into(), Status::Warning, "back").await.unwrap();
+    agent.report(&"t".into(), Status::Warning, "back", &Credential::none()).await.unwrap();
     registry.shows("it is back", |state| status(state, "t") == Some(Status::Warning)).await;
 }
 
@@ -38,7 +38,7 @@ async fn a_change_of_output_alone_waits() {
         .await
         .unwrap();
     let start = Instant::now();
-    agent.report(&"t".into(), Status::Passing, "new").await.unwrap();
+    agent.report(&"t".into(), Status::Passing, "new", &Credential::none()).await.unwrap();
     assert_eq!(agent.checks()[0].output, "new");
     let own = registry.reader.wait_for(&Topic::Node(Key::new("here")));
     own.next().await;
@@ -57,7 +57,7 @@ async fn a_service_critical_for_too_long_is_deregistered() {
     let body = json!({"Name": "web", "Check": {"TTL": "10s", "DeregisterCriticalServiceAfter": "1m"}});
     agent.register_service(service(&body), false, &Credential::none()).await.unwrap();
     tokio::time::sleep(Duration::from_secs(30)).await;
-    agent.report(&"service:web".into(), Status::Passing, "").await.unwrap();
+    agent.report(&"service:web".into(), Status::Passing, "", &Credential::none()).await.unwrap();
     tokio::time::sleep(Duration::from_secs(69)).await;
     assert!(agent.service("web").is_some());
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -125,7 +125,7 @@ async fn long_output_of_a_report_is_cut_and_says_so() {
     let body = json!({"Name": "t", "TTL": "10h", "OutputMaxSize": 5});
     agent.register_check(check(&body), &Credential::none()).await.unwrap();
     for (output, expected) in [("fünf", "fünf"), ("zwölf", "zwöl ... (captured 5 of 6 bytes)")] {
-        agent.report(&"t".into(), Status::Passing, output).await.unwrap();
+        agent.report(&"t".into(), Status::Passing, output, &Credential::none()).await.unwrap();
         assert_eq!(agent.check("t").unwrap().output, expected);
     }
 }

@@ -37,7 +37,7 @@ async fn local_results_show_while_nothing_can_be_written_and_are_the_registrys_a
     for (n, wanted) in [Status::Critical, Status::Passing, Status::Warning].into_iter().enumerate() {
         let woken = registry.reader.wait_for(&topic);
         let wake_up = woken.next();
-        agent.report(&"c7".into(), wanted, "").await.unwrap();
+        agent.report(&"c7".into(), wanted, "", &Credential::none()).await.unwrap();
         wake_up.await;
         let shown = registry.reader.load_full();
         assert_eq!(status(&shown, "c7"), Some(wanted), "{n}");
@@ -46,8 +46,8 @@ async fn local_results_show_while_nothing_can_be_written_and_are_the_registrys_a
         tokio::time::sleep(Duration::from_secs(10)).await;
     }
     agent.deregister_service(&"s8".into()).await.unwrap();
-    agent.report(&"c9".into(), Status::Critical, "").await.unwrap();
-    agent.report(&"c9".into(), Status::Passing, "").await.unwrap();
+    agent.report(&"c9".into(), Status::Critical, "", &Credential::none()).await.unwrap();
+    agent.report(&"c9".into(), Status::Passing, "", &Credential::none()).await.unwrap();
     assert_eq!(registry.reader.load().instances("s8").count(), 0);
     assert_eq!((registry.index(), status(&registry.reader.base(), "c7")), (before, Some(Status::Passing)));
 

@@ -16,7 +16,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures_util::future::OptionFuture;
 use http::{HeaderName, HeaderValue};
 use lictor_acl::{Level, Resource, authorize_destination};
-use lictor_agent::definition::{CheckRegistration, ServiceDefinition};
+use lictor_agent::{
+    AgentError,
+    definition::{CheckRegistration, ServiceDefinition},
+};
 use lictor_agentless::registrations::Registrations;
 use lictor_consul_json::{parse, rows::CheckRow};
 use lictor_filter::schema;
@@ -339,6 +342,13 @@ async fn report(context: &Context, request: &Request, report: Result<Report, Fai
     require_existing_check_write(context, request, id)?;
 
     let (status, output) = report?;
-    context.agent.report(&CheckId::from(id), status, &output).await?;
-    Ok(Answer::empty())
+    match context.agent.report(&CheckId::from(id), status, &output, &request.token).await {
+        Ok(()) => Ok(Answer::empty()),
+        // Applications register again after the answer for an unknown check.
+        Err(AgentError::NotRegistered(id)) if context.refuses_unknown_ids() => {
+            Err(context.unknown_at_agent("check", &id))
+        }
+        Err(AgentError::NotRegistered(id)) => Err(AgentError::NoTtl(id).into()),
+        Err(error) => Err(error.into()),
+    }
 }
