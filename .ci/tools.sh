@@ -53,6 +53,7 @@ test_tools() {
     { ip -V && dig -v && curl -V && jq -V; } >/dev/null 2>&1 || missing+=(iproute2 bind9-dnsutils curl jq)
     command -v systemd-analyze >/dev/null || missing+=(systemd)
     command -v faketime >/dev/null || missing+=(faketime)
+    command -v named-checkzone >/dev/null || missing+=(bind9-utils)
     command -v kdig >/dev/null || missing+=(knot-dnsutils)
     # Debian installs daemons in a directory that is not in every user's `PATH`.
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)

@@ -10,7 +10,7 @@ use lictor_config::{Config, RoleConfig};
 use lictor_doctor::Notices;
 use lictor_gossip::Pool;
 use lictor_net::tls::Tls;
-use lictor_node::{ConnectionProbe, JoinTargets, NodeContext, Role, RoleError};
+use lictor_node::{ConnectionProbe, JoinTargets, NodeContext, Role, RoleError, StartCheck};
 use lictor_proto::{client::Client, metering::Metered, origin::Origin, trace_spans::TracedService};
 use lictor_registry::view::{Reader, Writer};
 use tokio::net::TcpListener;
@@ -94,10 +94,27 @@ impl ServerRole {
     }
 }
 
+fn owner(config: &Config) -> Owner {
+    Owner {
+        node_id: config.node_id,
+        name: config.node_name.as_str().into(),
+        datacenter: config.datacenter.as_str().into(),
+    }
+}
+
 #[async_trait]
 impl Role for ServerRole {
     fn connection_probe(&self) -> ConnectionProbe {
         lictor_proto::client::probe::connect
+    }
+
+    fn start_check(&self) -> StartCheck {
+        StartCheck {
+            load_config: |flags| Ok(Config::load(&flags)?),
+            check_data: |config| {
+                Ok(config.data_dir.iter().try_for_each(|path| DataDir::check(path, &owner(config)))?)
+            },
+        }
     }
 
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
@@ -107,12 +124,7 @@ impl Role for ServerRole {
         let (raft_id, node_id) = match &config.data_dir {
             None => (new_raft_id(), config.node_id.unwrap_or_else(Uuid::new_v4)),
             Some(path) => {
-                let owner = Owner {
-                    node_id: config.node_id,
-                    name: config.node_name.as_str().into(),
-                    datacenter: config.datacenter.as_str().into(),
-                };
-                let data_dir = DataDir::open(path, &owner)?;
+                let data_dir = DataDir::open(path, &owner(config))?;
                 last_seen::check(path, config.rejoin_age_max, Time::now())?;
 
                 let ids = (data_dir.identity().raft_id, data_dir.identity().node_id);

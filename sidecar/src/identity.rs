@@ -16,6 +16,7 @@ use lictor_base::{
     cluster::{ClusterId, OwnCluster},
     tasks::Tasks,
 };
+use lictor_config::Config;
 use lictor_node::node_id::{self, NodeIdError};
 use uuid::Uuid;
 
@@ -44,6 +45,14 @@ pub fn node_id(node_name: &str, datacenter: &str, data_dir: Option<&Path>) -> Re
             Ok(derived)
         }
         loaded => loaded,
+    }
+}
+
+/// Fails where [`node_id()`] would, but writes nothing.
+pub fn check(config: &Config) -> Result<(), NodeIdError> {
+    match config.data_dir.as_deref().map(node_id::load) {
+        Some(Err(error @ NodeIdError::Invalid { .. })) if config.node_id.is_none() => Err(error),
+        _ => Ok(()),
     }
 }
 

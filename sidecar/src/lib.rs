@@ -54,6 +54,7 @@ use lictor_registry::{model::NodeName, view::Writer};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+pub use self::enrollment::load_config;
 use self::{
     backend::KnownServers,
     contact::ServerContact,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use clap::Parser;
-use lictor_config::{AgentFlags, Config, parse_go_style};
+use lictor_config::{AgentFlags, parse_go_style};
 
 use lictor_sidecar::SidecarRole;
 
@@ -37,9 +37,9 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run(flags: AgentFlags) -> anyhow::Result<()> {
+async fn run(mut flags: AgentFlags) -> anyhow::Result<()> {
     let sockets = lictor_node::inherit_sockets();
-    let mut config = Config::load(&flags)?;
+    let mut config = lictor_sidecar::load_config(&mut flags)?;
     anyhow::ensure!(
         !config.is_server(),
         "-server: this program can only run as a sidecar (run `lictor agent` for a server)"

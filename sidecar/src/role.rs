@@ -7,7 +7,7 @@ use lictor_backend::{Backend, PoolSize, handshake_backoff::HandshakeBackoff};
 use lictor_base::{backoff::slowdown, cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
-use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError};
+use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError, StartCheck};
 use lictor_proto::{client::Client, origin::Origin};
 use rand::seq::IteratorRandom;
 use tokio::{
@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::{
     Connect, Sidecar, SidecarSettings,
-    enrollment::{Enrollment, Renewals, RunningNode},
+    enrollment::{Enrollment, Renewals, RunningNode, load_for_next_start},
     identity, state_saver,
 };
 
@@ -37,6 +37,10 @@ pub struct SidecarRole {
 impl Role for SidecarRole {
     fn connection_probe(&self) -> ConnectionProbe {
         lictor_proto::client::probe::connect
+    }
+
+    fn start_check(&self) -> StartCheck {
+        StartCheck { load_config: load_for_next_start, check_data: |config| Ok(identity::check(config)?) }
     }
 
     async fn enroll(&mut self, config: &Config) -> Result<Enrolled, RoleError> {

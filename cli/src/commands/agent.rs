@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use lictor_config::{AgentFlags, Config};
+use lictor_config::AgentFlags;
 use lictor_server::ServerRole;
 use lictor_sidecar::SidecarRole;
 
@@ -11,10 +11,10 @@ use crate::observability::{cpu_profiler, trace_exporter::Exporter};
 /// Runs the agent until a signal or `lictor leave` stops it.
 ///
 /// # Errors
-/// The configuration is invalid, a port is in use, or a part of the agent fails.
-pub async fn run(flags: AgentFlags) -> anyhow::Result<ExitCode> {
+/// The configuration is invalid, or an essential part of the agent fails.
+pub async fn run(mut flags: AgentFlags) -> anyhow::Result<ExitCode> {
     let sockets = lictor_node::inherit_sockets();
-    let config = Config::load(&flags)?;
+    let config = lictor_sidecar::load_config(&mut flags)?;
     let level = lictor_node::logging::start(&config.log)?;
     let exporter = config.traces.as_ref().map(|settings| Exporter::start(settings, &config)).transpose()?;
 

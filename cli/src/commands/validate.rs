@@ -5,8 +5,8 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use lictor_config::{AgentFlags, Config};
-use lictor_dns::LoadedSettings;
+use lictor_config::AgentFlags;
+use lictor_dns::{FileEffect, FileKind, LoadedSettings};
 use lictor_net::tls::Tls;
 
 /// Flags of `validate`.
@@ -15,6 +15,9 @@ pub struct ValidateFlags {
     /// Format of files without the extension .json or .hcl: json or hcl
     #[arg(long, value_name = "FORMAT")]
     pub config_format: Option<String>,
+    /// The agent's data directory, in which an invited host has further settings [default: data_dir of the files]
+    #[arg(long, value_name = "PATH")]
+    pub data_dir: Option<PathBuf>,
     /// Print nothing if the configuration is valid
     #[arg(long)]
     pub quiet: bool,
@@ -35,13 +38,20 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
     if let Some(problem) = agent.unread_file() {
         bail!("{failed}: {problem}");
     }
-    let config = Config::load(&agent).context(failed)?;
+    let mut agent = agent.with_data_dir(flags.data_dir);
+    let mut config = lictor_sidecar::load_config(&mut agent).context(failed)?;
     if agent.present_files().is_empty() {
         writeln!(warnings, "No file was read: those in a directory must end in .json or .hcl")?;
     }
 
     Tls::open(&config.tls).context(failed)?;
-    LoadedSettings::read(config.dns.clone()).context(failed)?;
+    for problem in LoadedSettings::read(config.dns.clone()).problems() {
+        // BIND accepts such a zone, too.
+        if (problem.kind, problem.effect) != (FileKind::Zone, FileEffect::SkippedLines) {
+            bail!("{failed}: {}", problem.message);
+        }
+        config.warnings.push(problem.message.clone());
+    }
     lictor_agent::validate_files(&config.services, &config.checks, config.script_checks).context(failed)?;
 
     if !flags.quiet {
@@ -67,7 +77,7 @@ mod tests {
         std::fs::write(&file, text).unwrap();
         let mut out = Vec::new();
         let mut warnings = Vec::new();
-        let flags = ValidateFlags { config_format: format.map(String::from), quiet, paths: vec![file] };
+        let flags = ValidateFlags { config_format: format.map(String::from), data_dir: None, quiet, paths: vec![file] };
         run(flags, &mut out, &mut warnings).map_err(|error| format!("{error:#}"))?;
         out.extend(warnings);
         Ok(String::from_utf8(out).unwrap())

@@ -98,10 +98,7 @@ impl Registry {
             lictor_reads::Usage::new(false, self.reader.clone()),
             &tasks,
         );
-        lictor_grpc::serve(Applications {
-            listeners: vec![listener],
-            secured: Vec::new(),
-            tls: Arc::default(),
+        lictor_grpc::GrpcServer::start(Applications {
             domain: "consul".into(),
             interface: None,
             reads,
@@ -109,7 +106,8 @@ impl Registry {
             connections: Connections::default(),
             streams_per_client: usize::MAX,
             memory_per_client: usize::MAX,
-        });
+        })
+        .serve(listener, None);
         tasks
     }
 }

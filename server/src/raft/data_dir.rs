@@ -224,6 +224,17 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), identity, _lock: lock })
     }
 
+    /// Fails if [`Self::open`] would refuse the identity of the directory. Changes nothing, and needs no lock.
+    pub fn check(path: &Path, owner: &Owner) -> Result<(), DataDirError> {
+        let file = path.join(IDENTITY);
+        match fs::read(&file) {
+            Ok(bytes) => check(&file, &bytes, owner).map(drop),
+            Err(reason) if reason.kind() != io::ErrorKind::NotFound => Err(io_error(&file, reason)),
+            Err(_) if path.join(RAFT).exists() => Err(DataDirError::MissingIdentity(path.into())),
+            Err(_) => Ok(()),
+        }
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -1,9 +1,9 @@
 //! A running node: the common parts of servers and sidecars, and the order in which they start and
 //! stop. [`Role`] has the differences.
 //!
-//! Begin with `run.rs`. `run/startup.rs` lists the phases of the start, and `run/shutdown.rs` those of the end.
+//! Begin with `run.rs`. `run/startup.rs` lists the phases of the start, and `run/shutdown.rs` those of the end. `parts.rs`
+//! says which parts a node can do without.
 
-mod applications;
 mod changed_files;
 mod checkups;
 mod debug_config;
@@ -16,6 +16,7 @@ mod membership;
 mod metric_sinks;
 pub mod node_id;
 mod notify;
+mod parts;
 mod pid_file;
 mod protection;
 mod run;
@@ -26,6 +27,7 @@ mod sockets;
 mod task_groups;
 mod tokens;
 mod usage_reports;
+mod writable;
 
 use std::{collections::BTreeMap, error::Error, sync::Arc};
 
@@ -33,7 +35,7 @@ use async_trait::async_trait;
 use lictor_acl::Authority;
 use lictor_backend::{Backend, LocalInterface};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_config::Config;
+use lictor_config::{AgentFlags, Config};
 use lictor_doctor::Notices;
 use lictor_gossip::Pool;
 use lictor_net::tls::{Issued, Tls};
@@ -41,7 +43,6 @@ use lictor_registry::view::{Reader, Writer};
 use uuid::Uuid;
 
 pub use self::{
-    applications::BindError,
     checkups::ConnectionProbe,
     handover::inherit_sockets,
     logging::file::LogFileError,
@@ -93,11 +94,23 @@ pub struct Enrolled {
     pub settings: Option<serde_json::Value>,
 }
 
+/// The steps of a role's start that can be tried while it runs. They block, and change nothing.
+#[derive(Clone, Copy)]
+pub struct StartCheck {
+    /// Loads the configuration, given the flags of the running node.
+    pub load_config: fn(AgentFlags) -> Result<Config, RoleError>,
+    /// Fails if the role would refuse its data directory.
+    pub check_data: fn(&Config) -> Result<(), RoleError>,
+}
+
 /// The role-specific part of a node: server or sidecar.
 #[async_trait]
 pub trait Role: Send {
     /// Tries a new connection to a server, for `lictor doctor`.
     fn connection_probe(&self) -> ConnectionProbe;
+
+    /// Tries the next start, for `lictor doctor`.
+    fn start_check(&self) -> StartCheck;
 
     /// Gets the certificates and settings that the servers issue to this node, if it requests any. Waits for a server
     /// if necessary.

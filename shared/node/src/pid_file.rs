@@ -24,17 +24,37 @@ pub enum PidFileError {
 #[derive(Debug)]
 pub struct PidFile {
     path: PathBuf,
+    is_written: bool,
 }
 
 impl PidFile {
-    /// Writes this process's ID.
+    /// Writes this process's ID. Fails only if another agent has the file: [`Self::write`] repeats and reports other errors.
     pub fn create(path: &Path) -> Result<Self, PidFileError> {
-        if let Some(pid) = read_pid(path).filter(|pid| *pid != std::process::id() && may_run_this_program(*pid)) {
-            return Err(PidFileError::InUse { path: path.into(), pid });
+        let mut file = Self { path: path.into(), is_written: false };
+        match file.write() {
+            Err(error @ PidFileError::InUse { .. }) => Err(error),
+            Ok(()) | Err(PidFileError::Unwritable { .. }) => Ok(file),
         }
-        fs::write(path, format!("{}\n", std::process::id()))
-            .map_err(|reason| PidFileError::Unwritable { path: path.into(), reason })?;
-        Ok(Self { path: path.into() })
+    }
+
+    /// Writes the file, unless that has succeeded before.
+    pub fn write(&mut self) -> Result<(), PidFileError> {
+        if self.is_written {
+            return Ok(());
+        }
+        let path = self.path.clone();
+        if let Some(pid) = read_pid(&path).filter(|pid| *pid != std::process::id() && may_run_this_program(*pid)) {
+            return Err(PidFileError::InUse { path, pid });
+        }
+        fs::write(&path, format!("{}\n", std::process::id()))
+            .map_err(|reason| PidFileError::Unwritable { path, reason })?;
+        self.is_written = true;
+        Ok(())
+    }
+
+    /// Fails if the file could not be written.
+    pub fn check(path: &Path) -> Result<(), PidFileError> {
+        crate::writable::file(path).map_err(|reason| PidFileError::Unwritable { path: path.into(), reason })
     }
 }
 
@@ -75,7 +95,7 @@ mod tests {
         fs::write(&path, "1\n").unwrap();
         drop(file);
         assert!(path.exists(), "another's file stays");
-        let error = PidFile::create(&dir.path().join("no/such.pid")).unwrap_err().to_string();
+        let error = PidFile::create(&dir.path().join("no/such.pid")).unwrap().write().unwrap_err().to_string();
         assert!(error.contains("no/such.pid: No such file"), "{error}");
     }
 

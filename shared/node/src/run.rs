@@ -2,10 +2,11 @@
 //!
 //! - `startup` has the order in which the parts start, and `components` connects each part to the others.
 //! - `main_loop` handles signals, control requests, changed files and failed tasks.
-//! - `reload` applies a changed configuration.
+//! - `reload` applies a changed configuration, and `left_out` tries the parts again that could not start.
 //! - `shutdown` has the order in which the parts stop.
 
 mod components;
+mod left_out;
 mod main_loop;
 mod reload;
 mod shutdown;
@@ -15,15 +16,16 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use lictor_acl::Authority;
-use lictor_agent::Agent;
+use lictor_agent::{Agent, AgentError};
 use lictor_agentless::Agentless;
 use lictor_config::{AgentFlags, Config};
 use lictor_containers::Containers;
 use lictor_dns::DnsInterface;
+use lictor_doctor::Notices;
 use lictor_http::{HttpInterface, control};
 use lictor_net::{listeners::Listeners, tls::Tls};
-use lictor_proxy::Proxy;
 use lictor_watch::Watches;
+use tokio::sync::{Mutex, watch};
 
 use self::{main_loop::EventSources, shutdown::StopReason, startup::Startup};
 use super::{
@@ -33,8 +35,10 @@ use super::{
     logging::Level,
     membership::pools::Pools,
     notify::{Notifier, State},
+    parts::Fault,
     pid_file::PidFile,
     signals::{ReceivedSignal, Signals},
+    sockets::Serving,
     task_groups::TaskGroups,
 };
 
@@ -55,7 +59,6 @@ pub fn run(
         lictor_sys::platform::note_start();
         let mut signals = Signals::install()?;
         let notifier = Notifier::from_environment();
-        let _pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
         let (control, mut requests) = control::channel();
         let mut files = ChangedFiles::new(&flags, &config);
 
@@ -72,6 +75,7 @@ pub fn run(
                 return Ok(());
             }
         };
+        running.retry_left_out().await;
         tracing::info!("Consul agent running!");
         notifier.report(State::Ready);
 
@@ -81,7 +85,7 @@ pub fn run(
         notifier.report(State::Stopping);
         drop(requests);
         if matches!(reason, StopReason::Restart) {
-            handover::store_sockets(&mut running.listeners, &notifier);
+            handover::store_sockets(&mut running.serving.listeners, &notifier);
         }
         running.stop(reason).await
     })
@@ -114,11 +118,18 @@ struct Running {
     agentless: Arc<Agentless>,
     containers: Containers,
     dns: Arc<DnsInterface>,
-    proxy: Proxy,
-    listeners: Listeners,
+    serving: Serving,
+    /// Held while a reload or a trial of the next start binds new ports.
+    ports: Arc<Mutex<()>>,
     watches: Watches<HttpInterface>,
     groups: TaskGroups,
     authority: Arc<Authority>,
+    notices: Notices,
+    pid_file: Option<PidFile>,
+    /// Why checks of the files were not loaded.
+    waiting_checks: Vec<AgentError>,
+    /// The optional parts that do not run.
+    left_out: watch::Sender<Vec<Fault>>,
 }
 
 /// The configuration of a running node.
@@ -127,5 +138,11 @@ struct Configs {
     /// As at startup, for settings that cannot change at runtime.
     started: Arc<Config>,
     /// As last loaded.
-    current: Arc<Config>,
+    current: watch::Sender<Arc<Config>>,
+}
+
+impl Configs {
+    fn current(&self) -> Arc<Config> {
+        self.current.borrow().clone()
+    }
 }

@@ -10,12 +10,21 @@ use lictor_registry::model::Node;
 use uuid::Uuid;
 
 use super::{
+    RoleError,
     debug_config::debug_config,
     membership::{keyring, rejoin_addresses},
+    service_proxy,
 };
 
 /// Interval between full comparisons of the agent's services with the registry, if there is no other reason for one.
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Fails if the settings ask for something that this program cannot do.
+pub(super) fn check_supported(config: &Config) -> Result<(), RoleError> {
+    service_proxy::check_feature(config)?;
+    lictor_dns::check_quic(&config.listen.dns_quic)?;
+    Ok(lictor_agent::ensure_files_runnable(&config.services, &config.checks, config.script_checks)?)
+}
 
 /// The node's tags in the pools.
 pub(super) fn own_tags(config: &Config, id: Uuid) -> BTreeMap<String, String> {

@@ -2,7 +2,7 @@
 //! `auto_config` in Consul).
 //!
 //! A sidecar makes its first `request` before it joins, and waits until a server responds. The result is `stored` in the data
-//! directory, so that the next start needs no servers.
+//! directory, so that the next start needs no servers, and has its `settings` from the beginning.
 //!
 //! From then on, `renewal` is the only owner of the issued credentials: the certificate, the servers' CAs, the
 //! `tokens`, and the way back into the gossip pool (`contacts`). It compares them with what the servers announce, and
@@ -12,10 +12,15 @@ mod contacts;
 mod renewal;
 mod request;
 mod schedule;
+mod settings;
 mod stored;
 mod tokens;
 
-use std::{fs, path::Path, time::Duration};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use lictor_base::{backoff::Backoff, time::Time};
 use lictor_config::{Config, EnrollmentRequest, Proof};
@@ -25,7 +30,10 @@ use lictor_proto::internal::GossipAccess;
 use serde_json::Value;
 use uuid::Uuid;
 
-pub use self::renewal::{Announcement, Renewals, RunningNode};
+pub use self::{
+    renewal::{Announcement, Renewals, RunningNode},
+    settings::{load_config, load_for_next_start},
+};
 use self::{
     request::{RESPONSE_LIMIT, RequestError, Requester},
     stored::Enrolled,
@@ -46,6 +54,8 @@ pub enum EnrollmentError {
          (keep that name, or start with a new invitation)"
     )]
     OtherNode { invited: String, configured: String },
+    #[error("{}: {reason} (it has this node's certificate and settings; `lictor reload` writes it again)", path.display())]
+    Lost { path: PathBuf, reason: io::Error },
 }
 
 /// What the servers have issued to a sidecar.
@@ -168,13 +178,13 @@ async fn request_until_issued(config: &Config, requested: &EnrollmentRequest) ->
     }
 }
 
-/// Stores the certificate if there is a data directory. A sidecar also works without the file.
-fn store(config: &Config, enrolled: &Enrolled) {
-    let Some(data_dir) = &config.data_dir else { return };
-    if let Err(error) = enrolled.store(data_dir) {
-        let path = data_dir.display();
-        tracing::warn!(%path, %error, "cannot store this node's certificate; a restart needs the servers");
-    }
+/// Stores the certificate if there is a data directory. A sidecar also works without the file. Returns false after an error.
+fn store(config: &Config, enrolled: &Enrolled) -> bool {
+    let Some(data_dir) = &config.data_dir else { return true };
+    let Err(error) = enrolled.store(data_dir) else { return true };
+    let path = data_dir.display();
+    tracing::warn!(%path, %error, "cannot store this node's certificate; a restart needs the servers");
+    false
 }
 
 fn now() -> i64 {

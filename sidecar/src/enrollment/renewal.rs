@@ -92,6 +92,7 @@ impl Renewals {
             node,
             handle: handle.clone(),
             last_error: None,
+            is_stored: true,
         };
         tasks.spawn_loop("this node's credentials", task.run());
         handle
@@ -109,6 +110,8 @@ struct RenewalTask {
     node: RunningNode,
     handle: Arc<Renewals>,
     issuing_cluster: Option<ClusterId>,
+    /// False until a failed write of `current` has been repeated.
+    is_stored: bool,
     /// Each error is logged once.
     last_error: Option<RequestError>,
 }
@@ -137,6 +140,8 @@ impl RenewalTask {
             let has_other_members = !self.is_cut_off() && members.borrow_and_update().has_changed();
             self.record_contacts(has_other_members);
             is_reloaded = timeout(TICK, self.handle.reloads.notified()).await.is_ok();
+            // The file may have been damaged or deleted.
+            self.is_stored &= !is_reloaded;
         }
     }
 
@@ -162,9 +167,12 @@ impl RenewalTask {
     fn record_contacts(&mut self, has_other_members: bool) {
         let RunningNode { config, pool, .. } = &self.node;
         let has_other_key = contacts::record_key(&mut self.current, pool);
-        if (has_other_members && contacts::record_members(&mut self.current, pool, &config.datacenter)) || has_other_key
-        {
-            store(config, &self.current);
+        let has_other_contacts =
+            has_other_members && contacts::record_members(&mut self.current, pool, &config.datacenter);
+        if has_other_key || has_other_contacts {
+            self.is_stored = store(config, &self.current);
+        } else if !self.is_stored {
+            self.is_stored = config.data_dir.iter().all(|data_dir| self.current.store(data_dir).is_ok());
         }
     }
 
@@ -257,7 +265,7 @@ impl RenewalTask {
             neighbors: former.neighbors,
             ..renewed.current
         };
-        store(&self.node.config, &self.current);
+        self.is_stored = store(&self.node.config, &self.current);
         match self.node.tls.set_issued(self.current.certificates(now())) {
             Ok(()) => tracing::info!("certificate renewed"),
             Err(error) => tracing::error!(%error, "cannot use the renewed certificate"),

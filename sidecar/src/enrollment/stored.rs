@@ -19,7 +19,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use serde_json::Value;
 
 /// The file's name in the data directory.
-const FILE: &str = "enrollment.json";
+pub const FILE: &str = "enrollment.json";
 
 /// The certificate and settings of this node. Certificates are in DER format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,17 +55,17 @@ pub struct Enrolled {
 }
 
 impl Enrolled {
-    /// Reads the file. Returns `None` if it is missing or damaged.
+    pub fn read(data_dir: &Path) -> io::Result<Self> {
+        Ok(serde_json::from_slice(&fs::read(data_dir.join(FILE))?)?)
+    }
+
+    /// Returns `None` if the file is missing or damaged, and logs the latter.
     pub fn load(data_dir: &Path) -> Option<Self> {
-        let path = data_dir.join(FILE);
-        let read = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return None,
-            read => read.map_err(|error| error.to_string()),
-        };
-        match read.and_then(|text| serde_json::from_slice::<Self>(&text).map_err(|error| error.to_string())) {
+        match Self::read(data_dir) {
             Ok(enrolled) => Some(enrolled),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "stored certificate cannot be read");
+                tracing::warn!(path = %data_dir.join(FILE).display(), %error, "stored certificate cannot be read");
                 None
             }
         }

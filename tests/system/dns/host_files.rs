@@ -8,8 +8,11 @@ use std::{
 use hickory_proto::rr::RecordType;
 use lictor_tests::{
     agent::Agent,
+    child,
     cluster::Cluster,
+    command::succeeded,
     dns::Transport::Udp,
+    doctor,
     mocks::{public_dns::Upstream, web::Web},
     namespaces::enter_test,
     wait,
@@ -108,4 +111,26 @@ fn recursors_follow_the_file_that_dhcp_writes() {
     fs::write(&file, "").unwrap();
     wait::until("the empty file is read", WITHIN, || wait::ensure(warnings() > before, || host.log()));
     wait_for_address(&host, "alias.example.test", "192.0.2.1");
+    doctor::wait_for(&host, &[("warning resolver host", "dhcp.conf")]);
+}
+
+#[test]
+fn a_link_local_name_server_works_once_its_interface_exists() {
+    if !enter_test() {
+        return;
+    }
+    let _router = name_server("::", "web A 10.0.0.6");
+    let host = Agent::dev("host").with_config_directory();
+    let file = host.directory().join("dhcp.conf");
+    fs::write(&file, "nameserver fe80::53%lan0\n").unwrap();
+    host.write_file("dns.json", &json!({"dns_config": {"recursors_file": file}}).to_string());
+    let host = host.started();
+    assert!(host.dns().addresses("web.corp.example").is_err());
+
+    for command in
+        ["link add lan0 up type veth peer name lan1", "link set lan1 up", "address add fe80::53/64 dev lan0 nodad"]
+    {
+        succeeded(child::command("ip").args(command.split(' ')));
+    }
+    wait_for_address(&host, "web.corp.example", "10.0.0.6");
 }

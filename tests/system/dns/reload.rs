@@ -55,8 +55,12 @@ fn a_broken_file_keeps_the_former_names() {
     assert!(refusal.contains("corp.zone:3: "), "{refusal}");
     fs::write(&hosts, "10.0.0.4 printer\nscanner").unwrap();
     host.wait_for_log("hosts:2: ", WITHIN);
-    doctor::wait_for(&host, &[("error resolver host", "hosts:2: ")]);
-    wait_for_address(&host, "printer", "10.0.0.1");
+    doctor::wait_for(&host, &[("warning resolver host", "hosts:2: ")]);
+    wait_for_address(&host, "printer", "10.0.0.4");
+
+    fs::remove_file(&hosts).unwrap();
+    doctor::wait_for(&host, &[("error resolver host", "no such file")]);
+    wait_for_address(&host, "printer", "10.0.0.4");
 
     fs::write(&hosts, "10.0.0.5 printer").unwrap();
     wait_for_address(&host, "printer", "10.0.0.5");

@@ -12,4 +12,5 @@ mod outage;
 mod partial_copy;
 mod reload;
 mod sidecar;
+mod starting;
 mod watches;

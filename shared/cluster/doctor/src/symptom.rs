@@ -49,6 +49,10 @@ pub enum SymptomKind {
     Loop,
     Recursor,
     Resolver,
+    LeftOut,
+    NextStart,
+    Reload,
+    Token,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,
@@ -94,21 +98,19 @@ impl Symptom {
     }
 }
 
-/// The symptoms that an agent's tasks have noticed, at most one per kind. Clones share them.
+/// The symptoms that an agent's tasks have noticed, by kind. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Notices(Arc<Mutex<BTreeMap<SymptomKind, Symptom>>>);
+pub struct Notices(Arc<Mutex<BTreeMap<SymptomKind, Vec<Symptom>>>>);
 
 impl Notices {
-    /// Replaces or removes the symptom of a kind.
-    pub fn set(&self, kind: SymptomKind, symptom: Option<Symptom>) {
-        match symptom {
-            Some(symptom) => self.0.lock().insert(kind, symptom),
-            None => self.0.lock().remove(&kind),
-        };
+    /// Replaces or removes the symptoms of a kind.
+    pub fn set(&self, kind: SymptomKind, symptoms: impl IntoIterator<Item = Symptom>) {
+        let symptoms = symptoms.into_iter().collect();
+        self.0.lock().insert(kind, symptoms);
     }
 
     pub fn all(&self) -> Vec<Symptom> {
-        self.0.lock().values().cloned().collect()
+        self.0.lock().values().flatten().cloned().collect()
     }
 }
 

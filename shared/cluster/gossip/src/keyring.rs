@@ -180,23 +180,27 @@ impl Keyring {
     /// # Errors
     /// The file cannot be read or written, or is not a list of keys.
     pub fn open(file: &Path, configured: Option<GossipKey>) -> Result<Self, KeyringError> {
-        let failed = |reason| KeyringError::File { path: file.to_owned(), reason };
-        let keys = match fs::read(file) {
-            Ok(bytes) => read(&bytes).map_err(|reason| failed(io::Error::other(reason)))?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let keys: Vec<_> = configured.into_iter().collect();
-                if !keys.is_empty() {
-                    write(file, &keys).map_err(failed)?;
-                }
-                return Ok(Self::of(Keys::new(keys), Some(file.to_owned())));
+        let Some(keys) = Self::stored_keys(file)? else {
+            let keys: Vec<_> = configured.into_iter().collect();
+            if !keys.is_empty() {
+                write(file, &keys).map_err(|reason| KeyringError::File { path: file.to_owned(), reason })?;
             }
-            Err(error) => return Err(failed(error)),
+            return Ok(Self::of(Keys::new(keys), Some(file.to_owned())));
         };
         if configured.is_some_and(|configured| !keys.contains(&configured)) {
             tracing::warn!(file = %file.display(),
                 "configured gossip key is not in the keyring file, which takes precedence; update the configuration");
         }
         Ok(Self::of(Keys::new(keys), Some(file.to_owned())))
+    }
+
+    /// The keys in a file; `None` if it is missing.
+    pub fn stored_keys(file: &Path) -> Result<Option<Vec<GossipKey>>, KeyringError> {
+        match fs::read(file).and_then(|bytes| read(&bytes).map_err(io::Error::other)) {
+            Ok(keys) => Ok(Some(keys)),
+            Err(reason) if reason.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(reason) => Err(KeyringError::File { path: file.to_owned(), reason }),
+        }
     }
 
     /// Returns a keyring with these keys that also accepts plain messages (`opens_plain`) or sends plain messages

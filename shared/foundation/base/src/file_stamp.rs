@@ -1,6 +1,11 @@
 //! Tells whether a file has changed, without reading it.
 
-use std::{fs, os::unix::fs::MetadataExt, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+};
 
 /// Differs after a file was written or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,5 +21,31 @@ impl FileStamp {
     pub fn of(path: impl AsRef<Path>) -> Option<Self> {
         let file = fs::metadata(path).ok()?;
         Some(Self { inode: file.ino(), size: file.len(), changed: (file.ctime(), file.ctime_nsec()) })
+    }
+}
+
+/// The stamps of several files, some of which may be missing. Take them before reading, so that no change goes unnoticed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileStamps(BTreeMap<PathBuf, Option<FileStamp>>);
+
+impl FileStamps {
+    pub fn of(paths: impl IntoIterator<Item = PathBuf>) -> Self {
+        let mut stamps = Self::default();
+        paths.into_iter().for_each(|path| stamps.add(path));
+        stamps
+    }
+
+    /// A known file keeps its stamp.
+    pub fn add(&mut self, path: PathBuf) {
+        self.0.entry(path).or_insert_with_key(|path| FileStamp::of(path));
+    }
+
+    pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.0.keys()
+    }
+
+    /// Whether no file has changed since it was added.
+    pub fn are_current(&self) -> bool {
+        self.0.iter().all(|(path, stamp)| FileStamp::of(path) == *stamp)
     }
 }

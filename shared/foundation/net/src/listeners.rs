@@ -125,14 +125,14 @@ impl Listeners {
         TcpListener::from_std(socket)
     }
 
-    /// Adds the descriptor of a socket that this process has opened after its start.
-    pub fn add(&mut self, descriptor: OwnedFd) {
-        self.sockets.push(Socket { address: Address::of(&descriptor), descriptor, owner: Owner::Agent, is_used: true });
-    }
-
     /// Closes the descriptor of a socket that is no longer served.
     pub fn close_tcp(&mut self, address: SocketAddr) {
         self.sockets.retain(|socket| socket.address != Address::Tcp(address));
+    }
+
+    /// The same for a unix socket.
+    pub fn close_unix(&mut self, path: &Path) {
+        self.sockets.retain(|socket| socket.address != Address::Unix(path.into()));
     }
 
     /// Listens for datagrams. The socket is blocking.

@@ -244,6 +244,11 @@ impl AgentFlags {
         Ok(Self { config_file: paths, config_format: format.transpose()?, ..Self::default() })
     }
 
+    #[must_use]
+    pub fn with_data_dir(self, data_dir: Option<PathBuf>) -> Self {
+        Self { data_dir, ..self }
+    }
+
     /// The files and directories to read, in order.
     pub(super) fn files(&self) -> impl Iterator<Item = &Path> {
         self.config_file.iter().map(PathBuf::as_path)

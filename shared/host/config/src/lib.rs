@@ -66,7 +66,7 @@ pub use self::{
         backup::{Backup, BackupPlace},
         catalog_copy::{CatalogCopy, CopyMode, MAX_PREFETCHED},
         docker::Docker,
-        enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof},
+        enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof, SidecarOutline},
         gossip::Gossip,
         limits::RequestLimits,
         service_proxy,
@@ -74,7 +74,7 @@ pub use self::{
         traces::Traces,
     },
 };
-use self::{host::Host, layer::Partial};
+use self::{host::Host, layer::Partial, origins::Origins};
 
 /// The complete configuration of an agent, with defaults filled in.
 #[derive(Clone, Debug)]
@@ -307,12 +307,30 @@ impl Config {
         Self::load_on(flags, Host::THIS)
     }
 
+    /// As [`Config::load`], with the settings that the servers have issued to an earlier process. `stored` reads them, before anything
+    /// is validated. They become a part of `flags`.
+    pub fn load_with_stored(
+        flags: &mut AgentFlags,
+        stored: impl FnOnce(&SidecarOutline) -> Option<serde_json::Value>,
+    ) -> Result<Self, ConfigError> {
+        let (given, origins) = Self::read_layers(flags, Host::THIS)?;
+        flags.issued_settings = SidecarOutline::of(&given).as_ref().and_then(stored);
+        Self::resolve(flags, given, Host::THIS).map_err(|error| origins.locate(error))
+    }
+
     fn load_on(flags: &AgentFlags, host: Host) -> Result<Self, ConfigError> {
-        let mut merged = match &flags.issued_settings {
-            Some(settings) => file::read_issued(settings)?,
-            None => Partial::default(),
-        };
-        let mut origins = origins::Origins::default();
+        let (given, origins) = Self::read_layers(flags, host)?;
+        Self::resolve(flags, given, host).map_err(|error| origins.locate(error))
+    }
+
+    fn resolve(flags: &AgentFlags, given: Partial, host: Host) -> Result<Self, ConfigError> {
+        let issued = flags.issued_settings.as_ref().map(file::read_issued).transpose()?;
+        resolve::resolve(issued.unwrap_or_default().then(given), host)
+    }
+
+    fn read_layers(flags: &AgentFlags, host: Host) -> Result<(Partial, Origins), ConfigError> {
+        let mut merged = Partial::default();
+        let mut origins = Origins::default();
         for path in flags.files() {
             for read in file::read(path, flags.format())? {
                 merged = origins.merge(merged, read);
@@ -324,7 +342,7 @@ impl Config {
 
         sections::definitions::remove_repeated_ids(&mut merged);
         merged = origins.merge(merged, host.partial()?.then(flags.partial()?));
-        resolve::resolve(merged, host).map_err(|error| origins.locate(error))
+        Ok((merged, origins))
     }
 
     /// Logs ignored settings and other warnings.

@@ -201,7 +201,7 @@ pub(crate) fn locality(given: &Partial) -> Option<Box<Locality>> {
     Locality::new(given.region.clone().unwrap_or_default(), given.zone.clone().unwrap_or_default())
 }
 
-fn node_name(given: &Partial) -> Resolved<String> {
+pub(crate) fn node_name(given: &Partial) -> Resolved<String> {
     let name = match &given.node_name {
         Some(name) => name.trim().to_string(),
         None => host_name().ok_or_else(|| ConfigError::setting("-node", "the host has no name (give one)"))?,

@@ -42,9 +42,18 @@ impl Follow {
             .collect();
 
         let mut has_failed = false;
-        for response in join_all(queries).await.into_iter().flatten() {
-            let Ok(response) = Message::from_vec(&response) else { continue };
-            has_failed |= response.metadata.response_code == ResponseCode::ServFail;
+        for response in join_all(queries).await {
+            let Some(Ok(response)) = response.as_deref().map(Message::from_vec) else {
+                has_failed = true;
+                continue;
+            };
+            let code = response.metadata.response_code;
+            has_failed |= code == ResponseCode::ServFail;
+            if self.answer.takes_denial && matches!(code, ResponseCode::NoError | ResponseCode::NXDomain) {
+                self.answer.code = code;
+                self.answer.authority = response.authorities;
+            }
+
             let section = if has_srv_records { &mut self.answer.additional } else { &mut self.answer.answers };
             section.extend(response.answers.into_iter().filter(|record| record.dns_class == DNSClass::IN));
             if target_type == RecordType::SRV {

@@ -268,7 +268,7 @@ impl Forward {
 
     /// Continues with the answer for a local name. As from a recursor, the client gets all records or a truncated response.
     pub(super) fn answer_locally(mut self, mut answer: DnsAnswer) -> Option<Step> {
-        if self.exists {
+        if self.exists && answer.code == ResponseCode::NXDomain {
             answer.code = ResponseCode::NoError;
         }
         // An alias of a large service gets a selection of its instances, as the service's own name does.

@@ -2,6 +2,7 @@
 
 use std::{
     net::SocketAddr,
+    path::PathBuf,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicU64, Ordering},
@@ -26,7 +27,6 @@ use crate::{
     LoadedSettings, RecursorFault, Responder,
     answer::QueryContext,
     client::Client,
-    files,
     handler::{Step, Wait, evaluate_query},
     setup::Setup,
 };
@@ -84,9 +84,14 @@ impl DnsInterface {
         self.setup.load().settings.clone()
     }
 
-    /// Why a followed file cannot be used since its last change.
-    pub fn file_error(&self) -> Option<Arc<files::FileError>> {
-        self.setup.load().loaded.error.clone()
+    /// The files as they are served.
+    pub fn files(&self) -> LoadedSettings {
+        self.setup.load().loaded.clone()
+    }
+
+    /// The path of `recursors_file`, if it is missing or names no recursor.
+    pub fn empty_recursors_file(&self) -> Option<PathBuf> {
+        self.setup.load().empty_file.clone()
     }
 
     /// Forgets the responses of the recursors.
@@ -116,20 +121,24 @@ impl DnsInterface {
     }
 
     async fn follow_files(self: Arc<Self>) {
+        let mut applied = None;
         loop {
             next_tick(FILE_INTERVAL).await;
             let setup = self.setup.load_full();
-            let stamps = files::stamps(&setup.settings);
-            if stamps == setup.loaded.stamps {
+            if !setup.loaded.needs_refresh() {
                 continue;
             }
+            let stamps = setup.loaded.stamps_now();
             sleep(FILE_SETTLING).await;
             let former = setup.clone();
-            if let Ok(settings) = detached("dns-files", move || former.loaded.refreshed()).await
-                && settings.stamps == stamps
-            {
+            let Ok(settings) = detached("dns-files", move || former.loaded.refreshed()).await else { continue };
+
+            // An unreadable file is tried each time, and a new setup would empty the response caches.
+            let is_unchanged = applied.as_ref() == Some(&stamps) && settings.problems().eq(setup.loaded.problems());
+            if stamps.are_current() && !is_unchanged {
                 // A reload in the meantime has read the files, too.
-                self.setup.compare_and_swap(&setup, self.successor(&setup, settings));
+                let replaced = self.setup.compare_and_swap(&setup, self.successor(&setup, settings));
+                applied = Arc::ptr_eq(&replaced, &setup).then_some(stamps);
             }
         }
     }

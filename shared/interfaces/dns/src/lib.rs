@@ -59,13 +59,13 @@ use std::net::SocketAddr;
 
 pub use self::{
     explain::explainer,
-    files::{FileError, LoadedSettings},
+    files::{FileEffect, FileKind, FileProblem, LoadedSettings},
     handler::{Transport, answer_packet},
     interface::DnsInterface,
     recursor::RecursorFault,
     responder::Responder,
     response_cache::DnsResponseCache,
-    server::{Bound, bind, bind_https, bind_quic, bind_tls, serve},
+    server::{Bound, DnsServer, bind, bind_https, bind_quic, bind_tls, check_quic},
 };
 
 /// Why the DNS interface cannot start or continue.
@@ -86,6 +86,9 @@ pub enum Error {
     /// A port for DNS over QUIC is configured.
     #[error("ports.dns_quic: this program was built without the feature `quic` (remove the setting)")]
     WithoutQuic,
+    /// QUIC needs its certificate from the start.
+    #[error("DNS: {0} stays closed until its certificate can be used")]
+    WithoutCertificate(SocketAddr),
     /// A listening socket stopped working.
     #[error("DNS: the {protocol} socket {address} failed: {reason}")]
     Socket {

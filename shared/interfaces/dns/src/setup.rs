@@ -1,21 +1,27 @@
 //! Everything that follows from one version of the settings, and the answers for names outside our domains. A reload replaces it as a whole.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use lictor_base::tasks::Tasks;
 use lictor_config::dns::{Recursor, Settings};
-use lictor_net::resolve::{DNS_PORT, is_served_by};
+use lictor_net::resolve::{ScopedAddress, is_served_by};
 
 use crate::{
-    LoadedSettings,
+    FileEffect, LoadedSettings,
     access_limits::QueryLimiter,
     client::Client,
     handler::{Forward, Reply, Step, Wait},
+    local::LocalNames,
     recursor::Recursors,
 };
 
 pub(crate) struct Setup {
     pub loaded: LoadedSettings,
+    local: LocalNames,
+    /// The last recursors that `recursors_file` has named.
+    name_servers: Vec<ScopedAddress>,
+    /// That file, if it names none now.
+    pub empty_file: Option<PathBuf>,
     /// With the recursors of the file.
     pub settings: Arc<Settings>,
     pub limiter: QueryLimiter,
@@ -24,17 +30,27 @@ pub(crate) struct Setup {
 
 impl Setup {
     /// Keeps the cache and the connections of `former`, unless the recursors have changed. `own` are the addresses of this interface.
-    pub fn new(mut loaded: LoadedSettings, former: Option<&Self>, own: &[SocketAddr], tasks: &Tasks) -> Self {
-        loaded.name_servers.retain(|ip| !ip.is_unspecified() && !is_served_by(SocketAddr::new(*ip, DNS_PORT), own));
-        if let Some(path) = loaded.settings.recursors_file.as_ref().filter(|_| loaded.name_servers.is_empty()) {
-            tracing::warn!(file = %path.display(), "DNS: the file names no recursor");
+    pub fn new(loaded: LoadedSettings, former: Option<&Self>, own: &[SocketAddr], tasks: &Tasks) -> Self {
+        log_new_problems(&loaded, former);
+        let listed = loaded.name_servers.as_ref().and_then(|file| file.content.as_deref());
+        let mut name_servers = listed.cloned().unwrap_or_default();
+        name_servers.retain(|server| {
+            let is_own = server.destination().is_ok_and(|address| is_served_by(address, own));
+            !is_own && !server.address.ip().is_unspecified()
+        });
+
+        let empty_file = loaded.settings.recursors_file.clone().filter(|_| listed.is_some() && name_servers.is_empty());
+        if let Some(path) = &empty_file {
+            if former.is_none_or(|former| former.empty_file != empty_file) {
+                tracing::warn!(file = %path.display(), "DNS: the file names no recursor");
+            }
             // A DHCP client empties the file while the network is down, which is when the cache is needed.
-            let of_same_file = former.filter(|former| former.settings.recursors_file.as_ref() == Some(path));
-            loaded.name_servers = of_same_file.map(|former| former.loaded.name_servers.clone()).unwrap_or_default();
+            let of_same_file = former.filter(|former| former.settings.recursors_file == empty_file);
+            name_servers = of_same_file.map(|former| former.name_servers.clone()).unwrap_or_default();
         }
 
         let mut settings = loaded.settings.clone();
-        for recursor in loaded.name_servers.iter().map(|ip| Recursor::from(SocketAddr::new(*ip, DNS_PORT))) {
+        for recursor in name_servers.iter().cloned().map(Recursor::from) {
             if !settings.recursors.contains(&recursor) {
                 settings.recursors.push(recursor);
             }
@@ -44,7 +60,15 @@ impl Setup {
             Some(former) if Recursors::are_same(&former.settings, &settings) => former.recursors.clone(),
             _ => Recursors::new(&settings, tasks),
         };
-        Self { loaded, limiter: QueryLimiter::new(&settings), recursors, settings: Arc::new(settings) }
+        Self {
+            local: loaded.local_names(),
+            loaded,
+            name_servers,
+            empty_file,
+            limiter: QueryLimiter::new(&settings),
+            recursors,
+            settings: Arc::new(settings),
+        }
     }
 
     /// Takes a query for another name as far as it gets without the network: to a refusal, a local name, or the cache.
@@ -55,7 +79,7 @@ impl Setup {
         }
 
         let recursor_labels = self.recursors.domain_labels(&forward.upstream_query);
-        if let Some(answer) = self.loaded.local.answer(forward.query()?, recursor_labels.unwrap_or(0)) {
+        if let Some(answer) = self.local.answer(forward.query()?, recursor_labels.unwrap_or(0)) {
             return forward.answer_locally(answer);
         }
         if recursor_labels.is_none() {
@@ -73,6 +97,21 @@ impl Setup {
         match self.recursors.resolve(&forward.upstream_query, client).await {
             Some(cached) => Some(forward.pass_on(cached.reply(&forward.upstream_query, forward.limit))),
             None => forward.fail(),
+        }
+    }
+}
+
+fn log_new_problems(loaded: &LoadedSettings, former: Option<&Setup>) {
+    for problem in loaded.problems() {
+        if former.is_some_and(|former| former.loaded.problems().any(|known| known == problem)) {
+            continue;
+        }
+        let error = &problem.message;
+        match problem.effect {
+            FileEffect::FormerContent => tracing::warn!(%error, "DNS: keeping the former content of a file"),
+            FileEffect::SkippedLines => tracing::warn!(%error, "DNS: skipping lines of a file"),
+            // The node logs all parts that are left out.
+            FileEffect::LeftOut => {}
         }
     }
 }

@@ -9,7 +9,7 @@ use std::{collections::HashSet, ops::Range};
 use hickory_proto::{
     ProtoError,
     op::{Edns, Metadata, Query},
-    rr::{Name, RData, Record},
+    rr::{Name, RData, Record, RecordType},
 };
 
 use super::{
@@ -55,7 +55,8 @@ pub(super) struct Envelope {
 /// # Errors
 /// A record cannot be encoded.
 pub(super) fn fit(envelope: &Envelope, answer: &DnsAnswer, limit: Limit) -> Result<Vec<u8>, ProtoError> {
-    let aliases = answer.answers.iter().take_while(|record| matches!(record.data, RData::CNAME(_))).count();
+    let is_alias = |record: &&Record| matches!(record.record_type(), RecordType::CNAME | RecordType::DNAME);
+    let aliases = answer.answers.iter().take_while(is_alias).count();
     let least = answer.answers.len().min(aliases + 1);
     let most = answer.answers.len().min(limit.answers).max(least);
     let written = match envelope.attempt(answer, most, limit.bytes)? {

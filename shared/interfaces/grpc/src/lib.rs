@@ -81,12 +81,6 @@ const REGISTRY: &str = "lictor.v1.Registry";
 
 /// The resources of the gRPC service.
 pub struct Applications {
-    /// The listeners without TLS; empty: disabled.
-    pub listeners: Vec<TcpListener>,
-    /// The listeners with TLS.
-    pub secured: Vec<TcpListener>,
-    /// The node's certificates.
-    pub tls: Arc<Tls>,
     /// The domain of DNS names, without a dot at the end.
     pub domain: String,
     /// The node's view, and its access to other data.
@@ -101,30 +95,32 @@ pub struct Applications {
     pub memory_per_client: usize,
 }
 
-/// Serves applications until the tasks of the node stop.
-pub fn serve(applications: Applications) {
-    let listeners = applications.listeners.into_iter().map(|listener| (listener, None));
-    let tls = applications.tls;
-    let secured = applications.secured.into_iter().map(|listener| (listener, Some(tls.clone())));
-    let listeners: Vec<_> = listeners.chain(secured).collect();
-    if listeners.is_empty() {
-        return;
+/// What the listeners of a node share.
+pub struct GrpcServer {
+    services: Services,
+    acceptor: Arc<Acceptor>,
+    tasks: Tasks,
+}
+
+impl GrpcServer {
+    pub fn start(applications: Applications) -> Self {
+        let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
+        let reader = reads.reader.clone();
+        let registry = RegistryService::new(&reads, streams_per_client, &tasks);
+        let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), reads };
+        let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
+        let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));
+        let memory = CallMemory::new(applications.memory_per_client);
+        let health = HealthReporter::new();
+        tasks.spawn("gRPC health", report_health(health.clone(), reader, tasks.stopping()));
+
+        Self { services: Services { registry, discovery, consul, health, memory }, acceptor, tasks }
     }
 
-    let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
-    let reader = reads.reader.clone();
-    let registry = RegistryService::new(&reads, streams_per_client, &tasks);
-    let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), reads };
-    let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
-    let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));
-    let memory = CallMemory::new(applications.memory_per_client);
-    let health = HealthReporter::new();
-    tasks.spawn("gRPC health", report_health(health.clone(), reader, tasks.stopping()));
-
-    let services = Services { registry, discovery, consul, health, memory };
-    for (listener, tls) in listeners {
-        let serving = listen(listener, tls, services.clone(), acceptor.clone(), tasks.stopping());
-        tasks.spawn("gRPC", serving);
+    /// Serves a listener, with TLS if given, until the tasks of the node stop.
+    pub fn serve(&self, listener: TcpListener, tls: Option<Arc<Tls>>) {
+        let serving = listen(listener, tls, self.services.clone(), self.acceptor.clone(), self.tasks.stopping());
+        self.tasks.spawn("gRPC", serving);
     }
 }
 

@@ -45,7 +45,7 @@ use tokio::runtime::Handle;
 pub use self::{
     early_response::LateWriteErrors,
     headers::LISTENER,
-    ports::{PortError, Proxy, Sockets},
+    ports::{Bound, PortError, Proxy, bind},
 };
 use self::{endpoint::Endpoints, routes::Routes};
 

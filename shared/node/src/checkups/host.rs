@@ -1,21 +1,37 @@
 //! The symptoms of the host's disk and resolver. Reading them may block.
 
 use std::{
-    fs,
+    fs, io,
     net::{IpAddr, SocketAddr},
     path::Path,
+    sync::Arc,
 };
 
+use lictor_base::reason::system_reason;
 use lictor_config::{Config, dns};
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_net::resolve::{DNS_PORT, RESOLVER_FILE, listed_servers};
 use lictor_sys::host;
 
+use crate::writable;
+
 /// A disk is nearly full with less than a tenth and less than this many bytes free. At a tenth of that, it is an error.
 const ENOUGH_BYTES: u64 = 5 << 30;
 
-pub(super) fn symptoms(config: &Config, dns: &dns::Settings) -> Vec<Symptom> {
-    config.data_dir.as_deref().and_then(disk).into_iter().chain(resolver(config, dns)).collect()
+pub(super) fn symptoms(config: &Config, dns: &dns::Settings, journal_error: Option<Arc<io::Error>>) -> Vec<Symptom> {
+    let mut symptoms = Vec::from_iter(resolver(config, dns));
+    if let Some(directory) = &config.data_dir {
+        symptoms.extend(disk(directory));
+        symptoms.extend(unwritable(directory, journal_error));
+    }
+    symptoms
+}
+
+fn unwritable(directory: &Path, journal_error: Option<Arc<io::Error>>) -> Option<Symptom> {
+    let error = writable::directory(directory).err().map(Arc::new).or(journal_error)?;
+    let remedy = "Remove the cause. Until then, changes of registrations may fail, or be undone by a restart";
+    let symptom = Symptom::error(SymptomKind::Disk, "Data directories cannot be written", remedy);
+    Some(symptom.with(format!("{}: {}", directory.display(), system_reason(&error))))
 }
 
 fn resolver(config: &Config, dns: &dns::Settings) -> Option<Symptom> {
@@ -50,7 +66,7 @@ fn names_only(file: &str, own: &[SocketAddr]) -> bool {
         own.iter().filter(|own| own.port() == DNS_PORT).any(serves)
     };
     let servers = listed_servers(file);
-    !servers.is_empty() && servers.iter().all(is_own)
+    !servers.is_empty() && servers.iter().all(|server| is_own(&server.address.ip()))
 }
 
 #[cfg(test)]

@@ -3,12 +3,13 @@
 mod clock;
 mod duplicates;
 mod host;
+mod next_start;
 mod other_clusters;
 mod ports;
 mod probes;
 mod settings;
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Display, ops::Deref, sync::Arc, time::Duration};
 
 use lictor_base::{
     backoff::Backoff,
@@ -16,7 +17,7 @@ use lictor_base::{
     time::{Time, moment},
 };
 use lictor_config::Config;
-use lictor_dns::{DnsInterface, RecursorFault};
+use lictor_dns::{DnsInterface, FileEffect, RecursorFault};
 use lictor_doctor::{CHECKUP_PATH, Checkup, Notices, REPEAT, Receipt, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
@@ -25,6 +26,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+pub(crate) use self::next_start::NextStart;
 pub use self::probes::ConnectionProbe;
 use self::probes::Probes;
 use super::leader_link::LeaderLink;
@@ -43,13 +45,14 @@ pub(super) struct Examiner {
 }
 
 impl Examiner {
-    pub fn start(self, connect: ConnectionProbe, tasks: &Tasks) {
+    pub fn start(self, connect: ConnectionProbe, reloaded: watch::Receiver<Arc<Config>>, tasks: &Tasks) {
         let (announced, datacenters) = watch::channel(Vec::new());
         let probes = Probes {
             config: self.config.clone(),
             context: self.context.clone(),
             backend: self.link.backend.clone(),
             tls: self.tls.clone(),
+            reloaded,
             connect,
             datacenters,
             notices: self.notices.clone(),
@@ -98,7 +101,9 @@ impl Examiner {
     async fn examine(&self) -> Checkup {
         let config = self.config.clone();
         let dns = self.dns.settings();
-        let mut symptoms = detached("checkup", move || host::symptoms(&config, &dns)).await.unwrap_or_default();
+        let journal_error = self.context.agent.journal_error();
+        let mut symptoms =
+            detached("checkup", move || host::symptoms(&config, &dns, journal_error)).await.unwrap_or_default();
 
         let config = &self.config;
         let context = &self.context;
@@ -117,7 +122,7 @@ impl Examiner {
             symptoms.push(Symptom::warning(SymptomKind::Backup, "Servers take no backups", remedy));
         }
         symptoms.extend(recursors(&self.dns));
-        symptoms.extend(dns_file(&self.dns));
+        symptoms.extend(dns_files(&self.dns));
         symptoms.extend(notices);
 
         let settings = settings::compared(config, &self.dns.settings());
@@ -137,10 +142,27 @@ fn recursors(dns: &DnsInterface) -> impl Iterator<Item = Symptom> {
     })
 }
 
-fn dns_file(dns: &DnsInterface) -> Option<Symptom> {
-    let error = dns.file_error()?;
-    let remedy = "Correct them now. The agents serve the former content, but would not start again";
-    Some(Symptom::error(SymptomKind::Resolver, "Files of the resolver cannot be used", remedy).with(error.to_string()))
+fn dns_files(dns: &DnsInterface) -> Vec<Symptom> {
+    let remedy = "Correct them. The agents serve the former content, but not after their next start";
+    let unusable = Symptom::error(SymptomKind::Resolver, "Files of the resolver cannot be used", remedy);
+    let remedy = "Correct or remove these lines, and reload for a zone. All other lines are served";
+    let skipped = Symptom::warning(SymptomKind::Resolver, "The resolver skips lines of its files", remedy);
+
+    let files = dns.files();
+    let mut symptoms = Vec::new();
+    for (effect, symptom) in [(FileEffect::FormerContent, unusable), (FileEffect::SkippedLines, skipped)] {
+        let problems = files.problems().filter(|problem| problem.effect == effect);
+        let messages: Vec<_> = problems.map(|problem| &problem.message).collect();
+        if !messages.is_empty() {
+            symptoms.push(symptom.with(list(&messages)));
+        }
+    }
+    if let Some(path) = dns.empty_recursors_file() {
+        let summary = "The file of recursors is missing, or names no server but the agent";
+        let remedy = "Set `dns_config.recursors_file` to the file that DHCP writes";
+        symptoms.push(Symptom::warning(SymptomKind::Resolver, summary, remedy).with(path.display().to_string()));
+    }
+    symptoms
 }
 
 fn certificates(tls: &Tls) -> Option<Symptom> {
@@ -154,14 +176,19 @@ fn certificates(tls: &Tls) -> Option<Symptom> {
 }
 
 fn refused_registrations(rejections: &[(String, String)]) -> Option<Symptom> {
-    let ((id, reason), others) = rejections.split_first()?;
-    let id = if id.is_empty() { "the node" } else { id };
-    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
     let remedy = "Do what the reason says. Until then, lookups lack the registration or its changes";
     Some(
         Symptom::error(SymptomKind::Refused, "The servers refuse registrations", remedy)
-            .with(format!("{id}{more}: {reason}")),
+            .with(first_registration(rejections)?),
     )
+}
+
+/// Names the first of some IDs with its reason, and counts the others.
+fn first_registration(all: &[(impl Deref<Target = str>, impl Display)]) -> Option<String> {
+    let ((id, reason), others) = all.split_first()?;
+    let id = if id.is_empty() { "the node" } else { id };
+    let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+    Some(format!("{id}{more}: {reason}"))
 }
 
 fn list(items: &[impl ToString]) -> String {

@@ -13,6 +13,7 @@ use std::{
 
 use lictor_base::durable_files;
 use lictor_config::LogFile;
+use parking_lot::Mutex;
 
 /// Why the log file cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +36,11 @@ impl RotatingFile {
         let current =
             OpenFile::open(&settings.path).map_err(|reason| LogFileError { path: settings.path.clone(), reason })?;
         Ok(Self { settings, current })
+    }
+
+    /// Fails if the file could not be opened.
+    pub fn check(settings: &LogFile) -> Result<(), LogFileError> {
+        crate::writable::file(&settings.path).map_err(|reason| LogFileError { path: settings.path.clone(), reason })
     }
 
     fn is_rotation_due(&self, more: usize) -> bool {
@@ -71,6 +77,37 @@ impl Write for RotatingFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.current.file.flush()
+    }
+}
+
+/// A log file that drops its lines until it can be opened.
+pub struct OptionalFile {
+    settings: LogFile,
+    file: Mutex<Option<RotatingFile>>,
+}
+
+impl OptionalFile {
+    /// [`Self::open`] repeats and reports a failure to open it.
+    pub fn new(settings: LogFile) -> Self {
+        Self { file: Mutex::new(RotatingFile::open(settings.clone()).ok()), settings }
+    }
+
+    pub fn open(&self) -> Result<(), LogFileError> {
+        if self.file.lock().is_none() {
+            let opened = RotatingFile::open(self.settings.clone())?;
+            *self.file.lock() = Some(opened);
+        }
+        Ok(())
+    }
+}
+
+impl Write for &OptionalFile {
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        self.file.lock().as_mut().map_or(Ok(()), |file| file.write_all(lines)).map(|()| lines.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.lock().as_mut().map_or(Ok(()), Write::flush)
     }
 }
 

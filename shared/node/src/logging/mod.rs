@@ -8,7 +8,7 @@ mod syslog;
 use std::{
     fmt,
     io::{self, IsTerminal},
-    sync::Mutex,
+    sync::Arc,
 };
 
 use lictor_config::Log;
@@ -25,32 +25,31 @@ use tracing_subscriber::{
 };
 
 use self::{
-    file::{LogFileError, RotatingFile},
+    file::{LogFileError, OptionalFile},
     syslog::SyslogLayer,
 };
 
-/// Why the log cannot be written.
 #[derive(Debug, thiserror::Error)]
-pub enum LoggingError {
-    /// The log file cannot be used.
-    #[error(transparent)]
-    File(#[from] LogFileError),
-    /// No socket for syslog can be opened.
-    #[error("enable_syslog: cannot open a socket: {0}")]
-    Syslog(io::Error),
-}
+#[error("enable_syslog: cannot open a socket: {0}")]
+pub struct SyslogError(io::Error);
 
 /// Changes the log level at runtime.
 #[derive(Clone)]
 pub struct Level {
     handle: Handle<Targets, Registry>,
     monitor: Monitor,
+    file: Option<Arc<OptionalFile>>,
 }
 
 impl Level {
     /// Streams log events to HTTP clients, at any level.
     pub fn monitor(&self) -> Monitor {
         self.monitor.clone()
+    }
+
+    /// Opens the log file, if there is one and it is not open yet.
+    pub(crate) fn open_file(&self) -> Result<(), LogFileError> {
+        self.file.as_deref().map_or(Ok(()), OptionalFile::open)
     }
 
     /// Sets the level, by Consul's name.
@@ -62,15 +61,12 @@ impl Level {
 }
 
 /// Initialises logging. Must be called once, before the first event.
-///
-/// # Errors
-/// The log file cannot be written, or no socket can be opened.
-pub fn start(log: &Log) -> Result<Level, LoggingError> {
+pub fn start(log: &Log) -> Result<Level, SyslogError> {
     let (filter, handle) = reload::Layer::new(filter(&log.level));
-    let file = log.file.clone().map(RotatingFile::open).transpose()?;
+    let file = log.file.clone().map(OptionalFile::new).map(Arc::new);
     let mut outputs = vec![lines(log.json, io::stdout().is_terminal(), io::stdout)];
-    outputs.extend(file.map(|file| lines(log.json, false, Mutex::new(file))));
-    let syslog = log.syslog.clone().map(SyslogLayer::open).transpose().map_err(LoggingError::Syslog)?;
+    outputs.extend(file.clone().map(|file| lines(log.json, false, file)));
+    let syslog = log.syslog.clone().map(SyslogLayer::open).transpose().map_err(SyslogError)?;
     outputs.extend(syslog.map(SyslogLayer::boxed));
 
     let monitor = Monitor::default();
@@ -79,7 +75,7 @@ pub fn start(log: &Log) -> Result<Level, LoggingError> {
     if let Some(settings) = &log.syslog {
         syslog::check(settings);
     }
-    Ok(Level { handle, monitor })
+    Ok(Level { handle, monitor, file })
 }
 
 /// Writes one line per event.

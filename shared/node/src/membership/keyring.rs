@@ -26,3 +26,9 @@ pub(crate) fn open(config: &Config, pool: &str) -> Result<Keyring, KeyringError>
     };
     Ok(keyring.lenient(!settings.verify_incoming, settings.verify_outgoing))
 }
+
+/// Fails if [`open`] could not read the file of a pool.
+pub(crate) fn check(config: &Config) -> Result<(), KeyringError> {
+    let Some(data_dir) = config.data_dir.as_deref().filter(|_| config.gossip.keeps_keyring) else { return Ok(()) };
+    ["lan", "wan"].iter().try_for_each(|pool| Keyring::stored_keys(&file(data_dir, pool)).map(drop))
+}

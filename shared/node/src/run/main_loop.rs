@@ -1,9 +1,10 @@
 //! The main loop of a started node. It handles only events that concern the whole process; tasks serve the clients.
 
+use lictor_base::ticks::next_tick;
 use lictor_http::control::Request;
 use tokio::sync::mpsc;
 
-use super::{Running, shutdown::StopReason};
+use super::{Running, left_out::RETRY_INTERVAL, shutdown::StopReason};
 use crate::{
     changed_files::ChangedFiles,
     notify::Notifier,
@@ -21,16 +22,21 @@ impl Running {
     /// Handles events until the node must stop.
     pub(super) async fn handle_events(&mut self, events: EventSources<'_>, notifier: &Notifier) -> StopReason {
         loop {
-            let config = &self.configs.current;
+            let config = self.configs.current();
+            let lacks_parts = !self.left_out.borrow().is_empty();
             let stop = tokio::select! {
-                signal = events.signals.next() => self.handle_signal(signal, notifier),
+                signal = events.signals.next() => self.handle_signal(signal, notifier).await,
                 request = events.requests.recv() => match request {
-                    Some(request) => self.handle_request(request, notifier),
+                    Some(request) => self.handle_request(request, notifier).await,
                     None => Some(StopReason::Failed("no channel is left to control this agent".into())),
                 },
-                () = events.files.next(&self.configs.flags, config), if config.values.auto_reload_config => {
+                () = events.files.next(&self.configs.flags, &config, &self.dns), if config.values.auto_reload_config => {
                     tracing::info!("a file has changed (auto_reload_config)");
-                    drop(self.reload(notifier));
+                    drop(self.reload(notifier).await);
+                    None
+                }
+                () = next_tick(RETRY_INTERVAL), if lacks_parts => {
+                    self.retry_left_out().await;
                     None
                 }
                 failure = self.groups.failed() => Some(StopReason::Failed(failure)),
@@ -41,11 +47,11 @@ impl Running {
         }
     }
 
-    fn handle_signal(&mut self, signal: ReceivedSignal, notifier: &Notifier) -> Option<StopReason> {
-        let config = &self.configs.current;
+    async fn handle_signal(&mut self, signal: ReceivedSignal, notifier: &Notifier) -> Option<StopReason> {
+        let config = self.configs.current();
         match signal {
             ReceivedSignal::Reload => {
-                drop(self.reload(notifier));
+                drop(self.reload(notifier).await);
                 None
             }
             ReceivedSignal::Interrupt => {
@@ -56,10 +62,10 @@ impl Running {
         }
     }
 
-    fn handle_request(&mut self, request: Request, notifier: &Notifier) -> Option<StopReason> {
+    async fn handle_request(&mut self, request: Request, notifier: &Notifier) -> Option<StopReason> {
         match request {
             Request::Reload(reply) => {
-                drop(reply.send(self.reload(notifier)));
+                drop(reply.send(self.reload(notifier).await));
                 None
             }
             Request::FlushDns(reply) => {

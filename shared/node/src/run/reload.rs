@@ -4,40 +4,54 @@ use std::sync::Arc;
 
 use lictor_config::{Config, needs_restart};
 use lictor_dns::LoadedSettings;
+use lictor_doctor::{Symptom, SymptomKind};
 
 use super::Running;
 use crate::{
     RoleError,
     notify::{Notifier, State},
-    service_proxy,
-    settings::agentless_settings,
+    parts::{Fault, Part, dns_faults, without_secrets},
+    settings::{agentless_settings, check_supported},
     tokens::own_tokens,
 };
 
 impl Running {
     /// Applies all settings that can change at runtime, or none of them. Logs the result.
-    pub(super) fn reload(&mut self, notifier: &Notifier) -> Result<(), RoleError> {
+    pub(super) async fn reload(&mut self, notifier: &Notifier) -> Result<(), RoleError> {
         notifier.report(State::Reloading);
-        let result = self.load_and_apply();
+        // Boxed, because the main loop would otherwise keep its memory.
+        let result = Box::pin(self.load_and_apply()).await;
         match &result {
             Ok(()) => tracing::info!("configuration reloaded"),
             Err(error) => tracing::error!(%error, "configuration not reloaded; keeping the previous one"),
         }
+        self.notices.set(SymptomKind::Reload, result.as_ref().err().map(symptom));
+        self.retry_left_out().await;
         notifier.report(State::Ready);
         result
     }
 
-    fn load_and_apply(&mut self) -> Result<(), RoleError> {
+    async fn load_and_apply(&mut self) -> Result<(), RoleError> {
         let new = Config::load(&self.configs.flags)?;
+        check_supported(&new)?;
         let certificates = self.tls.read(&new.tls)?;
         let tokens = own_tokens(&new)?;
-        let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns))?;
-        service_proxy::check_feature(&new)?;
-        let proxy_sockets = self.proxy.bind_new(&new.service_proxy)?;
+        let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns));
+        let checks = self.agent.file_checks(&new.services, &new.checks);
+        self.refuse_new(Part::ClientCertificates.faults(certificates.errors()))?;
+        self.refuse_new(dns_faults(&dns))?;
+        self.refuse_new(Part::FileCheck.faults(checks.waiting.clone()))?;
 
-        // This is the last step that can fail, and the first that changes the node.
-        self.agent.load_files(&new.services, &new.checks)?;
+        // Loading the files is the last step that can fail, and the first that changes the node.
+        let _ports = self.ports.clone().lock_owned().await;
+        let sockets = self.serving.bind_added(&self.configs.current().service_proxy, &new.service_proxy).await;
+        let load_files = |()| Ok(self.agent.load_files(&new.services, &checks.ready)?);
+        if let Err(error) = self.refuse_new(sockets.faults()).and_then(load_files) {
+            self.serving.close(sockets);
+            return Err(error);
+        }
 
+        self.waiting_checks = checks.waiting;
         self.tls.apply(certificates);
         self.dns.apply(dns);
         self.authority.set_own(tokens);
@@ -46,17 +60,26 @@ impl Running {
         self.containers.set(new.docker.clone());
         self.agentless.reload(&agentless_settings(&new));
         self.level.set(&new.log.level);
-        if service_proxy::IS_BUILT {
-            self.proxy.apply(&new.service_proxy, proxy_sockets, &mut self.listeners);
-        }
+        self.serving.apply(&new.service_proxy, sockets);
 
         for setting in needs_restart(&self.configs.started, &new) {
             tracing::warn!(setting, "changed setting requires a restart");
         }
         new.log_warnings();
 
-        self.configs.current = Arc::new(new);
-        self.role.reload(&self.configs.current);
+        self.role.reload(&new);
+        self.configs.current.send_replace(Arc::new(new));
         Ok(())
     }
+
+    /// A part that is already left out for the same reason has no state to lose, and must not hold back other changes.
+    fn refuse_new(&self, faults: Vec<Fault>) -> Result<(), RoleError> {
+        let known = self.left_out.borrow();
+        faults.into_iter().find(|fault| !known.contains(fault)).map_or(Ok(()), |fault| Err(fault.into()))
+    }
+}
+
+fn symptom(error: &RoleError) -> Symptom {
+    let summary = "Agents keep their former settings, because their last reload has failed";
+    Symptom::warning(SymptomKind::Reload, summary, "Remove the cause, and reload again").with(without_secrets(&**error))
 }

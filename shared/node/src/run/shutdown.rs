@@ -39,7 +39,7 @@ impl Running {
             }
         }
 
-        drop(self.listeners);
+        drop(self.serving.listeners);
         if !self.groups.shutdown(DRAIN_LIMIT).await {
             tracing::warn!(limit = ?DRAIN_LIMIT, "some tasks did not stop in time");
         }

@@ -13,6 +13,7 @@ use lictor_net::{
     limits::raise_descriptors, listeners::Listeners, peers::set_bound_address, resolve::set_own_dns, tls::Tls,
 };
 use lictor_registry::view;
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::{
@@ -20,12 +21,15 @@ use super::{
     components::{Components, ProcessHandles},
 };
 use crate::{
-    Enrolled, Role, RoleError, TakeProfile, first_contact,
+    Enrolled, Role, RoleError, TakeProfile,
+    checkups::NextStart,
+    first_contact,
     logging::{Level, file::RotatingFile},
     membership::pools::{Identity, Pools},
     metric_sinks,
-    settings::own_tags,
-    sockets::Sockets,
+    pid_file::PidFile,
+    settings::{check_supported, own_tags},
+    sockets::{Serving, Sockets},
     task_groups::TaskGroups,
     tokens::own_tokens,
 };
@@ -46,18 +50,20 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let Startup { flags, config, level, mut role, profiler, control } = startup;
 
     // Prepare the process. Look at the data directory before any phase writes to it.
+    let pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
     raise_descriptors();
     set_bound_address(config.listen.bind);
     let data_dir_was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
     let groups = TaskGroups::default();
     let tasks = &groups.node;
-    let dns = start_dns(&config, &groups.dns)?;
+    let dns = start_dns(&config, &groups.dns);
 
     // Enroll with the servers. The future is boxed because it is large for the stack of a debug build.
     let enrolling = Box::pin(enroll(role.as_mut(), flags, config, &dns));
     let FinalSettings { flags, config, tls } = listeners.hold_during(enrolling).await?;
 
     // Bind the sockets and open the role's data, so that errors appear before the node joins a pool.
+    check_supported(&config)?;
     let has_inherited_sockets = !listeners.is_empty();
     let sockets = Sockets::bind(&config, &tls, listeners).await?;
     let identity = prepare_role(role.as_mut(), &config).await?;
@@ -81,7 +87,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
         pools: &pools,
         authority: &authority,
         tasks,
-        notices,
+        notices: notices.clone(),
         interface,
         reader,
     };
@@ -92,7 +98,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
 
     // Start the agent, which has this host's services and checks.
     let agent = node.new_agent(&servers);
-    let containers = node.start_agent(&agent, data_dir_was_used, &groups.agent)?;
+    let (containers, waiting_checks) = node.start_agent(&agent, data_dir_was_used, &groups.agent)?;
     node.start_monitors(&flags, &agent, &servers);
 
     // Build the interfaces.
@@ -109,11 +115,28 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
 
     // Serve the clients.
     let watches = node.start_watches(&http);
-    let proxy = sockets.serve(node.interfaces(&http, &responder), listeners, &groups.requests);
-    node.examiner(http, dns.clone(), servers.leader_link).start(role.connection_probe(), tasks);
+    let serving =
+        Serving::start(sockets, node.interfaces(&http, &responder), std::mem::take(listeners), &groups.requests);
 
-    let configs = Configs { flags, started: config.clone(), current: config };
-    let listeners = std::mem::take(listeners);
+    // Examine this process, and what the next one will find.
+    let current = watch::Sender::new(config.clone());
+    let left_out = watch::Sender::default();
+    let ports = Arc::default();
+    node.examiner(http, dns.clone(), servers.leader_link).start(role.connection_probe(), current.subscribe(), tasks);
+    let next_start = NextStart {
+        flags: flags.clone(),
+        role: role.start_check(),
+        started: config.clone(),
+        current: current.subscribe(),
+        left_out: left_out.subscribe(),
+        ports: Arc::clone(&ports),
+        agent: agent.clone(),
+        tls: tls.clone(),
+        dns: dns.clone(),
+    };
+    next_start.start(notices.clone(), tasks);
+
+    let configs = Configs { flags, started: config, current };
     Ok(Running {
         configs,
         level,
@@ -124,19 +147,23 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
         agentless,
         containers,
         dns,
-        proxy,
-        listeners,
+        serving,
+        ports,
         watches,
         groups,
         authority,
+        notices,
+        pid_file,
+        waiting_checks,
+        left_out,
     })
 }
 
 /// Starts the recursors and the local names, which the agent's own lookups may need from now on.
-fn start_dns(config: &Config, tasks: &Tasks) -> Result<Arc<DnsInterface>, RoleError> {
-    let dns = DnsInterface::start(LoadedSettings::read(config.dns.clone())?, config.listen.dns.clone(), tasks);
+fn start_dns(config: &Config, tasks: &Tasks) -> Arc<DnsInterface> {
+    let dns = DnsInterface::start(LoadedSettings::read(config.dns.clone()), config.listen.dns.clone(), tasks);
     set_own_dns(dns.clone());
-    Ok(dns)
+    dns
 }
 
 /// The node's settings and certificates, including those that the servers have issued.
@@ -154,10 +181,10 @@ async fn enroll(
     dns: &DnsInterface,
 ) -> Result<FinalSettings, RoleError> {
     let Enrolled { certificates, settings } = role.enroll(&config).await?;
-    if settings.is_some() {
+    if settings != flags.issued_settings {
         flags.issued_settings = settings;
         config = Config::load(&flags)?;
-        dns.apply(LoadedSettings::read(config.dns.clone())?);
+        dns.apply(LoadedSettings::read_changed(config.dns.clone(), &[&dns.files()]));
     }
 
     let tls = Tls::open_issued(&config.tls, certificates)?;

@@ -3,18 +3,18 @@
 
 use std::{
     fs, io,
-    net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV6},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::LazyLock,
     time::Duration,
 };
 
 use futures_util::{TryFutureExt, future::BoxFuture};
 use lictor_base::reason::system_reason;
-use lictor_sys::{interfaces, platform};
+use lictor_sys::platform;
 use rustix::{io::Errno, net::AddressFamily};
 use tokio::net::TcpStream;
 
-use crate::staggered::first_success;
+use crate::{resolve::ScopedAddress, staggered::first_success};
 
 /// How long an attempt may take before the next one starts in parallel (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -85,9 +85,7 @@ async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
 
 /// Parses an IPv6 address with the name or the index of an interface, such as `fe80::1%eth0`.
 pub(super) fn zoned_address(host: &str, port: u16) -> Option<SocketAddr> {
-    let (ip, zone) = bare(host).split_once('%')?;
-    let index = zone.parse().ok().or_else(|| interfaces::index(zone))?;
-    Some(SocketAddrV6::new(ip.parse().ok()?, port, 0, index).into())
+    ScopedAddress::parse(bare(host), port).filter(|parsed| parsed.interface.is_some())?.destination().ok()
 }
 
 /// The IP address of a host that is no name.

@@ -1,11 +1,11 @@
 //! The files that configure the resolvers of this host. They are read again after a change.
 
-use std::{env, fs, io, net::IpAddr, path::Path, sync::Arc};
+use std::{env, fs, io, path::Path, sync::Arc};
 
 use lictor_base::file_stamp::FileStamp;
 use parking_lot::Mutex;
 
-use super::{Hosts, name_servers::NameServers};
+use super::{Hosts, ScopedAddress, name_servers::NameServers};
 
 /// The file with the name servers of the host.
 pub const RESOLVER_FILE: &str = "/etc/resolv.conf";
@@ -40,11 +40,13 @@ impl HostFiles {
         // A file that could not be read, such as for a lack of descriptors, is read again by the next lookup.
         let stamps = std::array::from_fn(|index| stamps[index].filter(|_| texts[index].is_ok()));
         let [resolver, hosts, switch] = texts.map(Result::unwrap_or_default);
+        let has_scoped_server = listed_servers(&resolver).iter().any(|server| server.interface.is_some());
+        let has_variables = VARIABLES.iter().any(|name| env::var_os(name).is_some());
         Self {
             stamps,
             hosts: Hosts::parse(&hosts).0,
             servers: NameServers::parse(&resolver),
-            has_other_sources: has_modules(&switch) || VARIABLES.iter().any(|name| env::var_os(name).is_some()),
+            has_other_sources: has_modules(&switch) || has_scoped_server || has_variables,
         }
     }
 }
@@ -55,17 +57,22 @@ fn has_modules(switch: &str) -> bool {
     lines.flat_map(str::split_whitespace).any(|source| !matches!(source, "files" | "dns"))
 }
 
-/// The name servers in the text of a `resolv.conf`, except those with an interface (`fe80::1%eth0`).
-pub fn listed_servers(text: &str) -> Vec<IpAddr> {
+/// The name servers in the text of a `resolv.conf`.
+pub fn listed_servers(text: &str) -> Vec<ScopedAddress> {
     let server = |line: &str| {
         let value = line.trim_start().strip_prefix("nameserver")?.split(['#', ';']).next()?;
-        value.split_whitespace().next()?.parse().ok()
+        ScopedAddress::parse(value.split_whitespace().next()?, DNS_PORT)
     };
     text.lines().filter_map(server).collect()
 }
 
 /// Reads a file of names or addresses, in UTF-8 or UTF-16, with any line ends. Its comments may have other encodings.
 pub fn read_text(path: &Path) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&read_lines(path)?).into_owned())
+}
+
+/// As [`read_text`], but keeps the bytes that are not UTF-8.
+pub fn read_lines(path: &Path) -> io::Result<Vec<u8>> {
     let file = fs::metadata(path)?;
     if !file.is_file() || file.len() > MAX_FILE_BYTES {
         return Err(io::Error::other(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20)));
@@ -73,17 +80,27 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     Ok(decode(&fs::read(path)?))
 }
 
-fn decode(bytes: &[u8]) -> String {
+fn decode(bytes: &[u8]) -> Vec<u8> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
+        String::from_utf16_lossy(&units).into_bytes()
     };
     let text = match bytes {
         [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
         [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes).into_owned(),
+        _ => bytes.to_vec(),
     };
-    text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n")
+
+    let mut decoded = Vec::with_capacity(text.len());
+    let mut rest = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&text).iter().copied().peekable();
+    while let Some(byte) = rest.next() {
+        match byte {
+            b'\r' if rest.peek() == Some(&b'\n') => {}
+            b'\r' => decoded.push(b'\n'),
+            _ => decoded.push(byte),
+        }
+    }
+    decoded
 }
 
 #[cfg(test)]
@@ -105,7 +122,7 @@ mod tests {
     #[test]
     fn encodings_and_line_ends() {
         for bytes in [&b"a\r\nb"[..], b"\xef\xbb\xbfa\rb", b"\xff\xfea\0\n\0b\0", b"\xfe\xff\0a\0\n\0b"] {
-            assert_eq!(decode(bytes), "a\nb");
+            assert_eq!(decode(bytes), b"a\nb");
         }
     }
 }

@@ -28,7 +28,7 @@ impl Hosts {
         let mut hosts = Self::default();
         let mut invalid = None;
         for (line, number) in text.lines().zip(1..) {
-            let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+            let mut words = line.split(['#', '\0']).next().unwrap_or_default().split_whitespace();
             // An address with an interface is valid, but of no use without that interface.
             let Some(first) = words.next().filter(|word| !word.contains('%')) else { continue };
             match first.parse() {
@@ -40,6 +40,10 @@ impl Hosts {
     }
 
     fn add(&mut self, address: IpAddr, name: SmolStr) {
+        // glibc also returns `::ffff:10.0.0.1` as 10.0.0.1.
+        if address.to_canonical() != address {
+            self.add(address.to_canonical(), name.clone());
+        }
         self.names.entry(address).or_insert_with(|| name.clone());
         let addresses = self.addresses.entry(name).or_default();
         if !addresses.contains(&address) {
@@ -65,6 +69,19 @@ fn key(name: &str) -> SmolStr {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn odd_lines_are_read_as_by_glibc() {
+        for (line, expected) in [
+            ("::ffff:10.0.0.1 db", "[10.0.0.1, ::ffff:10.0.0.1]"),
+            (" \t10.0.0.1\x0bdb#note", "[10.0.0.1]"),
+            ("10.0.0.1 db\0\0", "[10.0.0.1]"),
+            ("010.0.0.1 db", "[]"),
+            ("10.1 db", "[]"),
+        ] {
+            assert_eq!(format!("{:?}", Hosts::parse(line).0.addresses("db").unwrap_or_default()), expected, "{line}");
+        }
+    }
 
     #[test]
     fn an_invalid_line_is_named_and_hides_no_other() {

@@ -8,6 +8,7 @@ mod host_files;
 mod hosts;
 mod name_servers;
 mod own_dns;
+mod scoped_address;
 mod system;
 
 use std::{
@@ -24,9 +25,10 @@ use tokio::net::UdpSocket;
 
 use self::host_files::HostFiles;
 pub use self::{
-    host_files::{DNS_PORT, RESOLVER_FILE, listed_servers, read_text},
+    host_files::{DNS_PORT, RESOLVER_FILE, listed_servers, read_lines, read_text},
     hosts::{Hosts, InvalidHostsLine},
     own_dns::{OwnDns, is_served_by, set_own_dns},
+    scoped_address::ScopedAddress,
 };
 
 /// The addresses of `localhost` and of the names below it (RFC 6761, section 6.3).

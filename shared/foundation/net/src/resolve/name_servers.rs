@@ -16,7 +16,7 @@ use hickory_resolver::{
     config::{NameServerConfig, ResolverOpts},
     net::{DnsError, DnsHandle, NetError, runtime::TokioRuntimeProvider, xfer::FirstAnswer},
     proto::{
-        op::{DnsRequest, DnsRequestOptions, DnsResponse, Query},
+        op::{DnsRequest, DnsRequestOptions, DnsResponse, Query, ResponseCode},
         rr::{Name, RData, RecordType},
     },
 };
@@ -42,7 +42,9 @@ pub(super) struct NameServers {
 impl NameServers {
     /// Returns `None` if the text names no usable server, or requires TCP.
     pub fn parse(text: &str) -> Option<Self> {
-        let addresses = listed_servers(text);
+        // The library takes no address with an interface.
+        let unscoped = listed_servers(text).into_iter().filter(|server| server.interface.is_none());
+        let addresses: Vec<IpAddr> = unscoped.map(|server| server.address.ip()).collect();
         if addresses.is_empty() || text.contains("use-vc") {
             return None;
         }
@@ -113,7 +115,7 @@ impl NameServers {
                 let records = response.answers.iter().filter(|record| record.record_type() == query.query_type);
                 Ok(records.take(MAX_RECORDS).map(|record| record.data.clone()).collect())
             }
-            Ok(Err(error)) if error.is_no_records_found() => Ok(Vec::new()),
+            Ok(Err(error)) if error.is_no_records_found() && !is_referral(&error) => Ok(Vec::new()),
             Ok(Err(NetError::Timeout)) | Err(_) => Err(ResolveError::Timeout),
             Ok(Err(error)) => Err(ResolveError::Server(server, Box::new(error))),
         }
@@ -134,6 +136,12 @@ impl NameServers {
             Err(error) = test_port(address, &packet) => Err(error.into()),
         }
     }
+}
+
+/// Whether the server only names other servers, because it does not recurse (RFC 2308, section 2.2).
+fn is_referral(error: &NetError) -> bool {
+    let NetError::Dns(DnsError::NoRecordsFound(denial)) = error else { return false };
+    denial.response_code == ResponseCode::NoError && denial.soa.is_none() && denial.ns.is_some()
 }
 
 /// Fails if the server's port is closed. Only a connected socket learns that, and those of the library are not connected.

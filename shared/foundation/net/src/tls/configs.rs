@@ -53,6 +53,8 @@ pub struct TlsConfigs {
     pub dns_quic: Option<Arc<ServerConfig>>,
     /// All certificates whose expiry is monitored, each once.
     pub certificates: Vec<CertificateInUse>,
+    /// The ports for clients that refuse all connections, because their files cannot be used.
+    pub left_out: Vec<(Port, TlsError)>,
 }
 
 /// A certificate in use, with its validity.
@@ -66,20 +68,20 @@ pub struct CertificateInUse {
 }
 
 impl TlsConfigs {
-    /// Reads all files.
+    /// Reads all files. Only those for connections between nodes can fail it.
     pub fn read(settings: &Settings, issued: &Issued) -> Result<Self, TlsError> {
         let mut configs = Self::default();
         if settings.secures_rpc() {
             configs.read_rpc(settings, issued)?;
         }
         if let Some(https) = &settings.https {
-            configs.https = configs.server_config("https", https, issued, &[HTTP2, HTTP1])?;
+            configs.https = configs.config_for_clients(Port::Https, https, issued, &[HTTP2, HTTP1]);
         }
         if let Some(grpc) = &settings.grpc {
-            configs.grpc = configs.server_config("grpc", grpc, issued, &[HTTP2])?;
+            configs.grpc = configs.config_for_clients(Port::Grpc, grpc, issued, &[HTTP2]);
         }
         if let Some(dns) = &settings.dns {
-            configs.dns_tls = configs.server_config("dns", dns, issued, &[DNS])?;
+            configs.dns_tls = configs.config_for_clients(Port::DnsTls, dns, issued, &[DNS]);
             // A port accepts only its own protocols, so that a client of one cannot be redirected to the other.
             let with = |protocols: &[&[u8]]| {
                 let mut config = configs.dns_tls.as_deref()?.clone();
@@ -90,6 +92,10 @@ impl TlsConfigs {
             configs.dns_quic = with(&[DNS_QUIC]);
         }
         Ok(configs)
+    }
+
+    pub fn errors(&self) -> Vec<TlsError> {
+        self.left_out.iter().map(|(_, error)| error.clone()).collect()
     }
 
     /// The configuration for incoming connections to a port.
@@ -109,21 +115,25 @@ impl TlsConfigs {
         verifier.is_some_and(|files| files.verify_client_cert(certificate, intermediates, UnixTime::now()).is_err())
     }
 
-    /// The new configurations for those interfaces that had TLS before. Enabling or disabling TLS requires a restart.
-    pub fn replacing_old(self, old: &Self) -> Self {
+    /// Keeps the old configuration where there is no new one. Enabling or disabling TLS between nodes requires a restart.
+    pub fn replacing_old(mut self, old: &Self) -> Self {
         fn keep_if_enabled<T: Clone>(new: Option<T>, old: &Option<T>) -> Option<T> {
             old.as_ref().map(|old| new.unwrap_or_else(|| old.clone()))
+        }
+
+        for (port, _) in self.left_out.extract_if(.., |(port, _)| old.of_port(*port).is_some()) {
+            self.certificates.extend(old.certificates.iter().filter(|kept| kept.interface == port.name()).cloned());
         }
         Self {
             rpc_verifies: if self.rpc.is_some() { self.rpc_verifies } else { old.rpc_verifies },
             file_ca_verifier: if self.rpc.is_some() { self.file_ca_verifier } else { old.file_ca_verifier.clone() },
             rpc: keep_if_enabled(self.rpc, &old.rpc),
             rpc_client: keep_if_enabled(self.rpc_client, &old.rpc_client),
-            https: keep_if_enabled(self.https, &old.https),
-            grpc: keep_if_enabled(self.grpc, &old.grpc),
-            dns_tls: keep_if_enabled(self.dns_tls, &old.dns_tls),
-            dns_https: keep_if_enabled(self.dns_https, &old.dns_https),
-            dns_quic: keep_if_enabled(self.dns_quic, &old.dns_quic),
+            https: self.https.or_else(|| old.https.clone()),
+            grpc: self.grpc.or_else(|| old.grpc.clone()),
+            dns_tls: self.dns_tls.or_else(|| old.dns_tls.clone()),
+            dns_https: self.dns_https.or_else(|| old.dns_https.clone()),
+            dns_quic: self.dns_quic.or_else(|| old.dns_quic.clone()),
             ..self
         }
     }
@@ -154,7 +164,20 @@ impl TlsConfigs {
         Ok(())
     }
 
-    /// Builds the configuration for an interface that clients use.
+    fn config_for_clients(
+        &mut self,
+        port: Port,
+        interface: &Interface,
+        issued: &Issued,
+        protocols: &[&[u8]],
+    ) -> Option<Arc<ServerConfig>> {
+        self.server_config(port.name(), interface, issued, protocols).unwrap_or_else(|error| {
+            self.certificates.retain(|certificate| certificate.interface != port.name());
+            self.left_out.push((port, error));
+            None
+        })
+    }
+
     fn server_config(
         &mut self,
         name: &'static str,

@@ -14,7 +14,7 @@ use rustls::{
     },
 };
 
-use super::settings::{Interface, Source};
+use super::settings::{Interface, Settings, Source};
 
 /// Size limit of a file. A bundle of all public CAs has a quarter of a megabyte.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -22,7 +22,7 @@ const FILE_BYTES_MAX: u64 = 4 << 20;
 const GROUP_AND_OTHER_BITS: u32 = 0o077;
 
 /// Why TLS cannot be set up, with the setting, the file and the problem.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {}: {problem}", path.display())]
 pub struct TlsError {
     key: String,
@@ -49,13 +49,18 @@ pub fn certificates(source: &Source) -> Result<Vec<CertificateDer<'static>>, Tls
 /// Reads the private key in a file.
 pub fn key(source: &Source) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = read(source, &source.path)?;
-    if fs::metadata(&source.path).is_ok_and(|metadata| metadata.permissions().mode() & GROUP_AND_OTHER_BITS != 0) {
-        let path = source.path.display();
-        tracing::warn!(setting = source.key, %path, "private key is readable by other users (run chmod 600)");
-    }
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| {
         TlsError::new(source, format!("contains no readable private key: {error} (expected PEM without a password)"))
     })
+}
+
+pub fn warn_of_exposed_keys(settings: &Settings) {
+    for source in settings.interfaces().flat_map(|interface| &interface.pair).map(|pair| &pair.key) {
+        if fs::metadata(&source.path).is_ok_and(|metadata| metadata.permissions().mode() & GROUP_AND_OTHER_BITS != 0) {
+            let path = source.path.display();
+            tracing::warn!(setting = source.key, %path, "private key is readable by other users (run chmod 600)");
+        }
+    }
 }
 
 /// A CA certificate and its file.

@@ -130,6 +130,8 @@ impl IncomingConnection {
                 self.peer.set(Peer::Plain, None);
                 self.state = State::Plain(stream);
             }
+            // Its files cannot be used, which the node reports.
+            (true, None) if self.port != Port::Rpc => return Err(io::ErrorKind::ConnectionRefused.into()),
             _ => {
                 TlsRejection::Plain.count(
                     self.port.name(),

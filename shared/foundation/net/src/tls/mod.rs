@@ -125,6 +125,11 @@ impl LoadedCertificates {
         let configs = TlsConfigs::read(settings, &issued)?;
         Ok(Self { configs, inputs: Inputs { settings: settings.clone(), issued, stamps } })
     }
+
+    /// Why files of the ports for clients cannot be used.
+    pub fn errors(&self) -> Vec<TlsError> {
+        self.configs.errors()
+    }
 }
 
 impl Tls {
@@ -133,19 +138,39 @@ impl Tls {
     /// # Errors
     /// [`TlsError`]: a file cannot be read or is invalid, or a key does not match its certificate.
     pub fn open(settings: &Settings) -> Result<Arc<Self>, TlsError> {
-        Self::open_issued(settings, Issued::default())
+        let tls = Self::open_issued(settings, Issued::default())?;
+        tls.left_out().into_iter().next().map_or(Ok(tls), Err)
     }
 
-    /// As [`Self::open`], for a sidecar with issued certificates.
+    /// As [`Self::open`], with the issued certificates of a sidecar. A port for clients with unusable files is only
+    /// [left out](Self::left_out).
     pub fn open_issued(settings: &Settings, issued: Issued) -> Result<Arc<Self>, TlsError> {
         let LoadedCertificates { configs, inputs } = LoadedCertificates::read(settings, Arc::new(issued))?;
         let names = Names::new(&inputs.settings);
+        files::warn_of_exposed_keys(settings);
         Ok(Arc::new(Self {
             configs: ArcSwap::from_pointee(configs),
             names,
             inputs: Mutex::new(inputs),
             ..Self::default()
         }))
+    }
+
+    /// Why ports for clients have no certificate. They refuse all connections.
+    pub fn left_out(&self) -> Vec<TlsError> {
+        self.configs.load().errors()
+    }
+
+    /// Reads the files again if some are left out.
+    pub fn retry_left_out(&self) {
+        let settings = self.inputs.lock().settings.clone();
+        let left_out = self.left_out();
+        if !left_out.is_empty()
+            && let Ok(loaded) = self.read(&settings)
+            && left_out.iter().any(|error| !loaded.errors().contains(error))
+        {
+            self.apply(loaded);
+        }
     }
 
     /// Reads the files again without using them yet.
@@ -171,7 +196,7 @@ impl Tls {
         self.renewals.load(Ordering::Acquire)
     }
 
-    /// Uses these files for new handshakes. Interfaces with TLS keep it, and others do not get it.
+    /// Uses these files for new handshakes. Interfaces with TLS keep it.
     pub fn apply(&self, loaded: LoadedCertificates) {
         let mut inputs = self.inputs.lock();
         if Arc::ptr_eq(&inputs.issued, &loaded.inputs.issued) {
@@ -191,6 +216,7 @@ impl Tls {
 
     fn replace(&self, inputs: &mut Inputs, loaded: LoadedCertificates) {
         *inputs = loaded.inputs;
+        files::warn_of_exposed_keys(&inputs.settings);
         let configs = loaded.configs.replacing_old(&self.configs.load());
         self.configs.store(Arc::new(configs));
     }
@@ -212,7 +238,10 @@ impl Tls {
             inputs.settings.clone()
         };
 
-        match self.read(&settings) {
+        let without_new_errors = |loaded: LoadedCertificates| {
+            loaded.errors().into_iter().find(|error| !self.left_out().contains(error)).map_or(Ok(loaded), Err)
+        };
+        match self.read(&settings).and_then(without_new_errors) {
             Ok(loaded) => {
                 self.apply(loaded);
                 tracing::info!("TLS: reloaded changed certificates");
@@ -231,6 +260,7 @@ impl Tls {
             || configs.https.is_some()
             || configs.grpc.is_some()
             || configs.dns_tls.is_some()
+            || !configs.left_out.is_empty()
     }
 
     /// Whether the servers' port accepts TLS.

@@ -82,10 +82,13 @@ impl Settings {
         self.internal_rpc.pair.is_some() || self.connects_with_tls()
     }
 
+    pub(super) fn interfaces(&self) -> impl Iterator<Item = &Interface> {
+        [&self.https, &self.grpc, &self.dns].into_iter().flatten().chain([&self.internal_rpc])
+    }
+
     /// The files and directories of all interfaces.
     pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        let interfaces = [&self.https, &self.grpc, &self.dns].into_iter().flatten().chain([&self.internal_rpc]);
-        let sources = interfaces.flat_map(|interface| {
+        let sources = self.interfaces().flat_map(|interface| {
             let pair = interface.pair.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
             pair.chain(&interface.ca_file).chain(&interface.ca_path)
         });

@@ -8,7 +8,7 @@ use lictor_cloud_join::Source;
 use smol_str::SmolStr;
 
 use super::providers;
-use crate::{error::ConfigError, host::Host, layer::Partial};
+use crate::{error::ConfigError, host::Host, layer::Partial, resolve::node_name};
 
 /// The environment variable with the introduction.
 const INTRO_TOKEN: &str = "CONSUL_INTRO_TOKEN";
@@ -66,6 +66,29 @@ pub enum IntroToken {
     Text(Credential),
     /// A file that contains it.
     File(PathBuf),
+}
+
+/// The settings that decide whether a sidecar uses the stored ones. They have not been validated.
+pub struct SidecarOutline {
+    pub data_dir: PathBuf,
+    pub node_name: String,
+    pub invitation: Option<Invitation>,
+    pub has_introduction: bool,
+}
+
+impl SidecarOutline {
+    /// Returns `None` for a server, and without a data directory.
+    pub(crate) fn of(given: &Partial) -> Option<Self> {
+        if given.server == Some(true) || given.dev == Some(true) {
+            return None;
+        }
+        Some(Self {
+            data_dir: given.data_dir.clone()?,
+            node_name: node_name(given).unwrap_or_default(),
+            invitation: invitation(given).unwrap_or_default(),
+            has_introduction: given.requests_settings == Some(true),
+        })
+    }
 }
 
 /// Whether a sidecar gets its certificate from the servers.

@@ -1,12 +1,9 @@
 //! The DNS servers that resolve names outside our domains, as they are written: `[DOMAIN=][tls://|https://]ADDRESS[:PORT][/PATH][#NAME]`.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    str::FromStr,
-};
+use std::{io, net::SocketAddr, str::FromStr};
 
 use hickory_proto::rr::Name;
-use lictor_net::resolve::DNS_PORT;
+use lictor_net::resolve::{DNS_PORT, ScopedAddress};
 use smol_str::SmolStr;
 
 use super::dns;
@@ -24,6 +21,8 @@ pub struct Recursor {
     pub domain: Name,
     /// Where it listens.
     pub address: SocketAddr,
+    /// The interface of a link-local address.
+    pub interface: Option<SmolStr>,
     /// The name or address that its certificate must have; `None`: it is asked without TLS.
     pub tls_name: Option<SmolStr>,
     /// The path of its URL, if it is asked over HTTPS.
@@ -32,7 +31,20 @@ pub struct Recursor {
 
 impl From<SocketAddr> for Recursor {
     fn from(address: SocketAddr) -> Self {
-        Self { domain: Name::root(), address, tls_name: None, https_path: None }
+        ScopedAddress::from(address).into()
+    }
+}
+
+impl From<ScopedAddress> for Recursor {
+    fn from(ScopedAddress { address, interface }: ScopedAddress) -> Self {
+        Self { domain: Name::root(), address, interface, tls_name: None, https_path: None }
+    }
+}
+
+impl Recursor {
+    /// Where to send queries now. Fails while its interface is missing.
+    pub fn destination(&self) -> io::Result<SocketAddr> {
+        ScopedAddress { address: self.address, interface: self.interface.clone() }.destination()
     }
 }
 
@@ -77,8 +89,7 @@ impl FromStr for Recursor {
             Some(_) => return Err(InvalidRecursor::Address),
         };
 
-        let without_port = |_| address.trim_matches(['[', ']']).parse().map(|ip: IpAddr| SocketAddr::new(ip, port));
-        let address = address.parse().or_else(without_port).map_err(|_| InvalidRecursor::Address)?;
+        let ScopedAddress { address, interface } = parse_address(address, port).ok_or(InvalidRecursor::Address)?;
         if address.port() == 0 || address.ip().is_unspecified() {
             return Err(InvalidRecursor::Unspecified);
         }
@@ -88,7 +99,17 @@ impl FromStr for Recursor {
             return Err(InvalidRecursor::TlsName);
         }
         let tls_name = has_tls.then(|| name.map_or_else(|| address.ip().to_string().into(), SmolStr::from));
-        Ok(Self { domain, address, tls_name, https_path: path.map(SmolStr::from) })
+        Ok(Self { domain, address, interface, tls_name, https_path: path.map(SmolStr::from) })
+    }
+}
+
+fn parse_address(text: &str, default_port: u16) -> Option<ScopedAddress> {
+    if let Ok(address) = text.parse::<SocketAddr>() {
+        return Some(address.into());
+    }
+    match text.split_once("]:") {
+        Some((host, port)) => ScopedAddress::parse(host.strip_prefix('[')?, port.parse().ok()?),
+        None => ScopedAddress::parse(text.trim_matches(['[', ']']), default_port),
     }
 }
 
@@ -155,6 +176,8 @@ mod tests {
         for (text, domain, address, tls_name) in [
             ("10.0.0.53", ".", "10.0.0.53:53", None),
             ("Corp.Example.=[::1]", "corp.example.", "[::1]:53", None),
+            ("fe80::53%lo", ".", "[fe80::53%1]:53", None),
+            ("[fe80::53%lo]:5353", ".", "[fe80::53%1]:5353", None),
             ("tls://::1", ".", "[::1]:853", Some("::1")),
             (
                 "10.in-addr.arpa=tls://10.0.0.53:8853#dns.example",
@@ -164,7 +187,10 @@ mod tests {
             ),
         ] {
             let read: Recursor = text.parse().unwrap();
-            assert_eq!((read.domain.to_string(), read.address.to_string()), (domain.into(), address.into()));
+            assert_eq!(
+                (read.domain.to_string(), read.destination().unwrap().to_string()),
+                (domain.into(), address.into())
+            );
             assert_eq!(read.tls_name.as_deref(), tls_name);
         }
     }

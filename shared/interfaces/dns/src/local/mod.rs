@@ -1,5 +1,6 @@
 //! The names that this agent answers without recursors: the hosts file, local zones, `localhost` and `invalid`.
 
+mod record_sets;
 #[cfg(test)]
 mod tests;
 mod zone;
@@ -9,18 +10,17 @@ use std::{net::IpAddr, sync::Arc};
 
 use hickory_proto::{
     op::{Query, ResponseCode},
-    rr::{RData, Record, RecordType},
+    rr::{Name, RData, Record, RecordType},
 };
 use lictor_net::resolve::{Hosts, LOOPBACK};
 
-pub(crate) use self::{zone::Zone, zone_file::InvalidZone};
+pub(crate) use self::zone::Zone;
 use crate::{answer::DnsAnswer, records};
 
-/// Cheap to clone.
-#[derive(Clone, Default)]
 pub(crate) struct LocalNames {
     pub hosts: Option<Arc<Hosts>>,
-    pub zones: Arc<[Zone]>,
+    /// With their origins; `None`: the file cannot be used.
+    pub zones: Vec<(Name, Option<Arc<Zone>>)>,
 }
 
 impl LocalNames {
@@ -29,9 +29,12 @@ impl LocalNames {
         if let Some(answer) = self.hosts.as_ref().and_then(|hosts| of_hosts(hosts, query)) {
             return Some(answer);
         }
-        let labels = |zone: &&Zone| zone.origin().num_labels();
-        match self.zones.iter().filter(|zone| zone.origin().zone_of(&query.name)).max_by_key(labels) {
-            Some(zone) if labels(&zone) >= recursor_labels => zone.answer(query),
+        let zones = self.zones.iter().filter(|(origin, _)| origin.zone_of(&query.name));
+        match zones.max_by_key(|(origin, _)| origin.num_labels()) {
+            Some((origin, _)) if origin.num_labels() < recursor_labels => None,
+            Some((_, Some(zone))) => zone.answer(query),
+            // A recursor must not learn the names of a private zone, and may have other addresses for them.
+            Some((_, None)) => Some(DnsAnswer::not_ours(ResponseCode::ServFail)),
             _ if recursor_labels == 0 => of_reserved(query),
             _ => None,
         }
@@ -42,7 +45,9 @@ impl LocalNames {
 fn of_hosts(hosts: &Hosts, query: &Query) -> Option<DnsAnswer> {
     match query.query_type {
         RecordType::A | RecordType::AAAA | RecordType::ANY => {
-            Some(with_addresses(query, hosts.addresses(&query.name.to_ascii())?))
+            // The file has no escapes.
+            let name = query.name.iter().collect::<Vec<_>>().join(&b'.');
+            Some(with_addresses(query, hosts.addresses(&String::from_utf8_lossy(&name))?))
         }
         RecordType::PTR => {
             let network =

@@ -1,14 +1,17 @@
 //! Local names, from the texts of their files to answers.
 
 use hickory_proto::{
-    op::ResponseCode::{NXDomain, NoError},
+    op::ResponseCode::{NXDomain, NoError, ServFail},
     rr::{
         Name,
         RecordType::{A, AAAA, MX, PTR, SRV, TXT},
     },
 };
 
+use lictor_base::file_stamp::FileStamps;
+
 use super::*;
+use crate::files::FileError;
 
 const SOA: &str = "@ SOA ns hostmaster 1 3600 600 86400 60\n";
 const ZONE: &str = r#"
@@ -28,18 +31,26 @@ key    TXT ( "v=1; a (b)"
 note   5 IN txt "caf\195\169\059" a\;b @
 _sip._tcp SRV 1 2 5060 mail
 branch NS  ns.other.example.
+bücher A   10.0.0.5
+old    WKS 10.0.0.1 tcp smtp
 $ORIGIN apps
 *      A   10.0.0.4
 six    AAAA fd00::6
 "#;
 
-fn zone(text: &str) -> Result<Zone, InvalidZone> {
-    Zone::parse(&Name::from_ascii("corp.example.").unwrap(), text)
+fn origin() -> Name {
+    Name::from_ascii("corp.example.").unwrap()
+}
+
+fn zone(text: &str) -> Result<(Zone, Option<FileError>), FileError> {
+    Zone::parse(&origin(), "zone".as_ref(), text.as_bytes(), &mut FileStamps::default())
 }
 
 fn answer(name: &str, kind: RecordType, recursor_labels: u8) -> Option<DnsAnswer> {
     let hosts = Hosts::parse("10.1.0.1 printer nas.corp.example").0;
-    let names = LocalNames { hosts: Some(Arc::new(hosts)), zones: [zone(ZONE).unwrap()].into() };
+    let broken = Name::from_ascii("broken.example.").unwrap();
+    let zones = vec![(origin(), Some(Arc::new(zone(ZONE).unwrap().0))), (broken, None)];
+    let names = LocalNames { hosts: Some(Arc::new(hosts)), zones };
     names.answer(&Query::query(Name::from_ascii(name).unwrap(), kind), recursor_labels)
 }
 
@@ -68,6 +79,10 @@ fn records_of_zones_hosts_and_reserved_names() {
         ("1.0.1.10.in-addr.arpa.", PTR, NoError, "0 printer."),
         ("localhost.", A, NoError, "0 127.0.0.1"),
         ("app.localhost.", AAAA, NoError, "0 ::1"),
+        ("xn--bcher-kva.corp.example.", A, NoError, "60 10.0.0.5"),
+        ("old.corp.example.", RecordType::from(11), ServFail, ""),
+        ("old.corp.example.", A, NoError, ""),
+        ("db.broken.example.", A, ServFail, ""),
         ("a.invalid.", A, NXDomain, ""),
     ] {
         let got = answer(name, kind, 0).unwrap();
@@ -96,23 +111,57 @@ fn other_names_are_left_to_the_recursors() {
 fn a_broken_zone_is_refused_with_its_line() {
     let long_text = format!("a TXT {}", "x".repeat(256));
     for (text, line, expected) in [
-        ("\na A 10.0.0.256", 3, "\"a A 10.0.0.256\": "),
-        ("a", 2, "no record"),
+        ("\na A 10.0.0.256", 3, "\"10.0.0.256\" is not an IPv4 address"),
+        ("a", 2, "ends too early"),
         ("a XY 1", 2, "XY"),
         (&long_text, 2, "255"),
         ("a TXT \"b\nc A 10.0.0.1", 2, "\" has no counterpart"),
         ("a TXT ( b\nc A 10.0.0.1", 2, "( has no counterpart"),
         ("a A 10.0.0.1 10.0.0.2", 2, "too many words"),
         (r"a TXT \256", 2, "three digits up to 255"),
-        (r#"a CAA 0 issue "b\059""#, 2, "only a TXT record"),
+        (r"a A \# 3 0a0000", 2, "does not fit the type A"),
+        ("$GENERATE 0-2000000000 a$ A 10.0.0.1", 2, "more than 64 MiB"),
+        ("$GENERATE 1-2 a${0,999999} A 10.0.0.1", 2, "not a template"),
         ("$TTL soon", 2, "soon"),
-        ("$INCLUDE other", 2, "not supported"),
-        ("a.other. A 10.0.0.1", 2, "a.other. is outside the zone"),
+        ("$INCLUDE other", 2, "cannot read other"),
+        ("a.other. SOA a b 1 2 3 4 5", 2, "a.other. is outside the zone"),
         ("a CNAME b\n  A 10.0.0.1", 3, "a.corp.example. has a CNAME and another record"),
         ("a CNAME b\nA CNAME c", 3, "has a CNAME and another record"),
     ] {
-        let error = zone(&format!("{SOA}{text}")).err().unwrap();
-        assert!(error.line == line && error.problem.to_string().contains(expected), "{text}: {error:?}");
+        let error = zone(&format!("{SOA}{text}")).err().unwrap().to_string();
+        assert!(error.starts_with(&format!("zone:{line}: ")) && error.contains(expected), "{text}: {error}");
     }
-    assert!(zone("a A 10.0.0.1").err().unwrap().problem.to_string().contains("no SOA"));
+    assert!(zone("a A 10.0.0.1").err().unwrap().to_string().contains("no SOA"));
+}
+
+#[test]
+fn a_record_that_cannot_be_served_is_skipped_and_named() {
+    for (text, expected) in
+        [("a.other. A 10.0.0.1", "zone:2: a.other. is outside"), ("a APL 1:10.0.0.0/8", "zone:2: this type")]
+    {
+        let skipped = zone(&format!("{SOA}{text}")).unwrap().1.unwrap().to_string();
+        assert!(skipped.starts_with(expected), "{skipped}");
+    }
+}
+
+#[test]
+fn a_file_that_includes_itself_is_refused() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = format!("$INCLUDE {:?}", file.path());
+    std::fs::write(&file, &text).unwrap();
+    assert!(zone(&text).err().unwrap().to_string().contains("nested files"));
+}
+
+proptest::proptest! {
+    #[test]
+    fn any_line_is_served_or_named(
+        line in r#"(a|\$GENERATE 1-2 a\$) (TXT|LOC|SVCB 1 \.|DNAME|SRV|ANAME|CSYNC 1 1|TYPE39 \\# 1) [ 0-9amNE.,=é"();\\${}-]{0,20}"#,
+    ) {
+        match zone(&format!("{SOA}{line}")) {
+            Ok((zone, _)) => for name in ["a.corp.example.", "b.a.corp.example."] {
+                assert!(zone.answer(&Query::query(Name::from_ascii(name).unwrap(), RecordType::ANY)).is_some());
+            },
+            Err(error) => assert!(error.to_string().starts_with("zone:2: ")),
+        }
+    }
 }

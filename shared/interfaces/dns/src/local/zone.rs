@@ -1,23 +1,28 @@
-//! A local zone. `hickory-server` holds and checks its records, and finds them with their additional records.
+//! A local zone. `hickory-server` holds its records, and finds them with their additional records.
 //!
 //! An index of the names decides beforehand which name answers. The library would scan the zone for each negative answer, apply wildcards
 //! to existing names, and answer NXDOMAIN for a type that a wildcard lacks, after which musl discards the other type, too.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, path::Path, sync::Arc};
 
 use futures_util::FutureExt;
 use hickory_proto::{
     op::{Query, ResponseCode},
-    rr::{Name, RData, Record, RecordType},
+    rr::{Name, RData, Record, RecordSet, RecordType, RrKey, rdata::CNAME},
+    serialize::binary::{BinDecodable, BinEncodable},
 };
 use hickory_server::{
     store::in_memory::InMemoryZoneHandler,
     zone_handler::{AuthLookup, AxfrPolicy, LookupOptions, ZoneHandler, ZoneType},
 };
+use lictor_base::file_stamp::FileStamps;
 use rand::seq::SliceRandom;
 
-use super::zone_file::{self, InvalidZone, Problem};
-use crate::answer::DnsAnswer;
+use super::{
+    record_sets::{RecordSets, Set},
+    zone_file::{self, Place, Problem},
+};
+use crate::{answer::DnsAnswer, files::FileError};
 
 pub(crate) struct Zone {
     store: InMemoryZoneHandler,
@@ -28,52 +33,46 @@ pub(crate) struct Zone {
 }
 
 impl Zone {
-    /// Reads the text of a zone file.
-    pub fn parse(origin: &Name, text: &str) -> Result<Self, InvalidZone> {
-        let records = zone_file::parse(origin, text)?;
-        let soa = records.iter().find_map(|(_, record)| match &record.data {
-            RData::SOA(soa) => {
-                Some(Record::from_rdata(origin.clone(), record.ttl.min(soa.minimum), record.data.clone()))
+    /// Reads the text of the file at `path`. Also returns the first record that it has skipped. Adds the included files to `stamps`.
+    pub fn parse(
+        origin: &Name,
+        path: &Path,
+        text: &[u8],
+        stamps: &mut FileStamps,
+    ) -> Result<(Self, Option<FileError>), FileError> {
+        let records = zone_file::parse(origin, path, text, stamps)?;
+        let soa = records.iter().find_map(|record| match &record.data {
+            Some(data @ RData::SOA(soa)) => {
+                Some(Record::from_rdata(origin.clone(), record.ttl.min(soa.minimum), data.clone()))
             }
             _ => None,
         });
         let mut zone = Self {
             store: InMemoryZoneHandler::empty(origin.clone(), ZoneType::Primary, AxfrPolicy::Deny),
             types: HashMap::new(),
-            soa: soa.ok_or(InvalidZone { line: 1, problem: Problem::NoSoa })?,
+            soa: soa.ok_or_else(|| Place { path: path.into(), line: 1 }.error(Problem::NoSoa))?,
         };
-        for (line, record) in records {
-            zone.add(record).map_err(|problem| InvalidZone { line, problem })?;
-        }
-        Ok(zone)
+
+        let RecordSets { by_name, skipped } = RecordSets::new(origin, records)?;
+        by_name.into_iter().for_each(|(name, sets)| zone.add(name, sets));
+        Ok((zone, skipped))
     }
 
-    pub fn origin(&self) -> &Name {
+    fn origin(&self) -> &Name {
         &self.soa.name
     }
 
-    fn add(&mut self, record: Record) -> Result<(), Problem> {
-        let name = record.name.clone();
-        let record_type = record.record_type();
-        if !self.origin().zone_of(&name) {
-            return Err(Problem::Outside(name.to_string()));
-        }
+    fn add(&mut self, name: Name, sets: Vec<Set>) {
         for ancestor in self.up_to_origin(&name) {
             self.types.entry(ancestor).or_default();
         }
+        self.types.insert(name.clone(), sets.iter().map(|set| set.record_type).collect());
 
-        let is_new = !self.has(&name, record_type);
-        let is_accepted = match record_type {
-            // The library would replace the former record.
-            RecordType::CNAME if !is_new => false,
-            // It also refuses the repetition of a record, which does no harm.
-            _ => self.store.upsert_mut(record, 0) || !is_new,
-        };
-        if !is_accepted {
-            return Err(Problem::BesideAlias(name.to_string()));
+        for Set { record_type, ttl, data, .. } in sets {
+            let mut stored = RecordSet::with_ttl(name.clone(), record_type, ttl);
+            stored.set_records(data.into_iter().map(|data| Record::from_rdata(name.clone(), ttl, data)).collect());
+            self.store.records_get_mut().insert(RrKey::new((&name).into(), record_type), Arc::new(stored));
         }
-        self.types.entry(name).or_default().extend(is_new.then_some(record_type));
-        Ok(())
     }
 
     fn has(&self, name: &Name, record_type: RecordType) -> bool {
@@ -88,9 +87,22 @@ impl Zone {
     /// Answers for a name in this zone. Returns `None` if it is delegated to other servers.
     pub fn answer(&self, query: &Query) -> Option<DnsAnswer> {
         let ancestors = self.up_to_origin(&query.name);
-        if ancestors.iter().any(|name| name != self.origin() && self.has(name, RecordType::NS)) {
-            return None;
+        let failure = || DnsAnswer::not_ours(ResponseCode::ServFail);
+        for name in ancestors.iter().rev() {
+            // The DS record of a delegation belongs to the parent (RFC 4035, section 2.4).
+            let is_of_parent = query.query_type == RecordType::DS && *name == query.name;
+            if name != self.origin() && !is_of_parent && self.has(name, RecordType::NS) {
+                return None;
+            }
+            if *name != query.name && self.has(name, RecordType::DNAME) {
+                return Some(self.redirect(query, name).unwrap_or_else(failure));
+            }
         }
+        Some(self.answer_own(query, ancestors).unwrap_or_else(failure))
+    }
+
+    /// Returns `None` if the name has records that cannot be served.
+    fn answer_own(&self, query: &Query, ancestors: Vec<Name>) -> Option<DnsAnswer> {
         let negative = |code| Some(DnsAnswer { authority: vec![self.soa.clone()], ..DnsAnswer::with(code) });
 
         // Only the wildcard of the closest existing ancestor applies (RFC 4592, section 3.3.1).
@@ -108,10 +120,29 @@ impl Zone {
         answer.answers.shuffle(&mut rand::rng());
         let is_in_file = |record: &&Record| self.has(&record.name, record.record_type());
         answer.additional = found.additionals().into_iter().flatten().filter(is_in_file).cloned().collect();
-        if query.query_type != RecordType::CNAME
-            && let RData::CNAME(target) = &answer.answers.first()?.data
+        self.with_target(query, answer)
+    }
+
+    /// Answers for a name below a DNAME record, with an alias (RFC 6672, section 3.2).
+    fn redirect(&self, query: &Query, owner: &Name) -> Option<DnsAnswer> {
+        let record = self.look_up(owner, RecordType::DNAME)?.iter().next()?.clone();
+        let suffix = Name::from_bytes(&record.data.to_bytes().ok()?).ok()?;
+        let prefix = query.name.iter().take(query.name.iter().len() - owner.iter().len());
+        let Ok(target) = Name::from_labels(prefix.chain(&suffix)) else {
+            return Some(DnsAnswer { answers: vec![record], ..DnsAnswer::with(ResponseCode::YXDomain) });
+        };
+
+        let alias = Record::from_rdata(query.name.clone(), record.ttl, RData::CNAME(CNAME(target)));
+        self.with_target(query, DnsAnswer::of(vec![record, alias]))
+    }
+
+    /// Lets an answer that ends with an alias continue at its target. Returns `None` if it is empty.
+    fn with_target(&self, query: &Query, mut answer: DnsAnswer) -> Option<DnsAnswer> {
+        if let RData::CNAME(CNAME(target)) = &answer.answers.last()?.data
+            && query.query_type != RecordType::CNAME
         {
-            answer.unresolved.push(target.0.clone());
+            answer.takes_denial = self.origin().zone_of(target);
+            answer.unresolved.push(target.clone());
         }
         Some(answer)
     }

@@ -1,9 +1,10 @@
-//! The connection to one recursor, over TCP (RFC 7766), TLS (RFC 7858) or HTTPS (RFC 8484). `hickory-resolver` sends all queries on it
-//! concurrently, and returns the original bytes of each response.
+//! The connection to one recursor, which all queries over TCP, TLS or HTTPS share.
+//!
+//! A recursor may answer the queries of a connection in order, as dnsmasq does, so one silent name holds back all later ones. A query on
+//! a silent connection is therefore sent again: first on a new shared connection, and then on one of its own.
 
 use std::{
     io,
-    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
@@ -11,79 +12,121 @@ use std::{
     time::Duration,
 };
 
-use hickory_proto::op::{DnsRequest, DnsRequestOptions, Message};
-use hickory_resolver::net::{
-    DnsHandle, DnsMultiplexer, NetError,
-    h2::HttpsClientStream,
-    runtime::{DnsTcpStream, RuntimeProvider, TokioRuntimeProvider, iocompat::AsyncIoTokioAsStd},
-    tcp::{TcpClientStream, TcpStream},
-    xfer::{DnsExchange, DnsRequestSender, FirstAnswer},
+use futures_util::{
+    FutureExt, TryFutureExt,
+    future::{BoxFuture, select_ok},
 };
 use lictor_config::dns::Recursor;
 use lictor_net::outbound::system_roots;
 use rustls::{ClientConfig, crypto::ring, pki_types::ServerName};
 use tokio::{
-    sync::{Mutex, Notify, OnceCell},
-    time::{Instant, timeout, timeout_at},
+    net::TcpStream,
+    sync::{Mutex, Notify, OnceCell, Semaphore},
+    time::{Instant, sleep, timeout},
 };
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tokio_util::either::Either;
 
-use super::{question::ForwardedQuery, response::RawResponse, shares::MAX_IN_FLIGHT};
+use super::{https::HttpsClient, pipeline::Pipeline, question::ForwardedQuery, response::RawResponse};
 
 /// A connection that is idle for longer is closed, because a firewall may forget it.
 const IDLE_TIME: Duration = Duration::from_secs(30);
-/// Other queries wait for a TLS handshake, also if `recursor_timeout` is long.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(5);
-/// The most connections that a query tries. A recursor may close a connection that is idle or has carried many queries.
-const ATTEMPTS: usize = 4;
-/// The most queries that a connection queues or has open. It includes those that their callers have abandoned.
-const MAX_QUERIES: usize = 2 * MAX_IN_FLIGHT;
+/// Other queries wait for a new connection, also if `recursor_timeout` is long.
+const OPEN_LIMIT: Duration = Duration::from_secs(5);
+/// The most connections that may break under a query. A recursor may close a connection that is idle or has carried many queries.
+const MAX_BROKEN: u8 = 4;
+/// A connection without any response for this time is silent. A short `recursor_timeout` lowers it, and a distant recursor raises it.
+const PATIENCE: Duration = Duration::from_millis(500);
+/// The most silent connections that a query shares with others.
+const MAX_SILENT: u8 = 2;
+/// The most connections for single queries. dnsmasq serves 20 in all.
+const MAX_SINGLE: usize = 12;
+
+pub(super) type Socket = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+
+/// Why a query on a connection has no result.
+#[derive(Debug)]
+pub(super) enum QueryError {
+    /// Another connection may work.
+    Connection(io::Error),
+    /// The recursor has refused the query, or its response is invalid.
+    Response(io::Error),
+}
+
+impl From<QueryError> for io::Error {
+    fn from((QueryError::Connection(error) | QueryError::Response(error)): QueryError) -> Self {
+        error
+    }
+}
 
 /// Connects when it is needed, and again after a failure.
-#[derive(Default)]
 pub(super) struct Connection {
-    current: Mutex<Option<Arc<Established>>>,
+    shared: Mutex<Option<Arc<Established>>>,
+    single: Semaphore,
     /// Whether the last attempt to connect by TLS has failed.
     is_failing: AtomicBool,
 }
 
-struct Established {
-    exchange: DnsExchange<TokioRuntimeProvider>,
-    activity: Arc<Notify>,
-    responses: AtomicUsize,
-    is_broken: AtomicBool,
+impl Default for Connection {
+    fn default() -> Self {
+        Self { shared: Mutex::default(), single: Semaphore::new(MAX_SINGLE), is_failing: AtomicBool::new(false) }
+    }
+}
+
+/// A query, with the numbers of the connections that have failed it so far.
+#[derive(Clone, Copy)]
+struct Attempt<'a> {
+    recursor: &'a Recursor,
+    query: &'a ForwardedQuery,
+    patience: Duration,
+    broken: u8,
+    silent: u8,
 }
 
 impl Connection {
     /// Sends a query. Takes at most `limit`.
     pub async fn ask(&self, recursor: &Recursor, query: &ForwardedQuery, limit: Duration) -> io::Result<RawResponse> {
-        let deadline = Instant::now() + limit;
-        let mut attempts = 0;
-        loop {
-            attempts += 1;
-            let established = timeout_at(deadline, self.get(recursor)).await?.map_err(io::Error::other)?;
-            let responses = established.responses.load(Relaxed);
-            match timeout_at(deadline, established.ask(query)).await {
-                Ok(Ok(received)) => return Ok(received),
-                Ok(Err(error)) => {
-                    established.is_broken.store(true, Relaxed);
-                    if attempts == ATTEMPTS {
-                        return Err(io::Error::other(error));
-                    }
+        let first = Attempt { recursor, query, patience: PATIENCE.min(limit / 4), broken: 0, silent: 0 };
+        timeout(limit, self.send(first)).await?
+    }
+
+    fn send<'a>(&'a self, attempt: Attempt<'a>) -> BoxFuture<'a, io::Result<RawResponse>> {
+        if attempt.silent < MAX_SILENT { self.send_shared(attempt).boxed() } else { self.send_alone(attempt).boxed() }
+    }
+
+    async fn send_shared(&self, attempt: Attempt<'_>) -> io::Result<RawResponse> {
+        let established = self.shared(attempt.recursor).await?;
+        let is_first = !established.is_used.swap(true, Relaxed);
+        let mut response = established.ask(attempt.query).boxed();
+
+        let result = tokio::select! {
+            result = &mut response => result,
+            () = established.silence(attempt.patience) => {
+                // Nothing holds back the first query of a connection. Any other may still get its response here.
+                if !is_first {
+                    let repeated = self.send(Attempt { silent: attempt.silent + 1, ..attempt });
+                    return Ok(select_ok([response.err_into().boxed(), repeated]).await?.0);
                 }
-                Err(elapsed) => {
-                    // If other queries were answered during the wait, only this name is silent.
-                    established.is_broken.fetch_or(established.responses.load(Relaxed) == responses, Relaxed);
-                    return Err(elapsed.into());
-                }
+                response.await
             }
+        };
+
+        let broken = attempt.broken + 1;
+        match result {
+            Err(QueryError::Connection(_)) if broken < MAX_BROKEN => self.send(Attempt { broken, ..attempt }).await,
+            result => Ok(result?),
         }
     }
 
-    async fn get(&self, recursor: &Recursor) -> Result<Arc<Established>, NetError> {
-        let mut current = self.current.lock().await;
-        current.take_if(|established| established.is_broken.load(Relaxed));
-        if let Some(established) = &*current {
+    async fn send_alone(&self, attempt: Attempt<'_>) -> io::Result<RawResponse> {
+        let _permit = self.single.acquire().await.map_err(io::Error::other)?;
+        Ok(Established::open(attempt.recursor).await?.ask(attempt.query).await?)
+    }
+
+    async fn shared(&self, recursor: &Recursor) -> io::Result<Arc<Established>> {
+        let mut shared = self.shared.lock().await;
+        shared.take_if(|established| established.is_unusable.load(Relaxed));
+        if let Some(established) = &*shared {
             return Ok(established.clone());
         }
 
@@ -94,133 +137,105 @@ impl Connection {
         {
             tracing::warn!(recursor = %recursor.address, %error, "DNS: cannot connect to recursor by TLS");
         }
-        Ok(current.insert(Arc::new(opened?)).clone())
+        Ok(shared.insert(Arc::new(opened?)).clone())
     }
+}
+
+struct Established {
+    protocol: Protocol,
+    /// How long it took to open.
+    open_time: Duration,
+    activity: Arc<Notify>,
+    responses: AtomicUsize,
+    is_used: AtomicBool,
+    /// Whether it is broken, or silent at the moment.
+    is_unusable: AtomicBool,
+}
+
+enum Protocol {
+    Dns(Pipeline),
+    Https(HttpsClient),
 }
 
 impl Established {
-    /// The library's `ConnectionProvider` is not used, because it sends no server name over TLS.
-    async fn open(recursor: &Recursor) -> Result<Self, NetError> {
-        let runtime = TokioRuntimeProvider::new();
-        let Some(name) = &recursor.tls_name else {
-            let socket = runtime.connect_tcp(recursor.address, None, None).await?;
-            return Ok(Self::multiplex(socket, recursor.address));
-        };
-        let tls = tls_config().await.map_err(io::Error::other)?;
-        if let Some(path) = &recursor.https_path {
-            let stream = HttpsClientStream::builder(tls, runtime).build(
-                recursor.address,
-                name.as_str().into(),
-                path.as_str().into(),
-            );
-            return Ok(Self::start(stream.await?));
-        }
-        let name = ServerName::try_from(name.to_string()).map_err(io::Error::other)?;
-        let AsyncIoTokioAsStd(socket) = runtime.connect_tcp(recursor.address, None, None).await?;
-        let handshake = TlsConnector::from(tls).connect(name, socket);
-        let socket = timeout(HANDSHAKE_LIMIT, handshake).await.map_err(io::Error::from)??;
-        Ok(Self::multiplex(AsyncIoTokioAsStd(socket), recursor.address))
-    }
-
-    fn multiplex(socket: impl DnsTcpStream, peer: SocketAddr) -> Self {
-        // A burst overflows the library's default queue of 32 queries, and that looks like a broken connection.
-        let (stream, queries) = TcpStream::from_stream_with_buffer_size(socket, peer, MAX_QUERIES);
-        let multiplexer = DnsMultiplexer::new(TcpClientStream::from_stream(stream), queries);
-        Self::start(multiplexer.with_timeout(IDLE_TIME).with_max_active_requests(MAX_QUERIES))
-    }
-
     /// Starts the task of a connection, which ends when that is dropped, closed or idle.
-    fn start(sender: impl DnsRequestSender) -> Self {
-        let (exchange, background) = DnsExchange::from_stream(sender);
+    async fn open(recursor: &Recursor) -> io::Result<Self> {
+        let started = Instant::now();
+        let (protocol, driver) = timeout(OPEN_LIMIT, connect(recursor)).await??;
+
         let activity = Arc::new(Notify::new());
         let notified = activity.clone();
-        // Each notification also polls the multiplexer, which does not wake itself after it has read 100 responses in a row.
         let idle = async move { while timeout(IDLE_TIME, notified.notified()).await.is_ok() {} };
         tokio::spawn(async move {
             tokio::select! {
-                () = background => {}
+                () = driver => {}
                 () = idle => {}
             }
         });
-        Self { exchange, activity, responses: AtomicUsize::new(0), is_broken: AtomicBool::new(false) }
+        Ok(Self {
+            protocol,
+            open_time: started.elapsed(),
+            activity,
+            responses: AtomicUsize::new(0),
+            is_used: AtomicBool::new(false),
+            is_unusable: AtomicBool::new(false),
+        })
     }
 
-    async fn ask(&self, query: &ForwardedQuery) -> Result<RawResponse, NetError> {
-        let message = Message::from_vec(&query.packet(0)).map_err(io::Error::other)?;
-        let response =
-            self.exchange.send(DnsRequest::new(message, DnsRequestOptions::default())).first_answer().await?;
-        self.responses.fetch_add(1, Relaxed);
+    async fn ask(&self, query: &ForwardedQuery) -> Result<RawResponse, QueryError> {
         self.activity.notify_one();
+        let result = match &self.protocol {
+            Protocol::Dns(pipeline) => pipeline.ask(query).await,
+            Protocol::Https(client) => client.ask(query).await,
+        };
+        self.responses.fetch_add(1, Relaxed);
+        self.is_unusable.store(matches!(result, Err(QueryError::Connection(_))), Relaxed);
+        result
+    }
 
-        // The library has chosen and compared the ID.
-        let is_match = query.matches_response(response.metadata.id, response.as_buffer());
-        let received = is_match.then(|| RawResponse::read(response.into_buffer(), query)).flatten();
-        received.ok_or_else(|| "the response does not match the query".into())
+    /// Returns when no query has got a response for some time. Further queries then avoid the connection, until one arrives.
+    async fn silence(&self, patience: Duration) {
+        // Opening takes at least one round trip.
+        let patience = patience + self.open_time.min(2 * patience);
+        loop {
+            let responses = self.responses.load(Relaxed);
+            sleep(patience).await;
+            if self.responses.load(Relaxed) == responses {
+                return self.is_unusable.store(true, Relaxed);
+            }
+        }
     }
 }
 
+async fn connect(recursor: &Recursor) -> io::Result<(Protocol, BoxFuture<'static, ()>)> {
+    let pipeline = |socket| {
+        let (pipeline, driver) = Pipeline::new(socket, recursor.address);
+        Ok((Protocol::Dns(pipeline), driver))
+    };
+    let socket = TcpStream::connect(recursor.destination()?).await?;
+    socket.set_nodelay(true)?;
+    let Some(host) = &recursor.tls_name else { return pipeline(Either::Left(socket)) };
+
+    let mut tls = tls_config().await.map_err(io::Error::other)?.clone();
+    if recursor.https_path.is_some() {
+        tls.alpn_protocols = vec![b"h2".to_vec()];
+    }
+    let name = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;
+    let socket = Either::Right(Box::new(TlsConnector::from(Arc::new(tls)).connect(name, socket).await?));
+    let Some(path) = &recursor.https_path else { return pipeline(socket) };
+
+    let (client, driver) = HttpsClient::new(socket, host, path).await?;
+    Ok((Protocol::Https(client), driver))
+}
+
 /// Verifies certificates with the system's CAs.
-async fn tls_config() -> Result<Arc<ClientConfig>, rustls::Error> {
-    static CONFIG: OnceCell<Arc<ClientConfig>> = OnceCell::const_new();
+async fn tls_config() -> Result<&'static ClientConfig, rustls::Error> {
+    static CONFIG: OnceCell<ClientConfig> = OnceCell::const_new();
 
     let build = || async {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(system_roots().await);
-        Ok(Arc::new(builder.with_no_client_auth()))
+        Ok(builder.with_no_client_auth())
     };
-    CONFIG.get_or_try_init(build).await.cloned()
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::future::join_all;
-    use hickory_proto::{
-        op::MessageType,
-        rr::{Name, RecordType},
-    };
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
-    };
-
-    use super::*;
-
-    async fn serve_one_connection(listener: TcpListener) {
-        let (mut socket, _) = listener.accept().await.unwrap();
-        drop(listener);
-
-        while let Ok(length) = socket.read_u16().await {
-            let mut packet = vec![0; length.into()];
-            socket.read_exact(&mut packet).await.unwrap();
-            let mut message = Message::from_vec(&packet).unwrap();
-            message.metadata.message_type = MessageType::Response;
-            socket.write_u16(length).await.unwrap();
-            socket.write_all(&message.to_vec().unwrap()).await.unwrap();
-        }
-    }
-
-    #[tokio::test]
-    async fn the_largest_burst_fits_on_one_connection() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let recursor = Recursor::from(listener.local_addr().unwrap());
-        tokio::spawn(serve_one_connection(listener));
-        let established = Established::open(&recursor).await.unwrap();
-
-        // On this runtime, all queries are queued before the connection's task runs.
-        let query = ForwardedQuery::ours(&Name::from_ascii("example.test.").unwrap(), RecordType::A);
-        let responses = join_all((0..MAX_IN_FLIGHT).map(|_| established.ask(&query))).await;
-        assert_eq!(responses.iter().flatten().count(), MAX_IN_FLIGHT);
-    }
-
-    #[tokio::test]
-    async fn a_handshake_without_a_response_ends() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let recursor = Recursor { tls_name: Some("dns.test".into()), ..Recursor::from(listener.local_addr().unwrap()) };
-        let opened = tokio::spawn(async move { Established::open(&recursor).await });
-        let (mut socket, _) = listener.accept().await.unwrap();
-        socket.read_u8().await.unwrap();
-
-        tokio::time::pause();
-        assert!(timeout(2 * HANDSHAKE_LIMIT, opened).await.unwrap().unwrap().is_err());
-    }
+    CONFIG.get_or_try_init(build).await
 }

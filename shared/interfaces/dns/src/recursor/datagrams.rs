@@ -10,10 +10,7 @@ use std::{
 use lictor_net::resolve::connected_socket;
 use tokio::{net::UdpSocket, time::timeout};
 
-use super::{
-    question::ForwardedQuery,
-    response::{RawResponse, is_bare_error},
-};
+use super::{question::ForwardedQuery, response::RawResponse};
 
 /// Number of UDP packets per query and recursor: the first one and one retry.
 const DATAGRAMS: u32 = 2;
@@ -40,14 +37,8 @@ async fn answer(socket: &UdpSocket, query: &ForwardedQuery, id: u16) -> io::Resu
     loop {
         buffer.clear();
         let length = socket.recv_buf(&mut buffer).await?;
-        let packet = &buffer[..length];
-        if query.matches_response(id, packet)
-            && let Some(received) = RawResponse::read(packet.to_vec(), query)
-        {
-            return Ok(received);
-        }
-        if is_bare_error(packet, id) {
-            return Err(ErrorKind::ConnectionRefused.into());
+        if let Some(received) = RawResponse::receive(&buffer[..length], id, query) {
+            return received;
         }
         tracing::debug!(recursor = ?socket.peer_addr(), length, "DNS: ignoring unexpected datagram from recursor");
     }

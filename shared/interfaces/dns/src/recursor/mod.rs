@@ -1,21 +1,25 @@
 //! Resolves names outside our domains with the configured recursors.
 //!
 //! Responses are passed on unchanged and cached for their TTL (`response`, `cache`, `recent`). Concurrent identical queries share one query
-//! (`question`) to the responsible recursors (`upstreams`), over UDP (`datagrams`), or over TCP, TLS or HTTPS (`connection`). Silent names
+//! (`question`) to the responsible recursors (`upstreams`), over UDP (`datagrams`), or over TCP, TLS or HTTPS (`connection`, `pipeline`, `https`). Silent names
 //! get only a part of the resources (`shares`), and queries for our own names never wait here. `probes` finds out why a recursor fails.
 //!
 //! The forwarder of `hickory-server` is not used. It passes only the name and the type to `hickory-resolver`, so a
 //! client's DNSSEC flags would not reach the recursor, and the response would be rebuilt from records.
-//! `hickory-resolver` provides the connections here, and the agent's own lookups in `lictor_net::resolve`.
+//! `hickory-resolver` frames the messages of TCP and TLS here, and makes the agent's own lookups in `lictor_net::resolve`.
 
 mod cache;
 mod connection;
 mod datagrams;
+mod https;
+mod pipeline;
 mod probes;
 mod question;
 mod recent;
 mod response;
 mod shares;
+#[cfg(test)]
+mod socket_tests;
 #[cfg(test)]
 mod tests;
 mod upstreams;

@@ -104,6 +104,14 @@ impl ForwardedQuery {
         self.edns.is_some()
     }
 
+    pub(super) fn without_edns(&self) -> Self {
+        Self { edns: None, ..self.clone() }
+    }
+
+    pub(super) fn desires_recursion(&self) -> bool {
+        self.flags & RD != 0
+    }
+
     /// Encodes the message for a recursor.
     pub(crate) fn packet(&self, id: u16) -> Vec<u8> {
         let mut packet = Vec::with_capacity(HEADER_BYTES + self.question.len() + 11);

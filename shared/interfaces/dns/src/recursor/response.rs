@@ -2,12 +2,13 @@
 //! the client unchanged. Only the parts that differ between clients are rewritten: ID, flags, letter case of the
 //! question, TTLs, the order of addresses, and the number of records if the client accepts less.
 
-use std::ops::Range;
+use std::{io, ops::Range};
 
 use super::question::ForwardedQuery;
 use crate::wire::HEADER_BYTES;
 
 const A: u16 = 1;
+const NS: u16 = 2;
 const SOA: u16 = 6;
 const AAAA: u16 = 28;
 const OPT: u16 = 41;
@@ -28,12 +29,15 @@ const AUTHORITY: usize = 1;
 const ADDITIONAL: usize = 2;
 
 const QR: u8 = 1 << 7;
+const AA: u8 = 1 << 2;
 const TC: u8 = 1 << 1;
 const RA: u8 = 1 << 7;
 const CD: u8 = 1 << 4;
 const NO_ERROR: u8 = 0;
+const FORMAT_ERROR: u8 = 1;
 const SERVER_FAILURE: u8 = 2;
 const NX_DOMAIN: u8 = 3;
+const NOT_IMPLEMENTED: u8 = 4;
 
 /// A response whose structure is validated as far as this module relies on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub(crate) struct RawResponse {
     /// How long to cache it, in seconds; 0: not at all.
     pub(super) lifetime: u32,
     negative: bool,
+    /// Whether the recursor has left the name to other servers, although it was asked to recurse.
+    is_referral: bool,
 }
 
 /// The position of a record other than OPT.
@@ -65,6 +71,22 @@ impl RecordPosition {
 }
 
 impl RawResponse {
+    /// Returns `None` if `packet` is no valid response to the query with this ID, and an error if it refuses this client.
+    pub(super) fn receive(packet: &[u8], id: u16, query: &ForwardedQuery) -> Option<io::Result<Self>> {
+        if query.matches_response(id, packet) {
+            return Self::read(packet.to_vec(), query).map(Ok);
+        }
+        if !is_bare_error(packet, id) {
+            return None;
+        }
+
+        // A server that cannot parse a query cannot repeat its question either.
+        let mut wire = query.without_edns().packet(id);
+        wire[2..4].copy_from_slice(&packet[2..4]);
+        let error = Self { wire, ..Self::default() };
+        Some(if error.may_lack_edns() { Ok(error) } else { Err(io::ErrorKind::ConnectionRefused.into()) })
+    }
+
     /// Parses a message that [`ForwardedQuery::matches_response`] has accepted. Returns `None` if it is malformed. A
     /// truncated message (TC) may end anywhere, so only its header and question are kept.
     pub(super) fn read(mut wire: Vec<u8>, query: &ForwardedQuery) -> Option<Self> {
@@ -86,6 +108,7 @@ impl RawResponse {
 
         received.wire.truncate(at);
         received.limit_lifetime(minimum);
+        received.is_referral = query.desires_recursion() && received.lacks_recursion();
         received.addresses = received.find_addresses().unwrap_or_default();
         Some(received)
     }
@@ -105,6 +128,25 @@ impl RawResponse {
         }
         self.records.push(RecordPosition { section, ttl_at: fixed + 4, end });
         Some(end)
+    }
+
+    /// Whether it has neither an answer nor a denial. RFC 2308, section 2.2, decides by the records, and glibc by the flags.
+    fn lacks_recursion(&self) -> bool {
+        let has_answer = self.records.iter().any(|position| position.section == ANSWER);
+        if self.code() != NO_ERROR || has_answer || self.negative || self.wire[2] & AA != 0 {
+            return false;
+        }
+        let names_servers = self.records.iter().any(|position| self.u16_at(position.ttl_at - 4) == Some(NS));
+        names_servers || self.wire[3] & RA == 0
+    }
+
+    /// Subtracts the seconds that it has spent in a cache of HTTP (RFC 8484, section 5.1).
+    pub(super) fn subtract_age(&mut self, age: u32) {
+        for position in &self.records {
+            let ttl = self.ttl(*position).saturating_sub(age);
+            self.wire[position.ttl_at..position.ttl_at + 4].copy_from_slice(&ttl.to_be_bytes());
+        }
+        self.lifetime = self.lifetime.saturating_sub(age);
     }
 
     fn find_addresses(&self) -> Option<Range<usize>> {
@@ -159,14 +201,19 @@ impl RawResponse {
         self.wire[3] & 0xf
     }
 
-    /// Whether the response is about the name, as opposed to an error of the recursor.
+    /// Whether it says what the name has. An error, a referral and a truncated response do not (RFC 2181, section 9).
     pub(super) fn is_conclusive(&self) -> bool {
-        matches!(self.code(), NO_ERROR | NX_DOMAIN)
+        matches!(self.code(), NO_ERROR | NX_DOMAIN) && !self.is_truncated() && !self.is_referral
+    }
+
+    /// Whether this is how a server without EDNS responds to a query with it (RFC 6891, section 7).
+    pub(super) fn may_lack_edns(&self) -> bool {
+        matches!(self.code(), FORMAT_ERROR | NOT_IMPLEMENTED)
     }
 
     /// Whether it says, without an SOA, that there are no records. dnsmasq does so for its own names.
     pub(super) fn is_bare_denial(&self) -> bool {
-        self.is_conclusive() && !self.is_truncated() && self.records.is_empty()
+        self.is_conclusive() && self.records.is_empty()
     }
 
     /// Whether the recursor has tried to resolve the name, and failed. It may say why (RFC 8914).

@@ -113,7 +113,8 @@ impl Upstreams {
         self.routes.iter().find(|route| query.is_in(&route.domain))
     }
 
-    /// Tries the recursors one after the other until one gives a conclusive response. Otherwise returns the first SERVFAIL.
+    /// Tries the recursors one after the other until one gives a conclusive response. Otherwise returns the first SERVFAIL,
+    /// or a truncated response if the client can act on it.
     pub async fn ask(&self, query: &ForwardedQuery, transport: Transport) -> Option<RawResponse> {
         let mut failure = None;
         for upstream in self.in_order(query) {
@@ -135,7 +136,9 @@ impl Upstreams {
                 Ok(answer) => {
                     QueryOutcome::Error.count();
                     tracing::debug!(recursor = %address, "DNS: recursor returned an error");
-                    failure = failure.or(answer.is_server_failure().then_some(answer));
+                    if answer.is_server_failure() || (answer.is_truncated() && transport == Transport::Udp) {
+                        failure.get_or_insert(answer);
+                    }
                 }
                 Err(error) => {
                     QueryOutcome::NoResponse.count();
@@ -167,16 +170,26 @@ impl Upstreams {
 }
 
 impl Upstream {
-    /// Uses TLS if the recursor has it, TCP if the client does, and else UDP. A truncated response over UDP is requested again
-    /// over TCP, and returned if that fails. Takes at most `limit`.
+    /// Sends a query, and repeats it without EDNS if the recursor does not understand it. Takes at most `limit`.
     pub async fn ask(&self, query: &ForwardedQuery, transport: Transport, limit: Duration) -> io::Result<RawResponse> {
+        let started = Instant::now();
+        let received = self.exchange(query, transport, limit).await?;
+        if query.has_edns() && received.may_lack_edns() {
+            return self.exchange(&query.without_edns(), transport, limit.saturating_sub(started.elapsed())).await;
+        }
+        Ok(received)
+    }
+
+    /// Uses TLS if the recursor has it, TCP if the client does, and else UDP. A truncated response over UDP is requested again
+    /// over TCP, and returned if that fails.
+    async fn exchange(&self, query: &ForwardedQuery, transport: Transport, limit: Duration) -> io::Result<RawResponse> {
         // Boxed, because this future is large, and most queries do not need it.
         let by_connection = |limit| Box::pin(self.connection.ask(&self.recursor, query, limit));
         if transport == Transport::Tcp || self.recursor.tls_name.is_some() {
             return by_connection(limit).await;
         }
         let started = Instant::now();
-        let received = datagrams::ask(self.recursor.address, query, limit).await?;
+        let received = datagrams::ask(self.recursor.destination()?, query, limit).await?;
         if !received.is_truncated() {
             return Ok(received);
         }

@@ -63,7 +63,8 @@ async fn bind_both(address: SocketAddr, listeners: &mut Listeners) -> Result<Bou
         |address, protocol| move |reason| Error::Bind { address, protocol, reason, setting: "-dns-port or ports.dns" };
     let tcp = listeners.tcp(address).await.map_err(failed(address, "TCP"))?;
     let address = tcp.local_addr().map_err(failed(address, "TCP"))?;
-    let udp = datagrams::bind(address, listeners).await.map_err(failed(address, "UDP"))?;
+    let udp = datagrams::bind(address, listeners).await.map_err(failed(address, "UDP"));
+    let udp = udp.inspect_err(|_| listeners.close_tcp(address))?;
     Ok(Bound { sockets: Sockets::Plain(udp, tcp), address })
 }
 
@@ -89,10 +90,16 @@ async fn bind_encrypted(
     Ok(Bound { sockets: Sockets::Encrypted(tcp, protocol), address })
 }
 
+/// Fails if there are addresses for DNS over QUIC, and this program lacks that feature.
+pub fn check_quic(addresses: &[SocketAddr]) -> Result<(), Error> {
+    if cfg!(feature = "quic") || addresses.is_empty() { Ok(()) } else { Err(Error::WithoutQuic) }
+}
+
 /// Binds an address for DNS over QUIC (RFC 9250).
 pub async fn bind_quic(address: SocketAddr, tls: Arc<Tls>, listeners: &mut Listeners) -> Result<Bound, Error> {
-    if !cfg!(feature = "quic") {
-        return Err(Error::WithoutQuic);
+    check_quic(&[address])?;
+    if tls.dns_quic().is_none() {
+        return Err(Error::WithoutCertificate(address));
     }
     let failed = |reason| Error::Bind { address, protocol: "UDP", reason, setting: "ports.dns_quic" };
     let udp = listeners.udp(address).await.map_err(failed)?;
@@ -100,12 +107,21 @@ pub async fn bind_quic(address: SocketAddr, tls: Arc<Tls>, listeners: &mut Liste
     Ok(Bound { sockets: Sockets::Quic(udp, tls), address })
 }
 
-/// Starts the tasks that answer queries, and returns immediately. If a socket fails, its task ends, which stops
-/// the process.
-pub fn serve(sockets: Vec<Bound>, responder: &Arc<Responder>) {
-    let limits = Arc::new(ConnectionLimits::new());
-    for bound in sockets {
-        serve_one(bound, responder.clone(), limits.clone());
+/// What the sockets of a node share.
+pub struct DnsServer {
+    responder: Arc<Responder>,
+    limits: Arc<ConnectionLimits>,
+}
+
+impl DnsServer {
+    pub fn new(responder: Arc<Responder>) -> Self {
+        Self { responder, limits: Arc::new(ConnectionLimits::new()) }
+    }
+
+    /// Starts the tasks that answer queries, and returns immediately. If a socket fails, its task ends, which stops
+    /// the process.
+    pub fn serve(&self, bound: Bound) {
+        serve_one(bound, self.responder.clone(), self.limits.clone());
     }
 }
 

@@ -35,8 +35,9 @@ fn reads(reader: view::Reader, backend: Arc<Fake>, max_stale: Duration, tasks: &
 }
 
 fn serve(sockets: Vec<Bound>, settings: Settings, reads: Arc<Reads>, tasks: &Tasks) {
-    let interface = DnsInterface::start(LoadedSettings::read(settings).unwrap(), Vec::new(), tasks);
-    crate::serve(sockets, &interface.with_catalog(reads));
+    let interface = DnsInterface::start(LoadedSettings::read(settings), Vec::new(), tasks);
+    let server = crate::DnsServer::new(interface.with_catalog(reads));
+    sockets.into_iter().for_each(|bound| server.serve(bound));
 }
 
 async fn bind(address: SocketAddr) -> Result<Bound, crate::Error> {

@@ -30,10 +30,7 @@ pub(super) async fn served(world: &World) -> (SocketAddr, Channel) {
 async fn served_with(world: &World, connections: Connections, streams_per_client: usize) -> (SocketAddr, Channel) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    crate::serve(Applications {
-        listeners: vec![listener],
-        secured: Vec::new(),
-        tls: std::sync::Arc::default(),
+    crate::GrpcServer::start(Applications {
         domain: "consul".into(),
         interface: None,
         reads: world.reads.clone(),
@@ -41,7 +38,8 @@ async fn served_with(world: &World, connections: Connections, streams_per_client
         connections,
         streams_per_client,
         memory_per_client: usize::MAX,
-    });
+    })
+    .serve(listener, None);
     (address, Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap())
 }
 

@@ -65,17 +65,23 @@ pub async fn bind_path(
     }
 
     let socket = listeners.unix(path).await.map_err(failed)?;
-
-    // The previous process may have had other settings.
-    let ownership =
-        if inherited == Some(Owner::Agent) { with_defaults(ownership, path).map_err(failed)? } else { ownership };
-    if ownership.user.is_some() || ownership.group.is_some() {
-        chown(path, ownership.user, ownership.group).map_err(failed)?;
-    }
-    if let Some(mode) = ownership.mode {
-        fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(failed)?;
+    if let Err(error) = set_ownership(path, ownership, inherited) {
+        listeners.close_unix(path);
+        return Err(failed(error));
     }
     Ok(socket)
+}
+
+fn set_ownership(path: &Path, ownership: Ownership, inherited: Option<Owner>) -> io::Result<()> {
+    // The previous process may have had other settings.
+    let ownership = if inherited == Some(Owner::Agent) { with_defaults(ownership, path)? } else { ownership };
+    if ownership.user.is_some() || ownership.group.is_some() {
+        chown(path, ownership.user, ownership.group)?;
+    }
+    if let Some(mode) = ownership.mode {
+        fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
+    }
+    Ok(())
 }
 
 /// Completes the settings with what a new socket at this path would get from the process and its directory.

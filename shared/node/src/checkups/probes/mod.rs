@@ -1,4 +1,4 @@
-//! Tries what this agent's clients depend on: lookups, writes, and new connections to the servers.
+//! Tries what this agent's clients depend on: lookups, writes, tokens, and new connections to the servers.
 //!
 //! Each agent probes by itself, so `lictor doctor` needs no connection to it. The rate falls with the size of the pool,
 //! and a barrier stands for a write, so an idle cluster appends nothing to its log.
@@ -8,6 +8,7 @@
 
 mod lookups;
 mod servers;
+mod tokens;
 
 use std::{sync::Arc, time::Duration};
 
@@ -36,6 +37,8 @@ const RESPONSE_LIMIT: Duration = Duration::from_secs(5);
 /// The parts of a node that the probes need.
 pub(super) struct Probes {
     pub config: Arc<Config>,
+    /// The settings of the last reload.
+    pub reloaded: watch::Receiver<Arc<Config>>,
     pub context: Arc<Context>,
     /// Without the rate limit and the metrics of clients' requests.
     pub backend: Arc<dyn Backend>,
@@ -56,25 +59,26 @@ impl Probes {
             self.repeat(SymptomKind::RemoteLookup, pool_interval, || self.remote_lookups()),
             self.repeat(SymptomKind::Write, pool_interval, || self.write()),
             self.repeat(SymptomKind::Connection, pool_interval, || self.connections()),
+            self.repeat(SymptomKind::Token, pool_interval, || self.tokens()),
         );
     }
 
     async fn repeat<F>(&self, kind: SymptomKind, interval: impl Fn() -> Duration, probe: impl Fn() -> F)
     where
-        F: Future<Output = Option<Symptom>>,
+        F: Future<Output: IntoIterator<Item = Symptom>>,
     {
         let mut failures = 0;
         let mut pause = interval() / RETRY_SPEEDUP;
         loop {
             // With jitter, so that agents that start together do not probe together.
             sleep(pause.mul_f64(rand::random_range(0.7..1.0))).await;
-            let symptom = probe().await;
-            failures = if symptom.is_some() { failures + 1 } else { 0 };
+            let symptoms = Vec::from_iter(probe().await);
+            failures = if symptoms.is_empty() { 0 } else { failures + 1 };
 
             let is_large = slowdown(self.context.members.alive_count()) > 1;
             let retries_early = failures > 0 && (failures < FAILURES_MIN || !is_large);
             pause = if retries_early { interval() / RETRY_SPEEDUP } else { interval() };
-            self.notices.set(kind, symptom.filter(|_| failures >= FAILURES_MIN));
+            self.notices.set(kind, if failures >= FAILURES_MIN { symptoms } else { Vec::new() });
         }
     }
 

@@ -1,0 +1,167 @@
+//! The sockets of all interfaces. They are bound before the node joins, and served when it is ready. A port that cannot be bound then
+//! is served as soon as it can.
+
+mod ports;
+
+use std::{mem, sync::Arc};
+
+use lictor_backend::LocalInterface;
+use lictor_base::tasks::Tasks;
+use lictor_config::{Config, service_proxy::ServiceProxy};
+use lictor_dns::DnsServer;
+use lictor_grpc::{Applications, GrpcServer};
+use lictor_http::{HttpInterface, LocalReads};
+use lictor_net::{listeners::Listeners, tls::Tls};
+use lictor_proxy::Proxy;
+
+use self::ports::Bound;
+pub(crate) use self::ports::Port;
+use crate::{
+    parts::{Fault, Need},
+    service_proxy,
+};
+
+/// Sockets that are not served yet.
+#[derive(Default)]
+pub(super) struct Sockets {
+    bound: Vec<(Port, Bound)>,
+    failed: Vec<(Port, Fault)>,
+}
+
+/// The handlers of the requests on the sockets, with their settings.
+pub(super) struct Interfaces<'a> {
+    pub config: &'a Config,
+    pub tls: &'a Arc<Tls>,
+    pub http: &'a Arc<lictor_http::Context>,
+    pub local_http: LocalInterface,
+    pub dns: &'a Arc<lictor_dns::Responder>,
+}
+
+impl Sockets {
+    /// Fails only if the node cannot do without a port.
+    pub async fn bind(config: &Config, tls: &Arc<Tls>, listeners: &mut Listeners) -> Result<Self, Fault> {
+        let sockets = Self::bind_each(Port::all(config), tls, listeners).await;
+        listeners.close_unused();
+
+        for fault in sockets.faults() {
+            let has_other_address = sockets.bound.iter().any(|(port, _)| port.part() == fault.part);
+            if fault.part.need(config) != Need::Optional && !has_other_address {
+                return Err(fault);
+            }
+        }
+        Ok(sockets)
+    }
+
+    pub async fn bind_each(ports: Vec<Port>, tls: &Arc<Tls>, listeners: &mut Listeners) -> Self {
+        let mut sockets = Self::default();
+        for port in ports {
+            match port.bind(tls, listeners).await {
+                Ok(bound) => sockets.bound.push((port, bound)),
+                Err(fault) => sockets.failed.push((port, fault)),
+            }
+        }
+        sockets
+    }
+
+    pub fn faults(&self) -> Vec<Fault> {
+        self.failed.iter().map(|(_, fault)| fault.clone()).collect()
+    }
+}
+
+/// The servers behind the sockets of a running node.
+pub(super) struct Serving {
+    pub listeners: Listeners,
+    left_out: Vec<(Port, Fault)>,
+    tls: Arc<Tls>,
+    http: Arc<lictor_http::Context>,
+    dns: DnsServer,
+    grpc: GrpcServer,
+    proxy: Proxy,
+    tasks: Tasks,
+}
+
+impl Serving {
+    pub fn start(sockets: Sockets, interfaces: Interfaces<'_>, listeners: Listeners, tasks: &Tasks) -> Self {
+        let Interfaces { config, tls, http, local_http, dns } = interfaces;
+        tasks.spawn(
+            "kept answers",
+            lictor_http::evict_unused_periodically(http.response_cache.clone(), tasks.stopping()),
+        );
+
+        let grpc = GrpcServer::start(Applications {
+            domain: config.dns.domain.to_string().trim_end_matches('.').to_owned(),
+            reads: http.reads.clone(),
+            interface: config.is_server().then_some(local_http),
+            tasks: tasks.clone(),
+            connections: config.grpc_limits,
+            streams_per_client: config.grpc_streams_per_client,
+            memory_per_client: config.http_limits.memory_per_client,
+        });
+        let proxy = Proxy::new(lictor_proxy::Node {
+            reads: http.reads.clone(),
+            resolver: dns.clone(),
+            http: Box::new(LocalReads(HttpInterface::new(http.clone(), tasks.stopping()))),
+            tasks: tasks.clone(),
+            memory_per_client: config.http_limits.memory_per_client,
+        });
+
+        let mut serving = Self {
+            listeners,
+            left_out: Vec::new(),
+            tls: tls.clone(),
+            http: http.clone(),
+            dns: DnsServer::new(dns.clone()),
+            grpc,
+            proxy,
+            tasks: tasks.clone(),
+        };
+        serving.apply(&config.service_proxy, sockets);
+        serving
+    }
+
+    /// Tries the ports that are left out, and returns why some still are.
+    pub async fn retry(&mut self) -> Vec<Fault> {
+        let ports = mem::take(&mut self.left_out).into_iter().map(|(port, _)| port).collect();
+        let sockets = Sockets::bind_each(ports, &self.tls, &mut self.listeners).await;
+        self.serve(sockets);
+        self.left_out.iter().map(|(_, fault)| fault.clone()).collect()
+    }
+
+    /// Binds the ports that a reload adds. The result must go to [`Self::apply`] or [`Self::close`].
+    pub async fn bind_added(&mut self, former: &ServiceProxy, new: &ServiceProxy) -> Sockets {
+        let added = new.ports.keys().filter(|address| !former.ports.contains_key(address));
+        Sockets::bind_each(added.copied().map(Port::Proxy).collect(), &self.tls, &mut self.listeners).await
+    }
+
+    pub fn close(&mut self, added: Sockets) {
+        for address in added.bound.iter().filter_map(|(port, _)| port.address()) {
+            self.listeners.close_tcp(address);
+        }
+    }
+
+    /// Serves further sockets, and closes the ports that the proxy no longer has.
+    pub fn apply(&mut self, proxy: &ServiceProxy, added: Sockets) {
+        self.proxy.apply(proxy, &mut self.listeners);
+        self.left_out.retain(|(port, _)| !matches!(port, Port::Proxy(address) if !proxy.ports.contains_key(address)));
+        self.serve(added);
+    }
+
+    fn serve(&mut self, sockets: Sockets) {
+        self.left_out.extend(sockets.failed);
+        for (port, bound) in sockets.bound {
+            match bound {
+                Bound::Dns(bound) => self.dns.serve(bound),
+                Bound::Http(listener) => {
+                    self.tasks.spawn("HTTP", lictor_http::serve(self.http.clone(), listener, self.tasks.clone()));
+                }
+                Bound::Grpc(listener, tls) => self.grpc.serve(listener, tls),
+                Bound::Proxy(bound) if service_proxy::IS_BUILT => {
+                    if let Err(error) = self.proxy.serve(bound, &mut self.listeners) {
+                        self.left_out.push((port.clone(), port.part().fault(&error)));
+                    }
+                }
+                Bound::Proxy(_) | Bound::Ceded => {}
+            }
+        }
+    }
+}
