@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use crate::{
     actions::{self, Outcome},
     installation::Installation,
-    oracles::{self, Violation, resources},
+    oracles::{self, Violation, resources, restarts},
     programs::Programs,
-    schedule::{Action, Schedule, Step},
+    schedule::{Action, Feature, Schedule, Step},
     timeline::{Time, clock, now},
 };
 
@@ -86,7 +86,12 @@ impl Run {
         let installation = &mut self.installation;
         installation.shared.pause();
         actions::register_again(installation)?;
-        let unconverged = oracles::wait_for_convergence(installation);
+        let mut unconverged = oracles::wait_for_convergence(installation);
+        if unconverged.is_empty() && self.steps > 0 && installation.schedule.has(Feature::CalmRestarts) {
+            let choice = self.steps.wrapping_add(installation.schedule.seed as usize);
+            restarts::judge(installation, choice)?;
+            unconverged = oracles::wait_for_convergence(installation);
+        }
         let (mut violations, summary) = installation.shared.judge(installation);
         violations.extend(resources::judge(installation, now() - self.start));
         log(format_args!("  judged {summary}"));

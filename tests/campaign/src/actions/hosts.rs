@@ -6,11 +6,11 @@ use lictor_tests::agent::texts;
 use rustix::process::Signal;
 use serde_json::json;
 
-use super::{Outcome, Performed, gather, processes::variant, servers, settle};
+use super::{Outcome, Performed, applications, gather, processes::variant, servers, settle};
 use crate::{
     installation::{Fault, Installation, Node, tokens},
     oracles::{Violation, doctor},
-    schedule::{Feature, Step, Target},
+    schedule::{Action, Feature, Step, Target},
     timeline::{Trouble, now},
 };
 
@@ -66,9 +66,13 @@ pub fn days_later(installation: &mut Installation, step: Step) -> Performed {
     Ok(Outcome::Done)
 }
 
-/// As hosts.md says, a host without its journal lacks the tokens of its services until they are registered again.
+/// As hosts.md says, a host without its journal lacks the tokens of its services until they send a heartbeat or are registered again.
 /// Call it while the clients pause.
 pub fn register_again(installation: &mut Installation) -> Result<(), Violation> {
+    if installation.schedule.steps.iter().any(|step| step.action == Action::RotateToken) {
+        applications::send_heartbeats(installation)?;
+    }
+
     // The other agents' own token may write every service.
     let needs_tokens = |node: &Node| node.invitation.is_some() || installation.schedule.has(Feature::InitFiles);
     for at in installation.select(needs_tokens) {

@@ -3,9 +3,11 @@
 //! An action records in the timeline whatever excuses an agent from working, before it causes that. It never breaks a rule
 //! of the manual: where the manual says to wait for healthy servers, it ends their faults and waits.
 
+pub mod applications;
 mod authority;
 mod data;
 mod disks;
+mod files;
 mod hosts;
 mod impostor;
 mod network;
@@ -17,9 +19,9 @@ mod upgrades;
 
 use std::{fmt, thread};
 
-pub use self::hosts::register_again;
+pub use self::{hosts::register_again, processes::restart_one};
 use crate::{
-    installation::{Fault, Installation},
+    installation::{Fault, Installation, Node},
     oracles::{Violation, health},
     schedule::{Action, Step},
     timeline::Trouble,
@@ -78,6 +80,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::CutDatacenter => network::cut_datacenter(installation, step),
         Action::LosePackets => return network::lose_packets(installation, step),
         Action::FillDisk => disks::fill(installation, step),
+        Action::DamageFile => files::damage(installation, step),
         Action::Image => disks::image(installation, datacenter),
         Action::OlderDisk => disks::older_disk(installation, step),
         Action::OlderDisks => disks::older_disks(installation, step),
@@ -96,6 +99,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::Overwrite => data::overwrite(installation, datacenter),
         Action::ChangePolicy => secrets::change_policy(installation),
         Action::DeleteToken => secrets::delete_token(installation),
+        Action::RotateToken => applications::rotate_token(installation, step),
         Action::RotateGossipKey => secrets::rotate_gossip_key(installation),
         Action::RotateSecret => secrets::rotate_secret(installation, datacenter),
     }?;
@@ -114,10 +118,11 @@ pub fn prepare(installation: &mut Installation) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Ends all faults of the network, and those of the selected agents.
+/// Ends all faults of the network and of files, and those of the selected agents.
 fn heal(installation: &mut Installation, selected: impl Fn(usize) -> bool) -> Result<(), Violation> {
     installation.timeline().end(|trouble| matches!(trouble, Trouble::Cut(..) | Trouble::Isolated(_)));
     installation.network.heal();
+    installation.nodes.iter().try_for_each(Node::write_local_names)?;
     for at in installation.select(|_| true).into_iter().filter(|&at| selected(at)) {
         processes::set_clock(&installation.nodes[at], "+0")?;
         match installation.nodes[at].fault.take() {

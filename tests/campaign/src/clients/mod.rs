@@ -32,6 +32,7 @@ use lictor_tests::{http, wait};
 use rand::seq::IndexedRandom;
 
 use self::caller::{Caller, Demands};
+pub use self::registrations::TTL;
 use crate::{
     installation::{Installation, LIMIT},
     oracles::Violation,

@@ -18,7 +18,7 @@ use crate::{
 const SETS_OF_IDS: usize = 5;
 const IDS_PER_SET: usize = 3;
 /// Longer than all days that a schedule skips.
-pub(super) const TTL: &str = "100000h";
+pub const TTL: &str = "100000h";
 
 /// An instance's port, which only one registration uses, or `None` if it is not registered.
 type Port = Option<u64>;

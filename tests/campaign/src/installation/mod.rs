@@ -63,6 +63,8 @@ pub struct Installation {
     pub images: BTreeMap<usize, Time>,
     /// The datacenters in which the operator has finished the upgrade.
     pub finished: BTreeSet<usize>,
+    /// The agents whose files or tokens have changed since the last calm period.
+    pub suspects: BTreeSet<usize>,
     /// The end of the last calm period. Every server has the writes before it.
     pub calm_since: Time,
 }
@@ -176,6 +178,7 @@ impl Installation {
             next_flags: Vec::new(),
         };
         node.mount_disk()?;
+        node.write_local_names()?;
         node::write(&node.directory.join("clock"), "+0")?;
         Ok(node)
     }

@@ -18,6 +18,16 @@ use crate::timeline::Time;
 /// Size of a data directory's file system while it is not full.
 const DISK_BYTES: u64 = 1 << 30;
 
+pub const HOSTS: LocalFile = LocalFile { name: "hosts", text: "192.0.2.8 printer\n" };
+pub const ZONE: LocalFile =
+    LocalFile { name: "own.zone", text: "@ SOA ns hostmaster 1 3600 600 86400 60\ndb A 192.0.2.9\n" };
+
+/// A file with local names, of which each host has its own.
+pub struct LocalFile {
+    pub name: &'static str,
+    pub text: &'static str,
+}
+
 #[derive(Debug)]
 pub struct Node {
     pub name: String,
@@ -111,6 +121,17 @@ impl Node {
         let settings: Value = serde_json::from_slice(&settings).unwrap_or_default();
         let mut joined = settings["retry_join"].as_array().into_iter().flatten();
         joined.any(|entry| addresses.iter().any(|address| *entry == address.to_string()))
+    }
+
+    /// Writes the files that lack their names.
+    pub fn write_local_names(&self) -> Result<(), String> {
+        for LocalFile { name, text } in [HOSTS, ZONE] {
+            let path = self.directory.join(name);
+            if !fs::read_to_string(&path).is_ok_and(|found| found.contains(text)) {
+                write(&path, text)?;
+            }
+        }
+        Ok(())
     }
 
     pub fn write_settings(&self, settings: &Value) -> Result<(), String> {

@@ -3,7 +3,11 @@
 use lictor_tests::source;
 use serde_json::{Value, json};
 
-use super::{GRPC_PORT, HTTP_PORT, Installation, Node, PROXY_PORT, datacenter_name, tokens};
+use super::{
+    GRPC_PORT, HTTP_PORT, Installation, Node, PROXY_PORT, datacenter_name,
+    node::{HOSTS, ZONE},
+    tokens,
+};
 use crate::{clients::Kind, schedule::Feature};
 
 /// The start of the credential that each agent's check sends. The agent's name follows.
@@ -24,7 +28,11 @@ impl Installation {
             "services": [{"name": "host", "port": 22, "check": check}],
             "service_proxy": {"enabled": true, "address": format!("{}:{PROXY_PORT}", node.address())},
             "dns_config": {
-                "zone_files": {"corp.example": source::root().join("tests/campaign/local.zone")},
+                "zone_files": {
+                    "corp.example": source::root().join("tests/campaign/local.zone"),
+                    "own.example": node.directory.join(ZONE.name),
+                },
+                "hosts_file": node.directory.join(HOSTS.name),
                 "recursion_networks": ["198.18.0.0/15"],
             },
         });
@@ -142,6 +150,7 @@ impl Installation {
             | Feature::PreviousRelease
             | Feature::FakeClocks
             | Feature::SlowLines
+            | Feature::CalmRestarts
             | Feature::BusyClients => json!({}),
         }
     }

@@ -56,6 +56,7 @@ impl Installation {
             backups: BTreeMap::new(),
             images: BTreeMap::new(),
             finished: BTreeSet::new(),
+            suspects: BTreeSet::new(),
             calm_since: now(),
         }
     }

@@ -16,13 +16,16 @@ pub const READER: &str = "5ec2e700-0000-4000-8000-000000000006";
 pub const GUEST: &str = "5ec2e700-0000-4000-8000-000000000007";
 /// Registers the service `host`, and nothing else.
 pub const HOST: &str = "5ec2e700-0000-4000-8000-000000000008";
+/// The token that the service `rotating` gets in a rotation.
+pub const ROTATED: &str = "5ec2e700-0000-4000-8000-000000000009";
 /// The start of every secret.
 pub const SECRET_PREFIX: &str = "5ec2e700-";
 /// A part of the name of every private key and of the content of every private service.
 pub const PRIVATE_MARK: &str = "classified";
 
 /// The names and rules of the policies.
-pub const POLICIES: [(&str, &str); 4] = [
+pub const POLICIES: [(&str, &str); 5] = [
+    ("rotating", r#"service "rotating" { policy = "write" }"#),
     ("host", r#"service "host" { policy = "write" }"#),
     (
         "writer",
@@ -38,7 +41,8 @@ pub const POLICIES: [(&str, &str); 4] = [
 ];
 
 /// The tokens and their policy at the start.
-pub const TOKENS: [(&str, &str); 7] = [
+pub const TOKENS: [(&str, &str); 8] = [
+    (ROTATED, "rotating"),
     (HOST, "host"),
     (AGENT, "writer"),
     (WRITER, "writer"),

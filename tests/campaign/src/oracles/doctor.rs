@@ -5,8 +5,20 @@ use lictor_tests::doctor::findings_at;
 use super::{Oracle, Violation, agreement, leader};
 use crate::installation::{Installation, Node};
 
-/// The kinds of findings that say that an agent does not work. Others are about the campaign's settings, or about past faults.
-const FAULTS: [&str; 8] = ["leader", "server", "silent", "refused", "connection", "write", "lookup", "remote-lookup"];
+/// The kinds of findings that say that an agent does not work, or will not after its next start. Others are about the campaign's settings, or about past faults.
+const FAULTS: [&str; 11] = [
+    "leader",
+    "server",
+    "silent",
+    "refused",
+    "connection",
+    "write",
+    "lookup",
+    "remote-lookup",
+    "left-out",
+    "next-start",
+    "token",
+];
 
 /// The findings of these kinds and of `further` ones, and failing backups.
 fn faults(installation: &Installation, datacenter: usize, further: &[&str]) -> Result<Vec<String>, Violation> {

@@ -4,6 +4,7 @@ mod agreement;
 pub mod doctor;
 pub mod health;
 pub mod resources;
+pub mod restarts;
 
 use std::{collections::BTreeSet, fmt};
 
@@ -30,6 +31,7 @@ pub enum Oracle {
     Lookups,
     Health,
     Doctor,
+    Restarts,
     History,
     Steering,
     Containers,

@@ -26,6 +26,8 @@ pub enum Action {
     CrashPoint,
     /// Leave no free space in the data directory
     FillDisk,
+    /// Damage the hosts file or a zone (not with previous-release)
+    DamageFile,
     /// Set the clock minutes or days forward or back (needs fake-clocks)
     JumpClock,
 
@@ -101,6 +103,8 @@ pub enum Action {
     ChangePolicy,
     /// Delete a token, or create it again (needs access-control)
     DeleteToken,
+    /// Give an application another token, and delete the former one (needs access-control, not with previous-release)
+    RotateToken,
     /// Replace the gossip key (needs gossip-key)
     RotateGossipKey,
     /// Replace the servers' secret (needs access-control)
@@ -125,6 +129,9 @@ impl Action {
             Self::Upgrade | Self::RollBack => schedule.has(Feature::PreviousRelease),
             Self::FinishUpgrade => schedule.has(Feature::HeldUpgrade),
             Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret => schedule.has(Feature::AccessControl),
+            // The next start of 0.3.0 fails or loses a service after these.
+            Self::DamageFile | Self::RotateToken if schedule.has(Feature::PreviousRelease) => false,
+            Self::RotateToken => schedule.has(Feature::AccessControl),
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),
             Self::Overwrite => schedule.has(Feature::FrequentSnapshots),
             _ => true,
@@ -134,8 +141,8 @@ impl Action {
     /// Whether the effect lasts until `heal`, or for the pause.
     pub(super) fn is_fault(self) -> bool {
         use Action::{
-            ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, FillDisk, ForeignDisk, Freeze,
-            Isolate, JumpClock, Kill, LosePackets, Reset, ShutDown, SlowDisk, SlowServer, Split,
+            ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, DamageFile, FillDisk,
+            ForeignDisk, Freeze, Isolate, JumpClock, Kill, LosePackets, Reset, ShutDown, SlowDisk, SlowServer, Split,
         };
         matches!(
             self,
@@ -145,6 +152,7 @@ impl Action {
                 | SlowDisk
                 | CrashPoint
                 | FillDisk
+                | DamageFile
                 | JumpClock
                 | ForeignDisk
                 | Isolate

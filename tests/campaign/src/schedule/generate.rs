@@ -15,7 +15,7 @@ const STEPS: std::ops::RangeInclusive<usize> = 3..=7;
 /// Number of different actions in a schedule.
 const ACTIONS: usize = 7;
 /// Schedules with the files of `lictor init` have some of these in addition.
-const LIFECYCLE: [Action; 8] = [
+const LIFECYCLE: [Action; 10] = [
     Action::ShutDown,
     Action::DaysLater,
     Action::AddHost,
@@ -24,6 +24,8 @@ const LIFECYCLE: [Action; 8] = [
     Action::RotateGossipKey,
     Action::RotateSecret,
     Action::Restore,
+    Action::RotateToken,
+    Action::DamageFile,
 ];
 
 impl Schedule {
@@ -53,7 +55,7 @@ impl Schedule {
         let rare = [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock];
         actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
         if schedule.has(Feature::InitFiles) {
-            actions.extend(LIFECYCLE.choose_multiple(random, ACTIONS / 2));
+            actions.extend(LIFECYCLE.choose_multiple(random, ACTIONS / 2).filter(|action| action.fits(&schedule)));
         }
         if schedule.has(Feature::PreviousRelease) {
             // Until then, the program under test does not run.
@@ -76,6 +78,7 @@ impl Schedule {
 fn probability(feature: Feature) -> f64 {
     match feature {
         Feature::AccessControl | Feature::TokenReplication | Feature::Invitations | Feature::HeldUpgrade => 0.65,
+        Feature::CalmRestarts => 0.85,
         Feature::Mirror | Feature::FakeClocks | Feature::PreviousRelease => 0.3,
         // Every second seed has it.
         Feature::InitFiles => 0.0,

@@ -84,6 +84,8 @@ pub enum Feature {
     SlowLines,
     /// Clients write almost without a pause
     BusyClients,
+    /// Each calm period stops and starts an agent, for the oracle `restarts`
+    CalmRestarts,
     /// `consul_version = "1.21"` (not with fake-clocks)
     CurrentConsul,
     /// Entries of the history expire after ten seconds
