@@ -11,7 +11,7 @@ use std::{
 use hickory_proto::rr::Name;
 use lictor_base::{file_stamp::FileStamps, reason::system_reason};
 use lictor_config::dns::Settings;
-use lictor_net::resolve::{Hosts, ScopedAddress, listed_servers, read_lines, read_text};
+use lictor_net::resolve::{Hosts, ScopedAddress, listed_servers, read_text, read_text_bytes};
 
 use crate::local::{LocalNames, Zone};
 
@@ -182,7 +182,7 @@ fn unreadable(setting: &'static str, path: &Path) -> impl FnOnce(io::Error) -> F
 
 fn read_zone(origin: &Name, path: &Path) -> LoadedFile<Zone> {
     LoadedFile::read(FileKind::Zone, path, |stamps| {
-        let text = read_lines(path).map_err(unreadable("dns_config.zone_files", path))?;
+        let text = read_text_bytes(path).map_err(unreadable("dns_config.zone_files", path))?;
         Zone::parse(origin, path, &text, stamps)
     })
 }

@@ -49,7 +49,7 @@ impl Follow {
             };
             let code = response.metadata.response_code;
             has_failed |= code == ResponseCode::ServFail;
-            if self.answer.takes_denial && matches!(code, ResponseCode::NoError | ResponseCode::NXDomain) {
+            if self.answer.inherits_denial && matches!(code, ResponseCode::NoError | ResponseCode::NXDomain) {
                 self.answer.code = code;
                 self.answer.authority = response.authorities;
             }

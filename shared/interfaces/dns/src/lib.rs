@@ -73,7 +73,7 @@ pub use self::{
 pub enum Error {
     /// An address could not be bound.
     #[error(
-        "DNS: cannot listen on {address} ({protocol}): {reason}; stop what uses it or choose another with {setting}"
+        "DNS: cannot listen on {address} ({protocol}): {reason}; make it available, or choose another with {setting}"
     )]
     Bind {
         address: SocketAddr,

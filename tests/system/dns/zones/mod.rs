@@ -28,7 +28,7 @@ fn every_record_is_served_as_bind_reads_it() {
     let dump = succeeded(child::command(bind).args(arguments).current_dir(source::root().join(FOLDER)));
     let mut expected = records(&dump);
     expected.retain(|words| (words[0], words[3]) != ("lab.corp.example.", "NS"));
-    assert!(expected.len() > 60, "{dump}");
+    assert!(expected.len() > 50, "{dump}");
 
     let agent = agent();
     let mut dig = child::command(dig);

@@ -68,11 +68,11 @@ pub fn listed_servers(text: &str) -> Vec<ScopedAddress> {
 
 /// Reads a file of names or addresses, in UTF-8 or UTF-16, with any line ends. Its comments may have other encodings.
 pub fn read_text(path: &Path) -> io::Result<String> {
-    Ok(String::from_utf8_lossy(&read_lines(path)?).into_owned())
+    Ok(String::from_utf8_lossy(&read_text_bytes(path)?).into_owned())
 }
 
 /// As [`read_text`], but keeps the bytes that are not UTF-8.
-pub fn read_lines(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_text_bytes(path: &Path) -> io::Result<Vec<u8>> {
     let file = fs::metadata(path)?;
     if !file.is_file() || file.len() > MAX_FILE_BYTES {
         return Err(io::Error::other(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20)));

@@ -25,7 +25,7 @@ use tokio::net::UdpSocket;
 
 use self::host_files::HostFiles;
 pub use self::{
-    host_files::{DNS_PORT, RESOLVER_FILE, listed_servers, read_lines, read_text},
+    host_files::{DNS_PORT, RESOLVER_FILE, listed_servers, read_text, read_text_bytes},
     hosts::{Hosts, InvalidHostsLine},
     own_dns::{OwnDns, is_served_by, set_own_dns},
     scoped_address::ScopedAddress,

@@ -50,7 +50,7 @@ pub struct DnsAnswer {
     /// The targets of an alias or of SRV records that this state cannot resolve.
     pub unresolved: Vec<Name>,
     /// Whether a denial for the target becomes that of this answer, as within a zone (RFC 6604).
-    pub takes_denial: bool,
+    pub inherits_denial: bool,
     /// The name is outside our domains, or it is the reverse name of an unknown address.
     pub is_elsewhere: bool,
     /// Set if another datacenter has to answer: the question for it.
@@ -86,7 +86,7 @@ impl DnsAnswer {
             authority: Vec::new(),
             additional: Vec::new(),
             unresolved: Vec::new(),
-            takes_denial: false,
+            inherits_denial: false,
             is_elsewhere: false,
             lookup: None,
             missing: None,

@@ -8,7 +8,8 @@ use super::zone_file::{Problem, ZoneRecord};
 use crate::files::FileError;
 
 /// A signed zone is served like an unsigned one.
-const OF_SIGNING: [RecordType; 4] = [RecordType::RRSIG, RecordType::NSEC, RecordType::NSEC3, RecordType::NSEC3PARAM];
+const SIGNATURE_TYPES: [RecordType; 4] =
+    [RecordType::RRSIG, RecordType::NSEC, RecordType::NSEC3, RecordType::NSEC3PARAM];
 
 /// The records of one name and type. They have one TTL (RFC 2181, section 5.2).
 pub(super) struct Set {
@@ -30,12 +31,13 @@ pub(super) struct RecordSets {
 impl RecordSets {
     pub fn new(origin: &Name, records: Vec<ZoneRecord>) -> Result<Self, FileError> {
         let mut sets = Self::default();
+        let has_own_soa = records.iter().any(|record| record.record_type == RecordType::SOA && record.name == *origin);
         for (run, records) in records.chunk_by(|one, next| one.name == next.name).enumerate() {
-            for record in records.iter().filter(|record| !OF_SIGNING.contains(&record.record_type)) {
+            for record in records.iter().filter(|record| !SIGNATURE_TYPES.contains(&record.record_type)) {
                 let outside = || record.place.error(Problem::Outside(record.name.to_string()));
                 if origin.zone_of(&record.name) {
                     sets.add(record, run)?;
-                } else if record.record_type == RecordType::SOA {
+                } else if record.record_type == RecordType::SOA && !has_own_soa {
                     // This is the file of another zone.
                     return Err(outside());
                 } else {

@@ -124,7 +124,6 @@ fn a_broken_zone_is_refused_with_its_line() {
         ("$GENERATE 1-2 a${0,999999} A 10.0.0.1", 2, "not a template"),
         ("$TTL soon", 2, "soon"),
         ("$INCLUDE other", 2, "cannot read other"),
-        ("a.other. SOA a b 1 2 3 4 5", 2, "a.other. is outside the zone"),
         ("a CNAME b\n  A 10.0.0.1", 3, "a.corp.example. has a CNAME and another record"),
         ("a CNAME b\nA CNAME c", 3, "has a CNAME and another record"),
     ] {
@@ -132,13 +131,17 @@ fn a_broken_zone_is_refused_with_its_line() {
         assert!(error.starts_with(&format!("zone:{line}: ")) && error.contains(expected), "{text}: {error}");
     }
     assert!(zone("a A 10.0.0.1").err().unwrap().to_string().contains("no SOA"));
+    assert!(zone("other. SOA a b 1 2 3 4 5").err().unwrap().to_string().contains("other. is outside the zone"));
 }
 
 #[test]
 fn a_record_that_cannot_be_served_is_skipped_and_named() {
-    for (text, expected) in
-        [("a.other. A 10.0.0.1", "zone:2: a.other. is outside"), ("a APL 1:10.0.0.0/8", "zone:2: this type")]
-    {
+    for (text, expected) in [
+        ("a.other. A 10.0.0.1", "zone:2: a.other. is outside"),
+        ("other. SOA a b 1 2 3 4 5", "zone:2: other. is outside"),
+        ("a KEY ZONE|HOST DNSSEC 8 AwEAAQ==", "zone:2: this type"),
+        ("a APL 1:10.0.0.0/8", "zone:2: this type"),
+    ] {
         let skipped = zone(&format!("{SOA}{text}")).unwrap().1.unwrap().to_string();
         assert!(skipped.starts_with(expected), "{skipped}");
     }

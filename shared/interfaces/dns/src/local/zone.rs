@@ -42,18 +42,17 @@ impl Zone {
     ) -> Result<(Self, Option<FileError>), FileError> {
         let records = zone_file::parse(origin, path, text, stamps)?;
         let soa = records.iter().find_map(|record| match &record.data {
-            Some(data @ RData::SOA(soa)) => {
+            Some(data @ RData::SOA(soa)) if origin.zone_of(&record.name) => {
                 Some(Record::from_rdata(origin.clone(), record.ttl.min(soa.minimum), data.clone()))
             }
             _ => None,
         });
+        let RecordSets { by_name, skipped } = RecordSets::new(origin, records)?;
         let mut zone = Self {
             store: InMemoryZoneHandler::empty(origin.clone(), ZoneType::Primary, AxfrPolicy::Deny),
             types: HashMap::new(),
             soa: soa.ok_or_else(|| Place { path: path.into(), line: 1 }.error(Problem::NoSoa))?,
         };
-
-        let RecordSets { by_name, skipped } = RecordSets::new(origin, records)?;
         by_name.into_iter().for_each(|(name, sets)| zone.add(name, sets));
         Ok((zone, skipped))
     }
@@ -62,7 +61,9 @@ impl Zone {
         &self.soa.name
     }
 
-    fn add(&mut self, name: Name, sets: Vec<Set>) {
+    fn add(&mut self, name: Name, mut sets: Vec<Set>) {
+        // A query for any type gets the first set.
+        sets.sort_by_key(|set| set.data.is_empty());
         for ancestor in self.up_to_origin(&name) {
             self.types.entry(ancestor).or_default();
         }
@@ -141,7 +142,7 @@ impl Zone {
         if let RData::CNAME(CNAME(target)) = &answer.answers.last()?.data
             && query.query_type != RecordType::CNAME
         {
-            answer.takes_denial = self.origin().zone_of(target);
+            answer.inherits_denial = self.origin().zone_of(target) && query.query_type != RecordType::ANY;
             answer.unresolved.push(target.clone());
         }
         Some(answer)

@@ -206,6 +206,13 @@ impl RawResponse {
         matches!(self.code(), NO_ERROR | NX_DOMAIN) && !self.is_truncated() && !self.is_referral
     }
 
+    /// Takes a response without records and flags for a denial, which is what simple servers mean by it.
+    pub(super) fn trust_if_empty(&mut self) {
+        if self.records.is_empty() {
+            self.is_referral = false;
+        }
+    }
+
     /// Whether this is how a server without EDNS responds to a query with it (RFC 6891, section 7).
     pub(super) fn may_lack_edns(&self) -> bool {
         matches!(self.code(), FORMAT_ERROR | NOT_IMPLEMENTED)
@@ -214,6 +221,10 @@ impl RawResponse {
     /// Whether it says, without an SOA, that there are no records. dnsmasq does so for its own names.
     pub(super) fn is_bare_denial(&self) -> bool {
         self.is_conclusive() && self.records.is_empty()
+    }
+
+    pub(super) fn is_referral(&self) -> bool {
+        self.is_referral
     }
 
     /// Whether the recursor has tried to resolve the name, and failed. It may say why (RFC 8914).

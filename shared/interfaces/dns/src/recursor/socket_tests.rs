@@ -103,9 +103,9 @@ async fn truncated_responses_and_referrals_are_no_answers() {
         },
     ];
     let sound = udp_recursor(|_| {}).await;
-    for oddity in oddities {
+    for (oddity, alone) in oddities.into_iter().zip([None, Some(0), None]) {
         let odd = udp_recursor(oddity).await;
-        assert_eq!([records_from(&[odd]).await, records_from(&[odd, sound]).await], [None, Some(1)]);
+        assert_eq!([records_from(&[odd]).await, records_from(&[odd, sound]).await], [alone, Some(1)]);
     }
 }
 

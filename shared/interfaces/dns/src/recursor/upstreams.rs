@@ -117,10 +117,19 @@ impl Upstreams {
     /// or a truncated response if the client can act on it.
     pub async fn ask(&self, query: &ForwardedQuery, transport: Transport) -> Option<RawResponse> {
         let mut failure = None;
-        for upstream in self.in_order(query) {
+        let upstreams = self.in_order(query);
+        let mut referrals = 0;
+        for upstream in &upstreams {
             let address = upstream.recursor.address;
             let started = Instant::now();
-            let response = upstream.ask(query, transport, self.timeout).await;
+            let mut response = upstream.ask(query, transport, self.timeout).await;
+            if let Ok(answer) = &mut response {
+                referrals += usize::from(answer.is_referral());
+                // No recursor knows better.
+                if referrals == upstreams.len() {
+                    answer.trust_if_empty();
+                }
+            }
 
             let mut record = upstream.record.lock();
             record.failed = response.is_err().then(Instant::now);

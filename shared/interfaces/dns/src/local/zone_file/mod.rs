@@ -18,7 +18,7 @@ use std::{
 
 use hickory_proto::rr::{Name, RData, RecordType};
 use lictor_base::{file_stamp::FileStamps, reason::system_reason};
-use lictor_net::resolve::read_lines;
+use lictor_net::resolve::read_text_bytes;
 
 use self::words::{Entries, Entry, Word, Words};
 use crate::files::FileError;
@@ -57,7 +57,7 @@ pub(crate) enum Problem {
     Outside(String),
     #[error("{0} has a CNAME and another record (remove one of them)")]
     BesideAlias(String),
-    #[error("this type of record is not served (write its data as \\# LENGTH HEXADECIMAL)")]
+    #[error("this type of record is not served in this form (write its data as \\# LENGTH HEXADECIMAL)")]
     Unsupported,
 }
 
@@ -90,7 +90,7 @@ pub(super) fn parse(
     text: &[u8],
     stamps: &mut FileStamps,
 ) -> Result<Vec<ZoneRecord>, FileError> {
-    let mut reader = Reader { records: Vec::new(), default_ttl: None, added_bytes: 0, stamps };
+    let mut reader = Reader { path, records: Vec::new(), default_ttl: None, added_bytes: 0, stamps };
     let place = Place { path: path.into(), line: 0 };
     reader.read_file(text, Scope { place, origin: origin.clone(), owner: origin.clone(), depth: 0 })?;
     Ok(reader.records)
@@ -98,6 +98,8 @@ pub(super) fn parse(
 
 /// The state that all files of a zone share.
 struct Reader<'a> {
+    /// The zone's main file.
+    path: &'a Path,
     records: Vec<ZoneRecord>,
     default_ttl: Option<u32>,
     added_bytes: usize,
@@ -164,16 +166,15 @@ impl Reader<'_> {
         if scope.depth == MAX_DEPTH {
             return Err(Problem::TooDeep);
         }
-        let mut path = PathBuf::from(&*words.take()?.text());
+        let written = PathBuf::from(&*words.take()?.text());
         let origin = if words.is_empty() { scope.origin.clone() } else { words.take()?.name(&scope.origin)? };
 
         // BIND looks in its working directory, which is usually that of the zones. An agent's seldom is.
-        self.stamps.add(path.clone());
-        if !path.exists() {
-            path = scope.place.path.with_file_name(path);
-            self.stamps.add(path.clone());
-        }
-        let text = read_lines(&path).map_err(|reason| Problem::Include(path.clone(), reason))?;
+        let candidates =
+            [written.clone(), self.path.with_file_name(&written), scope.place.path.with_file_name(&written)];
+        candidates.iter().for_each(|path| self.stamps.add(path.clone()));
+        let path = candidates.into_iter().find(|path| path.exists()).unwrap_or(written);
+        let text = read_text_bytes(&path).map_err(|reason| Problem::Include(path.clone(), reason))?;
         self.count(text.len() + FILE_BYTES)?;
 
         let place = Place { path: path.into(), line: 0 };

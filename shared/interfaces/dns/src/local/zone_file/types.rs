@@ -100,6 +100,7 @@ const TYPES: &[(&str, u16, &[Field])] = &[
     ("TA", 32768, &[U16, Algorithm, Digest, Hex]),
     ("DLV", 32769, &[U16, Algorithm, Digest, Hex]),
     ("ANAME", 65305, &[Domain]),
+    ("KEYDATA", 65533, &[]),
 ];
 
 pub(super) fn by_name(word: Word<'_>) -> Result<RecordType, Problem> {
@@ -114,14 +115,20 @@ pub(super) fn by_name(word: Word<'_>) -> Result<RecordType, Problem> {
     }
 }
 
-/// Returns `None` if the type has no known fields.
-pub(super) fn read_data(
-    record_type: RecordType,
-    mut words: Words<'_>,
-    origin: &Name,
-) -> Result<Option<RData>, Problem> {
+/// Returns `None` if the data may be valid, but cannot be read here.
+pub(super) fn read_data(record_type: RecordType, words: Words<'_>, origin: &Name) -> Result<Option<RData>, Problem> {
+    use RecordType::{ANAME, CDNSKEY, DNSKEY, KEY};
+
+    match read_known_form(record_type, words, origin) {
+        // BIND has further spellings for the flags of keys, and takes any data for the private number of ANAME.
+        Err(_) if matches!(record_type, KEY | DNSKEY | CDNSKEY | ANAME) => Ok(None),
+        result => result,
+    }
+}
+
+fn read_known_form(record_type: RecordType, mut words: Words<'_>, origin: &Name) -> Result<Option<RData>, Problem> {
     let mut wire = Vec::new();
-    if matches!(words.0, [mark, length, ..] if mark.is(r"\#") && length.begins_with_digit()) {
+    if matches!(words.0, [mark, length, ..] if mark.is(r"\#") && !mark.is_quoted && length.begins_with_digit()) {
         words.take()?;
         let length = words.take()?;
         Hex.encode(&mut words, origin, &mut wire)?;

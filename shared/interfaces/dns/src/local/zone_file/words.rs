@@ -32,7 +32,7 @@ impl<'a> Word<'a> {
 
     /// Whether it is this keyword, in any letter case.
     pub fn is(self, keyword: &str) -> bool {
-        !self.is_quoted && self.bytes.eq_ignore_ascii_case(keyword.as_bytes())
+        self.bytes.eq_ignore_ascii_case(keyword.as_bytes())
     }
 
     pub fn begins_with_digit(self) -> bool {
@@ -97,25 +97,22 @@ impl<'a> Entries<'a> {
         let mut entry = Entry { is_indented: space_length(self.rest) > 0, words: Vec::new() };
         let mut depth = 0_usize;
         while let Some(&first) = self.rest.first() {
-            match first {
-                b'\n' | b'(' | b')' | b'"' => _ = self.advance(1),
-                b';' => _ = self.advance(self.rest.iter().take_while(|byte| **byte != b'\n').count()),
-                _ if space_length(self.rest) > 0 => _ = self.advance(space_length(self.rest)),
-                _ => entry.words.push(self.plain_word()),
+            if !ends_word(self.rest) {
+                entry.words.push(Word::plain(self.advance_to(ends_word)));
+                continue;
             }
+
+            self.advance(space_length(self.rest).max(1));
             match first {
                 b'\n' if depth == 0 => break,
                 b'(' => depth += 1,
                 b')' => depth = depth.checked_sub(1).ok_or(Problem::Unmatched(')'))?,
                 b'"' => entry.words.push(self.quoted_word()?),
+                b';' => _ = self.advance(self.rest.iter().take_while(|byte| **byte != b'\n').count()),
                 _ => {}
             }
         }
         if depth == 0 { Ok(entry) } else { Err(Problem::Unmatched('(')) }
-    }
-
-    fn plain_word(&mut self) -> Word<'a> {
-        Word::plain(self.advance_to(|rest| b"\n();\"".contains(&rest[0]) || space_length(rest) > 0))
     }
 
     /// Reads what follows an opening quote.
@@ -139,6 +136,10 @@ impl<'a> Entries<'a> {
         self.rest = rest;
         taken
     }
+}
+
+fn ends_word(rest: &[u8]) -> bool {
+    matches!(rest, [b'\n' | b'(' | b')' | b';' | b'"', ..]) || space_length(rest) > 0
 }
 
 /// The length of the space with which the text begins, or 0.
