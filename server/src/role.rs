@@ -94,6 +94,12 @@ impl ServerRole {
     }
 }
 
+fn check_data(config: &Config) -> Result<(), RoleError> {
+    let Some(path) = &config.data_dir else { return Ok(()) };
+    DataDir::check(path, &owner(config))?;
+    Ok(crate::raft::check_peers_file(path)?)
+}
+
 fn owner(config: &Config) -> Owner {
     Owner {
         node_id: config.node_id,
@@ -109,12 +115,7 @@ impl Role for ServerRole {
     }
 
     fn start_check(&self) -> StartCheck {
-        StartCheck {
-            load_config: |flags| Ok(Config::load(&flags)?),
-            check_data: |config| {
-                Ok(config.data_dir.iter().try_for_each(|path| DataDir::check(path, &owner(config)))?)
-            },
-        }
+        StartCheck { load_config: |flags| Ok(Config::load(&flags)?), check_data }
     }
 
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {

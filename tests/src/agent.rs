@@ -167,6 +167,11 @@ impl Agent {
         }
     }
 
+    /// Removes a flag with its value, from the next start on.
+    pub fn remove_flag(&mut self, flag: &str) {
+        self.arguments.retain(|argument| argument.split('=').next() != Some(flag));
+    }
+
     /// The agent's address with this port.
     pub fn address(&self, port: u16) -> SocketAddr {
         (self.address, port).into()

@@ -37,7 +37,7 @@ pub(super) const DAMAGE_REMEDY: &str = "move this server's data directory aside 
     the other servers have a leader, and otherwise recover one of them or restore a snapshot";
 
 const IDENTITY: &str = "server.json";
-const RAFT: &str = "raft";
+pub(super) const RAFT: &str = "raft";
 const LOCK: &str = "lock";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys

@@ -62,7 +62,7 @@ pub use self::{
         ReadError, ServerInfo, StartError, TransferError,
     },
     proposal::MAX_PROPOSAL_BYTES,
-    recovery::RecoveryError,
+    recovery::{RecoveryError, check_peers_file},
     store::StoreError,
 };
 

@@ -22,7 +22,10 @@ use openraft::{entry::RaftEntry, errors::NodeNotFound, vote::RaftLeaderIdExt};
 use serde::Deserialize;
 use uuid::Uuid;
 
-use super::{Entry, LeaderId, LogId, Membership, ServerAddress, SnapshotMeta, StoredMembership, Vote, log::LogStore};
+use super::{
+    Entry, LeaderId, LogId, Membership, ServerAddress, SnapshotMeta, StoredMembership, Vote, data_dir::RAFT,
+    log::LogStore,
+};
 
 const FILE: &str = "peers.json";
 const DONE: &str = "peers.json.done";
@@ -94,6 +97,17 @@ impl Recovered {
     }
 }
 
+/// Fails if the data directory has a `peers.json` that cannot be parsed.
+pub fn check_peers_file(data_dir: &Path) -> Result<(), RecoveryError> {
+    load(&data_dir.join(RAFT).join(FILE)).map(drop)
+}
+
+fn load(path: &Path) -> Result<Option<Vec<Peer>>, RecoveryError> {
+    let failed = |reason: PeersError| RecoveryError { path: path.into(), reason };
+    let Some(text) = read(path).map_err(|error| failed(error.into()))? else { return Ok(None) };
+    parse(&text).map(Some).map_err(failed)
+}
+
 /// Appends the forced membership for the server `raft_id`, if its Raft directory contains `peers.json`.
 pub(super) async fn recover(
     dir: &Path,
@@ -103,8 +117,7 @@ pub(super) async fn recover(
 ) -> Result<Option<Recovered>, RecoveryError> {
     let path = dir.join(FILE);
     let failed = |reason: PeersError| RecoveryError { path: path.clone(), reason };
-    let Some(text) = read(&path).map_err(|error| failed(error.into()))? else { return Ok(None) };
-    let peers = parse(&text).map_err(failed)?;
+    let Some(peers) = load(&path)? else { return Ok(None) };
 
     let (last, present) = log_end_and_membership(log, stored).await.map_err(|error| failed(error.into()))?;
     let (Some(last), Some(present)) = (last, present) else {

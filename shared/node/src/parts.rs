@@ -48,6 +48,7 @@ parts! {
     GrpcPort: Optional, "a port of gRPC";
     EncryptedDnsPort: Optional, "a port of encrypted DNS";
     ProxyPort: Optional, "a port of the service proxy";
+    LateAddress: Optional, "the address of a template";
     ClientCertificates: Optional, "the certificates for clients";
     HostsFile: Optional, "the hosts file";
     RecursorsFile: Optional, "the file of recursors";
@@ -70,6 +71,10 @@ impl Part {
     pub fn fault(self, error: &(dyn Error + 'static)) -> Fault {
         let causes: Vec<String> = successors(Some(error), |error| (*error).source()).map(ToString::to_string).collect();
         Fault { part: self, reason: causes.join(": ") }
+    }
+
+    pub fn select(self, faults: Vec<Fault>) -> Vec<Fault> {
+        faults.into_iter().filter(|fault| fault.part == self).collect()
     }
 
     pub fn faults<E: Error + 'static>(self, errors: impl IntoIterator<Item = E>) -> Vec<Fault> {

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use lictor_acl::Authority;
-use lictor_agent::{Agent, AgentError};
+use lictor_agent::Agent;
 use lictor_agentless::Agentless;
 use lictor_config::{AgentFlags, Config};
 use lictor_containers::Containers;
@@ -120,14 +120,12 @@ struct Running {
     dns: Arc<DnsInterface>,
     serving: Serving,
     /// Held while a reload or a trial of the next start binds new ports.
-    ports: Arc<Mutex<()>>,
+    binding_lock: Arc<Mutex<()>>,
     watches: Watches<HttpInterface>,
     groups: TaskGroups,
     authority: Arc<Authority>,
     notices: Notices,
     pid_file: Option<PidFile>,
-    /// Why checks of the files were not loaded.
-    waiting_checks: Vec<AgentError>,
     /// The optional parts that do not run.
     left_out: watch::Sender<Vec<Fault>>,
 }

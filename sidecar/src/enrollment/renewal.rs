@@ -140,8 +140,10 @@ impl RenewalTask {
             let has_other_members = !self.is_cut_off() && members.borrow_and_update().has_changed();
             self.record_contacts(has_other_members);
             is_reloaded = timeout(TICK, self.handle.reloads.notified()).await.is_ok();
-            // The file may have been damaged or deleted.
-            self.is_stored &= !is_reloaded;
+            if is_reloaded {
+                // The file may have been damaged or deleted.
+                self.is_stored = false;
+            }
         }
     }
 
@@ -171,8 +173,10 @@ impl RenewalTask {
             has_other_members && contacts::record_members(&mut self.current, pool, &config.datacenter);
         if has_other_key || has_other_contacts {
             self.is_stored = store(config, &self.current);
-        } else if !self.is_stored {
-            self.is_stored = config.data_dir.iter().all(|data_dir| self.current.store(data_dir).is_ok());
+        } else if !self.is_stored
+            && let Some(data_dir) = &config.data_dir
+        {
+            self.is_stored = self.current.store(data_dir).is_ok();
         }
     }
 

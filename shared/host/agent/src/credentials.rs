@@ -26,22 +26,22 @@ impl LocalTable {
         let uses_servers_secret = self.is_server
             && (is_node_group(group) || (authority.is_enabled() && self.node_token_allows(commands, base)));
         let servers_secret = uses_servers_secret.then(|| authority.own_credential());
-        self.select_credentials(group, self.is_new(group, base), &authority.own(), servers_secret)
+        self.select_credentials(group, self.token(group), self.is_new(group, base), &authority.own(), servers_secret)
     }
 
-    /// The tokens to try after the registry has lost the group's service.
+    /// The tokens that the next process will try if the registry has lost the group's service.
     pub(super) fn credentials_for_return(&self, group: &Key, own: &OwnTokens) -> Vec<Credential> {
-        self.select_credentials(group, true, own, None)
+        self.select_credentials(group, self.token_at_next_start(group), true, own, None)
     }
 
     fn select_credentials(
         &self,
         group: &Key,
+        mut registrant: Credential,
         is_new: bool,
         own: &OwnTokens,
         servers_secret: Option<Credential>,
     ) -> Vec<Credential> {
-        let mut registrant = self.token(group);
         if self.is_from_file(group) {
             registrant = registrant.or(&own.registration);
         }

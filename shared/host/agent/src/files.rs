@@ -11,43 +11,40 @@ use crate::{
     ensure_runnable,
 };
 
-/// The checks of the files, apart from those within services.
-#[derive(Default)]
-pub struct FileChecks {
-    /// Those that can be loaded.
-    pub ready: Vec<CheckRegistration>,
-    /// An error for each one whose service is missing. A client may still register it.
-    pub waiting: Vec<AgentError>,
-}
-
-impl FileChecks {
-    fn new(services: &[ServiceDefinition], checks: &[CheckRegistration], is_registered: impl Fn(&str) -> bool) -> Self {
-        let defined = services.iter().flat_map(ServiceDefinition::with_sidecar);
-        let defined: BTreeSet<Key> = defined.map(|definition| definition.service.id.key()).collect();
-        let mut sorted = Self::default();
-        for check in checks {
-            let id = &check.service_id;
-            if id.is_empty() || defined.contains(&id.key()) || is_registered(id) {
-                sorted.ready.push(check.clone());
-            } else {
-                sorted.waiting.push(AgentError::UnknownService(id.clone()).in_file_of(check));
-            }
+/// An error for each check whose service is neither among `services` nor registered.
+fn missing_services(
+    services: &[ServiceDefinition],
+    checks: &[CheckRegistration],
+    is_registered: impl Fn(&str) -> bool,
+) -> Vec<AgentError> {
+    let defined = services.iter().flat_map(ServiceDefinition::with_sidecar);
+    let defined: BTreeSet<Key> = defined.map(|definition| definition.service.id.key()).collect();
+    let mut errors = Vec::new();
+    for check in checks {
+        let id = &check.service_id;
+        if !id.is_empty() && !defined.contains(&id.key()) && !is_registered(id) {
+            errors.push(AgentError::UnknownService(id.clone()).in_file_of(check));
         }
-        sorted
     }
+    errors
 }
 
 impl Agent {
-    /// Sorts `checks` by whether their service is among `services` or registered here.
-    pub fn file_checks(&self, services: &[ServiceDefinition], checks: &[CheckRegistration]) -> FileChecks {
-        FileChecks::new(services, checks, |id| self.service(id).is_some())
+    /// An error for each check of these files that has to wait until a client registers its service.
+    pub fn waiting_checks(&self, services: &[ServiceDefinition], checks: &[CheckRegistration]) -> Vec<AgentError> {
+        missing_services(services, checks, |id| self.service(id).is_some_and(|service| service.origin != Origin::File))
+    }
+
+    /// Whether the loaded files have checks for services of clients, which may come and go.
+    pub fn has_attached_checks(&self) -> bool {
+        self.inner.local().has_attached_checks()
     }
 
     /// Replaces all services and checks from configuration files by these: adds new ones, replaces
     /// changed ones (their checks keep their state) and deregisters missing ones. Does not wait.
     ///
     /// # Errors
-    /// A check cannot be run here or refers to an unknown service, or there are too many; then nothing is changed.
+    /// A check cannot be run here, or there are too many; then nothing is changed.
     pub fn load_files(&self, services: &[ServiceDefinition], checks: &[CheckRegistration]) -> Result<(), AgentError> {
         ensure_files_runnable(services, checks, self.inner.script_checks)?;
         self.change(|local| local.replace_files(services, checks, Instant::now()))
@@ -71,5 +68,5 @@ pub fn validate_files(
     scripts: ScriptChecks,
 ) -> Result<(), AgentError> {
     ensure_files_runnable(services, checks, scripts)?;
-    FileChecks::new(services, checks, |_| false).waiting.into_iter().next().map_or(Ok(()), Err)
+    missing_services(services, checks, |_| false).into_iter().next().map_or(Ok(()), Err)
 }

@@ -64,7 +64,7 @@ use tokio::{
 };
 
 pub use self::check::ScriptChecks;
-pub use self::files::{FileChecks, ensure_files_runnable, validate_files};
+pub use self::files::{ensure_files_runnable, validate_files};
 pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
 pub use self::maintenance::service_maintenance;
@@ -458,9 +458,9 @@ impl Agent {
         let has_journal = inner.saver.get().is_some();
         let (group, commit) = self.change(|local| {
             let (group, is_due) = local.report(id, status, output, Instant::now())?;
-            let needs_token = local.follow_token(&group, token, &inner.authority) && !local.is_committed(&group);
+            let is_retried = local.follow_token(&group, token, &inner.authority) && !local.is_committed(&group);
             // A repeated report does not confirm a status that could not be saved.
-            let waits = is_due || needs_token || (has_journal && local.is_unsaved(&group));
+            let waits = is_due || is_retried || (has_journal && local.is_unsaved(&group));
             Ok((group.clone(), waits.then(|| local.pending_commit(group))))
         })?;
         if let Some(commit) = commit {

@@ -45,8 +45,7 @@ impl LocalTable {
             return false;
         }
 
-        // The next process takes these tokens from the settings again, so `doctor` must go on naming them.
-        if self.is_from_file(group) || self.is_from_container(group) {
+        if self.has_token_of_settings(group) {
             return self.rejections.contains_key(group);
         }
         // An operator's report must not leave a powerful token on the disk, or lend it to the application's later changes.

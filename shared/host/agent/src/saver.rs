@@ -4,8 +4,8 @@
 //! The journal, not the registry, is the record of this host's registrations: a restore takes the registry back in
 //! time.
 //!
-//! A journal that cannot be written is set aside, unless it has the only copy of a change. The next process then takes only
-//! the tokens from it and the rest from the registry, and a full disk does not stop registrations.
+//! A journal that cannot be written is set aside, unless it has the only copy of a change. The next process then takes all
+//! later changes from the registry, and a full disk does not stop registrations.
 
 use std::{
     io, mem,
@@ -164,7 +164,7 @@ fn write_changes(agent: &Inner, journal: &mut Journal, reason: WriteReason) -> R
 
     agent.local().put_back_unjournaled(entries.into_iter().map(|entry| entry.group));
     let is_needed = agent.local().relies_on_journal();
-    if !journal.exists() || (!is_needed && journal.set_aside().is_ok()) {
+    if (!is_needed || !journal.exists()) && journal.set_aside().is_ok() {
         return Err(SaveError::SetAside(error));
     }
     Err(SaveError::Outdated(error))

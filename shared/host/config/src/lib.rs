@@ -21,6 +21,7 @@ mod file;
 mod flags;
 mod host;
 mod keys;
+mod late_addresses;
 mod layer;
 mod origins;
 mod reload;
@@ -58,6 +59,7 @@ pub use self::{
     arguments::{go_style_args, parse_go_style, with_go_booleans},
     error::ConfigError,
     flags::AgentFlags,
+    late_addresses::{EmptyTemplate, LateAddresses},
     layer::Values,
     reload::needs_restart,
     sections::{
@@ -100,6 +102,8 @@ pub struct Config {
     pub role: RoleConfig,
     /// The addresses and ports of each interface.
     pub listen: Listen,
+    /// Set if `listen` lacks the addresses of some templates.
+    pub late_addresses: Option<LateAddresses>,
     /// The address that other nodes use.
     pub advertise: IpAddr,
     /// The addresses for other nodes in specific networks, such as `wan`.

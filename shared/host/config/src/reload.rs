@@ -56,7 +56,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         traces: "traces"
     } but {
         values, listen, tls, dns, log, services, checks, watches, acl, leave_on_terminate, skip_leave_on_interrupt,
-        request_limits, docker, service_proxy, agentless, ignored, warnings
+        request_limits, docker, service_proxy, agentless, late_addresses, ignored, warnings
     });
     let log = differing!(&old.log, &new.log, Log {
         json: "log_json",

@@ -9,7 +9,9 @@ use lictor_reads::{MAX_CACHED_SERVICES, RemoteService};
 use lictor_registry::{model::AGENTLESS_NODE, model::Locality, state::Protection};
 use uuid::Uuid;
 
-use super::{Config, Join, Log, LogFile, RoleConfig, error::ConfigError, host::Host, layer::Partial, warnings};
+use super::{
+    Config, Join, LateAddresses, Log, LogFile, RoleConfig, error::ConfigError, host::Host, layer::Partial, warnings,
+};
 use crate::sections::{
     acl, agentless, audit, backup, catalog_copy,
     dns::dns_settings,
@@ -74,6 +76,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         telemetry: telemetry::telemetry(&given),
         traces: traces::traces(&given)?,
         listen,
+        late_addresses: LateAddresses::of(&given, host),
         http_access: http::access(&given)?,
         page: http::page(&given, dev)?,
         remote_copies: remote_copies(&given, &datacenter)?,

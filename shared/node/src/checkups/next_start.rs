@@ -3,6 +3,7 @@
 use std::{
     io,
     net::{SocketAddr, TcpListener, UdpSocket},
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -14,7 +15,7 @@ use lictor_base::{
     tasks::{Tasks, detached},
     ticks::next_tick,
 };
-use lictor_config::{AgentFlags, Config, LogFile};
+use lictor_config::{AgentFlags, Config, LateAddresses, LogFile};
 use lictor_dns::{DnsInterface, LoadedSettings};
 use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_net::tls::Tls;
@@ -28,9 +29,8 @@ use crate::{
     parts::{Fault, Need, Part, by_part, dns_faults, without_secrets},
     pid_file::PidFile,
     settings::check_supported,
-    sockets::Port,
+    sockets::{Port, cluster_addresses},
     tokens::own_tokens,
-    writable,
 };
 
 /// How often it looks for changed files.
@@ -44,7 +44,7 @@ pub(crate) struct NextStart {
     pub started: Arc<Config>,
     pub current: watch::Receiver<Arc<Config>>,
     pub left_out: watch::Receiver<Vec<Fault>>,
-    pub ports: Arc<Mutex<()>>,
+    pub binding_lock: Arc<Mutex<()>>,
     pub agent: Agent,
     pub tls: Arc<Tls>,
     pub dns: Arc<DnsInterface>,
@@ -130,15 +130,14 @@ impl NextStart {
             Part::PidFile => part.faults(config.pid_file.as_deref().and_then(|path| PidFile::check(path).err())),
             Part::StoredData => of_result(self.try_stored_data(config)),
             Part::ClusterPort => {
-                part.faults(cluster_addresses(config).find_map(|address| self.try_address(address).err()))
+                part.faults(cluster_addresses(config).find_map(|address| self.try_address(address, bind_both).err()))
             }
             Part::DnsPort | Part::HttpPort | Part::GrpcPort | Part::EncryptedDnsPort | Part::ProxyPort => {
                 self.try_ports(part, config)
             }
-            Part::HostsFile | Part::RecursorsFile | Part::Zone => {
-                dns_faults(dns).into_iter().filter(|fault| fault.part == part).collect()
-            }
-            Part::FileCheck => part.faults(self.agent.file_checks(&config.services, &config.checks).waiting),
+            Part::HostsFile | Part::RecursorsFile | Part::Zone => part.select(dns_faults(dns)),
+            Part::LateAddress => part.faults(config.late_addresses.iter().flat_map(LateAddresses::missing)),
+            Part::FileCheck => part.faults(self.agent.waiting_checks(&config.services, &config.checks)),
         }
     }
 
@@ -153,47 +152,50 @@ impl NextStart {
         if self.left_out.borrow().iter().any(|fault| fault.part == part) {
             return Vec::new();
         }
-        let error = |port: Port| match port {
-            Port::HttpPath(path, _) => {
-                let error = writable::directory(&path.with_file_name(".")).err()?;
-                // A socket of systemd needs no permission.
-                let is_missing = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory);
-                is_missing.then(|| UnusableAddress(path.display().to_string(), error))
-            }
-            other => self.try_address(other.address()?).err(),
-        };
-        part.faults(Port::all(config).into_iter().filter(|port| port.part() == part).filter_map(error))
+        let ports = Port::all(config).into_iter().filter(|port| port.part() == part);
+        ports.filter_map(|port| self.try_port(&port, config).err()).collect()
     }
 
-    /// This process frees its own ports when it ends.
-    fn try_address(&self, address: SocketAddr) -> Result<(), UnusableAddress> {
+    fn try_port(&self, port: &Port, config: &Config) -> Result<(), Fault> {
+        port.check_reserved(config)?;
+        let tried = match port {
+            Port::HttpPath(path, _) => try_socket_path(path),
+            Port::Dns(address) => self.try_address(*address, bind_both),
+            Port::DnsQuic(address) => self.try_address(*address, bind_udp),
+            other => other.address().map_or(Ok(()), |address| self.try_address(address, bind_tcp)),
+        };
+        tried.map_err(|error| port.part().fault(&error))
+    }
+
+    fn try_address(&self, address: SocketAddr, bind: fn(SocketAddr) -> io::Result<()>) -> Result<(), UnusableAddress> {
         // A reload must not find the port in use by this trial, or the trial by a reload.
-        let _ports = self.ports.blocking_lock();
+        let _binding = self.binding_lock.blocking_lock();
         let mut own: Vec<SocketAddr> = cluster_addresses(&self.started).collect();
         own.extend(Port::all(&self.started).iter().filter_map(Port::address));
         own.extend(self.current.borrow().service_proxy.ports.keys());
-        if own.iter().any(|own| own.port() == address.port()) {
-            return try_ip(address);
-        }
-        TcpListener::bind(address).map(drop).map_err(|error| UnusableAddress(address.to_string(), error))
+
+        // This process frees its own ports when it ends, so the host only needs to have the address.
+        let is_own = own.iter().any(|own| own.port() == address.port());
+        let bound = if is_own { bind_udp(SocketAddr::new(address.ip(), 0)) } else { bind(address) };
+        bound.map_err(|error| UnusableAddress(address.to_string(), error))
     }
 }
 
-/// Fails if this host lacks the address.
-fn try_ip(address: SocketAddr) -> Result<(), UnusableAddress> {
-    let mut any_port = address;
-    any_port.set_port(0);
-    UdpSocket::bind(any_port).map(drop).map_err(|error| UnusableAddress(address.to_string(), error))
+fn bind_tcp(address: SocketAddr) -> io::Result<()> {
+    TcpListener::bind(address).map(drop)
 }
 
-fn cluster_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
-    let listen = &config.listen;
-    let mut addresses = vec![SocketAddr::new(listen.serf_lan_bind, listen.serf_lan)];
-    if config.is_server() {
-        addresses.push(SocketAddr::new(listen.bind, listen.server));
-        addresses.push(SocketAddr::new(listen.serf_wan_bind, listen.serf_wan));
-    }
-    addresses.into_iter().filter(|address| address.port() != 0)
+fn bind_udp(address: SocketAddr) -> io::Result<()> {
+    UdpSocket::bind(address).map(drop)
+}
+
+fn bind_both(address: SocketAddr) -> io::Result<()> {
+    bind_tcp(address).and(bind_udp(address))
+}
+
+/// Needs only the directory, because systemd may create the socket.
+fn try_socket_path(path: &Path) -> Result<(), UnusableAddress> {
+    path.with_file_name(".").metadata().map(drop).map_err(|error| UnusableAddress(path.display().to_string(), error))
 }
 
 fn symptom(part: Part, config: &Config) -> Symptom {

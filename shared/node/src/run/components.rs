@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use lictor_acl::Authority;
-use lictor_agent::{Agent, AgentError};
+use lictor_agent::Agent;
 use lictor_agentless::Agentless;
 use lictor_backend::{Backend, CountedBackend, LocalInterface, MeasuredBackend, RateLimitedBackend};
 use lictor_base::tasks::Tasks;
@@ -122,30 +122,16 @@ impl Components<'_> {
     }
 
     /// Starts the agent with the services and checks of the files, of the registration journal and of containers.
-    /// Also returns an error for each check of the files whose service is missing.
-    pub fn start_agent(
-        &self,
-        agent: &Agent,
-        data_dir_was_used: bool,
-        tasks: &Tasks,
-    ) -> Result<(Containers, Vec<AgentError>), RoleError> {
+    pub fn start_agent(&self, agent: &Agent, data_dir_was_used: bool, tasks: &Tasks) -> Result<Containers, RoleError> {
         let config = self.config;
-        let load_files = || {
-            let checks = agent.file_checks(&config.services, &config.checks);
-            agent.load_files(&config.services, &checks.ready).map(|()| checks.waiting)
-        };
-        let mut waiting_checks = load_files()?;
+        agent.load_files(&config.services, &config.checks)?;
         if let Some(directory) = config.data_dir.clone() {
             agent.open_journal(directory, data_dir_was_used, tasks)?;
-        }
-        // The journal may have their services.
-        if !waiting_checks.is_empty() {
-            waiting_checks = load_files()?;
         }
 
         agent.set_docker_socket(config.docker.socket.clone());
         agent.start(tasks);
-        Ok((Containers::start(agent.clone(), config.docker.clone(), self.notices.clone(), tasks), waiting_checks))
+        Ok(Containers::start(agent.clone(), config.docker.clone(), self.notices.clone(), tasks))
     }
 
     /// Starts the tasks that report unlisted servers, a missing leader, protected services and the network coordinate.

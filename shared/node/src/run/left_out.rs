@@ -10,33 +10,39 @@ use crate::parts::{Fault, Part, by_part, dns_faults};
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Running {
-    /// Starts what can start now. DNS follows its files by itself.
-    pub(super) async fn retry_left_out(&mut self) {
-        self.tls.retry_left_out();
-        let faults = [
-            Part::LogFile.faults(self.level.open_file().err()),
-            Part::PidFile.faults(self.pid_file.as_mut().and_then(|file| file.write().err())),
-            Part::ClientCertificates.faults(self.tls.left_out()),
-            self.serving.retry().await,
-            dns_faults(&self.dns.files()),
-            self.retry_file_checks(),
-        ];
-        self.report(faults.concat());
+    /// Whether [`Self::retry_left_out`] may find a change.
+    pub(super) fn may_lack_parts(&self) -> bool {
+        !self.left_out.borrow().is_empty() || self.agent.has_attached_checks()
     }
 
-    fn retry_file_checks(&mut self) -> Vec<Fault> {
-        if self.waiting_checks.is_empty() {
-            return Vec::new();
-        }
+    /// Starts what can start now.
+    pub(super) async fn retry_left_out(&mut self) {
+        self.serving.retry(&self.configs.started).await;
+        let faults = Part::ALL.iter().flat_map(|part| self.retry(*part)).collect();
+        self.report(faults);
+    }
+
+    /// Returns why the part is still left out.
+    fn retry(&mut self, part: Part) -> Vec<Fault> {
         let config = self.configs.current();
-        let checks = self.agent.file_checks(&config.services, &config.checks);
-        if checks.waiting != self.waiting_checks {
-            if let Err(error) = self.agent.load_files(&config.services, &checks.ready) {
-                return Part::FileCheck.faults([error]);
+        match part {
+            Part::Settings | Part::Certificates | Part::AuditLog | Part::StoredData | Part::ClusterPort => Vec::new(),
+            Part::DnsPort
+            | Part::HttpPort
+            | Part::GrpcPort
+            | Part::EncryptedDnsPort
+            | Part::ProxyPort
+            | Part::LateAddress => part.select(self.serving.faults()),
+            Part::ClientCertificates => {
+                self.tls.retry_left_out();
+                part.faults(self.tls.left_out())
             }
-            self.waiting_checks.clone_from(&checks.waiting);
+            Part::LogFile => part.faults(self.level.open_file().err()),
+            Part::PidFile => part.faults(self.pid_file.as_mut().and_then(|file| file.write().err())),
+            // DNS and the agent start these by themselves.
+            Part::HostsFile | Part::RecursorsFile | Part::Zone => part.select(dns_faults(&self.dns.files())),
+            Part::FileCheck => part.faults(self.agent.waiting_checks(&config.services, &config.checks)),
         }
-        Part::FileCheck.faults(checks.waiting)
     }
 
     fn report(&self, faults: Vec<Fault>) {

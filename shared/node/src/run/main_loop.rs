@@ -23,7 +23,6 @@ impl Running {
     pub(super) async fn handle_events(&mut self, events: EventSources<'_>, notifier: &Notifier) -> StopReason {
         loop {
             let config = self.configs.current();
-            let lacks_parts = !self.left_out.borrow().is_empty();
             let stop = tokio::select! {
                 signal = events.signals.next() => self.handle_signal(signal, notifier).await,
                 request = events.requests.recv() => match request {
@@ -35,7 +34,7 @@ impl Running {
                     drop(self.reload(notifier).await);
                     None
                 }
-                () = next_tick(RETRY_INTERVAL), if lacks_parts => {
+                () = next_tick(RETRY_INTERVAL), if self.may_lack_parts() => {
                     self.retry_left_out().await;
                     None
                 }

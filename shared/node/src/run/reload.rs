@@ -37,21 +37,19 @@ impl Running {
         let certificates = self.tls.read(&new.tls)?;
         let tokens = own_tokens(&new)?;
         let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns));
-        let checks = self.agent.file_checks(&new.services, &new.checks);
         self.refuse_new(Part::ClientCertificates.faults(certificates.errors()))?;
         self.refuse_new(dns_faults(&dns))?;
-        self.refuse_new(Part::FileCheck.faults(checks.waiting.clone()))?;
+        self.refuse_new(Part::FileCheck.faults(self.agent.waiting_checks(&new.services, &new.checks)))?;
 
-        // Loading the files is the last step that can fail, and the first that changes the node.
-        let _ports = self.ports.clone().lock_owned().await;
-        let sockets = self.serving.bind_added(&self.configs.current().service_proxy, &new.service_proxy).await;
-        let load_files = |()| Ok(self.agent.load_files(&new.services, &checks.ready)?);
-        if let Err(error) = self.refuse_new(sockets.faults()).and_then(load_files) {
+        let _binding = self.binding_lock.clone().lock_owned().await;
+        let sockets = self.serving.bind_added(&self.configs.current().service_proxy, &new.service_proxy).await?;
+
+        // This is the last step that can fail, and the first that changes the node.
+        if let Err(error) = self.agent.load_files(&new.services, &new.checks) {
             self.serving.close(sockets);
-            return Err(error);
+            return Err(error.into());
         }
 
-        self.waiting_checks = checks.waiting;
         self.tls.apply(certificates);
         self.dns.apply(dns);
         self.authority.set_own(tokens);

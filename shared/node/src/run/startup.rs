@@ -98,7 +98,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
 
     // Start the agent, which has this host's services and checks.
     let agent = node.new_agent(&servers);
-    let (containers, waiting_checks) = node.start_agent(&agent, data_dir_was_used, &groups.agent)?;
+    let containers = node.start_agent(&agent, data_dir_was_used, &groups.agent)?;
     node.start_monitors(&flags, &agent, &servers);
 
     // Build the interfaces.
@@ -121,7 +121,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     // Examine this process, and what the next one will find.
     let current = watch::Sender::new(config.clone());
     let left_out = watch::Sender::default();
-    let ports = Arc::default();
+    let binding_lock = Arc::default();
     node.examiner(http, dns.clone(), servers.leader_link).start(role.connection_probe(), current.subscribe(), tasks);
     let next_start = NextStart {
         flags: flags.clone(),
@@ -129,7 +129,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
         started: config.clone(),
         current: current.subscribe(),
         left_out: left_out.subscribe(),
-        ports: Arc::clone(&ports),
+        binding_lock: Arc::clone(&binding_lock),
         agent: agent.clone(),
         tls: tls.clone(),
         dns: dns.clone(),
@@ -148,13 +148,12 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
         containers,
         dns,
         serving,
-        ports,
+        binding_lock,
         watches,
         groups,
         authority,
         notices,
         pid_file,
-        waiting_checks,
         left_out,
     })
 }

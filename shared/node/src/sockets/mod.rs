@@ -15,9 +15,9 @@ use lictor_net::{listeners::Listeners, tls::Tls};
 use lictor_proxy::Proxy;
 
 use self::ports::Bound;
-pub(crate) use self::ports::Port;
+pub(crate) use self::ports::{Port, cluster_addresses};
 use crate::{
-    parts::{Fault, Need},
+    parts::{Fault, Need, Part},
     service_proxy,
 };
 
@@ -40,19 +40,29 @@ pub(super) struct Interfaces<'a> {
 impl Sockets {
     /// Fails only if the node cannot do without a port.
     pub async fn bind(config: &Config, tls: &Arc<Tls>, listeners: &mut Listeners) -> Result<Self, Fault> {
-        let sockets = Self::bind_each(Port::all(config), tls, listeners).await;
+        // The ports between agents are bound later, and no other may take their place.
+        let mut ports = Vec::new();
+        let mut reserved = Vec::new();
+        for port in Port::all(config) {
+            match port.check_reserved(config) {
+                Ok(()) => ports.push(port),
+                Err(fault) => reserved.push((port, fault)),
+            }
+        }
+        let mut sockets = Self::bind_each(ports, tls, listeners).await;
+        sockets.failed.extend(reserved);
         listeners.close_unused();
 
-        for fault in sockets.faults() {
+        for (_, fault) in &sockets.failed {
             let has_other_address = sockets.bound.iter().any(|(port, _)| port.part() == fault.part);
             if fault.part.need(config) != Need::Optional && !has_other_address {
-                return Err(fault);
+                return Err(fault.clone());
             }
         }
         Ok(sockets)
     }
 
-    pub async fn bind_each(ports: Vec<Port>, tls: &Arc<Tls>, listeners: &mut Listeners) -> Self {
+    async fn bind_each(ports: Vec<Port>, tls: &Arc<Tls>, listeners: &mut Listeners) -> Self {
         let mut sockets = Self::default();
         for port in ports {
             match port.bind(tls, listeners).await {
@@ -62,16 +72,15 @@ impl Sockets {
         }
         sockets
     }
-
-    pub fn faults(&self) -> Vec<Fault> {
-        self.failed.iter().map(|(_, fault)| fault.clone()).collect()
-    }
 }
 
 /// The servers behind the sockets of a running node.
 pub(super) struct Serving {
     pub listeners: Listeners,
+    /// The ports that are served or left out, apart from those of the proxy.
+    known: Vec<Port>,
     left_out: Vec<(Port, Fault)>,
+    empty_templates: Vec<Fault>,
     tls: Arc<Tls>,
     http: Arc<lictor_http::Context>,
     dns: DnsServer,
@@ -107,7 +116,9 @@ impl Serving {
 
         let mut serving = Self {
             listeners,
+            known: Port::of(&config.listen),
             left_out: Vec::new(),
+            empty_templates: Vec::new(),
             tls: tls.clone(),
             http: http.clone(),
             dns: DnsServer::new(dns.clone()),
@@ -119,18 +130,34 @@ impl Serving {
         serving
     }
 
-    /// Tries the ports that are left out, and returns why some still are.
-    pub async fn retry(&mut self) -> Vec<Fault> {
-        let ports = mem::take(&mut self.left_out).into_iter().map(|(port, _)| port).collect();
+    /// Tries the ports that are left out, and those at new addresses of the templates in `config`.
+    pub async fn retry(&mut self, config: &Config) {
+        let mut ports: Vec<Port> = mem::take(&mut self.left_out).into_iter().map(|(port, _)| port).collect();
+        if let Some(late) = &config.late_addresses {
+            // First, so that an address that appears in between is not missed.
+            self.empty_templates = Part::LateAddress.faults(late.missing());
+            let mut added = late.listen(config).as_ref().map(Port::of).unwrap_or_default();
+            added.retain(|port| !self.known.contains(port));
+            self.known.extend(added.clone());
+            ports.extend(added);
+        }
+
         let sockets = Sockets::bind_each(ports, &self.tls, &mut self.listeners).await;
         self.serve(sockets);
-        self.left_out.iter().map(|(_, fault)| fault.clone()).collect()
     }
 
-    /// Binds the ports that a reload adds. The result must go to [`Self::apply`] or [`Self::close`].
-    pub async fn bind_added(&mut self, former: &ServiceProxy, new: &ServiceProxy) -> Sockets {
+    pub fn faults(&self) -> Vec<Fault> {
+        self.left_out.iter().map(|(_, fault)| fault).chain(&self.empty_templates).cloned().collect()
+    }
+
+    /// Binds all ports that a reload adds, or none. They must go to [`Self::apply`] or [`Self::close`].
+    pub async fn bind_added(&mut self, former: &ServiceProxy, new: &ServiceProxy) -> Result<Sockets, Fault> {
         let added = new.ports.keys().filter(|address| !former.ports.contains_key(address));
-        Sockets::bind_each(added.copied().map(Port::Proxy).collect(), &self.tls, &mut self.listeners).await
+        let mut sockets =
+            Sockets::bind_each(added.copied().map(Port::Proxy).collect(), &self.tls, &mut self.listeners).await;
+        let Some((_, fault)) = sockets.failed.pop() else { return Ok(sockets) };
+        self.close(sockets);
+        Err(fault)
     }
 
     pub fn close(&mut self, added: Sockets) {

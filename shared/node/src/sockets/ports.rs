@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr, path::PathBuf, sync::Arc};
 
-use lictor_config::{Config, http::Ownership};
+use lictor_config::{Config, Listen, http::Ownership};
 use lictor_net::{listeners::Listeners, tls::Tls};
 use tokio::net::TcpListener;
 
@@ -45,7 +45,11 @@ enum GrpcError {
 impl Port {
     /// If two have the same address, the earlier one gets it.
     pub fn all(config: &Config) -> Vec<Self> {
-        let listen = &config.listen;
+        let of_proxy = config.service_proxy.ports.keys().copied().map(Self::Proxy);
+        Self::of(&config.listen).into_iter().chain(of_proxy).collect()
+    }
+
+    pub(super) fn of(listen: &Listen) -> Vec<Self> {
         let mut ports = Vec::new();
         let mut add = |addresses: &[SocketAddr], port: &dyn Fn(SocketAddr) -> Self| {
             ports.extend(addresses.iter().copied().map(port))
@@ -64,7 +68,6 @@ impl Port {
         });
 
         ports.extend(listen.http_paths.iter().map(|path| Self::HttpPath(path.clone(), listen.unix_sockets)));
-        ports.extend(config.service_proxy.ports.keys().copied().map(Self::Proxy));
         ports
     }
 
@@ -91,6 +94,20 @@ impl Port {
             | Self::Proxy(address) => Some(address),
             Self::HttpPath(..) => None,
         }
+    }
+
+    /// Fails if gossip or RPC needs its address.
+    pub fn check_reserved(&self, config: &Config) -> Result<(), Fault> {
+        let Some(own) = self.address() else { return Ok(()) };
+        let covers = |one: SocketAddr, other: SocketAddr| {
+            one == other
+                || (one.port() == other.port() && one.ip().is_unspecified() && one.is_ipv4() == other.is_ipv4())
+        };
+        if cluster_addresses(config).any(|other| covers(own, other) || covers(other, own)) {
+            let reason = format!("{own} is in use by this agent's gossip or RPC (choose another port)");
+            return Err(Fault { part: self.part(), reason });
+        }
+        Ok(())
     }
 
     pub(super) async fn bind(&self, tls: &Arc<Tls>, listeners: &mut Listeners) -> Result<Bound, Fault> {
@@ -138,4 +155,15 @@ async fn bind_grpc(
             Ok(Bound::Ceded)
         }
     }
+}
+
+/// The ports between agents.
+pub(crate) fn cluster_addresses(config: &Config) -> impl Iterator<Item = SocketAddr> {
+    let listen = &config.listen;
+    let mut addresses = vec![SocketAddr::new(listen.serf_lan_bind, listen.serf_lan)];
+    if config.is_server() {
+        addresses.push(SocketAddr::new(listen.bind, listen.server));
+        addresses.push(SocketAddr::new(listen.serf_wan_bind, listen.serf_wan));
+    }
+    addresses.into_iter().filter(|address| address.port() != 0)
 }

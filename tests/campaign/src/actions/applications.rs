@@ -36,10 +36,10 @@ pub fn rotate_token(installation: &mut Installation, step: Step) -> Performed {
 pub fn send_heartbeats(installation: &mut Installation) -> Result<(), Violation> {
     let check = format!("service:{SERVICE}");
     for at in installation.select(|_| true) {
-        let agent = installation.nodes[at].http().showing(Some(tokens::ROTATED));
+        let agent = installation.nodes[at].http();
         installation.retry(|_| {
             if agent.json("/v1/agent/checks")?.get(&check).is_some() {
-                agent.put(&format!("/v1/agent/check/pass/{check}"), &Value::Null)?;
+                agent.showing(Some(tokens::ROTATED)).put(&format!("/v1/agent/check/pass/{check}"), &Value::Null)?;
             }
             Ok(())
         })?;

@@ -21,12 +21,18 @@ fn files_that_depend_on_issued_settings_and_registrations_stay_valid() {
     host.http().put("/v1/agent/service/register", &json!({"Name": "db"})).unwrap();
     host.write_file("check.hcl", r#"check { name = "ready" service_id = "db" ttl = "1h" }"#);
     reload(&host).unwrap();
+    host.http().require("PUT", "/v1/agent/check/pass/ready", b"").unwrap();
 
     host.terminate();
-    host.change_flag("-invitation", "");
+    host.remove_flag("-invitation");
     let host = host.started();
-    assert!(host.http().json("/v1/agent/checks").unwrap().get("ready").is_some());
+    let status = || host.http().json("/v1/agent/checks").unwrap()["ready"]["Status"].clone();
+    assert_eq!(status(), "passing");
     assert!(!host.log().contains("running without a part"), "{}", host.log());
+
+    host.http().require("PUT", "/v1/agent/service/deregister/db", b"").unwrap();
+    host.http().put("/v1/agent/service/register", &json!({"Name": "db"})).unwrap();
+    assert_eq!(status(), "critical");
 }
 
 #[test]
@@ -35,13 +41,10 @@ fn the_doctor_names_each_essential_part_that_would_fail() {
     let server = &cluster.servers[0];
     let rows = [
         ("config/more.hcl", "acl { tokens { default = s3cret-4711 } }", "the settings"),
-        (
-            "config/more.hcl",
-            r#"node_meta { a = "b" } cert_file = "gone.pem" key_file = "gone.pem""#,
-            "the certificates between agents",
-        ),
+        ("config/more.hcl", r#"cert_file = "gone.pem" key_file = "gone.pem""#, "the certificates between agents"),
         ("config/more.hcl", r#"audit { enabled = true sink "a" { path = "/no/such/audit.json" } }"#, "the audit log"),
         ("config/more.hcl", r#"serf_lan = "192.0.2.7""#, "a port between agents"),
+        ("config/more.hcl", "ports { dns = 8301 }", "a port of DNS"),
         ("data/gossip/lan.keyring", "[", "the stored data"),
         ("data/node-id", "none", "the stored data"),
     ];
@@ -49,7 +52,7 @@ fn the_doctor_names_each_essential_part_that_would_fail() {
     let hosts: Vec<Agent> = (0..rows.len()).map(invite).collect();
     for (host, (file, text, _)) in hosts.iter().zip(rows) {
         fs::write(host.directory().join(file), text).unwrap();
-        // A changed directory is tried sooner.
+        // A change of the settings starts the next trial sooner.
         host.write_file("empty.hcl", "");
     }
 

@@ -26,6 +26,7 @@ use super::*;
 const PORT: u16 = 9000;
 /// An address that a bridge gets late.
 const BRIDGE: &str = "192.0.2.7";
+const LATE_ADDRESS: &str = "10.9.0.1";
 
 struct Row {
     part: &'static str,
@@ -43,17 +44,27 @@ enum Cause {
     MissingFolder,
     BusyPort,
     MissingAddress,
+    MissingInterface,
     MissingService,
 }
 
-const ROWS: [Row; 13] = [
+const ROWS: [Row; 14] = [
+    Row {
+        part: "the address of a template",
+        settings: r#"addresses { grpc = "OWN {{ GetInterfaceIP \"late0\" }}" }"#,
+        cause: Cause::MissingInterface,
+        is_reloaded: false,
+        works: |host| TcpStream::connect((LATE_ADDRESS, host.ports.grpc)).is_ok(),
+    },
     Row {
         part: "a port of DNS",
         settings: r#"addresses { dns = "OWN BRIDGE" }"#,
         cause: Cause::MissingAddress,
         is_reloaded: false,
         works: |host| {
-            dns::Client::at(SocketAddr::new(BRIDGE.parse().unwrap(), host.ports.dns)).addresses("localhost").is_ok()
+            dns::Client::at(SocketAddr::new(BRIDGE.parse().unwrap(), host.ports.dns))
+                .addresses("consul.service.consul")
+                .is_ok()
         },
     },
     Row {
@@ -166,6 +177,10 @@ fn resolves(host: &Agent, name: &str) -> bool {
     host.dns().addresses(name).is_ok_and(|addresses| !addresses.is_empty())
 }
 
+fn ip(arguments: &str) {
+    succeeded(child::command("ip").args(arguments.split(' ')));
+}
+
 fn create_folder(folder: &Path) {
     let certified = rcgen::generate_simple_self_signed(["host.test".into()]).unwrap();
     fs::remove_file(folder).unwrap();
@@ -213,7 +228,11 @@ fn break_and_repair(row: &Row, cluster: &Cluster, name: &str) {
     match row.cause {
         Cause::MissingFolder => create_folder(&folder(&host)),
         Cause::BusyPort => drop(other_program),
-        Cause::MissingAddress => _ = succeeded(child::command("ip").args(["address", "add", BRIDGE, "dev", "lo"])),
+        Cause::MissingAddress => ip(&format!("address add {BRIDGE} dev lo")),
+        Cause::MissingInterface => {
+            ip("link add late0 up type veth peer name late1");
+            ip(&format!("address add {LATE_ADDRESS} dev late0"));
+        }
         Cause::MissingService => _ = host.http().put("/v1/agent/service/register", &json!({"Name": "web"})).unwrap(),
     }
     wait::until(&format!("{} works", row.part), WITHIN, || wait::ensure((row.works)(&host), || host.log()));

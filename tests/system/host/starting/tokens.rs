@@ -78,19 +78,28 @@ fn a_registration_follows_the_token_of_its_heartbeats() {
 fn the_doctor_names_ended_tokens_of_the_settings() {
     let cluster = Cluster::init(1, 0);
     let server = &cluster.servers[0];
-    let host = cluster.files().invite("host").with_config_directory().started();
-    let configure = || {
+    let mut host = cluster.files().invite("host").with_config_directory().started();
+    let configure = |host: &Agent| {
         let token = Token::new(server, &["web"]);
         let proxy = json!({"enabled": true, "address": host.address(8580), "token": token.secret});
-        let settings = json!({"service_proxy": proxy, "service": {"name": "web", "token": token.secret}});
+        let service = json!({"name": "web", "token": token.secret, "check": {"ttl": "1h", "status": "passing"}});
+        let settings = json!({"service_proxy": proxy, "service": service});
         host.write_file("tokens.json", &settings.to_string());
-        reload(&host).unwrap();
+        reload(host).unwrap();
         wait_for_instances(server, "web", 1);
         token
     };
 
-    configure().delete(server);
+    configure(&host).delete(server);
+    host.terminate();
+    wait_for_instances(server, "web", 0);
+    host.start();
+    doctor::wait_for(server, &[("error refused host", "web: ")]);
+
+    // A heartbeat brings the service back, but the next start would read the file again.
+    assert_eq!(heartbeat(Token::new(server, &["web"]).at(&host), "web"), 200);
+    wait_for_instances(server, "web", 1);
     doctor::wait_for(server, &[("error token host", "service_proxy.token"), ("warning token host", "web: ")]);
-    configure();
+    configure(&host);
     doctor::wait_for_none(server, " token host");
 }

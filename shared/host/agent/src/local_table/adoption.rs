@@ -45,7 +45,8 @@ impl LocalTable {
     pub(crate) fn adopt_last_known(&mut self, state: &State, now: Instant) {
         let row_keys = |local: &Self| {
             let services = local.services.keys().map(|service| RowKey::service(service.clone()));
-            let checks = local.checks.keys().map(|check| RowKey::check(check.clone()));
+            let checks = local.checks.iter().filter(|(_, check)| check.row.origin != Origin::File);
+            let checks = checks.map(|(check, _)| RowKey::check(check.clone()));
             services.chain(checks).collect::<BTreeSet<_>>()
         };
         let before = row_keys(self);
@@ -63,11 +64,11 @@ impl LocalTable {
     }
 
     fn adopt_rows_of(&mut self, node: &NodeName, state: &State, now: Instant) {
-        self.adopt_services(node, state);
+        self.adopt_services(node, state, now);
         self.adopt_checks(node, state, now);
     }
 
-    fn adopt_services(&mut self, node: &NodeName, state: &State) {
+    fn adopt_services(&mut self, node: &NodeName, state: &State, now: Instant) {
         for service in state.node_services(node) {
             let key = service.id.key();
             let is_forgotten = |key: Key| self.forgotten.contains(&RowKey::service(key));
@@ -86,7 +87,8 @@ impl LocalTable {
             }
             if !self.services.contains_key(&key) {
                 let service = Service { node: self.node.name.clone(), ..Service::clone(service) };
-                self.services.insert(key, Arc::new(service));
+                self.services.insert(key.clone(), Arc::new(service));
+                self.attach_file_checks(&key, now);
             }
         }
     }

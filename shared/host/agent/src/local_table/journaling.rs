@@ -92,13 +92,16 @@ impl LocalTable {
         let keeps_health = header.is_none_or(|header| header.restart.is_some_and(is_recent));
 
         for (group, wanted) in journal {
-            self.restore_service(&group, &wanted);
+            self.restore_service(&group, &wanted, now.instant);
             if wanted.is_only_token() {
                 continue;
             }
             for check in wanted.checks.iter().chain(&wanted.file_checks) {
                 let key = check.id.key();
-                if self.restore_check(&group, check, now.instant) && !keeps_health {
+                let is_restored = self.restore_check(&group, check, now.instant);
+                if is_restored && wanted.has_outdated_health {
+                    self.forget_health(&key);
+                } else if is_restored && !keeps_health {
                     self.expire_health(&key, wanted.ttl_ends.get(&key).copied(), now);
                 }
             }
@@ -114,7 +117,7 @@ impl LocalTable {
         self.tick(now.instant);
     }
 
-    fn restore_service(&mut self, group: &Key, wanted: &JournaledGroup) {
+    fn restore_service(&mut self, group: &Key, wanted: &JournaledGroup, now: Instant) {
         if self.services.contains_key(group) {
             return;
         }
@@ -122,6 +125,7 @@ impl LocalTable {
         if let Some(service) = wanted.service.clone() {
             self.services.insert(group.clone(), Arc::new(Service { node: self.node.name.clone(), ..service }));
             self.tags_to_write.extend(wanted.sets_tags.then(|| group.clone()));
+            self.attach_file_checks(group, now);
         }
     }
 
@@ -137,6 +141,14 @@ impl LocalTable {
             _ => return false,
         }
         true
+    }
+
+    /// The check is critical, unless the registry has its status.
+    fn forget_health(&mut self, key: &Key) {
+        let Some(check) = self.checks.get_mut(key) else { return };
+        check.set(Status::Critical, "".into());
+        check.has_result = false;
+        check.status_is_known = false;
     }
 
     fn expire_health(&mut self, key: &Key, ttl_end: Option<Time>, now: Moment) {

@@ -5,13 +5,15 @@
 //! its *group* (a service with its checks, or the node with its own checks) as dirty; `difference` compares
 //! groups with a view, and `sync` writes the differences. `results` updates the status of checks, `commit`
 //! tracks what the servers have committed, and `journaling` and `adoption` restore the registrations of an earlier
-//! process. `containers` replaces the services of containers.
+//! process. `files` and `containers` replace the services from these sources.
 
 mod adoption;
 mod commit;
 mod containers;
+mod files;
 mod journaling;
 mod results;
+mod tokens;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -98,6 +100,10 @@ pub(super) struct LocalTable {
     tags_to_write: BTreeSet<Key>,
     /// The token for each group, if a client has sent one. The agent's own tokens may be used as well.
     tokens: BTreeMap<Key, Credential>,
+    /// The tokens that the settings have for groups that use the token of a heartbeat instead.
+    configured_tokens: BTreeMap<Key, Credential>,
+    /// The checks of files whose service is not in the files, by that service. They are loaded whenever it is registered.
+    attached_checks: BTreeMap<Key, Vec<CheckRegistration>>,
     /// The services of containers as they were last loaded, to skip unchanged ones.
     containers: BTreeMap<Key, ContainerService>,
 
@@ -206,6 +212,8 @@ impl LocalTable {
             provisional: BTreeSet::new(),
             tags_to_write: BTreeSet::new(),
             tokens: BTreeMap::new(),
+            configured_tokens: BTreeMap::new(),
+            attached_checks: BTreeMap::new(),
             containers: BTreeMap::new(),
             dirty: BTreeSet::new(),
             uncommitted: BTreeSet::new(),
@@ -222,40 +230,6 @@ impl LocalTable {
             prover,
             sidecar_ports: SIDECAR_PORTS,
         }
-    }
-
-    /// Sets the token for writing a group; none removes it.
-    pub(super) fn set_token(&mut self, group: &Key, token: Credential) {
-        if self.token(group) != token {
-            // The new token may have the permission that the former one lacked.
-            self.rejections.remove(group);
-        }
-        if token.is_none() {
-            self.tokens.remove(group);
-        } else {
-            self.tokens.insert(group.clone(), token);
-        }
-    }
-
-    /// Gives an existing group another token. A rejected write is repeated immediately.
-    pub(super) fn replace_token(&mut self, group: &Key, token: Credential) {
-        if self.rejections.contains_key(group) || !self.is_committed(group) {
-            self.mark_changed(group.clone());
-        }
-        self.set_token(group, token);
-        self.refreshed.insert(group.clone());
-    }
-
-    /// Sets the token for writing a group, unless it has one.
-    pub(super) fn set_token_if_missing(&mut self, group: &Key, token: Credential) {
-        if !token.is_none() {
-            self.tokens.entry(group.clone()).or_insert(token);
-        }
-    }
-
-    /// The token for writing a group.
-    pub(super) fn token(&self, group: &Key) -> Credential {
-        self.tokens.get(group).cloned().unwrap_or_default()
     }
 
     /// Whether the group is a service from a configuration file.
@@ -343,12 +317,14 @@ impl LocalTable {
         self.mark_changed(key.clone());
 
         if replace_checks {
-            let wanted: BTreeSet<Key> = definition.checks.iter().map(|check| check.id.key()).collect();
+            let attached = self.attached_checks.get(&key).into_iter().flatten();
+            let wanted: BTreeSet<Key> = definition.checks.iter().chain(attached).map(|check| check.id.key()).collect();
             self.remove_checks_of(&key, |id| !wanted.contains(id));
         }
         for check in &definition.checks {
             self.insert_check(check, origin, &definition.token.or(token), true, now);
         }
+        self.attach_file_checks(&key, now);
         self.rename_checks_of(&key);
     }
 
@@ -536,6 +512,7 @@ impl LocalTable {
     fn remove_service_entry(&mut self, key: Key) {
         self.services.remove(&key);
         self.containers.remove(&key);
+        self.configured_tokens.remove(&key);
         self.tags_to_write.remove(&key);
         self.remove_checks_of(&key, |_| true);
         self.forget(RowKey::service(key.clone()));
@@ -551,43 +528,5 @@ impl LocalTable {
         let group = group.unwrap_or_default();
         self.mark_changed(group.clone());
         group
-    }
-
-    /// Replaces all services and checks from configuration files by these. On an error, nothing is changed.
-    pub(super) fn replace_files(
-        &mut self,
-        services: &[ServiceDefinition],
-        checks: &[CheckRegistration],
-        now: Instant,
-    ) -> Result<(), AgentError> {
-        let services = &self.with_sidecars(services)?;
-        let service_keys: BTreeSet<Key> = services.iter().map(|definition| definition.service.id.key()).collect();
-        let stays = |key: &Key| {
-            service_keys.contains(key) || self.services.get(key).is_some_and(|old| old.origin != Origin::File)
-        };
-        if let Some(check) = checks.iter().find(|c| !c.service_id.is_empty() && !stays(&c.service_id.key())) {
-            return Err(AgentError::UnknownService(check.service_id.clone()).in_file_of(check));
-        }
-        let nested = services.iter().flat_map(|definition| &definition.checks);
-        let check_keys: BTreeSet<Key> = nested.chain(checks).map(|check| check.id.key()).collect();
-        self.ensure_capacity(service_keys.len(), check_keys.len())?;
-
-        let gone = self.services.values().filter(|s| s.origin == Origin::File && !service_keys.contains(&s.id.key()));
-        let gone: Vec<ServiceId> = gone.map(|service| service.id.clone()).collect();
-        for id in gone {
-            self.remove_service(&id);
-        }
-        let gone =
-            self.checks.iter().filter(|(id, check)| check.row.origin == Origin::File && !check_keys.contains(*id));
-        let gone: Vec<Key> = gone.map(|(id, _)| id.clone()).collect();
-        gone.iter().for_each(|check| _ = self.remove_check_entry(check));
-
-        for definition in services {
-            self.insert_service(definition, Origin::File, false, &Credential::none(), now);
-        }
-        for registration in checks {
-            self.insert_check(registration, Origin::File, &Credential::none(), true, now);
-        }
-        Ok(())
     }
 }

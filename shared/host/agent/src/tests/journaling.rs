@@ -109,25 +109,28 @@ async fn journal_that_cannot_be_written_is_set_aside_once_the_servers_have_its_c
 }
 
 #[tokio::test(start_paused = true)]
-async fn tokens_outlast_restarts_on_a_full_disk() {
+async fn registrations_and_tokens_outlast_restarts_on_a_full_disk() {
     let registry = Registry::new();
     let data_dir = tempfile::tempdir().unwrap();
     let (agent, tasks) = process(&registry, data_dir.path());
     agent.adopted().await;
-    register(&agent, &json!({"Name": "kept", "Token": "kept-token"})).await;
+    register(&agent, &json!({"Name": "kept", "Token": "kept-token", "Check": {"CheckID": "ttl", "TTL": "1h"}})).await;
     register(&agent, &json!({"Name": "retired", "Token": "retired-token"})).await;
     kill(&tasks);
 
     let obstacle = data_dir.path().join(FILE_NAME).with_extension("journal.new");
     fs::create_dir(&obstacle).unwrap();
-    for _ in 0..2 {
+    for status in [Status::Critical, Status::Passing] {
         let (agent, tasks) = process(&registry, data_dir.path());
         agent.adopted().await;
+        assert_eq!(agent.check("ttl").unwrap().status, status);
+        agent.report(&"ttl".into(), Status::Passing, "", &Credential::none()).await.unwrap();
         agent.deregister_service(&"retired".into()).await.unwrap();
         assert!(agent.journal_error().is_some());
         kill(&tasks);
     }
 
+    registry.apply(&Command::Deregister(Deregistration::Node("here".into())));
     fs::remove_dir(&obstacle).unwrap();
     let (agent, _tasks) = process(&registry, data_dir.path());
     tokio::time::sleep(Duration::from_secs(62)).await;

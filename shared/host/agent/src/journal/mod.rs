@@ -8,10 +8,9 @@
 //! The first line has the [`Header`]. Releases up to 0.2.0 keep only the groups that the servers lack. They read that line as
 //! the removal of nothing, and drop it when they remove a group. A whole file always has the node's group, so that they do.
 //!
-//! A file that cannot be written is *set aside* under another name, which needs no space. Its registrations may be outdated, but nothing
-//! else has their tokens. Those are read from it until a new file has them.
-//!
-//! The functions here block.
+//! A file that cannot be written is set `aside`. The functions here block.
+
+mod aside;
 
 use std::{
     collections::BTreeMap,
@@ -28,8 +27,6 @@ use crate::local_table::RowKey;
 
 /// The file's name in the data directory.
 pub(super) const FILE_NAME: &str = "registrations.journal";
-/// Its name after it was set aside.
-const ASIDE_NAME: &str = "registrations.outdated";
 /// Maximum size of the outdated lines, in bytes, before the file
 /// is rewritten. It may be larger if the current lines are.
 const OUTDATED_MAX: usize = 1 << 20;
@@ -75,6 +72,9 @@ pub(super) struct JournaledGroup {
     pub(super) token: String,
     /// Whether these tags replace those in the registry (`enable_tag_override`).
     pub(super) sets_tags: bool,
+    /// Whether the checks may have had another status since. The registry's then counts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_outdated_health: bool,
     /// Checks from configuration files. Only their status and output are restored.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) file_checks: Vec<Check>,
@@ -92,7 +92,7 @@ impl JournaledGroup {
         Self { token, ..Self::default() }
     }
 
-    /// Whether it says nothing about the registrations, because it is from a file that was set aside.
+    /// Whether it says nothing about the registrations, because they were struck out of a file that was set aside.
     pub(super) fn is_only_token(&self) -> bool {
         !self.token.is_empty() && *self == Self::of_token(self.token.clone())
     }
@@ -178,9 +178,13 @@ impl Journal {
         self.path.exists()
     }
 
-    /// Sets the file aside after a failed write. The next successful one creates it again, with all groups.
+    /// Sets the file aside after each failed write. The next successful one creates it again, with all groups.
     pub(super) fn set_aside(&self) -> io::Result<()> {
-        durable_files::rename(&self.path, &self.path.with_file_name(ASIDE_NAME))
+        let aside = self.path.with_file_name(aside::FILE_NAME);
+        if self.exists() {
+            durable_files::rename(&self.path, &aside)?;
+        }
+        aside::strike_outdated(&aside, |group| decode(self.lines.get(group)?)?.wanted)
     }
 
     /// Writes entries and syncs the file.
@@ -230,7 +234,7 @@ impl Journal {
             durable_files::create_directory(directory)?;
         }
         durable_files::replace(&self.path, &content)?;
-        durable_files::remove(&self.path.with_file_name(ASIDE_NAME))?;
+        durable_files::remove(&self.path.with_file_name(aside::FILE_NAME))?;
         self.file = Some(self.open_for_appending()?);
         self.bytes = content.len();
         Ok(())
@@ -250,31 +254,23 @@ impl Journal {
     }
 }
 
-/// The lines of the journal in `directory`, or else the tokens of the one that was set aside.
+/// The lines of the journal in `directory`, or else those that count of the one that was set aside.
 pub(super) fn read(directory: &Path) -> io::Result<Vec<u8>> {
-    let read_if_present = |name| match fs::read(directory.join(name)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        content => content.map(Some),
-    };
-    if let Some(content) = read_if_present(FILE_NAME)? {
-        return Ok(content);
+    match fs::read(directory.join(FILE_NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => aside::read(&directory.join(aside::FILE_NAME)),
+        content => content,
     }
-
-    let outdated = read_if_present(ASIDE_NAME)?.unwrap_or_default();
-    let mut content = Vec::new();
-    for Entry { group, wanted, .. } in outdated.split_inclusive(|byte| *byte == b'\n').filter_map(decode) {
-        let token = wanted.map(|wanted| wanted.token).filter(|token| !token.is_empty());
-        content.extend(encode(&Entry { group, wanted: token.map(JournaledGroup::of_token), header: None })?);
-    }
-    Ok(content)
 }
 
 fn encode(entry: &Entry) -> io::Result<Vec<u8>> {
-    let json = serde_json::to_vec(entry)?;
-    let mut line = format!("{:08x} ", crc32fast::hash(&json)).into_bytes();
+    Ok(line_of(&serde_json::to_vec(entry)?))
+}
+
+fn line_of(json: &[u8]) -> Vec<u8> {
+    let mut line = format!("{:08x} ", crc32fast::hash(json)).into_bytes();
     line.extend(json);
     line.push(b'\n');
-    Ok(line)
+    line
 }
 
 fn decode(line: &[u8]) -> Option<Entry> {
@@ -370,7 +366,7 @@ mod tests {
     /// A line written by the first release. Never change it: later releases must read such files.
     #[test]
     fn entry_of_the_first_format_is_read() {
-        let line = include_bytes!("tests/registrations-1.journal");
+        let line = include_bytes!("../tests/registrations-1.journal");
         let entry = decode(line).unwrap();
         let wanted = entry.wanted.unwrap();
         assert_eq!((entry.group.as_str(), &*wanted.token), ("web-1", "secret"));
