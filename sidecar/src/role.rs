@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::{
     Connect, Sidecar, SidecarSettings,
-    enrollment::{Enrollment, Renewals, RunningNode, load_for_next_start},
+    enrollment::{Enrollment, Renewals, RunningNode, load_for_next_start, without_enrollment},
     identity, state_saver,
 };
 
@@ -45,8 +45,12 @@ impl Role for SidecarRole {
 
     async fn enroll(&mut self, config: &Config) -> Result<Enrolled, RoleError> {
         self.enrollment = Enrollment::begin(config).await?;
-        let Some(enrollment) = &self.enrollment else { return Ok(Enrolled::default()) };
-        Ok(Enrolled { certificates: enrollment.certificates(), settings: enrollment.settings().cloned() })
+        let Some(enrollment) = &self.enrollment else { return Ok(without_enrollment(config)) };
+        Ok(Enrolled {
+            certificates: enrollment.certificates(),
+            settings: enrollment.settings().cloned(),
+            must_verify_servers: false,
+        })
     }
 
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {

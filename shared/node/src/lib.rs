@@ -92,6 +92,8 @@ pub struct Enrolled {
     pub certificates: Issued,
     /// Settings, as in a configuration file. Files and flags take precedence.
     pub settings: Option<serde_json::Value>,
+    /// Whether connections to servers need TLS whatever the settings say. Without a CA, they then fail.
+    pub must_verify_servers: bool,
 }
 
 /// The steps of a role's start that can be tried while it runs. They block, and change nothing.

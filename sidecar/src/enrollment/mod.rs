@@ -32,7 +32,7 @@ use uuid::Uuid;
 
 pub use self::{
     renewal::{Announcement, Renewals, RunningNode},
-    settings::{load_config, load_for_next_start},
+    settings::{load_config, load_for_next_start, without_enrollment},
 };
 use self::{
     request::{RESPONSE_LIMIT, RequestError, Requester},
@@ -54,7 +54,7 @@ pub enum EnrollmentError {
          (keep that name, or start with a new invitation)"
     )]
     OtherNode { invited: String, configured: String },
-    #[error("{}: {reason} (it has this node's certificate and settings; `lictor reload` writes it again)", path.display())]
+    #[error("{}: {reason} (reload the agent to write it again, or invite it again if it has started without the file)", path.display())]
     Lost { path: PathBuf, reason: io::Error },
 }
 

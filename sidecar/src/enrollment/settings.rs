@@ -1,7 +1,11 @@
 //! Adds the stored settings to the configuration, so that files are valid at each start if they were at the first.
 
+use std::path::Path;
+
 use lictor_config::{AgentFlags, Config, ConfigError, SidecarOutline};
+use lictor_net::tls::Issued;
 use lictor_node::RoleError;
+use serde_json::json;
 
 use super::{
     Enrollment, EnrollmentError,
@@ -22,6 +26,17 @@ fn applies(stored: &Enrolled, outline: &SidecarOutline) -> bool {
         (Some(_), None) => !outline.has_introduction,
         (None, _) => outline.has_introduction && stored.node == outline.node_name,
     }
+}
+
+/// What applies to a sidecar that has neither requested nor loaded anything. If its file is damaged, it must assume that the file has
+/// asked for access control and TLS.
+pub fn without_enrollment(config: &Config) -> lictor_node::Enrolled {
+    let is_damaged = |data_dir: &Path| data_dir.join(FILE).exists() && Enrolled::read(data_dir).is_err();
+    if !config.data_dir.as_deref().is_some_and(is_damaged) {
+        return lictor_node::Enrolled::default();
+    }
+    let settings = json!({"acl": {"enabled": true, "default_policy": "deny"}});
+    lictor_node::Enrolled { certificates: Issued::default(), settings: Some(settings), must_verify_servers: true }
 }
 
 /// Loads the configuration of a running sidecar as its next start will. Fails if that would lack what the servers have issued.

@@ -179,13 +179,14 @@ async fn enroll(
     mut config: Config,
     dns: &DnsInterface,
 ) -> Result<FinalSettings, RoleError> {
-    let Enrolled { certificates, settings } = role.enroll(&config).await?;
+    let Enrolled { certificates, settings, must_verify_servers } = role.enroll(&config).await?;
     if settings != flags.issued_settings {
         flags.issued_settings = settings;
         config = Config::load(&flags)?;
         dns.apply(LoadedSettings::read_changed(config.dns.clone(), &[&dns.files()]));
     }
 
+    config.tls.verify_server_hostname |= must_verify_servers;
     let tls = Tls::open_issued(&config.tls, certificates)?;
     Ok(FinalSettings { flags, config: Arc::new(config), tls })
 }

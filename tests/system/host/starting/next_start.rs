@@ -81,6 +81,23 @@ fn a_reload_restores_what_the_servers_have_issued() {
 }
 
 #[test]
+fn damaged_issued_settings_end_no_protection() {
+    let mut cluster = Cluster::init(1, 1);
+    let host = &mut cluster.sidecars[0];
+    host.kill();
+    fs::remove_dir_all(host.data_directory()).unwrap();
+    fs::create_dir(host.data_directory()).unwrap();
+    fs::write(host.data_directory().join("enrollment.json"), "{").unwrap();
+    host.remove_flag("-invitation");
+    host.start();
+
+    wait::until("DNS answers", WITHIN, || host.dns().addresses("localhost"));
+    let refusal = host.http().showing(None).put("/v1/agent/service/register", &json!({"Name": "web"})).unwrap_err();
+    assert!(refusal.contains("token"), "{refusal}");
+    assert_eq!(host.log().matches("rpc_tls=true").count(), 2, "{}", host.log());
+}
+
+#[test]
 fn services_outlast_a_disk_that_is_full_or_read_only() {
     if !enter_test() {
         return;
