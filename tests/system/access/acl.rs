@@ -269,8 +269,8 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
     };
     let mut cluster = cluster(2, down);
     register_web(&cluster.sidecars[0]);
-    // Only the journal may have the token. Without it, the sidecar adopts the service, whose token
-    // is lost, and reports its check with the agent's own token.
+    // Only the journal may have the token. Without it, the sidecar adopts the service, and
+    // gets the token again with the next report.
     cluster.sidecars[0].kill();
     fs::remove_file(cluster.sidecars[0].data_directory().join("registrations.journal")).unwrap();
     cluster.sidecars[0].start();
@@ -294,7 +294,9 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
         let found = text.windows(secret.len()).any(|window| window == secret.as_bytes());
         assert!(!found, "{secret} is in the archive");
         for sidecar in &cluster.sidecars {
-            assert!(!is_in_files(&sidecar.data_directory(), secret), "{secret} is in a file of {}", sidecar.name);
+            let is_registrant = secret == WEB && sidecar.name == "sidecar-1";
+            let expected = if is_registrant { &["registrations.journal"][..] } else { &[] };
+            assert_eq!(files_with(&sidecar.data_directory(), secret), expected, "{secret} at {}", sidecar.name);
         }
     }
     cluster.kill_servers();
@@ -309,13 +311,23 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
     assert_eq!(status(keeps, "/v1/catalog/service/web?stale", None).unwrap(), (200, "[]".into()));
 }
 
-fn is_in_files(directory: &Path, text: &str) -> bool {
-    fs::read_dir(directory).into_iter().flatten().flatten().any(|entry| match entry.path() {
-        path if path.is_dir() => is_in_files(&path, text),
-        path => match fs::read(path) {
+/// The names of the files below `directory` that contain the text. A temporary file counts as the one that it replaces.
+fn files_with(directory: &Path, text: &str) -> Vec<String> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.path().is_dir() {
+            names.extend(files_with(&entry.path(), text));
+            continue;
+        }
+        let bytes = match fs::read(entry.path()) {
             // A running agent renames its temporary files.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => false,
-            bytes => bytes.unwrap().windows(text.len()).any(|window| window == text.as_bytes()),
-        },
-    })
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+            bytes => bytes.unwrap(),
+        };
+        if bytes.windows(text.len()).any(|window| window == text.as_bytes()) {
+            names.push(entry.file_name().to_string_lossy().trim_end_matches(".new").to_owned());
+        }
+    }
+    names.dedup();
+    names
 }
