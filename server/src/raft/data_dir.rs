@@ -37,7 +37,8 @@ pub(super) const DAMAGE_REMEDY: &str = "move this server's data directory aside 
     the other servers have a leader, and otherwise recover one of them or restore a snapshot";
 
 const IDENTITY: &str = "server.json";
-pub(super) const RAFT: &str = "raft";
+/// The subdirectory that holds the log and the state.
+pub(super) const RAFT_DIR: &str = "raft";
 const LOCK: &str = "lock";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys
@@ -203,7 +204,7 @@ impl DataDir {
             Err(reason) => return Err(io_error(&file, reason)),
         };
 
-        let raft = path.join(RAFT);
+        let raft = path.join(RAFT_DIR);
         if identity.format == FORMER_FORMAT {
             migration::run(&raft)?;
             identity.format = FORMAT;
@@ -230,7 +231,7 @@ impl DataDir {
         match fs::read(&file) {
             Ok(bytes) => check(&file, &bytes, owner).map(drop),
             Err(reason) if reason.kind() != io::ErrorKind::NotFound => Err(io_error(&file, reason)),
-            Err(_) if path.join(RAFT).exists() => Err(DataDirError::MissingIdentity(path.into())),
+            Err(_) if path.join(RAFT_DIR).exists() => Err(DataDirError::MissingIdentity(path.into())),
             Err(_) => Ok(()),
         }
     }
@@ -241,7 +242,7 @@ impl DataDir {
 
     /// The ID of the cluster that the server has joined; `None` before it has learned one.
     pub fn cluster(&self) -> Result<Option<ClusterId>, DataDirError> {
-        let file = self.path.join(RAFT).join(CLUSTER_FILE);
+        let file = self.path.join(RAFT_DIR).join(CLUSTER_FILE);
         let remedy =
             |error: io::Error| io::Error::other(format!("{error}; remove the file, and the server restores it"));
         ClusterId::load(&file).map_err(|error| io_error(&file, remedy(error)))
@@ -297,8 +298,8 @@ fn lock(path: &Path) -> Result<Lock, DataDirError> {
 fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
     for entry in fs::read_dir(path).map_err(|source| io_error(path, source))? {
         let entry = entry.map_err(|source| io_error(path, source))?.file_name();
-        if entry == RAFT {
-            return Err(DataDirError::MissingIdentity(path.join(RAFT)));
+        if entry == RAFT_DIR {
+            return Err(DataDirError::MissingIdentity(path.join(RAFT_DIR)));
         }
         if !ALLOWED_ENTRIES.iter().any(|harmless| entry == *harmless) && !has_only_archives(&path.join(&entry)) {
             return Err(DataDirError::Foreign { path: path.to_owned(), entry: entry.to_string_lossy().into_owned() });
@@ -502,7 +503,7 @@ mod tests {
     #[test]
     fn raft_data_without_an_identity_is_refused() {
         let dir = tempfile::tempdir().unwrap();
-        fs::create_dir(dir.path().join(RAFT)).unwrap();
+        fs::create_dir(dir.path().join(RAFT_DIR)).unwrap();
         assert!(matches!(DataDir::open(dir.path(), &owner()), Err(DataDirError::MissingIdentity(_))));
     }
 

@@ -23,7 +23,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use super::{
-    Entry, LeaderId, LogId, Membership, ServerAddress, SnapshotMeta, StoredMembership, Vote, data_dir::RAFT,
+    Entry, LeaderId, LogId, Membership, ServerAddress, SnapshotMeta, StoredMembership, Vote, data_dir::RAFT_DIR,
     log::LogStore,
 };
 
@@ -99,7 +99,7 @@ impl Recovered {
 
 /// Fails if the data directory has a `peers.json` that cannot be parsed.
 pub fn check_peers_file(data_dir: &Path) -> Result<(), RecoveryError> {
-    load(&data_dir.join(RAFT).join(FILE)).map(drop)
+    load(&data_dir.join(RAFT_DIR).join(FILE)).map(drop)
 }
 
 fn load(path: &Path) -> Result<Option<Vec<Peer>>, RecoveryError> {

@@ -18,7 +18,7 @@ use super::{Inner, LatestConnection, RaftNode, RaftSettings, StartError, propose
 use crate::raft::{
     ChangeSink,
     admission::Admission,
-    data_dir::DAMAGE_REMEDY,
+    data_dir::{DAMAGE_REMEDY, RAFT_DIR},
     environment,
     levels::Levels,
     log::LogStore,
@@ -28,8 +28,6 @@ use crate::raft::{
     store::{StateStore, Stored},
 };
 
-/// The subdirectory of the data directory that holds the log and the state.
-const RAFT_DIR: &str = "raft";
 /// The commit index is beyond the end of both the log and the stored state.
 const END_IS_MISSING: &str = "committed entries are missing at its end";
 /// The log begins after the end of the stored state.

@@ -20,8 +20,8 @@ pub fn file(data_dir: &Path, pool: &str) -> PathBuf {
 pub(crate) fn open(config: &Config, pool: &str) -> Result<Keyring, KeyringError> {
     let settings = &config.gossip;
     let key = settings.key.clone();
-    let keyring = match config.data_dir.as_deref().filter(|_| settings.keeps_keyring) {
-        Some(data_dir) => Keyring::open(&file(data_dir, pool), key)?,
+    let keyring = match kept_file(config, pool) {
+        Some(file) => Keyring::open(&file, key)?,
         None => Keyring::in_memory(key.into_iter().collect()),
     };
     Ok(keyring.lenient(!settings.verify_incoming, settings.verify_outgoing))
@@ -29,6 +29,14 @@ pub(crate) fn open(config: &Config, pool: &str) -> Result<Keyring, KeyringError>
 
 /// Fails if [`open`] could not read the file of a pool.
 pub(crate) fn check(config: &Config) -> Result<(), KeyringError> {
-    let Some(data_dir) = config.data_dir.as_deref().filter(|_| config.gossip.keeps_keyring) else { return Ok(()) };
-    ["lan", "wan"].iter().try_for_each(|pool| Keyring::stored_keys(&file(data_dir, pool)).map(drop))
+    for file in ["lan", "wan"].iter().filter_map(|pool| kept_file(config, pool)) {
+        Keyring::stored_keys(&file)?;
+    }
+    Ok(())
+}
+
+/// `None` if the keys are only held in memory.
+fn kept_file(config: &Config, pool: &str) -> Option<PathBuf> {
+    let data_dir = config.data_dir.as_deref()?;
+    config.gossip.keeps_keyring.then(|| file(data_dir, pool))
 }
