@@ -74,7 +74,9 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
 
 /// The changed addresses and ports.
 fn listen(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
-    differing!(&old.listen, &new.listen, Listen {
+    // The addresses that templates find later need no restart.
+    let late = old.late_addresses.as_ref().and_then(|late| late.listen(old).ok());
+    differing!(late.as_ref().unwrap_or(&old.listen), &new.listen, Listen {
         bind: "bind_addr",
         serf_lan_bind: "serf_lan",
         serf_wan_bind: "serf_wan",

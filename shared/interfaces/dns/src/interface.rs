@@ -17,7 +17,7 @@ use lictor_base::{
     ticks::next_tick,
 };
 use lictor_config::dns::Settings;
-use lictor_net::resolve::OwnDns;
+use lictor_net::resolve::{OwnDns, is_served_by};
 use lictor_reads::Reads;
 use lictor_registry::state::State;
 use lictor_telemetry::metrics::recursors::FAILING;
@@ -42,7 +42,7 @@ const FILE_SETTLING: Duration = Duration::from_millis(100);
 pub struct DnsInterface {
     pub(crate) setup: ArcSwap<Setup>,
     pub(crate) tasks: Tasks,
-    listeners: Vec<SocketAddr>,
+    listeners: ArcSwap<Vec<SocketAddr>>,
     responder: OnceLock<Weak<Responder>>,
     flush_count: AtomicU64,
 }
@@ -54,7 +54,7 @@ impl DnsInterface {
         let interface = Arc::new(Self {
             setup,
             tasks: tasks.clone(),
-            listeners,
+            listeners: ArcSwap::from_pointee(listeners),
             responder: OnceLock::new(),
             flush_count: AtomicU64::new(0),
         });
@@ -75,8 +75,16 @@ impl DnsInterface {
         self.setup.store(self.successor(&self.setup.load(), settings));
     }
 
+    /// Replaces the addresses of [`Self::start`], so that none that has appeared since is used as a recursor.
+    pub fn set_listeners(&self, listeners: Vec<SocketAddr>) {
+        if **self.listeners.load() != listeners {
+            self.listeners.store(Arc::new(listeners));
+            self.apply(self.files());
+        }
+    }
+
     fn successor(&self, former: &Setup, settings: LoadedSettings) -> Arc<Setup> {
-        Arc::new(Setup::new(settings, Some(former), &self.listeners, &self.tasks))
+        Arc::new(Setup::new(settings, Some(former), &self.listeners.load(), &self.tasks))
     }
 
     /// The current settings, with the recursors of the file.
@@ -167,8 +175,8 @@ impl DnsInterface {
 }
 
 impl OwnDns for DnsInterface {
-    fn listeners(&self) -> &[SocketAddr] {
-        &self.listeners
+    fn serves(&self, address: SocketAddr) -> bool {
+        is_served_by(address, &self.listeners.load())
     }
 
     fn answer(&self, query: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>> {

@@ -18,6 +18,7 @@ impl Running {
     /// Starts what can start now.
     pub(super) async fn retry_left_out(&mut self) {
         self.serving.retry(&self.configs.started).await;
+        self.dns.set_listeners(self.serving.dns_addresses());
         let faults = Part::ALL.iter().flat_map(|part| self.retry(*part)).collect();
         self.report(faults);
     }

@@ -3,7 +3,7 @@
 
 mod ports;
 
-use std::{mem, sync::Arc};
+use std::{mem, net::SocketAddr, sync::Arc};
 
 use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
@@ -144,6 +144,11 @@ impl Serving {
 
         let sockets = Sockets::bind_each(ports, &self.tls, &mut self.listeners).await;
         self.serve(sockets);
+    }
+
+    /// The addresses for plain DNS, also those that are left out.
+    pub fn dns_addresses(&self) -> Vec<SocketAddr> {
+        self.known.iter().filter(|port| port.part() == Part::DnsPort).filter_map(Port::address).collect()
     }
 
     pub fn faults(&self) -> Vec<Fault> {

@@ -270,3 +270,26 @@ fn an_address_of_dns_is_served_with_both_protocols_or_not_at_all() {
         assert_eq!(client.addresses("node.node.consul").unwrap().len(), 1);
     }
 }
+
+#[tier(programs)]
+#[test]
+fn a_late_address_of_dns_is_the_agents_own() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::dev("node").with_dns_port(53).with_config_directory();
+    let file = agent.directory().join("resolv.conf");
+    fs::write(&file, format!("nameserver {LATE_ADDRESS}")).unwrap();
+    let settings = json!({
+        "addresses": {"dns": r#"127.0.0.1 {{ GetInterfaceIP "late0" }}"#},
+        "dns_config": {"recursors_file": file},
+    });
+    agent.write_file("late.json", &settings.to_string());
+    let agent = agent.started();
+
+    ip("link add late0 up type veth peer name late1");
+    ip(&format!("address add {LATE_ADDRESS} dev late0"));
+    doctor::wait_for(&agent, &[("warning resolver node", "names no server but the agent")]);
+    reload(&agent).unwrap();
+    assert!(!agent.log().contains("requires a restart"), "{}", agent.log());
+}

@@ -9,8 +9,8 @@ use futures_util::future::BoxFuture;
 
 /// A DNS interface that can be called without a socket.
 pub trait OwnDns: Send + Sync {
-    /// The addresses of its plain ports.
-    fn listeners(&self) -> &[SocketAddr];
+    /// Whether a packet for this address reaches one of its plain ports.
+    fn serves(&self, address: SocketAddr) -> bool;
 
     /// Returns the whole response to a query.
     fn answer(&self, query: Vec<u8>) -> BoxFuture<'_, Option<Vec<u8>>>;
@@ -25,7 +25,7 @@ pub fn set_own_dns(dns: Arc<dyn OwnDns>) {
 
 /// The interface, if it listens at this address.
 pub(super) fn at(server: SocketAddr) -> Option<&'static Arc<dyn OwnDns>> {
-    OWN.get().filter(|own| is_served_by(server, own.listeners()))
+    OWN.get().filter(|own| own.serves(server))
 }
 
 /// Whether a packet for `destination` reaches any of these sockets of this host.
