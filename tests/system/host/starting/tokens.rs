@@ -103,3 +103,24 @@ fn the_doctor_names_ended_tokens_of_the_settings() {
     configure(&host);
     doctor::wait_for_none(server, " token host");
 }
+
+#[test]
+fn the_token_of_a_nodes_last_check_leaves_the_journal_during_maintenance() {
+    let cluster = Cluster::init(1, 0);
+    let mut host = cluster.files().invite("host").started();
+    let secret = "00000000-0000-4000-8000-000000000076";
+    let token = json!({"SecretID": secret, "NodeIdentities": [{"NodeName": "host", "Datacenter": "dc1"}]});
+    host.http().put("/v1/acl/token", &token).unwrap();
+    let client = host.http().showing(Some(secret));
+    client.put("/v1/agent/check/register", &json!({"Name": "disk", "TTL": "1h"})).unwrap();
+    host.http().require("PUT", "/v1/agent/maintenance?enable=true", b"").unwrap();
+    client.require("PUT", "/v1/agent/check/deregister/disk", b"").unwrap();
+
+    host.terminate();
+    host.start();
+    wait::until("the token is gone", WITHIN, || {
+        let journal =
+            fs::read(host.data_directory().join("registrations.journal")).map_err(|error| error.to_string())?;
+        wait::ensure(!String::from_utf8_lossy(&journal).contains(secret), || "it is in the journal".into())
+    });
+}

@@ -1,6 +1,6 @@
 //! Tracks which changes the servers have committed, the callers that wait for a commit, and the changes that only the journal has.
 
-use lictor_registry::model::{Key, Origin};
+use lictor_registry::model::{Key, NODE_MAINTENANCE, Origin};
 use tokio::sync::oneshot;
 
 use super::{CommitOutcome, LocalTable, PendingCommit, is_node_group};
@@ -29,7 +29,11 @@ impl LocalTable {
         self.rejections.remove(group);
         self.uncommitted.remove(group);
 
-        let is_bare_node = is_node_group(group) && self.checks_of(group).all(|check| check.row.origin != Origin::Agent);
+        // The agent's own token writes the check of maintenance.
+        let is_bare_node = is_node_group(group)
+            && self
+                .checks_of(group)
+                .all(|check| check.row.origin != Origin::Agent || check.row.id.as_str() == NODE_MAINTENANCE);
         if self.is_deregistered(group) || is_bare_node {
             self.refreshed.insert(group.clone());
             self.tokens.remove(group);
