@@ -321,6 +321,7 @@ impl ServerContext {
         sessions::start(timers, raft.clone(), reader.clone(), tasks);
 
         let replicator = Replicator {
+            setup_token: config.acl.replication_setup.clone(),
             backend,
             raft: raft.clone(),
             reader: reader.clone(),

@@ -70,6 +70,7 @@ impl<'a> Datacenter<'a> {
         let access = format!(
             include_str!("secondary.hcl.in"),
             management_token = management_token,
+            replication_token = Uuid::new_v4(),
             dns_token = template.require("acl.tokens.dns").or_else(|_| template.require("acl.tokens.initial_dns"))?,
             primary = primary_name,
             join = join_list(&primary.addresses(), WAN_PORT),

@@ -112,12 +112,6 @@ fn create_datacenter(flags: &InitFlags, out: &mut impl io::Write) -> anyhow::Res
         out,
         "All of these files are secret. No server needs {ADMIN_FILE} or {CA_KEY_FILE}: keep them in a safe place."
     )?;
-    if flags.primary.is_some() {
-        writeln!(
-            out,
-            "The servers replicate with the token of {ADMIN_FILE}: change acl.tokens.replication before you delete it."
-        )?;
-    }
     Ok(())
 }
 

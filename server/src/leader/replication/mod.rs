@@ -3,7 +3,7 @@
 //!
 //! A blocking query waits for any ACL change in the primary datacenter (`primary`); a restore in this one also ends the
 //! wait. Then a round (`round`) compares the primary's lists with the local rows (`rows`), and skips the rows that are
-//! known to be unchanged (`memory`). The replication token needs `acl:read`, and `acl:write` to copy tokens, because
+//! known to be unchanged (`memory`). The replication `token` needs `acl:read`, and `acl:write` to copy tokens, because
 //! their secrets are read.
 //!
 //! The leader reports the progress at `GET /v1/acl/replication`.
@@ -12,16 +12,21 @@ mod memory;
 mod primary;
 mod round;
 mod rows;
+mod token;
 
 use std::{sync::Arc, time::Duration};
 
-use lictor_acl::{Authority, Replication};
+use lictor_acl::{Authority, Credential, Replication};
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_registry::{model::Index, view::Reader};
 
-use self::{memory::CopiedVersions, primary::Primary, round::Round};
+use self::{
+    memory::CopiedVersions,
+    primary::Primary,
+    round::{Round, RoundOutcome},
+};
 use super::next_restore;
 use crate::raft::RaftNode;
 
@@ -38,6 +43,8 @@ pub struct Replicator {
     pub reader: Reader,
     /// The settings of access control and the replication token.
     pub authority: Arc<Authority>,
+    /// `acl.tokens.replication_setup`.
+    pub setup_token: Credential,
     /// Whether global tokens are copied, too.
     pub tokens: bool,
     /// Reports lasting failures to `doctor`.
@@ -83,10 +90,14 @@ impl Replicator {
         let mut logged = None;
         loop {
             let restored = self.reader.base().restored();
-            let outcome = Round::run(self, &mut memory, report).await;
+            let configured = self.authority.own().replication.clone();
+            let (outcome, token) = match self.select_token(configured.clone()).await {
+                Ok(token) => (Round::run(self, &token, &mut memory, report).await, token),
+                Err(error) => (RoundOutcome::from(error), Credential::none()),
+            };
             let limit = if outcome.problem.is_some() { PAUSE } else { WAIT };
 
-            let lasting = self.publish(report, outcome.problem);
+            let lasting = self.publish(report, &token, outcome.problem);
             match &lasting {
                 _ if lasting == logged => {}
                 Some(reason) => tracing::warn!(reason, "ACL replication from the primary datacenter failed; retrying"),
@@ -94,7 +105,8 @@ impl Replicator {
             }
             logged = lasting;
             tokio::select! {
-                () = self.wait_for_primary(outcome.index, limit) => {}
+                () = self.wait_for_primary(&token, outcome.index, limit) => {}
+                () = self.next_token(&configured) => {}
                 // A restore may bring back rows that the primary has deleted.
                 () = next_restore(&self.reader, restored) => {}
             }
@@ -102,11 +114,11 @@ impl Replicator {
     }
 
     /// Returns after a change above `index`, or after `limit`. A row that cannot be copied thus delays no later change.
-    async fn wait_for_primary(&self, index: Option<Index>, limit: Duration) {
+    async fn wait_for_primary(&self, token: &Credential, index: Option<Index>, limit: Duration) {
         let pause = tokio::time::sleep(PAUSE);
         // The next round reports the failure, if it lasts.
         let has_waited = match index {
-            Some(index) => self.primary().wait(index, limit).await.is_ok(),
+            Some(index) => self.primary(token).wait(index, limit).await.is_ok(),
             None => false,
         };
         if !has_waited {
@@ -115,14 +127,14 @@ impl Replicator {
     }
 
     /// Publishes the result of a round. Returns the problem if the former round had one too.
-    fn publish(&self, report: &mut Replication, problem: Option<String>) -> Option<String> {
+    fn publish(&self, report: &mut Replication, token: &Credential, problem: Option<String>) -> Option<String> {
         // A single failure is normal at a start, and during an election in the primary datacenter.
         let repeated = problem.clone().filter(|_| !report.error.is_empty());
         let summary = "Tokens and policies are not replicated from the primary datacenter";
         let remedy = "Remove the cause that the leader names. Until then, deleted tokens may stay valid here";
         let symptom =
             repeated.clone().map(|reason| Symptom::warning(SymptomKind::Replication, summary, remedy).with(reason));
-        self.notices.set(SymptomKind::Replication, symptom);
+        self.notices.set(SymptomKind::Replication, symptom.or_else(|| self.shared_token_symptom(token)));
 
         if let Some(reason) = problem {
             report.last_error = Time::now();
@@ -135,7 +147,7 @@ impl Replicator {
         repeated
     }
 
-    fn primary(&self) -> Primary<'_> {
-        Primary { backend: &self.backend, authority: &self.authority }
+    fn primary<'a>(&'a self, token: &'a Credential) -> Primary<'a> {
+        Primary { backend: &self.backend, authority: &self.authority, token }
     }
 }

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lictor_acl::Authority;
+use lictor_acl::{Authority, Credential};
 use lictor_backend::{Backend, BackendError, Fetch};
 use lictor_base::{error_phrases::ACL_NOT_FOUND, query::encode};
 use lictor_net::limits::{Claimant, Duty};
@@ -25,8 +25,9 @@ const LIST_BYTES: usize = 64 << 20;
 pub struct Primary<'a> {
     /// Forwards the requests.
     pub backend: &'a Arc<dyn Backend>,
-    /// Has the datacenter's name and the replication token.
+    /// Has the datacenter's name.
     pub authority: &'a Authority,
+    pub token: &'a Credential,
 }
 
 /// Why a request has no usable answer.
@@ -79,20 +80,41 @@ impl Primary<'_> {
         }
     }
 
+    /// The row of the token that makes the requests; `None` if it is unknown.
+    pub async fn own_token(&self) -> Result<Option<Value>, PrimaryError> {
+        match self.read("/v1/acl/token/self", ANSWER_LIMIT).await {
+            Err(PrimaryError::Denied(reason)) if ACL_NOT_FOUND.is_in(&reason) => Ok(None),
+            answer => answer.map(|(row, _)| Some(row)),
+        }
+    }
+
+    pub async fn create(&self, kind: RowKind, row: &Value) -> Result<(), PrimaryError> {
+        let fetch = Fetch {
+            method: "PUT".into(),
+            path_and_query: format!("/v1/acl/{}", kind.name()),
+            body: row.to_string().into(),
+            limit: ANSWER_LIMIT,
+            once: true,
+            ..Fetch::default()
+        };
+        self.send(fetch).await.map(drop)
+    }
+
     async fn read<T: DeserializeOwned>(&self, path: &str, limit: Duration) -> Result<(T, Index), PrimaryError> {
         let (body, index) = self.get(format!("{path}?consistent"), limit).await?;
         Ok((serde_json::from_slice(&body)?, index))
     }
 
     async fn get(&self, path_and_query: String, limit: Duration) -> Result<(Bytes, Index), PrimaryError> {
+        self.send(Fetch { method: "GET".into(), path_and_query, limit, ..Fetch::default() }).await
+    }
+
+    async fn send(&self, fetch: Fetch) -> Result<(Bytes, Index), PrimaryError> {
         let fetch = Fetch {
-            method: "GET".into(),
-            path_and_query,
-            token: self.authority.own().replication.clone(),
-            limit,
+            token: self.token.clone(),
             datacenter: self.authority.settings().primary_datacenter.to_string(),
             claimant: Claimant::AGENT.on(Duty::Replication),
-            ..Fetch::default()
+            ..fetch
         };
         let fetched = self.backend.fetch(fetch).await?;
         let index = fetched.headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
-use lictor_acl::Replication;
+use lictor_acl::{Credential, Replication};
 use lictor_consul_json::acl;
 use lictor_registry::{
     command::{AccessCommand, Command},
@@ -36,7 +36,7 @@ const CONCURRENT_READS: usize = 16;
 
 /// Why a round did not get to its end.
 #[derive(Debug, thiserror::Error)]
-enum RoundError {
+pub enum RoundError {
     #[error(transparent)]
     Primary(#[from] PrimaryError),
     #[error(transparent)]
@@ -59,9 +59,16 @@ pub struct RoundOutcome {
     pub problem: Option<String>,
 }
 
+impl From<RoundError> for RoundOutcome {
+    fn from(error: RoundError) -> Self {
+        Self { index: None, problem: Some(error.to_string()) }
+    }
+}
+
 /// A round in progress.
 pub struct Round<'a> {
     replicator: &'a Replicator,
+    token: &'a Credential,
     memory: &'a mut CopiedVersions,
     /// Whether the primary's release reports its lineage. Such a release also lists digests.
     has_lineage: bool,
@@ -94,10 +101,11 @@ impl<'a> Round<'a> {
     /// Copies the changed rows, and updates the indexes in `report`.
     pub async fn run(
         replicator: &'a Replicator,
+        token: &'a Credential,
         memory: &'a mut CopiedVersions,
         report: &mut Replication,
     ) -> RoundOutcome {
-        let mut round = Self { replicator, memory, has_lineage: false, skipped: Vec::new() };
+        let mut round = Self { replicator, token, memory, has_lineage: false, skipped: Vec::new() };
         match round.copy_all(report).await {
             Ok(index) => {
                 let problem = round.skipped.first().map(|first| match round.skipped.len() - 1 {
@@ -106,13 +114,13 @@ impl<'a> Round<'a> {
                 });
                 RoundOutcome { index, problem }
             }
-            Err(error) => RoundOutcome { index: None, problem: Some(error.to_string()) },
+            Err(error) => error.into(),
         }
     }
 
     async fn copy_all(&mut self, report: &mut Replication) -> Result<Option<Index>, RoundError> {
         let Replicator { raft, reader, tokens, .. } = self.replicator;
-        let lineage = self.replicator.primary().lineage().await?;
+        let lineage = self.replicator.primary(self.token).lineage().await?;
         // A new leader may not have applied the rows that the former one has copied.
         catch_up(raft, reader).await?;
         self.has_lineage = lineage.is_some();
@@ -157,13 +165,13 @@ impl<'a> Round<'a> {
         // A new leader remembers no cluster. But only a new registry has created both the anonymous token and the
         // replication token again since they were copied.
         let Some(tokens) = lists.iter().find(|list| list.kind == RowKind::Token) else { return false };
-        let secret = SecretDigest::of(self.replicator.authority.own().replication.expose());
+        let secret = SecretDigest::of(self.token.expose());
         let copy = state.access_token_by_secret(secret).filter(|token| !token.is_local);
         copy.is_some_and(|copy| [copy.accessor, ANONYMOUS].iter().all(|id| tokens.lacks(&RowId::Token(*id), &state)))
     }
 
     async fn list(&mut self, kind: RowKind) -> Option<List> {
-        let listed = self.replicator.primary().list(kind).await;
+        let listed = self.replicator.primary(self.token).list(kind).await;
         let failed = |error| self.skipped.push(format!("cannot read {}: {error}", kind.list_path()));
         let (listed, index) = listed.map_err(failed).ok()?;
         let mut rows = BTreeMap::new();
@@ -215,7 +223,7 @@ impl<'a> Round<'a> {
             return Ok(changed);
         }
 
-        let primary = &self.replicator.primary();
+        let primary = &self.replicator.primary(self.token);
         let reads = stream::iter(changed).map(|(id, _)| async move { (primary.row(&id).await, id) });
         let mut reads = reads.buffered(CONCURRENT_READS);
         let mut rows = Vec::new();

@@ -109,6 +109,7 @@ fn acl(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
         settings: "acl or primary_datacenter",
         initial_management: "acl.tokens.initial_management",
         initial_dns: "acl.tokens.initial_dns",
+        replication_setup: "acl.tokens.replication_setup",
         keeps_tokens: "acl.enable_token_persistence",
         replicates_tokens: "acl.enable_token_replication"
     } but { tokens })

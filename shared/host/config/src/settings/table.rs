@@ -437,6 +437,9 @@ settings! {
             TEXT, RELOAD;
         /// The secret with which a server replicates data from the primary datacenter.
         acl_replication_token: Option<SmolStr>, "acl.tokens.replication acl_replication_token", TEXT, RELOAD;
+        /// The secret with which a new datacenter creates its replication token in the primary one. It replicates in place of that
+        /// token if the primary datacenter lacks it later.
+        acl_replication_setup: Option<SmolStr>, "acl.tokens.replication_setup", TEXT, RESTART;
         /// The secret for registering services and checks from configuration files that have no `token`.
         acl_registration_token: Option<SmolStr>, "acl.tokens.config_file_service_registration", TEXT, RELOAD,
             words("`acl.tokens.default`");

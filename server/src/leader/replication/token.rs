@@ -1,0 +1,112 @@
+//! Selects the token for a round, so that no revocation depends on the revoked token.
+//!
+//! A new datacenter creates its own with the setup token. It does so only once, because an operator may delete it on purpose. The
+//! setup token then stands in for it, as it does after the primary datacenter has restored an earlier snapshot. If neither works, this
+//! datacenter at least ends its copies of both.
+
+use lictor_acl::Credential;
+use lictor_doctor::{Symptom, SymptomKind};
+use lictor_registry::{
+    command::{AccessCommand, Command},
+    model::{ANONYMOUS, ANONYMOUS_SECRET, MANAGEMENT_POLICY, SecretDigest, timeline::Cause},
+    state::AccessRow,
+};
+use serde_json::json;
+
+use super::{
+    Replicator,
+    round::RoundError,
+    rows::{RowId, RowKind},
+};
+use crate::leader::catch_up;
+
+/// The policy of the replication tokens of all datacenters.
+const POLICY: &str = "lictor-replication";
+const RULES: &str = r#"acl = "write""#;
+
+impl Replicator {
+    /// Returns this datacenter's `own` token if there is no better one. The round then reports why it fails.
+    pub(super) async fn select_token(&self, own: Credential) -> Result<Credential, RoundError> {
+        if own.is_none() || self.primary(&own).own_token().await?.is_some() {
+            return Ok(own);
+        }
+        catch_up(&self.raft, &self.reader).await?;
+
+        let setup = &self.setup_token;
+        if setup.is_none() || self.primary(setup).own_token().await?.is_none() {
+            self.end_copies([&own, setup]).await?;
+            return Ok(own);
+        }
+        if RowKind::ALL.iter().any(|kind| !kind.copies(&self.reader.base()).is_empty()) {
+            return Ok(setup.clone());
+        }
+        self.create_token(&own).await?;
+        Ok(own)
+    }
+
+    /// Returns when the operator has set another token.
+    pub(super) async fn next_token(&self, former: &Credential) {
+        let changes = self.authority.changes();
+        loop {
+            let next = changes.next();
+            if self.authority.own().replication != *former {
+                return;
+            }
+            next.await;
+        }
+    }
+
+    async fn create_token(&self, secret: &Credential) -> Result<(), RoundError> {
+        let primary = self.primary(&self.setup_token);
+        let (policies, _) = primary.list(RowKind::Policy).await?;
+        if !policies.iter().any(|policy| policy["Name"] == POLICY) {
+            let description = "Lets other datacenters replicate tokens and policies";
+            primary
+                .create(RowKind::Policy, &json!({"Name": POLICY, "Description": description, "Rules": RULES}))
+                .await?;
+        }
+
+        let description = format!("Replication to {}", self.authority.settings().datacenter);
+        let token = json!({"SecretID": secret.expose(), "Description": description, "Policies": [{"Name": POLICY}]});
+        primary.create(RowKind::Token, &token).await?;
+        tracing::info!("replication token created in the primary datacenter");
+        Ok(())
+    }
+
+    /// Deletes the copies of tokens that the primary datacenter does not know.
+    async fn end_copies(&self, unknown: [&Credential; 2]) -> Result<(), RoundError> {
+        let state = self.reader.base();
+        let copies = unknown.iter().filter_map(|token| state.access_token_by_secret(SecretDigest::of(token.expose())));
+        let rows: Vec<_> =
+            copies.filter(|copy| !copy.is_local).map(|copy| AccessRow::TokenGone(copy.accessor)).collect();
+        if rows.is_empty() {
+            return Ok(());
+        }
+
+        // A rebuilt primary has deleted nothing. It has another anonymous token, which any caller may read.
+        let anonymous = self.primary(&Credential::new(ANONYMOUS_SECRET)).own_token().await?;
+        if anonymous.is_some_and(|row| !RowId::Token(ANONYMOUS).is_replaced(&row, &state)) {
+            let command = Command::Access(AccessCommand::Replicate(rows)).by(Cause::Replication);
+            self.raft.propose(command).await.map_err(RoundError::Write)?;
+        }
+        Ok(())
+    }
+
+    /// Advice if `token` has other users, who may delete it.
+    pub(super) fn shared_token_symptom(&self, token: &Credential) -> Option<Symptom> {
+        let state = self.reader.load();
+        let copy = state.access_token_by_secret(SecretDigest::of(token.expose()))?;
+        if *token != self.setup_token && !copy.grants.policies.contains(&MANAGEMENT_POLICY) {
+            return None;
+        }
+
+        let mut commands = format!("`lictor acl token create -policy-name={POLICY}`");
+        if state.access_policy_named(POLICY).is_none() {
+            commands = format!("`lictor acl policy create -name={POLICY} -rules='{RULES}'` and {commands}");
+        }
+        let summary = "This datacenter replicates with a management token, whose deletion would stop that";
+        let remedy =
+            format!("Run {commands}. Put the secret into acl.tokens.replication of its servers, and reload them");
+        Some(Symptom::warning(SymptomKind::Replication, summary, &remedy).with(format!("token {}", copy.accessor)))
+    }
+}
