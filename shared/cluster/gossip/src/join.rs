@@ -176,7 +176,7 @@ async fn exchange(shared: &Arc<Shared>, address: SocketAddr, addressee: Option<S
         Presence::Present => Ok(protocol.push_pull_request(now, addressee)),
         Presence::Leaving | Presence::Left => Err(ExchangeError::Left),
     })?;
-    let theirs = transport::ask(address, &shared.envelope, &request).await?;
+    let theirs = shared.ask_member(address, &request).await?;
     check_peer(shared, address, &theirs)?;
     shared.with(|protocol, now| protocol.finish_join(now, theirs));
     Ok(())

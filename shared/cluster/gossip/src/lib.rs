@@ -24,7 +24,7 @@
 //! | `protocol`, `push_pull`, `dissemination`, `broadcast` | the behaviour of one node, without sockets or a clock |
 //! | `health_score`, `suspicion` | adapt timeouts to the node's own health and to other members' suspicions (Lifeguard) |
 //! | `pending_updates` | updates the table from the failure detector |
-//! | `conflicts` | two nodes that claim the same name or node ID |
+//! | `conflicts`, `twins` | two nodes that claim the same name or node ID |
 //! | `clusters`, `join` | keep the pools of different clusters apart; join a pool, and change to another cluster |
 //! | `tcp_probe` | probes over TCP, for networks that block UDP |
 //! | `user_event` | messages to all nodes and which of them are kept, pure |
@@ -50,6 +50,7 @@ mod runtime;
 mod table;
 pub mod tags;
 mod transport;
+mod twins;
 mod user_event;
 mod wire;
 
@@ -143,6 +144,9 @@ impl Pool {
     /// stops sending and answering probes. Other members show this one as `left`. The member table remains
     /// readable. Joining again requires a new pool.
     pub async fn leave(&self) {
+        if self.own().status == MemberStatus::Left {
+            return;
+        }
         self.shared.with(|protocol, now| protocol.begin_leave(now));
 
         let limit = self.shared.lock().timing.leave;

@@ -61,6 +61,8 @@ pub(super) struct Shared {
     pub cluster: Option<OwnCluster>,
     /// Locked during a join while the node knows no cluster.
     pub first_joins: tokio::sync::Mutex<()>,
+    /// See [`Pool::twin`](crate::Pool::twin).
+    pub twin: watch::Sender<Option<SocketAddr>>,
     /// A weak reference: the port is released when the tasks end, even if handles remain.
     socket: Weak<UdpSocket>,
     tasks: Tasks,
@@ -88,6 +90,7 @@ impl Shared {
             claims: Semaphore::new(MAX_CLAIMS),
             cluster,
             first_joins: tokio::sync::Mutex::default(),
+            twin: watch::Sender::default(),
             socket: Arc::downgrade(&socket),
             tasks: tasks.clone(),
         });
@@ -159,7 +162,7 @@ impl Shared {
 
 /// Runs one exchange that the protocol requested.
 async fn exchange(shared: &Arc<Shared>, address: SocketAddr, request: Request) {
-    let answer = transport::ask(address, &shared.envelope, &request).await;
+    let answer = shared.ask_member(address, &request).await;
     if let Err(error) = &answer {
         tracing::debug!(%error, "gossip exchange failed");
     }

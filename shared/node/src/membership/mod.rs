@@ -9,6 +9,7 @@ pub mod pools;
 pub mod rejoin;
 pub mod rejoin_addresses;
 pub mod server_addresses;
+pub mod twins;
 pub mod unlisted_servers;
 pub mod wan;
 pub mod wan_flood_join;

@@ -8,7 +8,7 @@ use lictor_config::Config;
 use lictor_gossip::Pool;
 use uuid::Uuid;
 
-use super::{join::Joiner, rejoin, rejoin_addresses, wan, wan_flood_join};
+use super::{join::Joiner, rejoin, rejoin_addresses, twins, wan, wan_flood_join};
 use crate::{RoleError, settings::pool_config};
 
 /// Identifies this node to other members.
@@ -41,7 +41,10 @@ impl Pools {
             default_port: config.listen.serf_lan,
             join: config.join.clone(),
         };
-        lan.start().await?;
+        let joined = lan.start().await;
+        twins::check(config.data_dir.as_deref(), &self.lan)?;
+        joined?;
+        twins::watch(config.data_dir.clone(), self.lan.clone(), tasks);
 
         let Some(pool) = self.wan.clone() else { return Ok(RetryJoins { lan, wan: None }) };
         let wan = Joiner { pool, name: "WAN", default_port: config.listen.serf_wan, join: config.join_wan.clone() };

@@ -25,7 +25,10 @@ use crate::{
     checkups::NextStart,
     first_contact,
     logging::{Level, file::RotatingFile},
-    membership::pools::{Identity, Pools},
+    membership::{
+        pools::{Identity, Pools},
+        twins,
+    },
     metric_sinks,
     pid_file::PidFile,
     settings::{check_supported, own_tags},
@@ -50,6 +53,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let Startup { flags, config, level, mut role, profiler, control } = startup;
 
     // Prepare the process. Look at the data directory before any phase writes to it.
+    twins::check_stored(&config)?;
     let pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
     raise_descriptors();
     set_bound_address(config.listen.bind);

@@ -1,0 +1,59 @@
+//! Finds this node's twin: another process with the same node ID, as after the copy of a disk.
+//!
+//! A refused join proves nothing, because the pool may not have noticed yet that this host has moved. So the node asks the
+//! member with its ID directly.
+
+use std::net::SocketAddr;
+
+use tokio::sync::watch;
+
+use crate::{
+    Pool,
+    error::ExchangeError,
+    member::{DepartureFacts, Record},
+    runtime::Shared,
+    tags, transport,
+    wire::{PoolState, Request},
+};
+
+impl Pool {
+    /// The address of a member with this node's ID, once it has kept this node out of the pool, and has answered itself.
+    pub fn twin(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.shared.twin.subscribe()
+    }
+}
+
+impl Shared {
+    /// Sends the request of an exchange. If it is refused, looks for a twin before it returns.
+    pub async fn ask_member(&self, address: SocketAddr, request: &Request) -> Result<PoolState, ExchangeError> {
+        let answer = transport::ask(address, &self.envelope, request).await;
+        let is_refused = matches!(&answer, Err(error @ ExchangeError::Refused { .. }) if !error.is_other_cluster());
+        // After a partition, each side may have one of the twins, and both must not give up.
+        let is_kept_out = is_refused && self.lock().foca.num_members() == 0;
+        if is_kept_out && let Some(twin) = self.find_twin(address).await {
+            self.twin.send_replace(Some(twin));
+        }
+        answer
+    }
+
+    async fn find_twin(&self, peer: SocketAddr) -> Option<SocketAddr> {
+        let own = self.lock().own().clone();
+        let id = tags::id(&own.member())?;
+        let is_alive = |record: &&Record| record.facts == DepartureFacts::default();
+        let is_twin = |record: &&Record| {
+            is_alive(record)
+                && record.identity.address != own.identity.address
+                && tags::id(&record.member()) == Some(id)
+        };
+
+        let table = transport::ask(peer, &self.envelope, &Request::PushPull(PoolState::default())).await.ok()?;
+        let listed = table.records.iter().find(is_twin)?;
+        let answer = transport::ask(listed.identity.address, &self.envelope, &Request::Describe).await.ok()?;
+        let twin = answer.records.first().filter(is_twin)?;
+
+        // Of two that know only each other, the process that has started first stays.
+        let is_twin_alone = table.records.iter().filter(is_alive).count() == 1;
+        let stays = is_twin_alone && own.identity.generation < twin.identity.generation;
+        (!stays).then_some(twin.identity.address)
+    }
+}

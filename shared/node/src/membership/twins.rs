@@ -1,0 +1,80 @@
+//! Ends an agent that has met another one with its node ID, and keeps it from starting again. Otherwise a copy would take the
+//! node, or a server's vote, at the next reboot of the original.
+//!
+//! An agent without a data directory is no copy, and keeps trying: it may be the successor of a container that is about to stop.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use lictor_base::{durable_files, tasks::Tasks};
+use lictor_config::Config;
+use lictor_gossip::{Pool, tags};
+use lictor_registry::model::Key;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::node_id;
+
+const FILE: &str = "twin.json";
+
+/// The content of the file. It has no effect on an agent with another name or ID.
+#[derive(Debug, Serialize, Deserialize)]
+struct Encounter {
+    node: String,
+    node_id: Uuid,
+    twin: SocketAddr,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the node ID {} of {:?} was in use by a running agent at {}, so one of the two is a copy. Start the copy with an empty data \
+     directory, another name and no node_id. To keep this agent instead, stop the other one for good and delete {}",
+    encounter.node_id, encounter.node, encounter.twin, path.display()
+)]
+pub struct TwinError {
+    encounter: Encounter,
+    path: PathBuf,
+}
+
+/// Fails if an earlier process has met its twin. Blocks.
+pub fn check_stored(config: &Config) -> Result<(), TwinError> {
+    let Some(directory) = &config.data_dir else { return Ok(()) };
+    let path = directory.join(FILE);
+    let Ok(encounter) = serde_json::from_slice::<Encounter>(&fs::read(&path).unwrap_or_default()) else {
+        return Ok(());
+    };
+
+    let id = config.node_id.or_else(|| node_id::load(directory).ok().flatten());
+    if id == Some(encounter.node_id) && Key::new(&encounter.node) == Key::new(&config.node_name) {
+        return Err(TwinError { encounter, path });
+    }
+    Ok(())
+}
+
+/// Fails if this process has met its twin, and stores that. Blocks.
+pub fn check(data_dir: Option<&Path>, pool: &Pool) -> Result<(), TwinError> {
+    let own = pool.own();
+    let twin = *pool.twin().borrow();
+    let (Some(directory), Some(node_id), Some(twin)) = (data_dir, tags::id(&own), twin) else { return Ok(()) };
+
+    let encounter = Encounter { node: own.name, node_id, twin };
+    let path = directory.join(FILE);
+    if let Err(error) = durable_files::replace(&path, serde_json::json!(encounter).to_string()) {
+        tracing::warn!(path = %path.display(), %error, "cannot store that this agent has a twin; do not start it again");
+    }
+    Err(TwinError { encounter, path })
+}
+
+/// Ends the process as soon as [`check`] fails.
+pub fn watch(data_dir: Option<PathBuf>, pool: Pool, tasks: &Tasks) {
+    let group = tasks.clone();
+    tasks.spawn_cancellable(async move {
+        drop(pool.twin().wait_for(Option::is_some).await);
+        if let Err(error) = check(data_dir.as_deref(), &pool) {
+            group.fail(error.to_string());
+        }
+    });
+}
