@@ -32,6 +32,7 @@ use crate::{
         event::EventFlags,
         forward::ForwardFlags,
         history::HistoryFlags,
+        hosts::HostsCommand,
         info::InfoFlags,
         init::InitFlags,
         invite::InviteFlags,
@@ -113,6 +114,9 @@ pub enum Command {
     Grpc(GrpcCommand),
     /// Print what has happened to services, nodes, tokens and the cluster
     History(HistoryFlags),
+    /// List, show and remove the hosts that were invited
+    #[command(subcommand)]
+    Hosts(HostsCommand),
     /// Print information about an agent
     Info(InfoFlags),
     /// Write the configuration and the certificates of a new, protected cluster

@@ -14,6 +14,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &[
             "init",
             "invite",
+            "hosts",
             "doctor",
             "members",
             "join",

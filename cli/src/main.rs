@@ -14,6 +14,7 @@ mod help;
 mod observability;
 mod suggestions;
 mod time_values;
+mod warnings;
 
 use std::{io, process::ExitCode};
 

@@ -55,6 +55,7 @@ impl From<AskError> for internal::Rejected {
 fn code_of(error: &AskError) -> ErrorCode {
     match error {
         AskError::Denied(DenialCause::UnknownToken, _) => ErrorCode::UnknownToken,
+        AskError::Denied(DenialCause::HostEnded, _) => ErrorCode::HostEnded,
         AskError::Shed => ErrorCode::Shed,
         _ => ErrorCode::Other,
     }
@@ -71,6 +72,7 @@ fn decode_rejection(code: ErrorCode, reason: String) -> AskError {
 fn decode_denial(code: ErrorCode, reason: String) -> AskError {
     let cause = match code {
         ErrorCode::UnknownToken => DenialCause::UnknownToken,
+        ErrorCode::HostEnded => DenialCause::HostEnded,
         ErrorCode::Unspecified if ACL_NOT_FOUND.begins(&reason) => DenialCause::UnknownToken,
         _ => DenialCause::Other,
     };
@@ -149,6 +151,7 @@ mod tests {
             AskError::Shed,
             AskError::Rejected(SHED.to_string()),
             AskError::Denied(DenialCause::UnknownToken, "in other words".into()),
+            AskError::Denied(DenialCause::HostEnded, "removed".into()),
             AskError::Denied(DenialCause::Other, ACL_NOT_FOUND.to_string()),
         ] {
             let response = to_status(&error).into_http::<()>();

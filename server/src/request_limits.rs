@@ -97,6 +97,7 @@ fn may_shed(command: &Command) -> bool {
         | Command::Access(_)
         | Command::Timeline(_)
         | Command::Drain(_)
+        | Command::Host(_)
         | Command::Identify(_)
         | Command::RaiseLevel(_) => false,
     }

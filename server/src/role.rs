@@ -173,7 +173,7 @@ impl Role for ServerRole {
         let timers = SessionTimers::new(server.reader.clone());
         let executor = server.start_executor(timers.clone())?;
         self.executor = Some(executor.clone());
-        let enrollment = server.start_enrollment(&executor.consensus);
+        let enrollment = server.start_enrollment(&executor.consensus, wan.clone());
         let issues_certificates = enrollment.is_some();
         let backend = server.start_backend(executor.clone(), wan);
 
@@ -278,9 +278,9 @@ impl ServerContext {
     }
 
     /// Returns `None` if this server issues no certificates.
-    fn start_enrollment(&self, consensus: &Arc<dyn Consensus>) -> Option<Arc<EnrollmentService>> {
+    fn start_enrollment(&self, consensus: &Arc<dyn Consensus>, wan: Option<Pool>) -> Option<Arc<EnrollmentService>> {
         let Self { config, pool, raft, reader, tls, authority, tasks, .. } = self;
-        let enrollment = EnrollmentService::new(config, pool, reader, tls, authority, consensus)?;
+        let enrollment = EnrollmentService::new(config, pool, wan, reader, tls, authority, consensus)?;
         enrollment.start(raft, tasks);
         Some(enrollment)
     }

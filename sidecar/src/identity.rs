@@ -29,6 +29,11 @@ const CLUSTER_FILE: &str = "cluster-id";
 /// Files that show that a data directory was used before sidecars stored their IDs.
 const OLDER_FILES: [&str; 2] = [crate::last_good::FILE_NAME, "gossip"];
 
+/// The configured ID, or else that of [`node_id()`].
+pub fn own_id(config: &Config) -> Result<Uuid, NodeIdError> {
+    config.node_id.map_or_else(|| node_id(&config.node_name, &config.datacenter, config.data_dir.as_deref()), Ok)
+}
+
 /// The ID of the node with this name. A data directory without an ID gets a new one. Blocks.
 ///
 /// # Errors

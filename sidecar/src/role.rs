@@ -56,10 +56,7 @@ impl Role for SidecarRole {
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
         self.enrollment.iter().try_for_each(|enrollment| enrollment.check_name(&config.node_name))?;
         config.data_dir.iter().for_each(|directory| identity::load_cluster(directory, cluster));
-        if let Some(id) = config.node_id {
-            return Ok(id);
-        }
-        Ok(identity::node_id(&config.node_name, &config.datacenter, config.data_dir.as_deref())?)
+        Ok(identity::own_id(config)?)
     }
 
     async fn start(&mut self, context: NodeContext) -> Result<Arc<dyn Backend>, RoleError> {

@@ -282,7 +282,8 @@ impl Agent {
         serde_json::from_slice(body).map_err(|source| ClientError::Json { url: self.url(path), source })
     }
 
-    async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<AgentResponse, ClientError> {
+    /// Sends a request, and returns the response with its headers.
+    pub async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<AgentResponse, ClientError> {
         let (status, answer) = self.exchange(method, path, body).await?;
         if status.is_success() { Ok(answer) } else { Err(self.status_error(status, &answer.body)) }
     }

@@ -5,8 +5,9 @@ use std::{
     process::ExitCode,
 };
 
+use anyhow::Context;
 use clap::Args;
-use hyper::StatusCode;
+use hyper::{Method, StatusCode};
 use lictor_api_client::{
     client::ClientError,
     own_endpoints,
@@ -23,7 +24,8 @@ use lictor_terminal::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::consul_syntax::Selector;
+use super::hosts;
+use crate::{consul_syntax::Selector, warnings};
 
 const PATH: &str = "/v1/lictor/invitations";
 const EXAMPLES: &str = "\
@@ -49,10 +51,13 @@ pub struct InviteFlags {
     /// How long the invitation is valid [default: 1h]
     #[arg(long, value_name = "DURATION")]
     ttl: Option<String>,
+    /// A note that -list shows, such as where the invitation is used
+    #[arg(long, value_name = "TEXT", conflicts_with_all = ["list", "revoke"])]
+    description: Option<String>,
     /// List the invitations that have not expired
     #[arg(long, conflicts_with_all = ["node", "ttl", "revoke"])]
     list: bool,
-    /// Revoke the invitation with this ID; hosts that have joined stay
+    /// Revoke the invitation with this ID, and list its hosts, which stay
     #[arg(long, value_name = "ID", conflicts_with_all = ["node", "ttl"])]
     revoke: Option<String>,
     #[command(flatten)]
@@ -69,13 +74,20 @@ struct Invitation {
     node: String,
     expires: String,
     #[serde(default)]
+    description: String,
+    #[serde(default)]
     invitation: String,
 }
 
 impl Invitation {
     fn row(&self) -> Vec<String> {
         let node = if self.node.is_empty() { "any new node".into() } else { one_line(&self.node) };
-        vec![self.id.clone(), node, format!("{} ({})", self.expires, relative(&self.expires))]
+        vec![
+            self.id.clone(),
+            node,
+            format!("{} ({})", self.expires, relative(&self.expires)),
+            one_line(&self.description),
+        ]
     }
 }
 
@@ -97,9 +109,12 @@ pub async fn run(flags: InviteFlags, out: &mut impl io::Write) -> anyhow::Result
     let agent = target::agent(&flags.http)?;
     if let Some(id) = &flags.revoke {
         // An invitation's text must not appear in a path, which the audit log has.
-        anyhow::ensure!(uuid::Uuid::try_parse(id).is_ok(), "-revoke: not an ID (see: lictor invite -list)");
+        let parsed = uuid::Uuid::try_parse(id).ok().context("-revoke: not an ID (see: lictor invite -list)")?;
         agent.delete(Query::of(PATH, id).in_datacenter(&flags.http).as_str()).await.map_err(explain)?;
         writeln!(out, "The invitation is revoked. Hosts that have joined with it stay.")?;
+        if let Err(error) = hosts::print_admitted(parsed, &flags.http, out).await {
+            warn(&format!("Cannot list them: {error}"));
+        }
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -107,16 +122,23 @@ pub async fn run(flags: InviteFlags, out: &mut impl io::Write) -> anyhow::Result
         agent.get(Query::new(PATH).read(&flags.http).as_str()).await.map_err(explain)?
     } else {
         let query = Query::new(PATH).maybe("node", flags.node.as_deref()).maybe("ttl", flags.ttl.as_deref());
-        let body = agent.put(query.in_datacenter(&flags.http).as_str(), "").await.map_err(explain)?;
-        agent.decode(PATH, &body)?
+        let query = query.maybe("description", flags.description.as_deref()).in_datacenter(&flags.http);
+        let response = agent.request(Method::PUT, query.as_str(), "".into()).await.map_err(explain)?;
+        warnings::print(&response.headers);
+        agent.decode(PATH, &response.body)?
     };
+    if flags.description.is_some() && answer["Description"].is_null() {
+        warn("Warning: the leader has an earlier release, and has ignored the description");
+    }
 
     if flags.format.is_json() {
         write!(out, "{}", format::json(&answer)?)?;
     } else if flags.list {
         match Vec::<Invitation>::deserialize(&answer)?.as_slice() {
             [] => warn("There are no invitations"),
-            all => write!(out, "{}", aligned(&["ID", "For", "Expires"], all.iter().map(Invitation::row)))?,
+            all => {
+                write!(out, "{}", aligned(&["ID", "For", "Expires", "Description"], all.iter().map(Invitation::row)))?
+            }
         }
     } else {
         let created = Invitation::deserialize(&answer)?;

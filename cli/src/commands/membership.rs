@@ -4,11 +4,14 @@ use std::{io, process::ExitCode};
 
 use anyhow::Context;
 use clap::{Args, builder::NonEmptyStringValueParser};
+use hyper::Method;
 use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
 use lictor_terminal::warning::warn;
+
+use crate::warnings;
 
 const JOIN_EXAMPLES: &str = "\
 Examples:
@@ -86,11 +89,12 @@ pub async fn leave(flags: HttpFlags, out: &mut impl io::Write) -> anyhow::Result
 /// Marks a failed member as left. Prints nothing on success, as in Consul.
 ///
 /// # Errors
-/// The request fails, or the member is unknown.
+/// The request fails, the member is unknown, or an invited host is pruned while it counts as alive.
 pub async fn force_leave(flags: ForceLeaveFlags) -> anyhow::Result<ExitCode> {
     let query = Query::of("/v1/agent/force-leave", &flags.node).maybe("prune", flags.prune.then_some("1"));
     let query = query.maybe("wan", flags.wan.then_some("1"));
-    target::agent(&flags.http)?.put(query.as_str(), "").await.context("Error force leaving")?;
+    let response = target::agent(&flags.http)?.request(Method::PUT, query.as_str(), "".into()).await;
+    warnings::print(&response.context("Error force leaving")?.headers);
     Ok(ExitCode::SUCCESS)
 }
 

@@ -12,6 +12,7 @@ pub mod event;
 mod flush_dns;
 pub mod forward;
 pub mod history;
+pub mod hosts;
 pub mod info;
 pub mod init;
 pub mod invite;
@@ -61,6 +62,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::ForceLeave(flags) => membership::force_leave(flags).await,
         Command::Grpc(command) => bootstrap::grpc(&command, out),
         Command::History(flags) => history::run(flags, out).await,
+        Command::Hosts(command) => hosts::run(command, out).await,
         Command::Info(flags) => info::run(flags, out).await,
         Command::Init(flags) => init::run(&flags, out),
         Command::Invite(flags) => invite::run(flags, out).await,

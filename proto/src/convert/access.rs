@@ -6,8 +6,8 @@ use lictor_base::time::Time;
 use lictor_registry::{
     command::{AccessCommand, Named, Presence},
     model::{
-        AccessToken, AuthMethod, Bind, BindingRule, Capitals, Grants, Index, NodeIdentity, Policy, Role, Secret,
-        SecretDigest, ServiceIdentity, SubMillisecondNanos, TemplatedPolicy,
+        AccessToken, AuthMethod, Bind, BindingRule, Capitals, Grants, Index, Invitee, NodeIdentity, Policy, Role,
+        Secret, SecretDigest, ServiceIdentity, SubMillisecondNanos, TemplatedPolicy,
     },
     state::AccessRow,
 };
@@ -97,6 +97,7 @@ impl From<&AccessToken> for internal::AccessToken {
             grants: Some((&token.grants).into()),
             local: token.is_local,
             auth_method: token.auth_method.to_string(),
+            invitee: token.invitee.as_ref().map(|invitee| invitee.node().map(ToString::to_string).unwrap_or_default()),
             expires_ms: token.expires.map(|time| time.0),
             created_ms: token.created.0,
             created_ns: token.beyond_ms.created_ns,
@@ -122,6 +123,9 @@ impl TryFrom<internal::AccessToken> for AccessToken {
             accessor_capitals: Capitals(token.accessor_capitals),
             secret,
             description: token.description.into(),
+            invitee: token
+                .invitee
+                .map(|node| if node.is_empty() { Invitee::AnyNewNode } else { Invitee::Node(node.into()) }),
             grants: token.grants.unwrap_or_default().try_into()?,
             is_local: token.local,
             auth_method: token.auth_method.into(),

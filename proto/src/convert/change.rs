@@ -86,6 +86,7 @@ impl TryFrom<internal::Row> for Row {
 impl From<&Record> for internal::Record {
     fn from(record: &Record) -> Self {
         let mut lineage = None;
+        let mut host = None;
         let record = match record {
             Record::Lineage(content) => {
                 lineage = Some(content.into());
@@ -130,6 +131,10 @@ impl From<&Record> for internal::Record {
                 record::Record::Purge(internal::Purge { scope: Some(scope.into()), at: timeline::encode_mark(*at) })
             }
             Record::Level(rise) => record::Record::Level((&**rise).into()),
+            Record::Host(content) => {
+                host = Some((&**content).into());
+                record::Record::ServiceIndex(internal::ServiceIndex::default())
+            }
             Record::Drain(drain) => record::Record::Drain((&**drain).into()),
             Record::Series(check, series, end) => record::Record::Series(internal::OpenSeries {
                 check: check.to_string(),
@@ -137,7 +142,7 @@ impl From<&Record> for internal::Record {
                 end_ms: end.0,
             }),
         };
-        Self { record: Some(record), history: lineage }
+        Self { record: Some(record), history: lineage, host }
     }
 }
 
@@ -147,6 +152,9 @@ impl TryFrom<internal::Record> for Record {
     fn try_from(record: internal::Record) -> Result<Self, DecodeError> {
         if let Some(lineage) = record.history {
             return Ok(Self::Lineage(lineage.try_into()?));
+        }
+        if let Some(host) = record.host {
+            return Ok(Self::Host(Arc::new(host.try_into()?)));
         }
         Ok(match required(record.record, "Record.record")? {
             record::Record::Node(record) => {

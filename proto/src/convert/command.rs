@@ -27,6 +27,7 @@ impl From<&Command> for internal::Command {
             Command::By(author, command) => return Self { author: Some(author.into()), ..Self::from(&**command) },
             Command::Timeline(what) => command::Command::Timeline(what.into()),
             Command::Drain(what) => command::Command::Drain(what.into()),
+            Command::Host(what) => command::Command::Host(what.into()),
             Command::RaiseLevel(rise) => command::Command::RaiseLevel((&**rise).into()),
             Command::Identify(cluster) => {
                 identify = Some(*cluster);
@@ -74,6 +75,7 @@ impl TryFrom<internal::Command> for Command {
         Ok(match required(command.command, "Command.command")? {
             command::Command::Timeline(what) => Self::Timeline(what.try_into()?),
             command::Command::RaiseLevel(rise) => Self::RaiseLevel(supported_rise(rise)?),
+            command::Command::Host(what) => Self::Host(what.try_into()?),
             command::Command::Drain(what) => Self::Drain(what.try_into()?),
             command::Command::Register(registration) => Self::Register(Box::new(registration.try_into()?)),
             command::Command::Deregister(what) => Self::Deregister(what.try_into()?),

@@ -4,7 +4,8 @@
 //! field. No input causes a panic. `model` contains the rows, `command` the commands, `coordination` and
 //! `transaction` those for keys and sessions, `query` prepared queries, `access` tokens and policies,
 //! `fetch` forwarded HTTP requests, `change` the data for watchers and snapshots, `restore` the parts of
-//! a restore, `lineage` positions, `ids` UUIDs, `timeline` past changes, `drain` drains, `copy` the parts of partial
+//! a restore, `lineage` positions, `ids` UUIDs and addresses, `timeline` past changes, `drain` drains, `host` hosts,
+//! `copy` the parts of partial
 //! copies, `servers` the leader's report on the servers, and `public` the messages for applications.
 
 mod access;
@@ -15,6 +16,7 @@ mod coordination;
 mod copy;
 mod drain;
 mod fetch;
+mod host;
 mod ids;
 mod level;
 mod lineage;

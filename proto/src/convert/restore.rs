@@ -37,7 +37,7 @@ pub(super) fn records(encoded: &[Bytes]) -> Result<Arc<[Record]>, DecodeError> {
 static OF_RESTORES: LazyLock<[u32; 2]> = LazyLock::new(|| {
     let kinds = [Kind::Restoring(internal::Restoring::default()), Kind::Staged(internal::RestorePart::default())];
     kinds.map(|kind| {
-        let encoded = internal::Record { record: Some(kind), history: None }.encode_to_vec();
+        let encoded = internal::Record { record: Some(kind), history: None, host: None }.encode_to_vec();
         decode_key(&mut encoded.as_slice()).map_or(0, |(number, _)| number)
     })
 });

@@ -1,8 +1,7 @@
 //! The timeline: authors, commands and stored records.
 
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use lictor_base::time::Time;
 use lictor_registry::{
     command::TimelineCommand,
@@ -17,7 +16,7 @@ use lictor_registry::{
 
 use super::{
     DecodeError,
-    ids::{decode_optional_id, encode_id},
+    ids::{decode_address, decode_optional_id, encode_address, encode_id},
     required,
 };
 use crate::internal::{self, timeline_command, timeline_entry};
@@ -28,21 +27,13 @@ fn numbered<T>(number: u32, variant: fn(u32) -> Option<T>, field: &'static str) 
 
 impl From<&Sender> for internal::Sender {
     fn from(sender: &Sender) -> Self {
-        let address = match sender.address {
-            Some(IpAddr::V4(address)) => Bytes::copy_from_slice(&address.octets()),
-            Some(IpAddr::V6(address)) => Bytes::copy_from_slice(&address.octets()),
-            None => Bytes::new(),
-        };
-        Self { node: sender.node.as_str().into(), address }
+        Self { node: sender.node.as_str().into(), address: encode_address(sender.address) }
     }
 }
 
 impl From<internal::Sender> for Sender {
     fn from(sender: internal::Sender) -> Self {
-        let bytes = &sender.address[..];
-        let address =
-            <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
-        Self { node: sender.node.into(), address: address.ok() }
+        Self { node: sender.node.into(), address: decode_address(&sender.address) }
     }
 }
 

@@ -36,6 +36,9 @@ pub struct AccessToken {
     /// A bit for each character of the hyphenated accessor ID that is in upper case.
     #[prost(uint64, tag = "14")]
     pub accessor_capitals: u64,
+    /// If present, the token is an invitation: for this node, or for any new node if it is empty.
+    #[prost(string, optional, tag = "15")]
+    pub invitee: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// The permissions of a token or a role.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1264,6 +1267,95 @@ pub struct NewDrain {
 /// Ends the drains whose time is over.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExpireDrains {}
+/// One admission of a host.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Host {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<HostId>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub node_id: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub invitation: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub address: ::prost::bytes::Bytes,
+    #[prost(message, repeated, tag = "5")]
+    pub tokens: ::prost::alloc::vec::Vec<HostToken>,
+    #[prost(oneof = "host::Status", tags = "6, 7, 8, 9")]
+    pub status: ::core::option::Option<host::Status>,
+}
+/// Nested message and enum types in `Host`.
+pub mod host {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Status {
+        #[prost(bool, tag = "6")]
+        HasJoined(bool),
+        #[prost(uint64, tag = "7")]
+        AbsentMs(u64),
+        #[prost(uint64, tag = "8")]
+        ReplacedMs(u64),
+        #[prost(uint64, tag = "9")]
+        RemovedMs(u64),
+    }
+}
+/// Identifies an admission.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HostId {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub admitted_ms: u64,
+}
+/// A token that was issued to a host.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HostToken {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub accessor: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub digest: ::prost::bytes::Bytes,
+    /// Otherwise it is the agent's.
+    #[prost(bool, tag = "3")]
+    pub is_for_dns: bool,
+}
+/// A write of hosts.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HostCommand {
+    #[prost(oneof = "host_command::Command", tags = "1, 2, 3, 4")]
+    pub command: ::core::option::Option<host_command::Command>,
+}
+/// Nested message and enum types in `HostCommand`.
+pub mod host_command {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Command {
+        #[prost(message, tag = "1")]
+        Admit(super::HostClaim),
+        #[prost(message, tag = "2")]
+        Remove(super::HostId),
+        #[prost(message, tag = "3")]
+        Forget(super::HostId),
+        #[prost(message, tag = "4")]
+        NotePresence(super::HostId),
+    }
+}
+/// A request for a name, with the tokens that the host gets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HostClaim {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub node_id: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub address: ::prost::bytes::Bytes,
+    /// The digest of the token that the agent has presented.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub token: ::prost::bytes::Bytes,
+    /// Empty for an introduction.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub invitation: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "6")]
+    pub agent_token: ::core::option::Option<AccessToken>,
+    #[prost(message, optional, tag = "7")]
+    pub dns_token: ::core::option::Option<AccessToken>,
+}
 /// A stored query for a service, executed by name.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PreparedQuery {
@@ -1376,7 +1468,7 @@ pub struct Command {
     pub author: ::core::option::Option<Author>,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15, 16, 17"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -1410,6 +1502,8 @@ pub mod command {
         Drain(super::DrainCommand),
         #[prost(message, tag = "16")]
         RaiseLevel(super::LevelRise),
+        #[prost(message, tag = "17")]
+        Host(super::HostCommand),
     }
 }
 /// A cluster's rise to a level. `levels.txt` has the level of every field of commands and records.
@@ -1777,6 +1871,9 @@ pub struct Record {
     /// If present, it is the record. `record` is then an empty `service_index`, which has no effect on 0.1.0.
     #[prost(message, optional, tag = "18")]
     pub history: ::core::option::Option<History>,
+    /// Likewise, so that 0.3.0 can restore an archive with it.
+    #[prost(message, optional, tag = "48")]
+    pub host: ::core::option::Option<Host>,
     #[prost(
         oneof = "record::Record",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45, 46, 47"
@@ -2033,6 +2130,9 @@ pub struct EnrollRequest {
     /// The secret of an invitation.
     #[prost(string, tag = "6")]
     pub invitation: ::prost::alloc::string::String,
+    /// 16 bytes. Empty before 0.4.0.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub node_id: ::prost::bytes::Bytes,
 }
 /// The certificate and the settings.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2074,6 +2174,9 @@ pub struct Enrolled {
     /// Only for a node that has got its settings from the servers, now or earlier. Absent before 0.3.0.
     #[prost(message, optional, tag = "7")]
     pub gossip: ::core::option::Option<GossipAccess>,
+    /// The requested names and addresses that the certificate lacks, because servers have them.
+    #[prost(string, repeated, tag = "8")]
+    pub omitted_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What a node needs to return to the LAN pool.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2817,6 +2920,7 @@ pub enum ErrorCode {
     Other = 1,
     UnknownToken = 2,
     Shed = 3,
+    HostEnded = 4,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2829,6 +2933,7 @@ impl ErrorCode {
             Self::Other => "ERROR_CODE_OTHER",
             Self::UnknownToken => "ERROR_CODE_UNKNOWN_TOKEN",
             Self::Shed => "ERROR_CODE_SHED",
+            Self::HostEnded => "ERROR_CODE_HOST_ENDED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2838,6 +2943,7 @@ impl ErrorCode {
             "ERROR_CODE_OTHER" => Some(Self::Other),
             "ERROR_CODE_UNKNOWN_TOKEN" => Some(Self::UnknownToken),
             "ERROR_CODE_SHED" => Some(Self::Shed),
+            "ERROR_CODE_HOST_ENDED" => Some(Self::HostEnded),
             _ => None,
         }
     }

@@ -1,69 +1,24 @@
-//! Keeps a restore from changing which hosts belong to the cluster.
-//!
-//! The present tokens of hosts and the present invitations are added to the restored state. Those of the archive are restored too,
-//! as a new cluster needs them, unless the host has a newer token or the timeline has their deletion.
+//! Warnings about the hosts and services that a restore admits or cuts off.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::{BTreeSet, HashSet},
     sync::Arc,
 };
 
-use lictor_acl::{
-    host_token::{HostToken, Purpose},
-    invitation::Invitee,
-};
 use lictor_base::time::Time;
 use lictor_registry::{
-    model::{
-        AccessToken, Grants, Index, Key, SERF_HEALTH,
-        timeline::{Action, Event, EventKind, Place},
-    },
-    state::{AccessRow, Record, State, StateWithKeys},
+    model::{AccessToken, Grants, Key, SERF_HEALTH},
+    state::State,
 };
 use uuid::Uuid;
-
-use crate::enrollment::is_unregistered;
 
 /// The most hosts that a warning names. It has to fit into an HTTP header.
 const MAX_NAMES: usize = 20;
 
-/// Whether this is the token of a host, or an invitation.
-pub fn is_membership(token: &AccessToken) -> bool {
-    HostToken::of(token).is_some() || Invitee::of(token).is_some()
-}
-
-/// The records of all tokens of hosts and invitations after the restore. `present` must have its timeline. Blocks.
-pub fn memberships(archived: &[Arc<AccessToken>], present: &StateWithKeys) -> Vec<Record> {
-    let current: Vec<_> = present.access_tokens().filter(|token| is_membership(token)).collect();
-    let created: HashMap<_, _> = current.iter().filter_map(|token| Some((holder(token)?, token.created))).collect();
-    let is_replaced = |token: &AccessToken| {
-        let is_current = present.access_token(token.accessor).is_some_and(|own| is_membership(own));
-        is_current || holder(token).and_then(|holder| created.get(&holder)).is_some_and(|time| *time > token.created)
-    };
-
-    let mut restored: Vec<_> = archived.iter().filter(|token| is_membership(token) && !is_replaced(token)).collect();
-    if !restored.is_empty() {
-        let deleted = deleted_tokens(present);
-        restored.retain(|token| !deleted.contains(&token.accessor));
-    }
-    restored.into_iter().chain(current).map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
-}
-
-/// Identifies the holder of a token by node, purpose and locality. A host in the primary datacenter may have the same
-/// name, but its token for DNS is not local.
-fn holder(token: &AccessToken) -> Option<(Key, Purpose, bool)> {
-    HostToken::of(token).map(|host| (Key::new(host.node), host.purpose, token.is_local))
-}
-
-fn deleted_tokens(state: &StateWithKeys) -> HashSet<Uuid> {
-    let is_deletion = |event: &Event| event.kind == EventKind::Token && event.action == Action::Removed;
-    state.events(Place::END, Index(0), is_deletion).filter_map(|entry| entry.event()?.id.parse().ok()).collect()
-}
-
 /// The grants of the tokens that an operator has created after the archive.
 fn lost_grants<'a>(archived: &[Arc<AccessToken>], present: &'a State) -> impl Iterator<Item = &'a Grants> {
     let remaining: HashSet<_> = archived.iter().map(|token| token.secret.digest()).collect();
-    let tokens = present.access_tokens().filter(|token| !is_membership(token));
+    let tokens = present.access_tokens().filter(|token| !present.is_membership(token.accessor));
     tokens.filter(move |token| !remaining.contains(&token.secret.digest())).map(|token| &token.grants)
 }
 
@@ -85,9 +40,10 @@ pub fn archived_only(archived: &[Arc<AccessToken>], present: &State) -> Vec<Uuid
 /// A warning that names the hosts which these tokens admit after the restore. A new cluster cannot know which were excluded since.
 pub fn readmitted(archived_only: &[Uuid], restored: &State) -> Option<String> {
     let new = archived_only.iter().filter_map(|id| restored.access_token(*id));
-    let holders = new.filter(|token| token.is_valid_at(Time::now())).filter_map(|token| match HostToken::of(token) {
-        Some(host) => Some(host.node),
-        None => Invitee::of(token).map(|_| "(open invitations)"),
+    let valid = new.filter(|token| token.is_valid_at(Time::now()));
+    let holders = valid.filter_map(|token| match restored.host_of_token(token.accessor) {
+        Some(host) => Some(host.id.name.as_str()),
+        None => token.invitee.as_ref().map(|_| "(open invitations)"),
     });
     let names = list_names(&holders.collect())?;
     Some(format!(
@@ -112,7 +68,7 @@ pub fn nodes_without_token(archived: &[Arc<AccessToken>], present: &State, datac
 /// cluster, they are those that have joined the former one after the archive.
 pub fn unknown_nodes(archived_nodes: &HashSet<Key>, present: &State) -> Option<String> {
     let members = present.nodes().filter(|node| present.node_check(&node.name, SERF_HEALTH).is_some());
-    let refused = members.filter(|node| is_unregistered(present, node));
+    let refused = members.filter(|node| present.is_unregistered(node));
     let unknown = refused.filter(|node| !archived_nodes.contains(&node.name.key()));
     let names = list_names(&unknown.map(|node| node.name.as_str()).collect())?;
     Some(format!(

@@ -18,7 +18,7 @@ use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
 use lictor_base::durable_files;
 use lictor_registry::{
     command::{Command, Outcome, RestoreCommand},
-    level::ClusterLevel,
+    level::{ClusterLevel, Feature},
     model::{Index, timeline::Author},
     state::{AccessRow, Record, State},
 };
@@ -79,7 +79,7 @@ impl ArchiveService {
             tracing::warn!(auth_method, %error, "restored auth method denies every login");
         }
         self.reader.reach(index).await;
-        if let Some(reason) = hosts::readmitted(&archived_only, &self.reader.base()) {
+        if let Some(reason) = hosts::readmitted(&archived_only, &self.reader.base().with_hosts()) {
             tracing::warn!(snapshot = %manifest.id, %reason, "restore has admitted hosts");
             warnings.push(reason);
         }
@@ -113,17 +113,15 @@ impl ArchiveService {
         summary: &ArchiveSummary,
         previous: Option<&PreviousArchive>,
     ) -> Vec<String> {
-        let found = [
-            warnings::other_datacenter(manifest, &self.datacenter),
-            warnings::all_tokens_removed(summary, &self.reader.base()),
-        ];
+        let present = self.reader.base().with_hosts().into_owned();
+        let found =
+            [warnings::other_datacenter(manifest, &self.datacenter), warnings::all_tokens_removed(summary, &present)];
         let mut found: Vec<_> =
             found.iter().flatten().map(|warning| warnings::with_remedy(warning, previous)).collect();
         for reason in &found {
             tracing::warn!(snapshot = %manifest.id, %reason, "restoring a snapshot that may be the wrong one");
         }
 
-        let present = self.reader.base();
         let unknown = hosts::unknown_nodes(&summary.nodes, &present).filter(|_| !summary.tokens.is_empty());
         let cut_off = hosts::nodes_without_token(&summary.tokens, &present, &self.datacenter);
         for reason in [cut_off, unknown, hosts::services_without_token(&summary.tokens, &present)].into_iter().flatten()
@@ -176,9 +174,10 @@ impl ArchiveService {
         let reader = self.reader.clone();
         let level = reader.base().level();
         let reading = tokio::task::spawn_blocking(move || {
-            read_parts(file, present.as_deref(), level, &sender);
+            let archived = summary.memberships();
+            read_parts(file, &archived, present.as_deref(), level, &sender);
             // Last, because hosts join while a large archive is restored.
-            carried_over.extend(hosts::memberships(&summary.tokens, &reader.base_with_keys()));
+            carried_over.extend(reader.base_with_keys().restored_memberships(&archived));
             for part in carried_over.chunks(PART_TOKENS) {
                 drop(sender.blocking_send(Ok(part.into())));
             }
@@ -287,10 +286,11 @@ fn verify(mut file: File) -> Result<VerifiedArchive, AskError> {
     Ok(VerifiedArchive { file, manifest, unused, summary })
 }
 
-/// Reads a verified archive again and sends it in parts, without the tokens of hosts. Returns early if the receiver is closed.
+/// Reads a verified archive again and sends it in parts, without the `archived` memberships. Returns early if the receiver is closed.
 /// For an archive of Consul, `present` is the current state of the registry.
 fn read_parts(
     file: impl Read,
+    archived: &State,
     present: Option<&State>,
     level: ClusterLevel,
     sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
@@ -298,11 +298,14 @@ fn read_parts(
     let mut part = Vec::new();
     let mut part_bytes = 0;
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
-    let is_membership =
-        |record: &Record| matches!(record, Record::Access(AccessRow::Token(token)) if hosts::is_membership(token));
+    let is_withheld = |record: &Record| match record {
+        Record::Access(AccessRow::Token(token)) => archived.is_membership(token.accessor),
+        Record::Host(_) => !level.has(Feature::Hosts),
+        _ => false,
+    };
 
     let all = read(file, |entry| {
-        let records = entry.records.into_iter().filter(|record| !is_membership(record));
+        let records = entry.records.into_iter().filter(|record| !is_withheld(record));
         let records = records.map(|record| match record {
             Record::Access(AccessRow::Token(token)) => {
                 Record::Access(AccessRow::Token(Arc::unwrap_or_clone(token).at_level(level).into()))

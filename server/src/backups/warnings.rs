@@ -12,12 +12,10 @@ use lictor_archive::{Entry, Manifest};
 use lictor_backend::PreviousArchive;
 use lictor_base::{consul_version, text::beginning};
 use lictor_registry::{
-    model::{ANONYMOUS, AccessToken, Key, SERVER_SERVICE, Service},
-    state::{AccessRow, Record, State},
+    model::{ANONYMOUS, AccessToken, Index, Key, SERVER_SERVICE, Service},
+    state::{AccessRow, Loader, Record, State},
 };
 use smol_str::SmolStr;
-
-use super::hosts::is_membership;
 
 /// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
 const MAX_NAME_CHARACTERS: usize = 128;
@@ -31,13 +29,23 @@ pub struct ArchiveSummary {
     pub nodes: HashSet<Key>,
     /// The names of the policies that cannot be parsed, with the reasons.
     pub unparsable_policies: Vec<(SmolStr, RulesError)>,
+    /// Has the tables of access control, and the hosts.
+    access: Loader,
     is_bootstrapped: bool,
     release: Option<(u32, u32)>,
 }
 
 impl ArchiveSummary {
+    /// A state with the archive's tokens, hosts and invitations.
+    pub fn memberships(self) -> State {
+        self.access.finish(Index(1)).with_hosts().into_owned()
+    }
+
     pub fn add(&mut self, entry: &Entry) {
         for record in &entry.records {
+            if let Record::Access(_) | Record::Host(_) = record {
+                self.access.push(record.clone());
+            }
             match record {
                 Record::Access(AccessRow::Token(token)) if token.accessor != ANONYMOUS => {
                     self.tokens.push(token.clone());
@@ -76,7 +84,10 @@ pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<String> {
 
 /// A warning if no secret that works in `present` works after the restore, other than those of hosts.
 pub fn all_tokens_removed(archived: &ArchiveSummary, present: &State) -> Option<String> {
-    let count = present.access_tokens().filter(|token| token.accessor != ANONYMOUS && !is_membership(token)).count();
+    let count = present
+        .access_tokens()
+        .filter(|token| token.accessor != ANONYMOUS && !present.is_membership(token.accessor))
+        .count();
     if count == 0 || archived.tokens.iter().any(|token| present.access_token_by_secret(token.secret.digest()).is_some())
     {
         return None;

@@ -1,25 +1,19 @@
 //! The leader deletes the issued tokens of hosts that have not been in the catalog for a long time.
 //!
 //! A host that is switched off leaves the catalog too, and needs its tokens when it returns. So the leader first notes the absence in
-//! their descriptions, where later leaders and operators see it.
+//! the registry, where later leaders and operators see it.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, time::Duration};
 
-use lictor_acl::{
-    Settings,
-    host_token::{self, HostToken},
-};
 use lictor_base::{tasks::Tasks, time::Time};
-use lictor_config::Config;
 use lictor_registry::{
-    command::{AccessCommand, Command, Named, Presence},
-    model::AccessToken,
-    state::{AccessRow, State},
+    command::HostCommand,
+    model::{HostStatus, Key},
+    state::State,
     view::Reader,
 };
-use uuid::Uuid;
 
-use crate::raft::RaftNode;
+use crate::raft::{ProposeError, RaftNode};
 
 /// The time between two sweeps. A short limit shortens it.
 const PAUSE: Duration = Duration::from_secs(60);
@@ -28,12 +22,9 @@ const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// return after a restore or an outage of the whole cluster.
 const SWEEPS: u32 = 10;
 
-/// Starts the task, unless it is switched off.
-pub(super) fn start(config: Arc<Config>, raft: RaftNode, reader: Reader, tasks: &Tasks) {
-    let limit = config.values.forget_hosts_after;
-    if limit.is_zero() {
-        return;
-    }
+/// Starts the task. With a `limit` of zero, it deletes nothing.
+pub(super) fn start(limit: Duration, raft: RaftNode, reader: Reader, tasks: &Tasks) {
+    let limit = if limit.is_zero() { Duration::MAX } else { limit };
     tasks.spawn_loop("tokens of absent hosts", async move {
         let mut absences = Absences { limit, sweeps: HashMap::new() };
         loop {
@@ -42,107 +33,121 @@ pub(super) fn start(config: Arc<Config>, raft: RaftNode, reader: Reader, tasks: 
                 absences.sweeps.clear();
                 continue;
             }
-            let due = absences.sweep(&reader.base(), &config.acl.settings);
-            for accessor in due {
-                // From the current row, because an update also writes the grants.
-                let Some(command) = absences.command(&reader.base(), accessor, Time::now()) else { continue };
-                if let Err(error) = raft.propose(Command::Access(command)).await {
-                    tracing::debug!(%error, "cannot update the tokens of absent hosts; retrying");
-                    break;
-                }
+            let due = absences.sweep(&reader.base().with_hosts(), Time::now());
+            if let Err(error) = propose_all(due, &raft, &reader).await {
+                tracing::debug!(%error, "cannot update the tokens of absent hosts; retrying");
             }
         }
     });
 }
 
+async fn propose_all(due: Vec<HostCommand>, raft: &RaftNode, reader: &Reader) -> Result<(), ProposeError> {
+    for command in due {
+        // An error means that the host has changed since the sweep.
+        let commands = reader.base().host_commands(command, Time::now()).unwrap_or_default();
+        for command in commands {
+            raft.propose(command).await?;
+        }
+    }
+    Ok(())
+}
+
 struct Absences {
     limit: Duration,
-    /// By accessor ID, how many sweeps in a row have missed the token's node.
-    sweeps: HashMap<Uuid, u32>,
+    /// By name, how many sweeps in a row have missed the host's node.
+    sweeps: HashMap<Key, u32>,
 }
 
 impl Absences {
-    /// Returns the tokens whose hosts are absent or have returned.
-    fn sweep(&mut self, state: &State, settings: &Settings) -> Vec<Uuid> {
+    /// Returns the commands for the hosts that are absent or have returned.
+    fn sweep(&mut self, state: &State, now: Time) -> Vec<HostCommand> {
         let before = std::mem::take(&mut self.sweeps);
         let mut due = Vec::new();
-        for (host, token) in host_token::all(state, settings) {
-            if state.node(host.node).is_some() {
-                due.extend(host.absent_since.map(|_| token.accessor));
+        for host in state.hosts().filter(|host| host.ended().is_none()) {
+            let id = host.id.clone();
+            if state.is_present(host) {
+                if host.status != HostStatus::Joined {
+                    due.push(HostCommand::NotePresence(id));
+                }
                 continue;
             }
-            let count = before.get(&token.accessor).map_or(1, |count| count.saturating_add(1));
-            self.sweeps.insert(token.accessor, count);
-            due.extend((count >= SWEEPS).then_some(token.accessor));
+
+            let count = before.get(&id.name.key()).map_or(1, |count| count.saturating_add(1));
+            self.sweeps.insert(id.name.key(), count);
+            match host.status {
+                _ if count < SWEEPS => {}
+                HostStatus::Absent(since) if Duration::from_millis(now.0.saturating_sub(since.0)) < self.limit => {}
+                HostStatus::Absent(_) => due.push(HostCommand::Forget(id)),
+                _ => due.push(HostCommand::NotePresence(id)),
+            }
         }
         due
-    }
-
-    fn command(&self, state: &State, accessor: Uuid, now: Time) -> Option<AccessCommand> {
-        let token = state.access_token(accessor)?;
-        let host = HostToken::of(token)?;
-        let absent_since = match host.absent_since {
-            _ if state.node(host.node).is_some() => None,
-            None => Some(now),
-            Some(since) => {
-                let is_over = Duration::from_millis(now.0.saturating_sub(since.0)) >= self.limit;
-                return is_over.then(|| AccessCommand::Remove(vec![AccessRow::TokenGone(accessor)]));
-            }
-        };
-        let description = HostToken { absent_since, ..host }.description();
-        let row = AccessRow::Token(Arc::new(AccessToken { description, ..AccessToken::clone(token) }));
-        Some(AccessCommand::Put { row, named: Named::default(), presence: Presence::Present })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::state::StateWithKeys;
+    use std::sync::Arc;
+
     use lictor_registry::{
-        command::{Deregistration, Registration},
-        model::{Index, Node, Secret},
-        state::{Loader, Record},
+        command::{Command, Deregistration, Registration},
+        level::{ClusterLevel, LevelRise},
+        model::{AccessToken, Check, Index, Node, SERF_HEALTH, Secret, TokenPurpose, timeline::Cause},
+        state::{AccessRow, Loader, Record, StateWithKeys},
     };
+    use uuid::Uuid;
 
     use super::*;
 
     const DAY_MS: u64 = 86_400_000;
 
-    #[test]
-    fn tokens_end_only_after_an_uninterrupted_absence() {
-        let id = Uuid::from_u128(7);
-        let description = "Agent of node web, issued by auto_config".into();
-        let token = AccessToken { description, ..AccessToken::new(id, Secret::new("secret")) };
+    fn apply(state: &mut StateWithKeys, now: Time, command: &Command) {
+        assert!(state.apply(Index(state.index().0 + 1), now, command).outcome.is_done());
+    }
+
+    fn state_with_host(level: ClusterLevel) -> StateWithKeys {
+        let description = TokenPurpose::Agent.description("web");
+        let token = AccessToken { description, is_local: true, ..AccessToken::new(Uuid::max(), Secret::new("secret")) };
         let mut loader = Loader::default();
         loader.push(Record::Access(AccessRow::Token(Arc::new(token))));
         let mut state = loader.finish(Index(1));
-        let apply =
-            |state: &mut StateWithKeys, command| drop(state.apply(Index(state.index().0 + 1), Time(1), &command));
+        apply(&mut state, Time(1), &Command::RaiseLevel(LevelRise::without_archive(level).into()));
+        state
+    }
 
-        // The day, whether the node is there, the sweeps of a new leader, and the day in the token, if it exists.
-        for (day, is_present, sweeps, expected) in [
-            (1, false, SWEEPS - 1, Some(None)),
-            (2, false, SWEEPS, Some(Some(2))),
-            (31, false, SWEEPS, Some(Some(2))),
-            (40, false, SWEEPS - 1, Some(Some(2))),
-            (40, true, 1, Some(None)),
-            (41, false, SWEEPS, Some(Some(41))),
-            (71, false, SWEEPS, None),
-        ] {
-            let node = Node { name: "Web".into(), address: "192.0.2.1".into(), ..Node::default() };
-            let change = match is_present {
-                true => Command::Register(Box::new(Registration { node, ..Registration::default() })),
-                false => Command::Deregister(Deregistration::Node(node.name)),
-            };
-            apply(&mut state, change);
+    #[test]
+    fn tokens_end_only_after_an_uninterrupted_absence() {
+        let since = |day| Some(HostStatus::Absent(Time(day * DAY_MS)));
+        for level in [ClusterLevel::V3, ClusterLevel::V4] {
+            let mut state = state_with_host(level);
+            // The day, whether the node is there, the sweeps of a new leader, and the host's status.
+            for (day, is_present, sweeps, expected) in [
+                (1, false, SWEEPS - 1, Some(HostStatus::Joined)),
+                (2, false, SWEEPS, since(2)),
+                (31, false, SWEEPS, since(2)),
+                (40, false, SWEEPS - 1, since(2)),
+                (40, true, 1, Some(HostStatus::Joined)),
+                (41, false, SWEEPS, since(41)),
+                (71, false, SWEEPS, None),
+            ] {
+                let now = Time(day * DAY_MS);
+                let node = Node { name: "Web".into(), address: "192.0.2.1".into(), ..Node::default() };
+                let checks = vec![Check { id: SERF_HEALTH.into(), ..Check::default() }];
+                let change = match is_present {
+                    true => Command::Register(Box::new(Registration { node, checks, ..Registration::default() })),
+                    false => Command::Deregister(Deregistration::Node(node.name)),
+                };
+                apply(&mut state, now, &change.by(Cause::Gossip));
 
-            let mut absences = Absences { limit: Duration::from_millis(30 * DAY_MS), sweeps: HashMap::new() };
-            let due: Vec<_> = (0..sweeps).flat_map(|_| absences.sweep(&state, &Settings::default())).collect();
-            if let Some(command) = due.first().and_then(|id| absences.command(&state, *id, Time(day * DAY_MS))) {
-                apply(&mut state, Command::Access(command));
+                let mut absences = Absences { limit: Duration::from_millis(30 * DAY_MS), sweeps: HashMap::new() };
+                let due = (0..sweeps).flat_map(|_| absences.sweep(&state.with_hosts(), now));
+                for command in due.flat_map(|due| state.host_commands(due, now).unwrap()).collect::<Vec<_>>() {
+                    apply(&mut state, now, &command);
+                }
+                let status = state.with_hosts().current_host("web").map(|host| host.status);
+                assert_eq!(status, expected, "day {day} at {level}");
+                assert_eq!(state.access_token(Uuid::max()).is_some(), expected.is_some());
             }
-            let host = state.access_token(id).and_then(|token| HostToken::of(token));
-            assert_eq!(host.map(|host| host.absent_since.map(|time| time.0 / DAY_MS)), expected, "day {day}");
         }
     }
 }

@@ -146,7 +146,7 @@ impl CertificateAuthority {
         Ok((certificate.der().clone(), (now + LIFETIME).unix_timestamp()))
     }
 
-    fn validate(&self, request: &CertificateRequest) -> Result<(), IssueError> {
+    pub fn validate(&self, request: &CertificateRequest) -> Result<(), IssueError> {
         let CertificateRequest { public_key, dns_names, ip_addresses, .. } = request;
         if public_key.len() != POINT_BYTES || public_key.first() != Some(&POINT_PREFIX) {
             return Err(IssueError::InvalidKey);

@@ -8,24 +8,21 @@
 //! - Access control is enabled, and its token has write permission for the node. This also applies to renewals.
 //! - Access control is disabled, and it has a valid certificate already or `auto_encrypt.allow_tls` is set.
 //!
-//! `invited` decides about invitations, and `settings` creates what a host gets. `remote_lookups` lets its token for DNS work in other
-//! datacenters, and `absence` ends the tokens of hosts that do not return.
+//! `admission` gives a host its name and tokens, and `settings` the rest. `server_names` are left out of its certificate.
+//! `remote_lookups` lets its token for DNS work in other datacenters, and `absence` ends the tokens of hosts that do not return.
 
 mod absence;
+mod admission;
 mod authority;
-mod invited;
 mod remote_lookups;
+mod server_names;
 mod settings;
 mod trusted;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use lictor_acl::{
-    Authority, Credential, Denial,
-    host_token::{AuthoritiesProof, HostToken, Purpose},
-    login::LoginError,
-};
+use lictor_acl::{AuthoritiesProof, Authority, Credential, Denial, login::LoginError};
 use lictor_backend::forward::{AskError, DenialCause};
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_config::Config;
@@ -34,20 +31,21 @@ use lictor_http::IntroductionVerifier;
 use lictor_net::tls::{Issued, Tls};
 use lictor_proto::internal::{EnrollRequest, Enrolled, ProveAuthoritiesReply, ProveAuthoritiesRequest};
 use lictor_registry::{
-    command::{Command, Outcome},
+    command::Applicant,
     model::{Secret, SecretDigest},
     state::Topic,
     view::Reader,
 };
 use tokio::{
-    sync::watch,
+    sync::{Mutex, watch},
     time::{Instant, sleep_until},
 };
+use uuid::Uuid;
 
-pub(crate) use self::invited::is_unregistered;
 pub use self::remote_lookups::RemoteLookups;
 use self::{
-    authority::{CertificateAuthority, CertificateRequest},
+    authority::{CertificateAuthority, CertificateRequest, IssueError},
+    server_names::ServerNames,
     trusted::TrustedAuthorities,
 };
 use crate::{consensus::Consensus, raft::RaftNode};
@@ -61,6 +59,7 @@ pub struct Caller {
     /// Whether the connection has a certificate of this datacenter.
     pub is_certified: bool,
     pub credential: Credential,
+    pub address: Option<IpAddr>,
 }
 
 /// Issues certificates and settings.
@@ -68,12 +67,15 @@ pub struct EnrollmentService {
     config: Arc<Config>,
     introductions: Option<IntroductionVerifier>,
     pool: Pool,
+    wan: Option<Pool>,
     reader: Reader,
     tls: Arc<Tls>,
     authority: Arc<Authority>,
     consensus: Arc<dyn Consensus>,
     /// `None` until this server knows the servers' secret.
     current: watch::Sender<Option<Arc<CertificateAuthority>>>,
+    /// Locked during an admission that takes several commands.
+    admissions: Mutex<()>,
 }
 
 impl EnrollmentService {
@@ -81,6 +83,7 @@ impl EnrollmentService {
     pub fn new(
         config: &Arc<Config>,
         pool: &Pool,
+        wan: Option<Pool>,
         reader: &Reader,
         tls: &Arc<Tls>,
         authority: &Arc<Authority>,
@@ -94,18 +97,20 @@ impl EnrollmentService {
                 config: config.clone(),
                 introductions: enrollment.introductions.clone().map(IntroductionVerifier::new),
                 pool: pool.clone(),
+                wan,
                 reader: reader.clone(),
                 tls: tls.clone(),
                 authority: authority.clone(),
                 consensus: consensus.clone(),
                 current: watch::Sender::new(None),
+                admissions: Mutex::default(),
             })
         })
     }
 
     /// Starts to follow the secret from which the CA is derived, and the hosts that are absent.
     pub fn start(self: &Arc<Self>, raft: &RaftNode, tasks: &Tasks) {
-        absence::start(self.config.clone(), raft.clone(), self.reader.clone(), tasks);
+        absence::start(self.config.values.forget_hosts_after, raft.clone(), self.reader.clone(), tasks);
         let this = self.clone();
         let stopping = tasks.stopping();
         tasks.spawn("the CA of sidecars", async move {
@@ -159,10 +164,19 @@ impl EnrollmentService {
     /// # Errors
     /// [`AskError`]: `NotLeader` if only the leader can execute the request.
     pub async fn enroll(&self, request: EnrollRequest, caller: &Caller) -> Result<Enrolled, AskError> {
-        let EnrollRequest { node, public_key, dns_names, ip_addresses, introduction, invitation } = request;
-        let admission = match invitation.is_empty() {
-            true => self.authorize(&node, &introduction, caller).await.map(|()| None)?,
-            false => Some(self.check_invitation(&node, &invitation, caller).await?),
+        let EnrollRequest { node, node_id, public_key, dns_names, ip_addresses, introduction, invitation } = request;
+        let applicant = Applicant {
+            name: node.as_str().into(),
+            node_id: Uuid::from_slice(&node_id).ok(),
+            address: caller.address,
+            token: (!caller.credential.is_none()).then(|| SecretDigest::of(caller.credential.expose())),
+        };
+        let invitation = if invitation.is_empty() {
+            self.refuse_ended(&applicant).await?;
+            self.authorize(&node, &introduction, caller).await?;
+            None
+        } else {
+            Some(self.find_invitation(&invitation).await?)
         };
 
         let mut current = self.current.subscribe();
@@ -172,25 +186,29 @@ impl EnrollmentService {
 
         let ip_addresses = ip_addresses.iter().map(|text| text.parse()).collect::<Result<_, _>>();
         let ip_addresses = ip_addresses.map_err(|_| AskError::Rejected("ip_san: not an IP address".into()))?;
-        let certified =
+        let mut certified =
             CertificateRequest { node: node.clone(), public_key: public_key.to_vec(), dns_names, ip_addresses };
-        let (certificate, expires) =
-            authority.issue(certified).map_err(|error| AskError::Rejected(error.to_string()))?;
+        let rejected = |error: IssueError| AskError::Rejected(error.to_string());
+        authority.validate(&certified).map_err(rejected)?;
+        let omitted_names = ServerNames::known_to(self).remove_from(&mut certified);
+        let (certificate, expires) = authority.issue(certified).map_err(rejected)?;
 
-        let settings = match admission {
-            Some(admission) => Some(self.admit(&node, admission).await?),
+        let settings = match invitation {
+            Some(invitation) => Some(self.admit_invited(&applicant, invitation).await?),
             None if introduction.is_empty() => None,
-            None => Some(self.settings(&node).await?),
+            None => Some(self.admit_introduced(&applicant).await?),
         };
         tracing::info!(node, with_settings = settings.is_some(), "certificate issued");
+        let is_host = settings.is_some() || self.reader.load().is_admitted(&applicant);
         Ok(Enrolled {
             certificate: certificate.to_vec().into(),
             authority: authority.certificate().to_vec().into(),
             expires,
             now: Time::now().seconds(),
             server_authorities: self.server_authorities(),
-            gossip: if settings.is_some() || self.is_host(caller, &node) { self.gossip_access() } else { None },
+            gossip: if is_host { self.gossip_access() } else { None },
             settings,
+            omitted_names,
         })
     }
 
@@ -232,7 +250,7 @@ impl EnrollmentService {
         let state = self.reader.load();
         let digest = request.token_digest[..].try_into().ok().map(SecretDigest);
         let token = digest.and_then(|digest| state.access_token_by_secret(digest));
-        let secret = token.filter(|token| HostToken::of(token).is_some()).and_then(|token| token.secret.text());
+        let secret = token.filter(|token| state.is_host_token(token)).and_then(|token| token.secret.text());
         let secret = secret.ok_or_else(|| {
             AskError::Denied(DenialCause::Other, "this server does not have the agent's token".into())
         })?;
@@ -249,19 +267,5 @@ impl EnrollmentService {
     /// The fingerprint of the servers' CAs.
     pub fn server_authorities_fingerprint(&self) -> u64 {
         self.tls.server_authorities_fingerprint()
-    }
-
-    /// Whether the caller has the token issued to the agent of this node.
-    fn is_host(&self, caller: &Caller, node: &str) -> bool {
-        let state = self.reader.load();
-        let token = HostToken::presented(&state, &caller.credential);
-        token.is_some_and(|token| token.purpose == Purpose::Agent && token.node.eq_ignore_ascii_case(node))
-    }
-
-    async fn propose(&self, command: Command) -> Result<(), AskError> {
-        match self.consensus.propose(command).await?.outcome {
-            Outcome::Refused(refusal) => Err(AskError::Rejected(format!("cannot admit the node: {refusal}"))),
-            _ => Ok(()),
-        }
     }
 }

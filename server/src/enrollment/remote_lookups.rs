@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use lictor_acl::{Authority, Credential, host_token::HostToken};
+use lictor_acl::{Authority, Credential};
 use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError};
 use lictor_reads::FAILOVER_PATH;
 use lictor_registry::{model::SecretDigest, view::Reader};
@@ -31,7 +31,7 @@ impl RemoteLookups {
             let token = state.access_token_by_secret(SecretDigest::of(credential.expose()));
             token.filter(|token| token.grants == lictor_acl::dns_grants())
         };
-        let is_of_host = unchanged(&fetch.token).is_some_and(|token| token.is_local && HostToken::of(token).is_some());
+        let is_of_host = unchanged(&fetch.token).is_some_and(|token| token.is_local && state.is_host_token(token));
         (is_of_host && unchanged(&own).is_some()).then_some(own)
     }
 }

@@ -1,6 +1,6 @@
 //! Passes the requests of sidecars for certificates to the enrollment service.
 
-use lictor_acl::host_token::AuthoritiesProof;
+use lictor_acl::AuthoritiesProof;
 use lictor_backend::forward::AskError;
 use lictor_net::tls::Peer;
 use lictor_proto::internal::{
@@ -8,7 +8,7 @@ use lictor_proto::internal::{
 };
 use tonic::{Request, Status};
 
-use super::{Inner, access, status};
+use super::{Inner, access, connection::ConnectInfo, status};
 use crate::enrollment::{Caller, EnrollmentService};
 
 impl Inner {
@@ -18,7 +18,12 @@ impl Inner {
         if request.extensions().get::<Peer>().is_none_or(|peer| *peer == Peer::Plain) {
             return Err(Status::permission_denied("certificates are issued over TLS only"));
         }
-        let caller = Caller { is_certified: self.is_certified(&request), credential: access::request_token(&request) };
+        let peer = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote);
+        let caller = Caller {
+            is_certified: self.is_certified(&request),
+            credential: access::request_token(&request),
+            address: peer.map(|peer| peer.ip().to_canonical()),
+        };
         let reply = match enrollment.enroll(request.into_inner(), &caller).await {
             Ok(enrolled) => Reply::Enrolled(enrolled),
             Err(AskError::NotLeader { leader }) => Reply::Leader(leader.unwrap_or_default()),

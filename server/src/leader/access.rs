@@ -156,6 +156,7 @@ mod tests {
             expires: Some(Time(100)),
             created: Time(0),
             accessor_capitals: Capitals::NONE,
+            invitee: None,
             beyond_ms: SubMillisecondNanos::default(),
             create_index: Index(0),
             modify_index: Index(0),

@@ -298,6 +298,8 @@ impl DutyLoop {
         let Duties { raft, reader, datacenter, forget_after, acl, issues_certificates, .. } = &self.duties;
         let may_fail = |node: &str| confirmed_failures.contains(&Key::new(node));
 
+        self.prune_ended_hosts(members);
+
         // The first round may make further commands possible, for example by freeing a name for another node.
         for _ in 0..2 {
             let state = reader.base();
@@ -315,6 +317,19 @@ impl DutyLoop {
 
             let proposals = stream::iter(commands);
             proposals.for_each_concurrent(MAX_CONCURRENT_PROPOSALS, |command| propose(raft, command)).await;
+        }
+    }
+
+    /// A host that is removed just after its failure still counts as alive then, and would stay in the pool for days.
+    fn prune_ended_hosts(&self, members: &[Member]) {
+        let Duties { pool, reader, .. } = &self.duties;
+        for member in members.iter().filter(|member| member.status == MemberStatus::Failed && !tags::is_server(member))
+        {
+            let state = reader.load();
+            if state.node(&member.name).is_none() && state.check_node_id(&member.name, tags::id(member)).is_err() {
+                // An error means that the pool has forgotten it.
+                drop(pool.force_leave(&member.name, true));
+            }
         }
     }
 

@@ -12,6 +12,7 @@
 //!
 //! Gossip proves nothing but the gossip key. So with access control, a member that is not trusted changes neither the address,
 //! the ID nor the name of an existing node. Its agent does that with its token (for a name: `grpc::renaming`).
+//! Nor does gossip give a sidecar the name of an admitted host, or bring back a host that was removed.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -149,6 +150,9 @@ fn register_alive(member: &Member, former: Option<&Arc<Node>>, state: &State, da
     let existing = state.node(&member.name);
     let id = tags::id(member);
     let service = tags::server_address(member, datacenter).map(|rpc| server_service(member, rpc));
+    if existing.is_none() && service.is_none() && !state.admits_member(&member.name, id) {
+        return None;
+    }
     let passes = state.node_check(&member.name, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing);
     let same_address = existing.is_some_and(|node| node.address == address.as_str());
     let same_service = service.as_ref().is_none_or(|wanted| {

@@ -31,6 +31,7 @@ pub fn of(record: &Record) -> Cow<'static, str> {
             AccessRow::Bootstrapped(_) => "ACLBootstrap",
         },
         Record::Drain(_) => "Drain",
+        Record::Host(_) => "Host",
         Record::Consul(foreign) => return kinds::name(foreign.kind),
         // Consul has no such table.
         _ => "Lictor",

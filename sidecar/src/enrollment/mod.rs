@@ -27,6 +27,7 @@ use lictor_config::{Config, EnrollmentRequest, Proof};
 use lictor_net::tls::Issued;
 use lictor_node::{keyring_file, node_id, server_addresses};
 use lictor_proto::internal::GossipAccess;
+use lictor_registry::model::Key;
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -38,6 +39,7 @@ use self::{
     request::{RESPONSE_LIMIT, RequestError, Requester},
     stored::Enrolled,
 };
+use crate::identity;
 
 /// The pause after the first failed attempt; it doubles with each one.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -97,7 +99,7 @@ impl Enrollment {
     /// Fails if the node's token was issued for another name.
     pub fn check_name(&self, node: &str) -> Result<(), EnrollmentError> {
         match &self.current.node {
-            own if own.eq_ignore_ascii_case(node) => Ok(()),
+            own if Key::new(own) == Key::new(node) => Ok(()),
             own => Err(EnrollmentError::OtherNode { invited: own.clone(), configured: node.to_owned() }),
         }
     }
@@ -124,24 +126,30 @@ async fn request_as_new(
     // At another address, this may be the copy of a running host, whose tokens would end.
     let same_host = former.filter(|former| former.address.is_none_or(|address| address == config.advertise));
     let token = same_host.and_then(Enrolled::agent_token).unwrap_or(configured);
-    let enrollment = Requester { config, requested, servers, token }.with_proof(Issued::default()).await?;
+
+    // The directory may be a copy of another host's. The new token cannot take the ID from that node.
+    let is_renamed = former.is_some_and(|former| Key::new(&former.node) != Key::new(&config.node_name));
+    let new_id = is_renamed.then(Uuid::new_v4);
+    // The start reports a damaged ID later.
+    let node_id = config.node_id.or(new_id).or_else(|| identity::own_id(config).ok());
+
+    let enrollment = Requester { config, requested, servers, token, node_id }.with_proof(Issued::default()).await?;
     tracing::info!("the servers have issued this node's certificate");
 
     if let Some(data_dir) = &config.data_dir {
-        discard_outdated_files(data_dir, former, &enrollment.current);
+        discard_outdated_files(data_dir, new_id, &enrollment.current);
     }
     store(config, &enrollment.current);
     Ok(enrollment)
 }
 
 /// Errors are ignored: [`store`] reports a data directory that cannot be written.
-fn discard_outdated_files(data_dir: &Path, former: Option<&Enrolled>, new: &Enrolled) {
+fn discard_outdated_files(data_dir: &Path, new_id: Option<Uuid>, new: &Enrolled) {
     if new.invitation.is_some() {
         drop(fs::remove_file(keyring_file(data_dir, "lan")));
     }
-    // The directory may be a copy of another host's. The new token cannot take the ID from that node.
-    if former.is_some_and(|former| !former.node.eq_ignore_ascii_case(&new.node)) {
-        drop(node_id::save(data_dir, Uuid::new_v4()));
+    if let Some(id) = new_id {
+        drop(node_id::save(data_dir, id));
     }
 }
 
@@ -168,6 +176,7 @@ async fn request_until_issued(config: &Config, requested: &EnrollmentRequest) ->
             Err(RequestError::Refused(reason)) if matches!(requested.proof, Some(Proof::Invitation(_))) => {
                 return Err(EnrollmentError::Refused(reason));
             }
+            Err(RequestError::Ended(reason)) => return Err(EnrollmentError::Refused(reason)),
             Err(error) if reported.as_ref() != Some(&error) => {
                 tracing::warn!(%error, "waiting for a certificate from the servers");
                 reported = Some(error);

@@ -10,7 +10,7 @@ use lictor_base::{
     tasks::Tasks,
 };
 use lictor_config::{Config, EnrollmentRequest, Proof};
-use lictor_gossip::Pool;
+use lictor_gossip::{Pool, tags};
 use lictor_net::tls::{Issued, Tls, fingerprint, set_fingerprint};
 use lictor_node::{rejoin, server_addresses};
 use lictor_proto::internal::Heartbeat;
@@ -133,6 +133,11 @@ impl RenewalTask {
             let reason = if is_reloaded { Some(Reason::Reload) } else { self.reason() };
             if schedule.is_due(reason, Instant::now()) {
                 let has_succeeded = self.renew(requested).await;
+                if let Some(RequestError::Ended(reason)) = &self.last_error {
+                    // As a member, it would keep its successor out, and receive the next gossip key.
+                    tracing::error!(%reason, "this host no longer belongs to the cluster; leaving the pool");
+                    return self.node.pool.leave().await;
+                }
                 schedule.record_attempt(has_succeeded, Instant::now());
             }
 
@@ -190,6 +195,10 @@ impl RenewalTask {
                 self.install(renewed).await;
                 true
             }
+            Err(ended @ RequestError::Ended(_)) => {
+                self.last_error = Some(ended);
+                false
+            }
             Err(error) => {
                 self.report(error);
                 if !self.gossips_with_servers() {
@@ -203,7 +212,9 @@ impl RenewalTask {
     /// Asks as a node that the servers know, and otherwise with its proof.
     async fn request(&self, requested: &EnrollmentRequest) -> Result<Enrollment, RequestError> {
         let token = self.node.authority.own_credential();
-        let requester = Requester { config: &self.node.config, requested, servers: self.servers().await?, token };
+        let node_id = tags::id(&self.node.pool.own());
+        let requester =
+            Requester { config: &self.node.config, requested, servers: self.servers().await?, token, node_id };
         let error = match self.request_with_token(&requester).await {
             Ok(renewed) => return Ok(renewed),
             Err(error) => error,
@@ -214,7 +225,10 @@ impl RenewalTask {
         match (&requested.proof, &error) {
             (Some(Proof::Introduction(_)), _) => requester.with_proof(anonymous).await,
             (Some(Proof::Invitation(new)), _) if !self.current.has_used(new) => {
-                requester.with_proof(Issued::default()).await
+                match requester.with_proof(Issued::default()).await {
+                    Err(RequestError::Refused(_)) if matches!(error, RequestError::Ended(_)) => Err(error),
+                    result => result,
+                }
             }
             // Only after a refusal, because it ends the node's tokens. It has usually expired, which is not the cause.
             (Some(Proof::Invitation(_)), RequestError::Refused(_)) => {

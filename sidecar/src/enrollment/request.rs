@@ -2,8 +2,8 @@
 
 use std::{fmt::Display, net::SocketAddr, time::Duration};
 
-use lictor_acl::{Credential, host_token::AuthoritiesProof, invitation::Invitation};
-use lictor_backend::forward::AskError;
+use lictor_acl::{AuthoritiesProof, Credential, invitation::Invitation};
+use lictor_backend::forward::{AskError, DenialCause};
 use lictor_config::{Config, EnrollmentRequest, IntroToken, Proof};
 use lictor_net::tls::{Issued, Tls};
 use lictor_proto::{
@@ -17,6 +17,7 @@ use ring::{
 };
 use rustls_pki_types::CertificateDer;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use super::{
     Enrollment, now,
@@ -34,6 +35,9 @@ pub enum RequestError {
     /// The servers have decided against this node.
     #[error("{0}")]
     Refused(String),
+    /// This host was removed or replaced. Only a later invitation admits it.
+    #[error("{0}")]
+    Ended(String),
     /// Another attempt may succeed.
     #[error("{0}")]
     Failed(String),
@@ -51,6 +55,7 @@ pub struct Requester<'a> {
     pub requested: &'a EnrollmentRequest,
     pub servers: Vec<SocketAddr>,
     pub token: Credential,
+    pub node_id: Option<Uuid>,
 }
 
 impl Requester<'_> {
@@ -105,6 +110,7 @@ impl Requester<'_> {
         let (key, public_key) = new_key()?;
         let message = EnrollRequest {
             node: config.node_name.clone(),
+            node_id: self.node_id.map(|id| id.as_bytes().to_vec()).unwrap_or_default().into(),
             public_key: public_key.into(),
             dns_names: requested.dns_names.clone(),
             ip_addresses: requested.ip_addresses.iter().map(ToString::to_string).collect(),
@@ -136,6 +142,7 @@ impl Requester<'_> {
                     has_leader &= !leader.is_empty();
                     errors.push(format!("{server}: the servers have no leader"));
                 }
+                Err(AskError::Denied(DenialCause::HostEnded, reason)) => return Err(RequestError::Ended(reason)),
                 Err(AskError::Denied(_, reason)) => refusal = Some(reason),
                 Err(error) => errors.push(format!("{server}: {error}")),
             }
@@ -158,6 +165,11 @@ fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled, invitatio
     let ahead_s = if enrolled.now == 0 { 0 } else { issued.saturating_sub(enrolled.now) };
     if ahead_s.unsigned_abs() > CLOCK_TOLERANCE.as_secs() {
         tracing::warn!(ahead_s, "this host's clock differs from the server's; synchronize the clocks");
+    }
+
+    if !enrolled.omitted_names.is_empty() {
+        let names = enrolled.omitted_names.join(", ");
+        tracing::warn!(names, "the certificate lacks the names of servers; remove them from dns_san and ip_san");
     }
 
     let settings = enrolled.settings.map(|settings| match invitation {

@@ -70,7 +70,11 @@ impl InitFiles {
     /// # Panics
     /// `lictor invite` fails.
     pub fn invite(&self, name: &str) -> Agent {
-        let invitation = succeeded(&mut self.admin(&["invite"]));
+        self.host(name, &succeeded(&mut self.admin(&["invite"])))
+    }
+
+    /// As [`InitFiles::invite`], with an existing invitation.
+    pub fn host(&self, name: &str, invitation: &str) -> Agent {
         let address = ports::free_address();
         Agent::with_default_ports(name, address)
             .argument(format!("-invitation={invitation}"))

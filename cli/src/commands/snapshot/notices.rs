@@ -3,7 +3,8 @@
 use hyper::{HeaderMap, header::HeaderValue};
 use lictor_terminal::warning::warn;
 
-const WARNING: &str = "x-lictor-warning";
+use crate::warnings;
+
 const PREVIOUS_SERVER: &str = "x-lictor-previous-server";
 const PREVIOUS_PATH: &str = "x-lictor-previous-path";
 
@@ -11,11 +12,8 @@ const PREVIOUS_PATH: &str = "x-lictor-previous-path";
 /// must not change its exit code.
 pub fn print(headers: &HeaderMap) {
     let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
-    let warnings = headers.get_all(WARNING).iter().map(|warning| format!("Warning: {}", text(warning)));
-    let previous = headers.get(PREVIOUS_PATH).zip(headers.get(PREVIOUS_SERVER));
-    let previous = previous
-        .map(|(path, server)| format!("The previous state is saved in {} on the server {}", text(path), text(server)));
-    for line in warnings.chain(previous) {
-        warn(&line);
+    warnings::print(headers);
+    if let Some((path, server)) = headers.get(PREVIOUS_PATH).zip(headers.get(PREVIOUS_SERVER)) {
+        warn(&format!("The previous state is saved in {} on the server {}", text(path), text(server)));
     }
 }

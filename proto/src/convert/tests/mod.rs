@@ -1,6 +1,7 @@
 //! Tests that every value survives a round trip, and that invalid input is an error that names the field.
 
 mod drain;
+mod host;
 mod timeline;
 
 use std::{sync::Arc, time::Duration};
@@ -261,7 +262,7 @@ fn command() -> BoxedStrategy<Command> {
         identify,
         authored,
         timeline,
-        drain::command()
+        prop_oneof![drain::command(), host::command()]
     ]
     .boxed()
 }
@@ -493,7 +494,7 @@ fn record() -> BoxedStrategy<Record> {
         vec(coordination_record(), 0..4).prop_map(|records| Record::Staged(records.into())),
         indexes,
         lineage().prop_map(Record::Lineage),
-        prop_oneof![timeline::record(), drain::record()],
+        prop_oneof![timeline::record(), drain::record(), host::record()],
     ]
     .boxed()
 }

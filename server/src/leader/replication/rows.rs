@@ -232,6 +232,7 @@ fn policy(row: &Value) -> Result<Policy, RowError> {
 fn token(accessor: Uuid, row: &Value, state: &State) -> Result<AccessToken, RowError> {
     let token = AccessToken {
         accessor_capitals: Capitals::of(text(row, "AccessorID")),
+        invitee: None,
         description: text(row, "Description").into(),
         grants: acl::granted(row)?,
         auth_method: text(row, "AuthMethod").into(),

@@ -23,6 +23,7 @@ use crate::cache::{response_cache::CacheRef, shared_body::SharedBody};
 
 /// Size limit in bytes of a response from another node or interface that must be read completely.
 pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
+const WARNING: HeaderName = HeaderName::from_static("x-lictor-warning");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
@@ -202,6 +203,11 @@ impl Answer {
     pub fn with_header(mut self, name: HeaderName, value: impl Into<HeaderValue>) -> Self {
         self.headers.insert(name, value.into());
         self
+    }
+
+    /// Adds texts for the operator to a successful response.
+    pub(super) fn with_warnings(self, warnings: impl IntoIterator<Item = String>) -> Self {
+        self.with_text_headers(&WARNING, warnings)
     }
 
     /// Adds a header for each text. Control characters, which a header cannot carry, become spaces.

@@ -71,7 +71,7 @@ use super::{
 use crate::handlers::{
     acl,
     agent::{self, description, diagnostics, maintenance, profile},
-    agentless, catalog, coordinate, drains, event, health, history, kv, login, mesh,
+    agentless, catalog, coordinate, drains, event, health, history, hosts, kv, login, mesh,
     operator::{self, keyring, snapshot, upgrade},
     page::{self, changes, internal},
     prepared,
@@ -276,7 +276,7 @@ endpoints! {
     PUT "/v1/agent/leave" => agent::leave, OwnAgent(Write),
         Local "Leaves the gossip pool and stops the agent." => [200, 500];
     PUT "/v1/agent/force-leave/" "{node}" => agent::force_leave, Needs(Operator, Write),
-        Local "Changes the status of a failed member to left." query "wan prune" => [200, 500];
+        Local "Changes the status of a failed member to left." query "wan prune" => [200, 409: Text, 500];
     PUT "/v1/agent/reload" => agent::reload, OwnAgent(Write),
         Local "Reloads the configuration and applies the settings that do not require a restart." => [200, 500];
     PUT "/v1/lictor/dns/flush" => agent::flush_dns, OwnAgent(Write),
@@ -386,10 +386,20 @@ endpoints! {
     GET "/v1/lictor/invitations" => acl::invitations::list, READS_ACL,
         View "The invitations that have not expired." => [200: Vec<acl::invitations::InvitationRow>, 401];
     PUT "/v1/lictor/invitations" => acl::invitations::create, Needs(Acl, Write),
-        Server "Creates an invitation, with which new hosts join." query "invitation.node invitation.ttl"
+        Server "Creates an invitation, with which new hosts join." query "invitation.node invitation.ttl invitation.description"
         => [200: acl::invitations::InvitationRow, 401, 409: Text];
     DELETE "/v1/lictor/invitations/" "{accessor}" => acl::invitations::revoke, Needs(Acl, Write),
         Server "Revokes an invitation. Hosts that have joined with it stay." => [200: True, 401, 409: Text];
+
+    // Hosts
+    GET "/v1/lictor/hosts" => hosts::list, READS_ACL,
+        Server "The hosts that invitations and introductions have admitted." query "hosts.all hosts.invitation"
+        => [200: Vec<hosts::HostRow>, 401];
+    GET "/v1/lictor/hosts/" "{node}" => hosts::show, CheckedByHandler,
+        Server "The latest host with this name." right "acl:read or operator:write" => [200: hosts::HostRow, 401, 409: Text];
+    DELETE "/v1/lictor/hosts/" "{node}" => hosts::remove, Needs(Acl, Write),
+        Server "Excludes a host: ends its tokens, its node and the invitations for its name."
+        => [200: hosts::Removal, 401, 409: Text];
 
     // Usage
     GET "/v1/lictor/usage/consumers/" "{service}" => usage::consumers, Needs(Operator, Read),

@@ -56,13 +56,16 @@ const SNAPSHOT: &str = "/v1/snapshot";
 const HISTORY: &str = "/v1/lictor/history/";
 const DOCTOR: &str = "/v1/lictor/doctor";
 const DRAINS: &str = "/v1/lictor/drains/";
+pub(super) const HOSTS: &str = "/v1/lictor/hosts";
 const INVITATIONS: &str = "/v1/lictor/invitations";
 const UPGRADE: &str = "/v1/lictor/upgrade";
 const USAGE: &str = "/v1/lictor/usage/";
 /// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
-const WITHIN_DATACENTER: [(Method, &str); 30] = [
+const WITHIN_DATACENTER: [(Method, &str); 32] = [
     (Method::GET, DOCTOR),
     (Method::POST, CHECKUP_PATH),
+    (Method::GET, HOSTS),
+    (Method::DELETE, HOSTS),
     (Method::GET, INVITATIONS),
     (Method::PUT, INVITATIONS),
     (Method::DELETE, INVITATIONS),

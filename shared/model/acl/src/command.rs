@@ -47,6 +47,7 @@ pub fn authorize(rights: &Rights, state: &State, command: &Command) -> Result<()
         // A server decides whether bootstrapping is allowed, based on a file on its disk, and
         // executes that with its own credential.
         Command::Access(_)
+        | Command::Host(_)
         | Command::Restore(_)
         | Command::Identify(_)
         | Command::RaiseLevel(_)

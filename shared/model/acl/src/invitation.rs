@@ -1,8 +1,5 @@
-//! Invitations, with which a new host joins: the text that the host gets, and the token that the servers store.
-//!
-//! The stored part is a local token without permissions that expires, and whose description marks it. So invitations
-//! need no table. They expire, are revoked, backed up and recorded in the history as tokens are, and 0.1.0 can store
-//! them.
+//! The text of an invitation, with which a new host joins. The servers store a local token without permissions for it, so an
+//! invitation expires, is revoked, backed up and recorded in the history as tokens are.
 //!
 //! The text is `lictor1.FIELDS.CA[.CA...].CHECKSUM`, each part in base64url. `FIELDS` is JSON, a `CA` a certificate in
 //! DER format. It has whole CAs instead of digests, so the first connection is verified before it carries the secret.
@@ -10,21 +7,13 @@
 use std::str::FromStr;
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use lictor_base::time::Time;
-use lictor_registry::model::{AccessToken, Grants, Secret};
 use ring::digest::{SHA256, digest};
-use smol_str::format_smolstr;
-use uuid::Uuid;
 
 use crate::Credential;
 
 /// The beginning of the text, with the version of its format.
 const PREFIX: &str = "lictor1.";
 const CHECKSUM_BYTES: usize = 6;
-/// The description of the token if any new node may use it.
-const FOR_ANY: &str = "Invitation for any new node";
-/// The description otherwise, followed by the node's name.
-const FOR_NODE: &str = "Invitation for node ";
 
 /// What a new host needs to find the servers, to verify them, and to be admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,44 +81,6 @@ fn checksum(body: &str) -> String {
     URL_SAFE_NO_PAD.encode(&digest(&SHA256, body.as_bytes()).as_ref()[..CHECKSUM_BYTES])
 }
 
-/// The nodes that may use an invitation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Invitee<'a> {
-    /// Any number of nodes with names that are not in use.
-    AnyNewNode,
-    /// The node with this name, even if it is known.
-    Node(&'a str),
-}
-
-impl<'a> Invitee<'a> {
-    /// Whom a token invites; `None` if it is no invitation.
-    pub fn of(token: &'a AccessToken) -> Option<Self> {
-        let is_bare = token.grants == Grants::default() && token.auth_method.is_empty();
-        let description = (is_bare && token.is_local && token.expires.is_some()).then_some(&token.description)?;
-        description.strip_prefix(FOR_NODE).map(Self::Node).or((description == FOR_ANY).then_some(Self::AnyNewNode))
-    }
-
-    /// The node's name, if there is one.
-    #[must_use]
-    pub fn node(self) -> Option<&'a str> {
-        match self {
-            Self::AnyNewNode => None,
-            Self::Node(node) => Some(node),
-        }
-    }
-
-    /// Creates the token of an invitation.
-    #[must_use]
-    pub fn token(self, secret: &Credential, expires: Time) -> AccessToken {
-        AccessToken {
-            description: self.node().map_or(FOR_ANY.into(), |node| format_smolstr!("{FOR_NODE}{node}")),
-            is_local: true,
-            expires: Some(expires),
-            ..AccessToken::new(Uuid::new_v4(), Secret::new(secret.expose()))
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,22 +108,5 @@ mod tests {
         }
         let unverifiable = Invitation { authorities: Vec::new(), ..invitation() };
         assert_eq!(unverifiable.reveal().parse::<Invitation>(), Err(InvitationError::Damaged));
-    }
-
-    #[test]
-    fn other_tokens_invite_nobody() {
-        for invitee in [Invitee::AnyNewNode, Invitee::Node("a")] {
-            let token = invitee.token(&Credential::new("secret"), Time(5));
-            assert_eq!(Invitee::of(&token), Some(invitee));
-            for other in [
-                AccessToken { description: "Invitation".into(), ..token.clone() },
-                AccessToken { expires: None, ..token.clone() },
-                AccessToken { is_local: false, ..token.clone() },
-                AccessToken { auth_method: "jwt".into(), ..token.clone() },
-                AccessToken { grants: Grants { policies: vec![Uuid::nil()], ..Grants::default() }, ..token.clone() },
-            ] {
-                assert_eq!(Invitee::of(&other), None, "{other:?}");
-            }
-        }
     }
 }

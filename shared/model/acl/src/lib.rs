@@ -8,7 +8,7 @@
 //! - `identity` has the rules of service and node identities, `template` those of templated policies.
 //! - `command` defines the permissions that each write requires.
 //! - `login` issues tokens to clients that an external issuer has authenticated, and `invitation` admits new hosts.
-//! - `host_token` has the tokens that such hosts get.
+//! - `authorities_proof` gives such hosts a CA that they have missed.
 //!
 //! The node that receives a read authorizes it, with its own copy of tokens and policies (a sidecar has digests of
 //! secrets, never secrets). The server that proposes a write authorizes it, whichever node forwarded it. The table of
@@ -16,8 +16,8 @@
 //!
 //! This crate does no I/O itself: a [`TokenSource`] asks other nodes.
 
+mod authorities_proof;
 mod command;
-pub mod host_token;
 mod identity;
 pub mod invitation;
 pub mod issuer;
@@ -35,6 +35,7 @@ use lictor_base::error_phrases::{ACL_NOT_FOUND, MissingPermission};
 use smol_str::SmolStr;
 
 pub use self::{
+    authorities_proof::AuthoritiesProof,
     command::{authorize, authorize_destination, authorize_operation},
     identity::{is_node_identity_name, is_policy_name, is_service_identity_name},
     permissions::Rights,

@@ -26,6 +26,8 @@ impl ClusterLevel {
     pub const V2: Self = Self(2);
     /// The cluster stores its level, and servers refuse programs below it.
     pub const V3: Self = Self(3);
+    /// The cluster has records of hosts.
+    pub const V4: Self = Self(4);
     /// The highest level of this program.
     pub const SUPPORTED: Self = Self(RELEASES.len() as u32);
     /// The highest level of the previous release.
@@ -80,6 +82,8 @@ pub enum Feature {
     ExcludedDeletions,
     /// Services may belong to the cluster, because every possible leader watches their TTLs.
     AgentlessRegistrations,
+    /// Hosts and invitations are typed state, and the descriptions of their tokens have no effect.
+    Hosts,
 }
 
 impl Feature {
@@ -96,6 +100,7 @@ impl Feature {
             Self::PolicySpellings | Self::AccessorCapitals | Self::ExcludedDeletions | Self::AgentlessRegistrations => {
                 ClusterLevel::V3
             }
+            Self::Hosts => ClusterLevel::V4,
         }
     }
 }

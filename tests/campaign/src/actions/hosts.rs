@@ -1,4 +1,4 @@
-//! The life of invited hosts: they join, are switched off, return days later, and lose their tokens.
+//! The life of invited hosts: they join, are switched off, return days later, lose their tokens, and are removed.
 
 use std::thread;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{Outcome, Performed, applications, gather, processes::variant, servers, settle};
 use crate::{
     installation::{Fault, Installation, Node, tokens},
-    oracles::{Violation, doctor},
+    oracles::{Oracle, Violation, doctor},
     schedule::{Action, Feature, Step, Target},
     timeline::{Trouble, now},
 };
@@ -127,5 +127,28 @@ pub fn revoke(installation: &mut Installation, step: Step) -> Performed {
     installation.kill(&[at]);
     installation.start_invited(at)?;
     installation.timeline().record(Trouble::Impaired(at), start);
+    Ok(Outcome::Done)
+}
+
+pub fn remove(installation: &mut Installation, step: Step) -> Performed {
+    gather(installation)?;
+    let Some(at) = intact_sidecar(installation, step) else { return Ok(NO_SIDECAR) };
+    let start = now();
+    let server = installation.operator(step.datacenter);
+    let name = installation.nodes[at].name.clone();
+    let path = format!("/v1/lictor/hosts/{name}");
+    installation.retry(|_| Ok(server.require("DELETE", &path, b"")?))?;
+
+    thread::sleep(step.pause);
+    let host = installation.retry(|_| Ok(server.json(&path)?))?;
+    let node = installation.retry(|_| Ok(server.json(&format!("/v1/catalog/node/{name}"))?))?;
+    if host["Status"] != "removed" || node["Node"]["ID"] == host["NodeID"] {
+        return Err(Oracle::Secrecy.violated(format!("{name} has returned after its removal: {host}, {node}")));
+    }
+
+    installation.kill(&[at]);
+    installation.start_invited(at)?;
+    installation.timeline().record(Trouble::Impaired(at), start);
+    installation.timeline().record(Trouble::Down(at), start);
     Ok(Outcome::Done)
 }

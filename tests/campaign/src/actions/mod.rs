@@ -60,6 +60,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::ShutDown => hosts::shut_down(installation, step),
         Action::DaysLater => hosts::days_later(installation, step),
         Action::AddHost => hosts::add(installation, datacenter),
+        Action::RemoveHost => hosts::remove(installation, step),
         Action::RevokeHost => hosts::revoke(installation, step),
         Action::ReplaceCa => authority::replace(installation),
         Action::Freeze => processes::freeze(installation, step),

@@ -85,6 +85,8 @@ pub enum Action {
     AddHost,
     /// Delete a token of a sidecar, wait until `doctor` names it, and invite it again (needs init-files)
     RevokeHost,
+    /// Remove a running sidecar, verify that it stays out, and invite it again (needs init-files, not with previous-release)
+    RemoveHost,
     /// Replace the CA of the servers (needs init-files)
     ReplaceCa,
     /// Add a server
@@ -124,6 +126,7 @@ impl Action {
             Self::ShutDown | Self::DaysLater | Self::AddHost | Self::RevokeHost | Self::ReplaceCa | Self::Impostor => {
                 schedule.has(Feature::InitFiles)
             }
+            Self::RemoveHost => schedule.has(Feature::InitFiles) && !schedule.has(Feature::PreviousRelease),
             // `lictor init` gives no two clusters the same keys.
             Self::ForeignDisk | Self::ForeignJoin => !schedule.has(Feature::InitFiles),
             Self::Upgrade | Self::RollBack => schedule.has(Feature::PreviousRelease),

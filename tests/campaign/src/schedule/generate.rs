@@ -15,11 +15,12 @@ const STEPS: std::ops::RangeInclusive<usize> = 3..=7;
 /// Number of different actions in a schedule.
 const ACTIONS: usize = 7;
 /// Schedules with the files of `lictor init` have some of these in addition.
-const LIFECYCLE: [Action; 10] = [
+const LIFECYCLE: [Action; 11] = [
     Action::ShutDown,
     Action::DaysLater,
     Action::AddHost,
     Action::RevokeHost,
+    Action::RemoveHost,
     Action::ReplaceCa,
     Action::RotateGossipKey,
     Action::RotateSecret,

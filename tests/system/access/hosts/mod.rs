@@ -1,9 +1,13 @@
-//! The life of invited hosts in a cluster of `lictor init`: what they miss, restores, and names that are used again.
+//! The life of invited hosts in a cluster of `lictor init`: what they miss, restores, copies, removal, and names that are used again.
 
+mod certificates;
+mod copies;
 mod datacenters;
 mod names;
+mod removal;
 mod restores;
 mod returning;
+mod upgrade;
 
 use std::{
     fs,
@@ -16,9 +20,53 @@ use serde_json::{Value, json};
 
 /// Longest time to wait for a condition on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
+/// The log message of a host that was removed or replaced.
+const ENDED: &str = "this host no longer belongs to the cluster";
 
 fn admin(cluster: &Cluster, arguments: &[&str]) -> String {
     succeeded(&mut cluster.files().admin(arguments))
+}
+
+/// The ID and the text of a new invitation.
+fn invite(cluster: &Cluster, flags: &[&str]) -> [String; 2] {
+    let created: Value = serde_json::from_str(&admin(cluster, &[&["invite", "-format=json"], flags].concat())).unwrap();
+    ["ID", "Invitation"].map(|key| created[key].as_str().unwrap().into())
+}
+
+fn wait_for_status(cluster: &Cluster, node: &str, expected: Option<&str>) {
+    wait::until(&format!("{node} is {expected:?}"), LIMIT, || {
+        let status = cluster.servers[0].check_status(node, "serfHealth")?;
+        wait::ensure(status.as_deref() == expected, || format!("{status:?}"))
+    });
+}
+
+/// Waits until the agent exits with an error, and returns its log.
+fn wait_for_refusal(agent: &mut Agent) -> String {
+    assert!(agent.ends_within(LIMIT) && !agent.wait_for_end().success(), "{}", agent.log());
+    agent.log()
+}
+
+fn save(cluster: &Cluster) -> Vec<u8> {
+    cluster.servers[0].http().require("GET", "/v1/snapshot", b"").unwrap().body
+}
+
+/// Returns the warnings.
+fn restore(cluster: &Cluster, snapshot: &[u8]) -> String {
+    let headers = cluster.servers[0].http().require("PUT", "/v1/snapshot", snapshot).unwrap().headers;
+    headers
+        .into_iter()
+        .filter(|(name, _)| name.eq_ignore_ascii_case("x-lictor-warning"))
+        .map(|(_, text)| text)
+        .collect()
+}
+
+/// Starts the only server again with an empty data directory.
+fn rebuild(cluster: &mut Cluster) {
+    let server = &mut cluster.servers[0];
+    server.kill();
+    fs::remove_dir_all(server.data_directory()).unwrap();
+    server.start();
+    wait::until("the new cluster takes a write", LIMIT, || server.http().put("/v1/kv/new", &json!(1)));
 }
 
 fn finds(host: &Agent, name: &str) -> Result<(), String> {

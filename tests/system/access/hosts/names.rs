@@ -1,18 +1,11 @@
-//! Names and images that are used again, and the end of a host's tokens.
+//! Names that are used again, and the end of a host's tokens.
 
-use std::fs;
+use std::time::Duration;
 
-use lictor_tests::{binary, child, cluster::Cluster, command::succeeded, doctor, wait};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, wait};
 use serde_json::json;
 
-use super::{LIMIT, admin, secrets, valid, wait_until_working};
-
-fn wait_for_status(cluster: &Cluster, node: &str, expected: Option<&str>) {
-    wait::until(&format!("{node} is {expected:?}"), LIMIT, || {
-        let status = cluster.servers[0].check_status(node, "serfHealth")?;
-        wait::ensure(status.as_deref() == expected, || format!("{status:?}"))
-    });
-}
+use super::{ENDED, LIMIT, admin, invite, secrets, valid, wait_for_refusal, wait_for_status, wait_until_working};
 
 #[test]
 fn a_new_host_gets_the_name_of_a_failed_one_but_neither_its_tokens_nor_its_services() {
@@ -22,55 +15,52 @@ fn a_new_host_gets_the_name_of_a_failed_one_but_neither_its_tokens_nor_its_servi
     cluster.sidecars[0].kill();
     wait_for_status(&cluster, "sidecar-1", Some("critical"));
 
-    let successor = cluster.files().invite("sidecar-1").started();
+    let mut successor = cluster.files().invite("sidecar-1").started();
     wait_until_working(&successor);
     assert_eq!(valid(&cluster, &secrets(&cluster.sidecars[0])).len(), 0);
     assert_eq!(successor.http().json("/v1/catalog/service/former").unwrap(), json!([]));
-}
 
-#[test]
-fn a_copied_data_directory_with_a_new_name_is_a_new_node() {
-    let mut cluster = Cluster::init(1, 1);
-    cluster.sidecars[0].kill();
-    let copy = cluster.files().invite("copy");
-    succeeded(child::command("cp").arg("-aT").args([cluster.sidecars[0].data_directory(), copy.data_directory()]));
-    let copy = copy.started();
-
+    // The former host has a valid invitation, and returns during a reboot of its successor.
+    successor.terminate();
+    wait_for_status(&cluster, "sidecar-1", None);
     cluster.sidecars[0].start();
-    wait_until_working(&copy);
-    wait_until_working(&cluster.sidecars[0]);
+    cluster.sidecars[0].wait_for_log(ENDED, LIMIT);
+    successor.start();
+    wait_until_working(&successor);
 }
 
 #[test]
-fn a_copy_with_the_name_of_a_running_host_is_reported_and_takes_nothing_from_it() {
-    let cluster = Cluster::init(1, 1);
-    let original = &cluster.sidecars[0];
-    let mut copy = cluster.files().invite("sidecar-1");
-    fs::create_dir_all(copy.data_directory()).unwrap();
-    for file in ["enrollment.json", "node-id"] {
-        fs::copy(original.data_directory().join(file), copy.data_directory().join(file)).unwrap();
+fn of_hosts_that_start_together_with_one_name_one_is_admitted() {
+    let cluster = Cluster::init(1, 0);
+    let [_, invitation] = invite(&cluster, &[]);
+    let mut hosts = Vec::from(["web", "web", "WEB"].map(|name| cluster.files().host(name, &invitation)));
+    hosts.iter_mut().for_each(Agent::start);
+
+    while hosts.len() > 1 {
+        let refused = wait::until("a host exits", LIMIT, || {
+            hosts.iter_mut().position(|host| host.ends_within(Duration::from_millis(50))).ok_or("all run".to_owned())
+        });
+        assert!(wait_for_refusal(&mut hosts.remove(refused)).contains("exists (choose another name"));
     }
-    copy.start();
-
-    doctor::wait_for(&cluster.servers[0], &[("warning duplicate server-1", &copy.address(0).ip().to_string())]);
-    assert_eq!(valid(&cluster, &secrets(original)).len(), 2);
-    wait_until_working(original);
+    wait_until_working(&hosts[0]);
+    assert_eq!(valid(&cluster, &secrets(&hosts[0])).len(), 2);
 }
 
 #[test]
-fn pruning_a_host_ends_its_tokens_and_leaving_does_not() {
+fn an_external_node_ends_the_tokens_of_the_host_that_had_its_name() {
     let mut cluster = Cluster::init(1, 1);
-    let issued = secrets(&cluster.sidecars[0]);
-    admin(&cluster, &["force-leave", "-prune", "sidecar-1"]);
     cluster.sidecars[0].terminate();
-    wait::until("it has left", LIMIT, || {
-        let members = admin(&cluster, &["members"]);
-        wait::ensure(members.contains("left"), || members)
-    });
-    assert_eq!(valid(&cluster, &issued).len(), 2);
+    wait_for_status(&cluster, "sidecar-1", None);
+    admin(&cluster, &["services", "register", "-external", "-node=SIDECAR-1", "-name=db", "-address=192.0.2.5"]);
+    assert_eq!(valid(&cluster, &secrets(&cluster.sidecars[0])).len(), 0);
 
-    admin(&cluster, &["force-leave", "-prune", "sidecar-1"]);
-    assert_eq!(valid(&cluster, &issued).len(), 0);
+    for (node, warning) in [("-node=sidecar-1", "will remove its services"), ("-node=server-1", "is a server")] {
+        let output = cluster.files().admin(&["invite", node]).output().unwrap();
+        assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains(warning), "{output:?}");
+    }
+    let mut impostor = cluster.files().host("server-1", &invite(&cluster, &["-node=server-1"])[1]);
+    impostor.start();
+    assert!(wait_for_refusal(&mut impostor).contains("is a server"));
 }
 
 #[test]

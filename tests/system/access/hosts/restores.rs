@@ -5,21 +5,7 @@ use std::{fs, time::Duration};
 use lictor_tests::{agent::Agent, cluster::Cluster, wait};
 use serde_json::{Value, json};
 
-use super::{LIMIT, admin, delete_tokens, finds, secrets, valid, wait_until_working};
-
-fn save(cluster: &Cluster) -> Vec<u8> {
-    cluster.servers[0].http().require("GET", "/v1/snapshot", b"").unwrap().body
-}
-
-/// Returns the warnings.
-fn restore(cluster: &Cluster, snapshot: &[u8]) -> String {
-    let headers = cluster.servers[0].http().require("PUT", "/v1/snapshot", snapshot).unwrap().headers;
-    headers
-        .into_iter()
-        .filter(|(name, _)| name.eq_ignore_ascii_case("x-lictor-warning"))
-        .map(|(_, text)| text)
-        .collect()
-}
+use super::{LIMIT, admin, delete_tokens, finds, restore, save, secrets, valid, wait_until_working};
 
 fn keep_answering(hosts: &[&Agent]) {
     wait::hold("lookups", Duration::from_secs(3), || {

@@ -51,7 +51,7 @@ const SHARED: [(&str, &str); 11] = [
     ),
     (
         "token",
-        "accessor accessor_capitals auth_method beyond_ms create_index created description expires grants is_local \
+        "accessor accessor_capitals auth_method beyond_ms create_index created description expires grants invitee is_local \
          modify_index",
     ),
 ];

@@ -37,6 +37,7 @@ pub fn token(value: &[u8], archive: Index) -> ConvertedRecords {
     let expires = row.expiration_time.0;
     let token = AccessToken {
         accessor_capitals: Capitals::of(&row.accessor.0),
+        invitee: None,
         description: row.description.0,
         grants,
         is_local: row.local,

@@ -102,6 +102,8 @@ pub enum AskError {
 pub enum DenialCause {
     /// The token was deleted, has expired, or never existed.
     UnknownToken,
+    /// The agent is a host that was removed or replaced.
+    HostEnded,
     Other,
 }
 

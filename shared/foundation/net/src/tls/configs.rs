@@ -53,6 +53,8 @@ pub struct TlsConfigs {
     pub dns_quic: Option<Arc<ServerConfig>>,
     /// All certificates whose expiry is monitored, each once.
     pub certificates: Vec<CertificateInUse>,
+    /// This node's certificates in the files of all ports.
+    pub own: Vec<CertificateDer<'static>>,
     /// The ports for clients that refuse all connections, because their files cannot be used.
     pub left_out: Vec<(Port, TlsError)>,
 }
@@ -232,6 +234,7 @@ impl TlsConfigs {
                 return Err(TlsError::new(certificate, problem));
             }
             self.monitor_expiry(name, false, certificate.path.clone(), first);
+            self.own.push(first.clone());
         }
         Ok(Some(CertifiedKey { chain, key: files::key(key)?, source: key.clone() }))
     }

@@ -34,6 +34,7 @@ mod watch;
 
 use std::{
     fmt, io,
+    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -286,6 +287,18 @@ impl Tls {
     /// The [`set_fingerprint`] of these CAs.
     pub fn server_authorities_fingerprint(&self) -> u64 {
         self.configs.load().rpc_fingerprint
+    }
+
+    /// The DNS names in this node's certificate files.
+    pub fn own_dns_names(&self) -> Vec<String> {
+        self.configs.load().own.iter().flat_map(names::dns_names).collect()
+    }
+
+    /// Whether any of these certificates is valid for an address.
+    pub fn has_own_address(&self, address: IpAddr) -> bool {
+        let configs = self.configs.load();
+        let mut parsed = configs.own.iter().filter_map(|own| webpki::EndEntityCert::try_from(own).ok());
+        parsed.any(|own| own.verify_is_valid_for_subject_name(&address.into()).is_ok())
     }
 
     /// The name in the certificates of a datacenter's servers.

@@ -106,7 +106,7 @@ impl Names {
 }
 
 /// The DNS names of a certificate in lower case; empty if it cannot be parsed.
-fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
+pub(super) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     let parsed = webpki::EndEntityCert::try_from(certificate);
     parsed.map_or_else(|_| Vec::new(), |parsed| parsed.valid_dns_names().map(str::to_lowercase).collect())
 }

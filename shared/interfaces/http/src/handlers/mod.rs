@@ -9,6 +9,7 @@ pub mod drains;
 pub mod event;
 pub mod health;
 pub mod history;
+pub mod hosts;
 pub mod kv;
 pub mod login;
 pub mod mesh;

@@ -6,6 +6,7 @@
 mod access;
 mod coordination;
 mod drains;
+mod hosts;
 mod level_one;
 mod queries;
 mod restore;
@@ -29,6 +30,7 @@ pub use self::{
         SessionCommand,
     },
     drains::{DrainCommand, NewDrain},
+    hosts::{Applicant, HostClaim, HostCommand},
     queries::QueryCommand,
     restore::RestoreCommand,
     timeline::TimelineCommand,
@@ -82,6 +84,8 @@ pub enum Command {
     Timeline(TimelineCommand),
     /// Begin or end drains.
     Drain(DrainCommand),
+    /// Admit or end a host.
+    Host(HostCommand),
 }
 
 /// Identifies a write in all of its attempts.
@@ -177,7 +181,7 @@ impl Command {
             // Another client may have written between the two attempts, and the second would overwrite that.
             Self::Key(_) | Self::Transaction(_) | Self::Timeline(TimelineCommand::Purge(_)) => false,
             // The second attempt would conflict with the result of the first.
-            Self::Restore(_) | Self::Access(_) => false,
+            Self::Restore(_) | Self::Access(_) | Self::Host(_) => false,
             // IDs are never reused for another session or query.
             Self::Session(_) | Self::Query(QueryCommand::Create(_)) => true,
             // As with keys. Also, a second delete finds nothing and reports that.
@@ -250,7 +254,7 @@ pub enum Refusal {
     /// The limit on the number of prepared queries is reached.
     #[error("the limit of {0} prepared queries is reached (delete some)")]
     TooManyQueries(u32),
-    /// A write of a token, policy, role or auth method was refused, with the reason.
+    /// A write of a token, policy, role, auth method or host was refused, with the reason.
     #[error("{0}")]
     Access(String),
     /// A drain was not begun or ended, with the reason.

@@ -10,7 +10,7 @@ use smol_str::SmolStr;
 use subtle::ConstantTimeEq;
 use uuid::{Uuid, uuid};
 
-use super::{Capitals, Index};
+use super::{Capitals, Index, Invitee};
 use crate::level::{ClusterLevel, Feature};
 
 /// The ID of the policy that allows everything.
@@ -156,6 +156,9 @@ pub struct AccessToken {
     pub is_local: bool,
     /// The auth method that created the token at a login; empty if none did.
     pub auth_method: SmolStr,
+    /// Makes the token an invitation.
+    #[serde(default)]
+    pub invitee: Option<Invitee>,
     /// When it expires; `None`: never.
     pub expires: Option<Time>,
     pub created: Time,
@@ -179,6 +182,7 @@ impl AccessToken {
             grants: Grants::default(),
             is_local: false,
             auth_method: SmolStr::default(),
+            invitee: None,
             expires: None,
             created: Time(0),
             beyond_ms: SubMillisecondNanos::default(),
@@ -198,8 +202,16 @@ impl AccessToken {
 
     /// The token as a cluster of this level can store it.
     #[must_use]
-    pub fn at_level(self, level: ClusterLevel) -> Self {
-        if level.has(Feature::AccessorCapitals) { self } else { Self { accessor_capitals: Capitals::NONE, ..self } }
+    pub fn at_level(mut self, level: ClusterLevel) -> Self {
+        if !level.has(Feature::AccessorCapitals) {
+            self.accessor_capitals = Capitals::NONE;
+        }
+        if !level.has(Feature::Hosts)
+            && let Some(invitee) = self.invitee.take()
+        {
+            self.description = invitee.description();
+        }
+        self
     }
 
     /// Whether the token has not expired.

@@ -9,6 +9,7 @@ mod capitals;
 mod consul;
 mod coordination;
 mod drain;
+mod host;
 pub mod mesh;
 pub mod mirror_report;
 mod placement;
@@ -32,6 +33,7 @@ pub use self::{
     consul::ConsulRecord,
     coordination::{Behavior, KeyValue, Session},
     drain::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector},
+    host::{Host, HostId, HostStatus, HostToken, Invitee, TokenPurpose},
     mesh::{Mesh, MeshFields},
     placement::{Locality, NamedPort},
     prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template, Token},

@@ -61,6 +61,7 @@ impl State {
             }
             Command::Register(registration) => outcome(self.register(registration, changes)),
             Command::Drain(command) => outcome(self.write_drain(command, changes)),
+            Command::Host(command) => outcome(self.write_host(command, changes)),
             Command::Deregister(target) => {
                 self.deregister(target, changes);
                 Outcome::Done
@@ -83,7 +84,7 @@ impl State {
                 Outcome::Done
             }
             Command::RaiseLevel(rise) => {
-                self.raise_level(rise);
+                self.raise_level(rise, changes);
                 Outcome::Done
             }
             Command::Transaction(operations) => self.transact(operations, changes),
@@ -109,6 +110,8 @@ impl State {
             self.refuse_unknown_service(node, registration.service.as_ref(), check)?;
         }
 
+        // This is the last step that can refuse.
+        self.update_host_of_node(registration, changes)?;
         if writes_node {
             self.register_node(node, existing.as_deref(), changes);
         }
@@ -231,7 +234,7 @@ impl State {
         }
     }
 
-    fn deregister_node(&mut self, node: &NodeName, changes: &mut Changes) {
+    pub(super) fn deregister_node(&mut self, node: &NodeName, changes: &mut Changes) {
         let Some(entry) = self.nodes.get(&node.key()) else { return };
         let name = entry.node.name.clone();
         let checks: Vec<_> = self.checks_about(&node.key(), &Key::default()).cloned().collect();

@@ -81,6 +81,7 @@ impl State {
             | Record::Timeline(_)
             | Record::Purge(..)
             | Record::Drain(_)
+            | Record::Host(_)
             | Record::Series(..) => None,
         })
     }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::State;
-use crate::level::{ClusterLevel, LevelRise};
+use super::{State, apply::Changes};
+use crate::level::{ClusterLevel, Feature, LevelRise};
 
 impl State {
     /// The cluster's level. A sidecar knows at most level 2 before its first heartbeat.
@@ -25,7 +25,10 @@ impl State {
         self.rise = (level > ClusterLevel::V2).then(|| Arc::new(LevelRise::without_archive(level)));
     }
 
-    pub(super) fn raise_level(&mut self, rise: &Arc<LevelRise>) {
+    pub(super) fn raise_level(&mut self, rise: &Arc<LevelRise>, changes: &mut Changes) {
+        if rise.level.has(Feature::Hosts) && !self.level().has(Feature::Hosts) {
+            self.convert_descriptions(changes);
+        }
         if rise.level > self.level() {
             self.rise = Some(rise.clone());
         }

@@ -20,8 +20,8 @@
 //! | `addressed` | address, node, service ID | the service of such an instance, if it has its own address |
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
-//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`), drains (`drains`) and past
-//! changes (`timeline`); sidecars do not have the last four. `transaction` covers all tables, `restore` replaces the
+//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`), drains (`drains`), admitted hosts
+//! (`hosts`) and past changes (`timeline`); sidecars do not have the last five. `transaction` covers all tables, `restore` replaces the
 //! whole state, and `lineage` identifies the state and its registry.
 //!
 //! A clone costs a few reference counts. The main modules:
@@ -41,6 +41,7 @@ mod difference;
 mod disclosure;
 mod distance;
 mod drains;
+mod hosts;
 mod keys;
 mod level;
 mod lineage;
@@ -74,6 +75,7 @@ pub use self::{
     access::AccessRow,
     apply::Applied,
     difference::Difference,
+    hosts::{HostError, check_host_name},
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},
     parts::{CommonPart, NodePart, Part, ServicePart},
@@ -133,6 +135,8 @@ lictor_sys::thread_safe! {
         sessions: Sessions,
         /// Empty on sidecars.
         drains: drains::Drains,
+        /// Empty on sidecars.
+        hosts: hosts::Hosts,
         /// Empty on sidecars.
         writers: writers::Writers,
         /// Empty on sidecars.

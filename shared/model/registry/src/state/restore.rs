@@ -18,6 +18,7 @@ use uuid::Uuid;
 use super::{Loader, Record, State, apply::Changes};
 use crate::{
     command::{Refusal, RestoreCommand},
+    level::Feature,
     model::Index,
 };
 
@@ -67,7 +68,7 @@ impl State {
             }
             RestoreCommand::Commit { id, parts, saved } => {
                 self.expect_restore(*id, *parts)?;
-                self.finish_restore(*saved);
+                self.finish_restore(*saved, time);
                 self.record_restore(*saved, changes);
                 changes.replaced = true;
             }
@@ -102,7 +103,7 @@ impl State {
         if expected.is_some() { Ok(()) } else { Err(Refusal::NotRestoring(id)) }
     }
 
-    fn finish_restore(&mut self, saved: Index) {
+    fn finish_restore(&mut self, saved: Index, time: Time) {
         let Some(staged) = self.staged.take() else { return };
         let index = self.index.max(Index(saved.min(MAX_SAVED_INDEX).0 + 1));
         let ahead = self.ahead + (index.0 - self.index.0);
@@ -112,6 +113,10 @@ impl State {
         state.ahead = ahead;
         state.indexes.restored = index;
         state.staged = None;
+
+        if self.level().has(Feature::Hosts) {
+            state.restore_hosts(self, time);
+        }
 
         // These belong to the cluster, not to the saved data.
         state.lineage = self.lineage.clone();

@@ -19,7 +19,7 @@ use crate::{
     level::LevelRise,
     lineage::{Lineage, Position},
     model::{
-        Autopilot, Check, CheckId, ConsulRecord, Drain, Index, Key, KeyValue, Node, NodeCoordinate, NodeName,
+        Autopilot, Check, CheckId, ConsulRecord, Drain, Host, Index, Key, KeyValue, Node, NodeCoordinate, NodeName,
         PreparedQuery, Service, ServiceId, ServiceName, Session, Status,
         timeline::{Block, Head, Mark, Scope, Series},
     },
@@ -102,6 +102,7 @@ pub enum Record {
     /// The recent changes of a check, by its node and ID, and when their series ends.
     Series(SmolStr, Series, Time),
     Drain(Arc<Drain>),
+    Host(Arc<Host>),
 }
 
 impl StateWithKeys {
@@ -428,6 +429,7 @@ impl Loader {
             Record::Timeline(block) => self.state.timeline.logs.load(&block),
             Record::Purge(scope, mark) => _ = self.state.timeline.purges.insert(scope, mark),
             Record::Drain(drain) => _ = self.state.drains.insert(drain.selector.key(), drain),
+            Record::Host(host) => self.state.hosts.put(host),
             Record::Series(check, series, end) => self.state.timeline.series.insert(check, end, series),
         }
         self.touched.clear();

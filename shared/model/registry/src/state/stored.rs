@@ -166,6 +166,12 @@ impl StoredKey for (Key, Key) {
     }
 }
 
+impl StoredKey for (Key, u64) {
+    fn stored(&self) -> Vec<u8> {
+        [(self.0.clone(), Key::default()).stored(), self.1.stored()].concat()
+    }
+}
+
 impl StoredKey for (Key, Key, Key) {
     fn stored(&self) -> Vec<u8> {
         [(self.0.clone(), Key::default()).stored(), (self.1.clone(), self.2.clone()).stored()].concat()

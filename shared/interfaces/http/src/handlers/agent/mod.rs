@@ -32,7 +32,7 @@ use lictor_registry::{
 };
 use smol_str::SmolStr;
 
-use super::acl::invitations;
+use super::hosts::{Pruned, end_pruned_host};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -80,14 +80,13 @@ pub(crate) async fn force_leave(context: &Context, request: &Request) -> Result<
     let (pool, _) = pool(context, request)?;
     let left = pool.force_leave(name, request.query.has("prune"));
     // Also if the pool has forgotten the member, so that a failed request can be repeated.
-    if request.query.has("prune")
-        && !wants_wan(request)
-        && !pool.members().iter().any(|member| member.name.eq_ignore_ascii_case(name))
-    {
-        invitations::end_host_tokens(context, request, name).await?;
+    let prunes_host = request.query.has("prune") && !wants_wan(request);
+    let pruned = if prunes_host { end_pruned_host(context, request, name).await? } else { Pruned::NoTokens };
+    match (pruned, left) {
+        (Pruned::TokensEnded, _) | (Pruned::NoTokens, Ok(())) => Ok(Answer::empty()),
+        (Pruned::TokensStay(warning), Ok(())) => Ok(Answer::empty().with_warnings([warning])),
+        (_, Err(error)) => Err(Failure::Rejected(format!("agent: {error}"))),
     }
-    left.map_err(|error| Failure::Rejected(format!("agent: {error}")))?;
-    Ok(Answer::empty())
 }
 
 pub(crate) async fn leave(context: &Context, _: &Request) -> Result<Answer, Failure> {

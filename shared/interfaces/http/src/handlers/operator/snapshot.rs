@@ -19,8 +19,6 @@ use crate::{
 };
 
 const GZIP: HeaderValue = HeaderValue::from_static("application/x-gzip");
-/// A warning for the operator. There may be several.
-const WARNING: HeaderName = HeaderName::from_static("x-lictor-warning");
 /// The server that has an archive of the state before a restore.
 const PREVIOUS_SERVER: HeaderName = HeaderName::from_static("x-lictor-previous-server");
 /// The path of that archive.
@@ -41,7 +39,7 @@ pub(crate) async fn save(context: &Context, request: &Request) -> Result<Answer,
     let archive = context.backend.save_archive(SaveOptions { any_server, for_consul }, &request.token).await?;
     let pieces = archive.pieces.map(|piece| piece.map_err(io::Error::other));
     let answer = Answer::file(pieces, GZIP).with_header(INDEX, archive.index.0.max(1));
-    Ok(with_contact(answer.with_text_headers(&WARNING, archive.warnings), archive.contact))
+    Ok(with_contact(answer.with_warnings(archive.warnings), archive.contact))
 }
 
 pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -49,7 +47,7 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
     let pieces = request.body_stream.lock().take();
     let pieces = pieces.ok_or_else(|| Failure::BadRequest("the body is empty".into()))?;
     let restored = context.backend.restore_archive(pieces, &request.token).await?;
-    let answer = Answer::empty().with_header(INDEX, restored.index.0).with_text_headers(&WARNING, restored.warnings);
+    let answer = Answer::empty().with_header(INDEX, restored.index.0).with_warnings(restored.warnings);
     let (server, path) = restored.previous.map(|file| (file.server, file.path)).unzip();
     Ok(answer.with_text_headers(&PREVIOUS_SERVER, server).with_text_headers(&PREVIOUS_PATH, path))
 }

@@ -25,7 +25,10 @@ impl State {
         touched.insert(Topic::Access);
     }
 
-    fn change_access(&mut self, row: AccessRow, changes: &mut Changes) {
+    pub(in crate::state) fn change_access(&mut self, row: AccessRow, changes: &mut Changes) {
+        if let AccessRow::TokenGone(accessor) = row {
+            self.hosts.remove_token(accessor);
+        }
         self.record_access(&row, changes);
         self.put_access(&row, &mut changes.touched);
         if let Some(row) = row.for_sidecars() {
@@ -154,8 +157,7 @@ impl State {
 
         match (presence, old) {
             (Presence::Absent, None) => {
-                self.refuse_taken(token)?;
-                refuse_full(self.access.tokens.len(), "tokens")?;
+                self.check_new_token(token)?;
                 if !token.auth_method.is_empty() && self.auth_method(&token.auth_method).is_none() {
                     return Err(Refusal::Access(format!("auth method {:?} not found", token.auth_method.as_str())));
                 }
@@ -177,6 +179,11 @@ impl State {
         }
     }
 
+    pub(in crate::state) fn check_new_token(&self, token: &AccessToken) -> Result<(), Refusal> {
+        self.refuse_taken(token)?;
+        refuse_full(self.access.tokens.len(), "tokens")
+    }
+
     fn refuse_taken(&self, token: &AccessToken) -> Result<(), Refusal> {
         if self.access_token(token.accessor).is_some() {
             return refuse("Invalid Token: AccessorID is already in use");
@@ -187,11 +194,11 @@ impl State {
         Ok(())
     }
 
-    fn create_token(&mut self, token: AccessToken, changes: &mut Changes) {
+    pub(in crate::state) fn create_token(&mut self, token: AccessToken, changes: &mut Changes) {
         self.change_token(AccessToken { created: changes.time, ..token }, self.index, changes);
     }
 
-    fn change_token(&mut self, token: AccessToken, create_index: Index, changes: &mut Changes) {
+    pub(in crate::state) fn change_token(&mut self, token: AccessToken, create_index: Index, changes: &mut Changes) {
         let row = AccessToken { create_index, modify_index: self.index, ..token };
         self.change_access(AccessRow::Token(Arc::new(row)), changes);
     }

@@ -1,0 +1,227 @@
+//! Hosts and invitations below level 4, and in the archives of such clusters and of Consul. There, they are ordinary tokens
+//! that only their descriptions mark. No other module parses a description.
+//!
+//! That state has no node IDs, no reserved names and no ended hosts, and an admission takes several commands.
+
+use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+
+use lictor_base::time::{Time, moment, parse_moment};
+use smol_str::format_smolstr;
+use uuid::Uuid;
+
+use super::{HostError, admission::Admission};
+use crate::{
+    command::{AccessCommand, Applicant, Command, Deregistration, HostCommand, Named, Presence},
+    level::Feature,
+    model::{AccessToken, Grants, Host, HostId, HostStatus, HostToken, Index, Invitee, Key, TokenPurpose},
+    state::{AccessRow, State, apply::Changes},
+};
+
+/// Ends the description of a host's token while the catalog lacks its node, followed by the time.
+const ABSENT: &str = "; absent since ";
+
+/// The parsed description of a host's token.
+struct Description<'a> {
+    node: &'a str,
+    purpose: TokenPurpose,
+    status: HostStatus,
+}
+
+impl<'a> Description<'a> {
+    fn of(token: &'a AccessToken) -> Option<Self> {
+        // A caller who logs in chooses a part of the description.
+        if !token.auth_method.is_empty() || token.invitee.is_some() {
+            return None;
+        }
+        let (purpose, rest) = match token.description.split_once(" of node ")? {
+            ("Agent", rest) => (TokenPurpose::Agent, rest),
+            ("DNS", rest) => (TokenPurpose::Dns, rest),
+            _ => return None,
+        };
+        let (node, note) = rest.rsplit_once(", issued by auto_config")?;
+        let status = match note {
+            "" => HostStatus::Joined,
+            note => HostStatus::Absent(parse_moment(note.strip_prefix(ABSENT)?)?),
+        };
+        Some(Self { node, purpose, status })
+    }
+}
+
+/// The token as an invitation, if only its description says that it is one.
+fn as_invitation(token: &AccessToken) -> Option<AccessToken> {
+    let is_bare = token.grants == Grants::default() && token.auth_method.is_empty() && token.invitee.is_none();
+    if !is_bare || !token.is_local || token.expires.is_none() {
+        return None;
+    }
+    let invitee = match token.description.strip_prefix("Invitation for ")? {
+        "any new node" => Invitee::AnyNewNode,
+        rest => Invitee::Node(rest.strip_prefix("node ")?.into()),
+    };
+    Some(AccessToken { invitee: Some(invitee), ..token.clone() })
+}
+
+impl State {
+    /// This state with its hosts and invitations, at any level. Below level 4, that reads all tokens.
+    pub fn with_hosts(&self) -> Cow<'_, Self> {
+        if self.level().has(Feature::Hosts) || !self.hosts.rows.is_empty() {
+            return Cow::Borrowed(self);
+        }
+        let mut state = self.clone();
+        for invitation in self.access_tokens().filter_map(|token| as_invitation(token)) {
+            state.access.put(&AccessRow::Token(Arc::new(invitation)));
+        }
+        for host in self.described_hosts() {
+            state.hosts.put(Arc::new(host));
+        }
+        Cow::Owned(state)
+    }
+
+    /// Whether a token was issued to a host. It is quick at any level.
+    pub fn is_host_token(&self, token: &AccessToken) -> bool {
+        if self.level().has(Feature::Hosts) {
+            return self.host_of_token(token.accessor).is_some();
+        }
+        Description::of(token).is_some()
+    }
+
+    /// Whether an agent has the token that was issued for its name. It is quick at any level.
+    pub fn is_admitted(&self, applicant: &Applicant) -> bool {
+        if self.level().has(Feature::Hosts) {
+            return self.current_host(&applicant.name).is_some_and(|host| applicant.proves_to_be(host));
+        }
+        let description = applicant.token.and_then(|digest| Description::of(self.access_token_by_secret(digest)?));
+        description.is_some_and(|own| own.purpose == TokenPurpose::Agent && Key::new(own.node) == applicant.name.key())
+    }
+
+    /// Whether another description would end an invitation.
+    pub fn depends_on_description(&self, token: &AccessToken) -> bool {
+        !self.level().has(Feature::Hosts) && as_invitation(token).is_some()
+    }
+
+    fn described_hosts(&self) -> Vec<Host> {
+        // Only a primary datacenter is bootstrapped. In another one, global tokens are copies, and belong to no host of its own.
+        let is_primary = self.access_bootstrapped() > Index(0);
+        let mut by_name: BTreeMap<Key, Vec<_>> = BTreeMap::new();
+        for token in self.access_tokens().filter(|token| token.is_local || is_primary) {
+            if let Some(description) = Description::of(token) {
+                by_name.entry(Key::new(description.node)).or_default().push((description, token));
+            }
+        }
+
+        let mut hosts = Vec::new();
+        for mut tokens in by_name.into_values() {
+            // The latest token of the agent comes first.
+            tokens.sort_by_key(|(own, token)| (own.purpose != TokenPurpose::Agent, u64::MAX - token.created.0));
+            let (description, first) = &tokens[0];
+            let mut host = Host {
+                id: HostId { name: description.node.into(), admitted: first.created },
+                node_id: None,
+                invitation: None,
+                address: None,
+                tokens: tokens.iter().map(|(own, token)| HostToken::new(own.purpose, token)).collect(),
+                status: description.status,
+            };
+            host.node_id = self.node_of_host(&host).and_then(|node| node.id);
+            hosts.push(host);
+        }
+        hosts
+    }
+
+    /// Creates the records, after which descriptions have no effect.
+    pub(in crate::state) fn convert_descriptions(&mut self, changes: &mut Changes) {
+        let hosts = self.described_hosts();
+        let mut changed: Vec<_> = self.access_tokens().filter_map(|token| as_invitation(token)).collect();
+        // Nothing would remove the note of an absence.
+        changed.extend(hosts.iter().flat_map(|host| self.described_as(host, HostStatus::Joined)));
+        for token in changed {
+            let create_index = token.create_index;
+            self.change_token(token, create_index, changes);
+        }
+
+        for host in hosts {
+            if self.has_lost_name(&host) {
+                self.end_host(&host, HostStatus::Replaced(changes.time), changes);
+            } else {
+                self.hosts.put(Arc::new(host));
+            }
+        }
+    }
+
+    /// Whether a server has the host's name, or a node without an agent has taken it after the admission.
+    fn has_lost_name(&self, host: &Host) -> bool {
+        let Some(node) = self.node(&host.id.name) else { return false };
+        let mut tokens = host.tokens.iter().filter_map(|token| self.access_token(token.accessor));
+        // Every agent has an ID and tagged addresses.
+        let is_external = self.node_of_host(host).is_none() && (node.id.is_none() || node.tagged_addresses.is_empty());
+        self.is_server(&node.name) || (is_external && tokens.all(|token| token.create_index < node.create_index))
+    }
+
+    /// The host's tokens whose descriptions change with this status.
+    fn described_as(&self, host: &Host, status: HostStatus) -> Vec<AccessToken> {
+        let mut changed = Vec::new();
+        for HostToken { purpose, accessor, .. } in &host.tokens {
+            let mut description = purpose.description(&host.id.name);
+            if let HostStatus::Absent(since) = status {
+                description = format_smolstr!("{description}{ABSENT}{}", moment(since));
+            }
+            if let Some(token) = self.access_token(*accessor).filter(|token| token.description != description) {
+                changed.push(AccessToken { description, ..AccessToken::clone(token) });
+            }
+        }
+        changed
+    }
+
+    /// The commands that execute `command` at the cluster's level. Propose each when the previous one is done.
+    ///
+    /// # Errors
+    /// The command would be refused.
+    pub fn host_commands(&self, command: HostCommand, now: Time) -> Result<Vec<Command>, HostError> {
+        if !self.level().has(Feature::Hosts) {
+            return self.with_hosts().token_commands(&command, now);
+        }
+        if let HostCommand::Admit(claim) = &command {
+            // An agent may repeat a refused claim, which must not fill the log.
+            self.check_claim(claim, now)?;
+        }
+        Ok(vec![Command::Host(command)])
+    }
+
+    fn token_commands(&self, command: &HostCommand, now: Time) -> Result<Vec<Command>, HostError> {
+        let mut commands = Vec::new();
+        match command {
+            HostCommand::Admit(claim) => {
+                let name = &claim.applicant.name;
+                // First, because only the former tokens allow another attempt to claim the name.
+                if self.check_claim(claim, now)? == Admission::Replaces {
+                    commands.push(Command::Deregister(Deregistration::Node(name.clone())));
+                }
+                commands.extend(claim.tokens().map(|(_, token)| put(token.clone(), Presence::Absent)));
+                // Last, so that a host keeps working if its request fails.
+                commands.extend(self.current_host(name).map(|former| removal(former, Vec::new())));
+            }
+            HostCommand::Remove(id) => {
+                let host = self.require_current(id)?;
+                commands.push(removal(&host, self.invitations_for(&id.name, now)));
+                if self.node_of_host(&host).is_some() {
+                    commands.push(Command::Deregister(Deregistration::Node(id.name.clone())));
+                }
+            }
+            HostCommand::Forget(id) => commands.push(removal(&self.require_current(id)?, Vec::new())),
+            HostCommand::NotePresence(id) => {
+                let host = self.require_current(id)?;
+                let changed = self.described_as(&host, self.presence_of(&host, now));
+                commands.extend(changed.into_iter().map(|token| put(token, Presence::Present)));
+            }
+        }
+        Ok(commands)
+    }
+}
+
+fn put(token: AccessToken, presence: Presence) -> Command {
+    Command::Access(AccessCommand::Put { row: AccessRow::Token(Arc::new(token)), named: Named::default(), presence })
+}
+
+fn removal(host: &Host, invitations: Vec<Uuid>) -> Command {
+    let accessors = host.tokens.iter().map(|token| token.accessor).chain(invitations);
+    Command::Access(AccessCommand::Remove(accessors.map(AccessRow::TokenGone).collect()))
+}

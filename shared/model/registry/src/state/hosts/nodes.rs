@@ -1,0 +1,112 @@
+//! Connects hosts with the catalog's nodes. A host's token writes any node of its name, so it ends when another node takes that.
+
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use super::HostError;
+use crate::{
+    command::{Applicant, Registration},
+    model::{
+        Host, HostStatus, Node, SERF_HEALTH, SERVER_SERVICE,
+        timeline::{Author, Cause},
+    },
+    state::{State, apply::Changes},
+};
+
+/// Whose node a registration describes.
+enum Registrant {
+    /// That of the name's current host.
+    Host,
+    Other,
+    /// The registration does not change which node has the name, or proves nothing.
+    Undecided,
+}
+
+impl State {
+    /// The node with the host's name, unless it is another one's.
+    pub fn node_of_host(&self, host: &Host) -> Option<&Arc<Node>> {
+        let node = self.node(&host.id.name)?;
+        let is_own = match host.node_id {
+            Some(id) => node.id == Some(id),
+            None => self.node_check(&node.name, SERF_HEALTH).is_some(),
+        };
+        (is_own && !self.is_server(&node.name)).then_some(node)
+    }
+
+    /// Whether the catalog has the host as a member of the pool, alive or failed.
+    pub fn is_present(&self, host: &Host) -> bool {
+        self.node_of_host(host).is_some() && self.node_check(&host.id.name, SERF_HEALTH).is_some()
+    }
+
+    /// Whether gossip alone may add this sidecar to the catalog.
+    pub fn admits_member(&self, name: &str, id: Option<Uuid>) -> bool {
+        let holder = self.current_host(name).and_then(|host| host.node_id);
+        holder.is_none_or(|holder| Some(holder) == id) && self.check_node_id(name, id).is_ok()
+    }
+
+    /// Fails for the ID of a host that has ended.
+    pub fn check_node_id(&self, name: &str, node_id: Option<Uuid>) -> Result<(), HostError> {
+        self.check_not_ended(&Applicant { name: name.into(), node_id, ..Applicant::default() }, None)
+    }
+
+    /// Binds the name's host to the node that is about to be registered, or ends it. Changes nothing if it fails.
+    pub(in crate::state) fn update_host_of_node(
+        &mut self,
+        registration: &Registration,
+        changes: &mut Changes,
+    ) -> Result<(), HostError> {
+        if self.hosts.rows.is_empty() {
+            return Ok(());
+        }
+        let registrant = self.registrant(registration, &changes.author)?;
+        let Some(host) = self.current_host(&registration.node.name).cloned() else { return Ok(()) };
+        match registrant {
+            Registrant::Host => {
+                let node_id = registration.node.id.or(host.node_id);
+                self.hosts.put(Arc::new(Host { node_id, status: HostStatus::Joined, ..Host::clone(&host) }));
+            }
+            Registrant::Other => self.end_host(&host, HostStatus::Replaced(changes.time), changes),
+            Registrant::Undecided => {}
+        }
+        Ok(())
+    }
+
+    fn registrant(&self, registration: &Registration, author: &Author) -> Result<Registrant, HostError> {
+        let Registration { node, skip_node_update, service, .. } = registration;
+        let is_gossip = author.cause == Cause::Gossip && author.token.is_none();
+        // The leader announces only proven servers.
+        if is_gossip && service.as_ref().is_some_and(|service| service.id.as_str() == SERVER_SERVICE) {
+            return Ok(Registrant::Other);
+        }
+        let existing = self.node(&node.name);
+        if *skip_node_update && existing.is_some() {
+            return Ok(Registrant::Undecided);
+        }
+
+        let host = self.current_host(&node.name);
+        let is_author = |host: &Host| host.tokens.iter().any(|token| Some(token.accessor) == author.token);
+        if host.is_some_and(|host| host.has_node_id(node.id) || is_author(host)) {
+            return Ok(Registrant::Host);
+        }
+        let takes_name = match existing {
+            None => true,
+            Some(existing) if node.id.is_some() => node.id != existing.id,
+            // An agent that runs corrects its address.
+            Some(existing) => node.address != existing.address && !self.is_alive(&node.name),
+        };
+        if takes_name {
+            // The tokens of its programs must not bring an ended host back.
+            self.check_node_id(&node.name, node.id)?;
+        }
+
+        let Some(host) = host.filter(|_| takes_name && !is_gossip) else { return Ok(Registrant::Undecided) };
+        match author.cause {
+            // The host may have a token of the operator, and nothing tells it from another agent.
+            Cause::Agent if host.node_id.is_none() => Ok(Registrant::Host),
+            // The host may have a new ID. The token of its node decides that, and not the token of a service.
+            Cause::Agent if service.is_some() => Err(HostError::NameOfHost(node.name.clone())),
+            _ => Ok(Registrant::Other),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Copies of the disks of hosts and servers.
+
+use std::fs;
+
+use lictor_tests::{agent::Agent, child, cluster::Cluster, command::succeeded, doctor, wait};
+use serde_json::json;
+
+use super::{LIMIT, secrets, valid, wait_for_refusal, wait_for_status, wait_until_working};
+
+const IS_COPY: &str = "one of the two is a copy";
+
+#[test]
+fn a_copied_data_directory_with_a_new_name_is_a_new_node() {
+    let mut cluster = Cluster::init(1, 1);
+    cluster.sidecars[0].kill();
+    let copy = cluster.files().invite("copy");
+    succeeded(child::command("cp").arg("-aT").args([cluster.sidecars[0].data_directory(), copy.data_directory()]));
+    let copy = copy.started();
+
+    cluster.sidecars[0].start();
+    wait_until_working(&copy);
+    wait_until_working(&cluster.sidecars[0]);
+}
+
+#[test]
+fn a_copy_of_a_running_host_exits_and_takes_nothing_at_its_reboot() {
+    let mut cluster = Cluster::init(1, 1);
+    let mut copy = cluster.files().invite("sidecar-1");
+    fs::create_dir_all(copy.data_directory()).unwrap();
+    for file in ["enrollment.json", "node-id"] {
+        fs::copy(cluster.sidecars[0].data_directory().join(file), copy.data_directory().join(file)).unwrap();
+    }
+    copy.start();
+    assert!(wait_for_refusal(&mut copy).contains(IS_COPY));
+    doctor::wait_for(&cluster.servers[0], &[("warning duplicate server-1", &copy.address(0).ip().to_string())]);
+
+    cluster.sidecars[0].terminate();
+    wait_for_status(&cluster, "sidecar-1", None);
+    copy.start();
+    wait_for_refusal(&mut copy);
+    cluster.sidecars[0].start();
+    wait_until_working(&cluster.sidecars[0]);
+    assert_eq!(valid(&cluster, &secrets(&cluster.sidecars[0])).len(), 2);
+
+    // The operator keeps the copy. The pool still has the original as alive, which is no proof.
+    cluster.sidecars[0].kill();
+    fs::remove_file(copy.data_directory().join("twin.json")).unwrap();
+    copy.start();
+    wait_until_working(&copy);
+}
+
+#[test]
+fn a_copy_of_a_server_never_gets_its_vote() {
+    let mut cluster = Cluster::start(3, 0);
+    let mut copy = Agent::server("server-3", 3).joining([&cluster.servers[0].ports]);
+    cluster.servers[2].kill();
+    succeeded(child::command("cp").arg("-aT").args([cluster.servers[2].data_directory(), copy.data_directory()]));
+    cluster.servers[2].start();
+    cluster.settle();
+
+    copy.start();
+    assert!(wait_for_refusal(&mut copy).contains(IS_COPY));
+    cluster.servers[2].kill();
+    copy.start();
+    wait_for_refusal(&mut copy);
+    cluster.servers[2].start();
+    wait::until("the original writes", LIMIT, || cluster.servers[2].http().put("/v1/kv/a", &json!(1)));
+}

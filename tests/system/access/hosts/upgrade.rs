@@ -1,0 +1,95 @@
+//! Hosts and invitations of the previous release, which has only descriptions for them.
+
+use lictor_tests::{
+    agent::{Agent, texts},
+    cluster::Cluster,
+    command::attempt,
+    former, wait,
+};
+
+use super::{LIMIT, admin, invite, rebuild, restore, save, secrets, valid, wait_for_status, wait_until_working};
+
+/// Restarts one agent after the other.
+fn switch(cluster: &mut Cluster, change: impl Fn(&mut Agent)) {
+    for number in 0..cluster.agents().count() {
+        let agent = cluster.agents_mut().nth(number).unwrap();
+        agent.terminate();
+        change(agent);
+        agent.start();
+        cluster.settle();
+    }
+}
+
+fn listed(cluster: &Cluster, field: &str) -> Vec<String> {
+    texts(&cluster.servers[0].http().json("/v1/lictor/hosts").unwrap(), field)
+}
+
+#[test]
+fn hosts_and_invitations_go_forth_back_and_forth_without_an_operator() {
+    let Some(former) = former::find() else { return };
+    let mut cluster =
+        Cluster::init_with(&former, 3, 2, |agent| agent.of_program(&former).argument("-hcl=upgrade { hold = true }"));
+    let [id, before] = invite(&cluster, &[]);
+    let mut off = cluster.sidecars.remove(1);
+    let issued = [secrets(&cluster.sidecars[0]), secrets(&off)].concat();
+    off.terminate();
+    wait_for_status(&cluster, "sidecar-2", None);
+
+    switch(&mut cluster, Agent::upgrade);
+    let [_, during] = invite(&cluster, &[]);
+    let note = ["acl", "token", "update", "-accessor-id", &id, "-description=keep it"];
+    assert!(attempt(&mut cluster.files().admin(&note)).unwrap_err().contains("until the upgrade"));
+    cluster.sidecars.push(cluster.files().host("held", &before).started());
+    assert_eq!(listed(&cluster, "/Node"), ["held", "sidecar-1", "sidecar-2"]);
+
+    switch(&mut cluster, |agent| agent.roll_back(&former));
+    cluster.sidecars.push(cluster.files().host("back", &during).started());
+    switch(&mut cluster, Agent::upgrade);
+    wait::until("the upgrade is finished", LIMIT, || {
+        attempt(&mut cluster.files().admin(&["operator", "upgrade", "finish"]))
+    });
+
+    admin(&cluster, &note);
+    cluster.sidecars.push(cluster.files().host("old", &before).of_program(&former).started());
+    off.start();
+    cluster.sidecars.push(off);
+    cluster.sidecars.iter().for_each(wait_until_working);
+    assert_eq!(valid(&cluster, &issued).len(), 4);
+    assert_eq!(listed(&cluster, "/Node"), ["back", "held", "old", "sidecar-1", "sidecar-2"]);
+    wait::until("all have their IDs", LIMIT, || {
+        let ids = listed(&cluster, "/NodeID");
+        wait::ensure(!ids.contains(&String::new()), || format!("{ids:?}"))
+    });
+
+    // The previous release tries its invitation again, and stays in the pool.
+    admin(&cluster, &["hosts", "remove", "old"]);
+    cluster.sidecars[3].wait_for_log("was removed", LIMIT);
+    assert_eq!(valid(&cluster, &secrets(&cluster.sidecars[3])).len(), 0);
+    wait_for_status(&cluster, "old", None);
+}
+
+#[test]
+fn each_release_restores_the_hosts_of_the_other_into_a_new_cluster() {
+    let Some(former) = former::find() else { return };
+    let mut cluster = Cluster::init_with(&former, 1, 1, |agent| agent.of_program(&former));
+    let [_, invitation] = invite(&cluster, &[]);
+    let issued = secrets(&cluster.sidecars[0]);
+
+    for name in ["forth", "back"] {
+        let snapshot = save(&cluster);
+        if name == "forth" {
+            cluster.servers[0].upgrade()
+        } else {
+            cluster.servers[0].roll_back(&former)
+        }
+        rebuild(&mut cluster);
+        assert!(restore(&cluster, &snapshot).contains("sidecar-1. Repeat the exclusions"));
+
+        cluster.sidecars.push(cluster.files().host(name, &invitation).started());
+        cluster.sidecars.iter().for_each(wait_until_working);
+        assert_eq!(valid(&cluster, &issued).len(), 2);
+        if name == "forth" {
+            assert_eq!(listed(&cluster, "/Node"), ["forth", "sidecar-1"]);
+        }
+    }
+}
