@@ -1,14 +1,15 @@
-// Access control: tokens, policies, roles and auth methods. This module loads the data and passes it to
-// `access/list.js`, `access/item.js` and `access/edit.js`. Secrets are removed when a response arrives.
+// Access control: tokens, policies, roles, auth methods and hosts. This module loads the data and passes it to
+// `access/list.js`, `access/item.js`, `access/hosts.js` and `access/edit.js`. Secrets are removed when a response arrives.
 
 import { h, Part } from "../lib/dom.js";
-import { agent, token } from "../lib/api.js";
+import { agent, datacenter, token } from "../lib/api.js";
 import { watch } from "../lib/live.js";
 import { place, to } from "../lib/route.js";
 import { empty, head, line, panel, tabs, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
 import { button, called, facts, grants, KINDS, LISTED, links, some, updates } from "./access/kinds.js";
 import { edit } from "./access/edit.js";
+import { hostsView, MEMBERSHIPS, ordinaryTokens } from "./access/hosts.js";
 import { moment } from "./access/item.js";
 import "./access/list.js";
 
@@ -31,12 +32,13 @@ class Access extends Part {
   #follow(kind, signal) {
     if (this.#followed.has(kind)) return;
     this.#followed.set(kind, null);
-    this.#followed.set(kind, watch(kind === "own" ? "/v1/acl/token/self" : KINDS[kind].list, {
+    this.#followed.set(kind, watch(kind === "own" ? "/v1/acl/token/self" : MEMBERSHIPS[kind] ?? KINDS[kind].list, {
       ...updates(kind), signal,
       take: (body) => {
         for (const row of [body ?? []].flat()) delete row.SecretID;
         this.#set(kind, kind === "own" ? body : body ?? [], null);
-        if (kind === "policies") for (const other of ["own", ...Object.keys(KINDS)]) this.#follow(other, signal);
+        const memberships = datacenter() ? [] : Object.keys(MEMBERSHIPS);
+        if (kind === "policies") for (const other of ["own", ...memberships, ...Object.keys(KINDS)]) this.#follow(other, signal);
       },
       fail: (error) => {
         // Remove data that the current token may not read.
@@ -49,6 +51,7 @@ class Access extends Part {
   #set(kind, rows, error) {
     const data = { ...this.#data, [kind]: rows, errors: { ...this.#data.errors, [kind]: error } };
     data.uses = uses(data);
+    data.listed = { ...data, tokens: ordinaryTokens(data) };
     // Applies the page's own write before the stream reports it.
     data.changed = (changed, id, row) => {
       const now = this.#data[changed] ?? [], key = KINDS[changed].id, isThere = now.some((each) => each[key] === id);
@@ -63,15 +66,21 @@ class Access extends Part {
     const [, kind = "", id] = place.value.names, data = this.#data, error = data.errors.policies;
     if (agent.value?.Access === false || error?.status === 401) return isOff();
     if (!data.policies) return [head("Access"), error?.status === 403 ? isDenied(error, data.own) : trouble(error) ?? waiting()];
+    if (kind === "hosts" && !datacenter()) return [head("Hosts"), allTabs(kind, data), hostsView(data)];
     if (kind && !LISTED.includes(kind)) return [head("Access"), empty("This address does not exist. ", h("a", { href: to("access") }, "Go to access control"))];
     if (id) return h("access-item", { key: `${kind} ${id}`, class: "view", ".kind": kind, ".id": id, ".data": data });
     return [
       head(kind ? KINDS[kind].title : "Access", { actions: !may("write", "acl") ? readOnly("acl") : kind && kind !== "auth-methods" && button(`New ${KINDS[kind].word} …`, () => edit(kind, data), "primary") }),
-      tabs("Access", [["Overview", to("access"), !kind],
-        ...LISTED.map((each) => [[KINDS[each].title, h("span", { class: "hint" }, ` ${data[each]?.length ?? ""}`)], to("access", each), each === kind])]),
+      allTabs(kind, data),
       kind ? h("access-list", { key: kind, class: "view", ".kind": kind, ".data": data }) : overview(data),
     ];
   }
+}
+
+function allTabs(current, data) {
+  const tab = (kind, title) => [[title, h("span", { class: "hint" }, ` ${data.listed[kind]?.length ?? ""}`)], to("access", kind), kind === current];
+  const hosts = datacenter() ? [] : [tab("hosts", "Hosts")];
+  return tabs("Access", [["Overview", to("access"), !current], ...LISTED.map((kind) => tab(kind, KINDS[kind].title)), ...hosts]);
 }
 
 /// The tokens and roles that use a policy or role, and the rules
@@ -103,11 +112,11 @@ function uses({ tokens, roles, "binding-rules": rules }) {
 
 function overview(data) {
   const idle = (kind) => `${data[kind]?.filter((row) => data.uses(row, kind) === NOTHING).length ?? 0} unused`;
-  const said = { tokens: some(data.tokens?.filter((row) => row.ExpirationTime).length ?? 0, "expires", "expire"), policies: idle("policies"), roles: idle("roles"),
+  const said = { tokens: some(data.listed.tokens?.filter((row) => row.ExpirationTime).length ?? 0, "expires", "expire"), policies: idle("policies"), roles: idle("roles"),
     "auth-methods": some(data["binding-rules"]?.length ?? 0, "binding rule") };
   return [
     h("div", { class: "tiles", key: "tiles" }, LISTED.map((kind) => h("a", { class: "tile", key: kind, href: to("access", kind) },
-      h("span", null, KINDS[kind].title), h("span", { class: "big" }, data[kind]?.length ?? "–"), h("span", { class: "hint" }, said[kind])))),
+      h("span", null, KINDS[kind].title), h("span", { class: "big" }, data.listed[kind]?.length ?? "–"), h("span", { class: "hint" }, said[kind])))),
     own(data.own, data),
   ];
 }

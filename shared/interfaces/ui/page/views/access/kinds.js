@@ -19,7 +19,10 @@ export const KINDS = {
 export const LISTED = ["tokens", "policies", "roles", "auth-methods"];
 
 /// How `watch` learns of changes to a kind. Sidecars have no copy of auth methods and binding rules, so their stream omits them.
-export const updates = (kind) => (kind === "auth-methods" || kind === "binding-rules" ? { pollMs: POLL_MS } : { tables: ["access"] });
+export function updates(kind) {
+  if (kind === "auth-methods" || kind === "binding-rules") return { pollMs: POLL_MS };
+  return { tables: kind === "hosts" ? ["access", "nodes", "checks"] : ["access"] };
+}
 
 /// The displayed name of an object.
 export const called = (kind, row) => (kind === "binding-rules" ? `${row.BindType} ${row.BindName}` : row.Name || row.Description || `Token ${row.AccessorID.slice(0, 8)}`);

@@ -31,7 +31,9 @@ class List extends Part {
 
   show() {
     const { kind } = this, data = this.#data, query = place.value.query, { word, title, id: key } = KINDS[kind];
-    const filter = this.#typed ?? query.get("filter") ?? "", sort = query.get("sort") ?? "", all = data[kind];
+    const filter = this.#typed ?? query.get("filter") ?? "", sort = query.get("sort") ?? "";
+    // A search also finds the tokens of hosts, as for an accessor ID from a log.
+    const all = filter ? data[kind] : data.listed?.[kind];
     if (!all) return [trouble(data.errors[kind]) ?? waiting()];
     const rows = all.filter((row) => !filter || matches(filter, [called(kind, row), row.Description, row[key], row.AuthMethod ?? "", row.Type ?? "", ...gives(row)]));
     const used = (row) => { const { tokens, roles } = data.uses(row, kind); return tokens.length + roles.length; };
