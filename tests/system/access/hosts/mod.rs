@@ -42,8 +42,10 @@ fn wait_for_status(cluster: &Cluster, node: &str, expected: Option<&str>) {
 
 /// Waits until the agent exits with an error, and returns its log.
 fn wait_for_refusal(agent: &mut Agent) -> String {
-    assert!(agent.ends_within(LIMIT) && !agent.wait_for_end().success(), "{}", agent.log());
-    agent.log()
+    let has_ended = agent.ends_within(LIMIT);
+    let log = agent.log();
+    assert!(has_ended && !agent.wait_for_end().success(), "{log}");
+    log
 }
 
 fn save(cluster: &Cluster) -> Vec<u8> {
