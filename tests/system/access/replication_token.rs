@@ -50,6 +50,26 @@ fn wait_until_admin_is_refused(server: &Agent) {
     });
 }
 
+fn rebuild(server: &mut Agent) {
+    server.terminate();
+    fs::remove_dir_all(server.data_directory()).unwrap();
+    server.start();
+    server.wait_for_http();
+}
+
+#[test]
+fn a_rebuilt_primary_with_the_deleted_setup_token_deletes_no_copies() {
+    let (mut first, mut second) = start();
+    delete(&first.servers[0], ADMIN);
+    wait_until_admin_is_refused(&second.servers[0]);
+
+    second.servers[0].terminate();
+    rebuild(&mut first.servers[0]);
+    second.servers[0].start();
+    second.servers[0].wait_for_log("the primary datacenter is a new cluster", LIMIT);
+    wait_for_copy(&second.servers[0], OWN, true);
+}
+
 #[test]
 fn the_token_of_admin_env_ends_everywhere_and_replication_goes_on() {
     let (first, mut second) = start();
@@ -64,9 +84,11 @@ fn the_token_of_admin_env_ends_everywhere_and_replication_goes_on() {
 
 #[test]
 fn a_deleted_replication_token_stays_deleted_and_so_does_the_last_one() {
-    let (first, second) = start();
+    let (first, mut second) = start();
     delete(&first.servers[0], OWN);
     wait_for_copy(&second.servers[0], OWN, false);
+    rebuild(&mut second.servers[0]);
+    wait_for_copy(&second.servers[0], ADMIN, true);
     doctor::wait_for(&second.servers[0], &[("warning replication", ADVICE)]);
     assert_eq!(find(&first.servers[0], OWN), Ok(None));
 
@@ -86,7 +108,10 @@ fn the_doctor_leads_from_the_token_of_admin_env_to_an_own_one() {
     configure(&find(server, ADMIN).unwrap().unwrap());
     doctor::wait_for(server, &[("warning replication", ADVICE)]);
 
-    let advice = server.http().json("/v1/lictor/doctor").unwrap().to_string();
+    let advice = server.http().json("/v1/lictor/doctor").unwrap().to_string().replace(['\\', '\''], "");
+    let command = advice.split('`').find(|part| part.starts_with("lictor acl policy create")).unwrap();
+    // The rules are the last argument.
+    succeeded(&mut second.files().admin(&command.splitn(6, ' ').skip(1).collect::<Vec<_>>()));
     let command = advice.split('`').find(|part| part.starts_with("lictor acl token create")).unwrap();
     let arguments: Vec<_> = command.split(' ').skip(1).chain(["-format=json"]).collect();
     configure(&serde_json::from_str(&succeeded(&mut second.files().admin(&arguments))).unwrap());

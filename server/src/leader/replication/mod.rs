@@ -91,7 +91,7 @@ impl Replicator {
         loop {
             let restored = self.reader.base().restored();
             let configured = self.authority.own().replication.clone();
-            let (outcome, token) = match self.select_token(configured.clone()).await {
+            let (outcome, token) = match self.obtain_token(configured.clone()).await {
                 Ok(token) => (Round::run(self, &token, &mut memory, report).await, token),
                 Err(error) => (RoundOutcome::from(error), Credential::none()),
             };

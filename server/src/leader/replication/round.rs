@@ -46,6 +46,12 @@ pub enum RoundError {
          (to discard them instead, save and restore a snapshot of the new cluster)"
     )]
     PrimaryIsNew,
+    #[error(
+        "the primary datacenter returned 403 ACL not found for acl.tokens.replication, and has no token of \
+         acl.tokens.replication_setup: unless it waits for a restore, create a token with acl:write there \
+         (`lictor acl token create`), put its secret into acl.tokens.replication, and reload the servers"
+    )]
+    UnknownToken,
     #[error("cannot read {id}: {reason}")]
     ReadRow { id: RowId, reason: PrimaryError },
     #[error("cannot write the copied rows: {0}")]
@@ -159,15 +165,18 @@ impl<'a> Round<'a> {
             return false;
         }
         if self.memory.is_of_other_cluster(lineage) {
-            return RowKind::ALL.iter().any(|kind| !kind.copies(&state).is_empty());
+            return self.replicator.has_copies();
         }
 
         // A new leader remembers no cluster. But only a new registry has created both the anonymous token and the
         // replication token again since they were copied.
         let Some(tokens) = lists.iter().find(|list| list.kind == RowKind::Token) else { return false };
-        let secret = SecretDigest::of(self.token.expose());
-        let copy = state.access_token_by_secret(secret).filter(|token| !token.is_local);
-        copy.is_some_and(|copy| [copy.accessor, ANONYMOUS].iter().all(|id| tokens.lacks(&RowId::Token(*id), &state)))
+        let is_lacking = |id| tokens.lacks(&RowId::Token(id), &state);
+        let configured = self.replicator.authority.own().replication.clone();
+        // A new cluster has the setup token even if the former one had deleted it.
+        let secrets = [self.token, &configured].map(|token| SecretDigest::of(token.expose()));
+        let mut copies = secrets.into_iter().filter_map(|secret| state.access_token_by_secret(secret));
+        is_lacking(ANONYMOUS) && copies.any(|copy| !copy.is_local && is_lacking(copy.accessor))
     }
 
     async fn list(&mut self, kind: RowKind) -> Option<List> {

@@ -20,13 +20,13 @@ use super::{
 };
 use crate::leader::catch_up;
 
-/// The policy of the replication tokens of all datacenters.
+/// The beginning of the names of the replication tokens' policies.
 const POLICY: &str = "lictor-replication";
 const RULES: &str = r#"acl = "write""#;
 
 impl Replicator {
-    /// Returns this datacenter's `own` token if there is no better one. The round then reports why it fails.
-    pub(super) async fn select_token(&self, own: Credential) -> Result<Credential, RoundError> {
+    /// Returns this datacenter's `own` token, which it may create, or the setup token.
+    pub(super) async fn obtain_token(&self, own: Credential) -> Result<Credential, RoundError> {
         if own.is_none() || self.primary(&own).own_token().await?.is_some() {
             return Ok(own);
         }
@@ -35,13 +35,19 @@ impl Replicator {
         let setup = &self.setup_token;
         if setup.is_none() || self.primary(setup).own_token().await?.is_none() {
             self.end_copies([&own, setup]).await?;
-            return Ok(own);
+            return Err(RoundError::UnknownToken);
         }
-        if RowKind::ALL.iter().any(|kind| !kind.copies(&self.reader.base()).is_empty()) {
+        // The copies show that the token has existed. After the loss of this datacenter's data, its policy still does.
+        let policy = self.policy_of(&own);
+        if self.has_copies() || self.primary_has_policy(&policy).await? {
             return Ok(setup.clone());
         }
-        self.create_token(&own).await?;
+        self.create_token(&own, &policy).await?;
         Ok(own)
+    }
+
+    pub(super) fn has_copies(&self) -> bool {
+        RowKind::ALL.iter().any(|kind| !kind.copies(&self.reader.base()).is_empty())
     }
 
     /// Returns when the operator has set another token.
@@ -56,18 +62,24 @@ impl Replicator {
         }
     }
 
-    async fn create_token(&self, secret: &Credential) -> Result<(), RoundError> {
+    /// The name of the policy that only the token with this secret has.
+    fn policy_of(&self, secret: &Credential) -> String {
+        let [a, b, c, d, ..] = SecretDigest::of(secret.expose()).0;
+        format!("{POLICY}-{}-{:08x}", self.authority.settings().datacenter, u32::from_be_bytes([a, b, c, d]))
+    }
+
+    async fn primary_has_policy(&self, name: &str) -> Result<bool, RoundError> {
+        let (policies, _) = self.primary(&self.setup_token).list(RowKind::Policy).await?;
+        Ok(policies.iter().any(|policy| policy["Name"] == name))
+    }
+
+    async fn create_token(&self, secret: &Credential, policy: &str) -> Result<(), RoundError> {
         let primary = self.primary(&self.setup_token);
-        let (policies, _) = primary.list(RowKind::Policy).await?;
-        if !policies.iter().any(|policy| policy["Name"] == POLICY) {
-            let description = "Lets other datacenters replicate tokens and policies";
-            primary
-                .create(RowKind::Policy, &json!({"Name": POLICY, "Description": description, "Rules": RULES}))
-                .await?;
-        }
+        let description = "Lets a datacenter replicate. While this policy exists, its token is not created again";
+        primary.create(RowKind::Policy, &json!({"Name": policy, "Description": description, "Rules": RULES})).await?;
 
         let description = format!("Replication to {}", self.authority.settings().datacenter);
-        let token = json!({"SecretID": secret.expose(), "Description": description, "Policies": [{"Name": POLICY}]});
+        let token = json!({"SecretID": secret.expose(), "Description": description, "Policies": [{"Name": policy}]});
         primary.create(RowKind::Token, &token).await?;
         tracing::info!("replication token created in the primary datacenter");
         Ok(())
@@ -92,7 +104,7 @@ impl Replicator {
         Ok(())
     }
 
-    /// Advice if `token` has other users, who may delete it.
+    /// Advice if `token` is a management token, which people use too, and may have to delete.
     pub(super) fn shared_token_symptom(&self, token: &Credential) -> Option<Symptom> {
         let state = self.reader.load();
         let copy = state.access_token_by_secret(SecretDigest::of(token.expose()))?;
@@ -104,7 +116,7 @@ impl Replicator {
         if state.access_policy_named(POLICY).is_none() {
             commands = format!("`lictor acl policy create -name={POLICY} -rules='{RULES}'` and {commands}");
         }
-        let summary = "This datacenter replicates with a management token, whose deletion would stop that";
+        let summary = "This datacenter replicates with a management token. Replication stops if that is deleted";
         let remedy =
             format!("Run {commands}. Put the secret into acl.tokens.replication of its servers, and reload them");
         Some(Symptom::warning(SymptomKind::Replication, summary, &remedy).with(format!("token {}", copy.accessor)))
