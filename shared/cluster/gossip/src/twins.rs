@@ -28,8 +28,8 @@ impl Shared {
     pub async fn ask_member(&self, address: SocketAddr, request: &Request) -> Result<PoolState, ExchangeError> {
         let answer = transport::ask(address, &self.envelope, request).await;
         let is_refused = matches!(&answer, Err(error @ ExchangeError::Refused { .. }) if !error.is_other_cluster());
-        // After a partition, each side may have one of the twins, and both must not give up.
-        let is_kept_out = is_refused && self.lock().foca.num_members() == 0;
+        // A node that knows others has been a member. It may be the original, which a partition has cut off.
+        let is_kept_out = is_refused && self.lock().table.all().count() == 1;
         if is_kept_out && let Some(twin) = self.find_twin(address).await {
             self.twin.send_replace(Some(twin));
         }
@@ -44,6 +44,7 @@ impl Shared {
             is_alive(record)
                 && record.identity.address != own.identity.address
                 && tags::id(&record.member()) == Some(id)
+                && tags::datacenter(&record.member()) == tags::datacenter(&own.member())
         };
 
         let table = transport::ask(peer, &self.envelope, &Request::PushPull(PoolState::default())).await.ok()?;
@@ -53,7 +54,9 @@ impl Shared {
 
         // Of two that know only each other, the process that has started first stays.
         let is_twin_alone = table.records.iter().filter(is_alive).count() == 1;
-        let stays = is_twin_alone && own.identity.generation < twin.identity.generation;
-        (!stays).then_some(twin.identity.address)
+        if is_twin_alone && own.identity.generation < twin.identity.generation {
+            return None;
+        }
+        Some(twin.identity.address)
     }
 }

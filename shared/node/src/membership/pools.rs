@@ -41,17 +41,23 @@ impl Pools {
             default_port: config.listen.serf_lan,
             join: config.join.clone(),
         };
-        let joined = lan.start().await;
-        twins::check(config.data_dir.as_deref(), &self.lan)?;
-        joined?;
-        twins::watch(config.data_dir.clone(), self.lan.clone(), tasks);
+        join_unless_copy(&lan, config, tasks).await?;
 
         let Some(pool) = self.wan.clone() else { return Ok(RetryJoins { lan, wan: None }) };
         let wan = Joiner { pool, name: "WAN", default_port: config.listen.serf_wan, join: config.join_wan.clone() };
-        wan.start().await?;
+        join_unless_copy(&wan, config, tasks).await?;
         wan_flood_join::start(config.datacenter.clone(), lan.pool.clone(), wan.pool.clone(), tasks);
         Ok(RetryJoins { lan, wan: Some(wan) })
     }
+}
+
+/// The copy of a single server may meet its twin only in the WAN pool.
+async fn join_unless_copy(joiner: &Joiner, config: &Config, tasks: &Tasks) -> Result<(), RoleError> {
+    let joined = joiner.start().await;
+    twins::record_encounter(config.data_dir.as_deref(), &joiner.pool)?;
+    joined?;
+    twins::watch(config.data_dir.clone(), joiner.pool.clone(), tasks);
+    Ok(())
 }
 
 /// The targets that the node joins in the background (`retry_join`).

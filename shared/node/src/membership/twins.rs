@@ -20,7 +20,7 @@ use crate::node_id;
 
 const FILE: &str = "twin.json";
 
-/// The content of the file. It has no effect on an agent with another name or ID.
+/// The content of the file. It has no effect on an agent with another ID.
 #[derive(Debug, Serialize, Deserialize)]
 struct Encounter {
     node: String,
@@ -31,12 +31,21 @@ struct Encounter {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the node ID {} of {:?} was in use by a running agent at {}, so one of the two is a copy. Start the copy with an empty data \
-     directory, another name and no node_id. To keep this agent instead, stop the other one for good and delete {}",
+     directory, another name, no node_id, and an invitation if it needs one. To keep this agent instead, \
+     stop the other one for good and delete {}",
     encounter.node_id, encounter.node, encounter.twin, path.display()
 )]
 pub struct TwinError {
     encounter: Encounter,
     path: PathBuf,
+}
+
+/// Like [`check_stored`], but accepts another name, with which the enrollment may give the agent another ID.
+pub fn check_before_enrollment(config: &Config) -> Result<(), TwinError> {
+    match check_stored(config) {
+        Err(error) if Key::new(&error.encounter.node) == Key::new(&config.node_name) => Err(error),
+        _ => Ok(()),
+    }
 }
 
 /// Fails if an earlier process has met its twin. Blocks.
@@ -48,18 +57,19 @@ pub fn check_stored(config: &Config) -> Result<(), TwinError> {
     };
 
     let id = config.node_id.or_else(|| node_id::load(directory).ok().flatten());
-    if id == Some(encounter.node_id) && Key::new(&encounter.node) == Key::new(&config.node_name) {
+    if id == Some(encounter.node_id) {
         return Err(TwinError { encounter, path });
     }
     Ok(())
 }
 
-/// Fails if this process has met its twin, and stores that. Blocks.
-pub fn check(data_dir: Option<&Path>, pool: &Pool) -> Result<(), TwinError> {
+/// Fails if this process has met its twin, and stores that, which blocks a process that is about to exit.
+pub fn record_encounter(data_dir: Option<&Path>, pool: &Pool) -> Result<(), TwinError> {
     let own = pool.own();
     let twin = *pool.twin().borrow();
     let (Some(directory), Some(node_id), Some(twin)) = (data_dir, tags::id(&own), twin) else { return Ok(()) };
 
+    tracing::error!(%node_id, %twin, "a running agent has the same node ID; exiting");
     let encounter = Encounter { node: own.name, node_id, twin };
     let path = directory.join(FILE);
     if let Err(error) = durable_files::replace(&path, serde_json::json!(encounter).to_string()) {
@@ -68,12 +78,12 @@ pub fn check(data_dir: Option<&Path>, pool: &Pool) -> Result<(), TwinError> {
     Err(TwinError { encounter, path })
 }
 
-/// Ends the process as soon as [`check`] fails.
+/// Ends the process as soon as [`record_encounter`] fails.
 pub fn watch(data_dir: Option<PathBuf>, pool: Pool, tasks: &Tasks) {
     let group = tasks.clone();
     tasks.spawn_cancellable(async move {
         drop(pool.twin().wait_for(Option::is_some).await);
-        if let Err(error) = check(data_dir.as_deref(), &pool) {
+        if let Err(error) = record_encounter(data_dir.as_deref(), &pool) {
             group.fail(error.to_string());
         }
     });

@@ -61,8 +61,24 @@ fn a_copy_of_a_server_never_gets_its_vote() {
     copy.start();
     assert!(wait_for_refusal(&mut copy).contains(IS_COPY));
     cluster.servers[2].kill();
-    copy.start();
-    wait_for_refusal(&mut copy);
+    for name in ["server-3", "renamed"] {
+        copy.rename(name);
+        copy.start();
+        wait_for_refusal(&mut copy);
+    }
     cluster.servers[2].start();
     wait::until("the original writes", LIMIT, || cluster.servers[2].http().put("/v1/kv/a", &json!(1)));
+}
+
+#[test]
+fn a_copy_of_a_single_server_meets_the_original_in_the_wan_pool() {
+    let other = Agent::server("other", 1).argument("-datacenter=dc2").started();
+    let server = || Agent::server("single", 1).argument(format!("-join-wan={}", other.address(other.ports.serf_wan)));
+    let original = server().started();
+    let mut copy = server();
+    fs::create_dir_all(copy.data_directory()).unwrap();
+    fs::copy(original.data_directory().join("node-id"), copy.data_directory().join("node-id")).unwrap();
+
+    copy.start();
+    assert!(wait_for_refusal(&mut copy).contains(IS_COPY));
 }
