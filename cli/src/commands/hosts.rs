@@ -196,7 +196,7 @@ impl Host {
 impl Removal {
     fn print(&self, out: &mut impl io::Write) -> io::Result<()> {
         let node = one_line(&self.node);
-        if self.tokens.is_empty() {
+        if self.tokens.is_empty() && self.invitations.is_empty() {
             writeln!(out, "The host {node} had already been removed or replaced, and has no tokens.")?;
         } else {
             writeln!(out, "Removed the host {node}. These have ended:")?;

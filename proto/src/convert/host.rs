@@ -57,7 +57,7 @@ impl TryFrom<internal::HostToken> for HostToken {
 }
 
 impl From<&Host> for internal::Host {
-    fn from(Host { id, node_id, invitation, address, tokens, status }: &Host) -> Self {
+    fn from(Host { id, node_id, invitation, address, tokens, status, node_address }: &Host) -> Self {
         let status = match status {
             HostStatus::Expected => host::Status::HasJoined(false),
             HostStatus::Joined => host::Status::HasJoined(true),
@@ -72,6 +72,7 @@ impl From<&Host> for internal::Host {
             address: encode_address(*address),
             tokens: tokens.iter().map(Into::into).collect(),
             status: Some(status),
+            node_address: node_address.to_string(),
         }
     }
 }
@@ -94,6 +95,7 @@ impl TryFrom<internal::Host> for Host {
             address: decode_address(&host.address),
             tokens: host.tokens.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
             status,
+            node_address: host.node_address.into(),
         })
     }
 }

@@ -1280,6 +1280,8 @@ pub struct Host {
     pub address: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "5")]
     pub tokens: ::prost::alloc::vec::Vec<HostToken>,
+    #[prost(string, tag = "10")]
+    pub node_address: ::prost::alloc::string::String,
     #[prost(oneof = "host::Status", tags = "6, 7, 8, 9")]
     pub status: ::core::option::Option<host::Status>,
 }

@@ -153,6 +153,10 @@ fn register_alive(member: &Member, former: Option<&Arc<Node>>, state: &State, da
     if existing.is_none() && service.is_none() && !state.admits_member(&member.name, id) {
         return None;
     }
+    if service.is_none() && state.check_node_id(&member.name, id).is_err() {
+        // The node is that of its successor.
+        return None;
+    }
     let passes = state.node_check(&member.name, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing);
     let same_address = existing.is_some_and(|node| node.address == address.as_str());
     let same_service = service.as_ref().is_none_or(|wanted| {

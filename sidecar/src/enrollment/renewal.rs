@@ -136,7 +136,9 @@ impl RenewalTask {
                 if let Some(RequestError::Ended(reason)) = &self.last_error {
                     // As a member, it would keep its successor out, and receive the next gossip key.
                     tracing::error!(%reason, "this host no longer belongs to the cluster; leaving the pool");
-                    return self.node.pool.leave().await;
+                    self.node.pool.leave().await;
+                    // After an exit, the service manager would restart it into the pool.
+                    return std::future::pending().await;
                 }
                 schedule.record_attempt(has_succeeded, Instant::now());
             }

@@ -55,7 +55,15 @@ pub fn record() -> BoxedStrategy<Record> {
     (host_id(), optional_id(), optional_id(), any::<Option<IpAddr>>(), token(), status)
         .prop_map(|(id, node_id, invitation, address, token, status)| {
             let tokens = [TokenPurpose::Agent, TokenPurpose::Dns].map(|purpose| HostToken::new(purpose, &token)).into();
-            Record::Host(Arc::new(Host { id, node_id, invitation, address, tokens, status }))
+            Record::Host(Arc::new(Host {
+                id,
+                node_id,
+                invitation,
+                address,
+                tokens,
+                status,
+                node_address: "192.0.2.1".into(),
+            }))
         })
         .boxed()
 }

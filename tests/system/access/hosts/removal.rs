@@ -1,5 +1,7 @@
 //! `hosts remove`, `force-leave -prune` and `invite -revoke` end what they say, and say what they do not end.
 
+use std::time::Duration;
+
 use lictor_tests::{cluster::Cluster, command::attempt, wait};
 use serde_json::{Value, json};
 
@@ -26,7 +28,8 @@ fn a_removed_host_returns_only_with_a_later_invitation() {
     assert_has(&report, &[&tokens[0], &tokens[1], &named, "instance shop", &format!("-revoke={id}"), "gossip key"]);
     host.wait_for_log(ENDED, LIMIT);
     restore(&cluster, &snapshot);
-    host.terminate();
+    assert!(!host.ends_within(Duration::from_secs(8)), "{}", host.log());
+    assert!(host.terminate().success());
     host.start();
     wait::until("it is refused again", LIMIT, || wait::ensure(host.log().matches(ENDED).count() == 2, || host.log()));
 

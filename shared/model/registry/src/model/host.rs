@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, format_smolstr};
 use uuid::Uuid;
 
-use super::{AccessToken, NodeName, SecretDigest};
+use super::{AccessToken, Node, NodeName, SecretDigest};
 
 /// One admission of a host, by an invitation or an introduction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,8 @@ pub struct Host {
     /// Never empty. The tokens of a host that has ended no longer exist, and only identify it.
     pub tokens: Vec<HostToken>,
     pub status: HostStatus,
+    /// The latest address of its node. Empty until that is registered.
+    pub node_address: SmolStr,
 }
 
 /// Identifies an admission, also in the archives of other clusters.
@@ -79,6 +81,11 @@ impl Host {
 
     pub fn has_agent_token(&self, digest: SecretDigest) -> bool {
         self.tokens.iter().any(|token| token.purpose == TokenPurpose::Agent && token.digest == digest)
+    }
+
+    /// Whether a node of its name describes the host's own machine, whoever has registered it.
+    pub fn has_address_of(&self, node: &Node) -> bool {
+        !self.node_address.is_empty() && self.node_address == node.address
     }
 
     /// False if either ID is unknown.

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::{requested, row::HostTokenRow};
 use crate::{Context, Failure, answer::Answer, handlers::acl::require_enabled, remote, route::Request};
 
-/// What the removal of a host has ended. That is nothing if the host had already been removed or replaced.
+/// What the removal of a host has ended. That is only invitations if the host had already been removed or replaced.
 #[derive(Default, Serialize, JsonSchema)]
 #[serde(rename = "HostRemoval", rename_all = "PascalCase")]
 pub struct Removal {
@@ -45,19 +45,20 @@ pub(crate) async fn remove(context: &Context, request: &Request) -> Result<Answe
     let has_gossip_key = context.members.encryption_key().is_some();
     let remaining = remaining_steps(host, &state, has_gossip_key, now);
     let mut removal = Removal { node: name.to_string(), remaining, ..Removal::default() };
-    if host.ended().is_some() {
-        return Ok(request.json_answer(&removal));
-    }
+    removal.invitations = state.invitations_for(name, now).iter().map(ToString::to_string).collect();
 
     let commands = state.host_commands(HostCommand::Remove(host.id.clone()), now);
     for command in commands.map_err(|error| Failure::Conflict(error.to_string()))? {
         context.write(request, command).await?;
     }
+    if host.ended().is_some() {
+        return Ok(request.json_answer(&removal));
+    }
+
     // A member that runs leaves by itself, and an unknown one has left.
     drop(context.members.force_leave(name, true));
 
     removal.tokens = host.tokens.iter().map(HostTokenRow::new).collect();
-    removal.invitations = state.invitations_for(name, now).iter().map(ToString::to_string).collect();
     if state.node_of_host(host).is_some() {
         removal.deregistered = true;
         removal.services = state.node_services(name).map(|service| service.id.to_string()).collect();
@@ -71,7 +72,7 @@ fn remaining_steps(host: &Host, state: &State, has_gossip_key: bool, now: Time) 
         let reason = "Until the upgrade is finished, the servers cannot record a removal";
         steps.insert(
             0,
-            format!("Stop its agent. {reason}, so it stays a member, and any valid invitation admits it again"),
+            format!("Stop its agent. {reason}, so it stays a member, and any valid invitation admits it again. Then remove it once more"),
         );
     }
 

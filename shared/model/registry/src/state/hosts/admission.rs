@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use lictor_base::{path_names::fits_in_path, text::beginning, time::Time};
+use smol_str::SmolStr;
 
 use super::HostError;
 use crate::{
@@ -70,6 +71,7 @@ impl State {
             address: *address,
             tokens: claim.tokens().map(|(purpose, token)| HostToken::new(purpose, token)).collect(),
             status: HostStatus::Expected,
+            node_address: SmolStr::default(),
         }));
         Ok(())
     }
@@ -133,10 +135,11 @@ impl State {
     /// How any invited host may take a name; `None` if it is in use.
     fn general_admission(&self, name: &NodeName) -> Option<Admission> {
         let Some(node) = self.node(name) else { return Some(Admission::Continues) };
-        self.node_check(name, SERF_HEALTH)?;
+        let is_member = self.node_check(name, SERF_HEALTH).is_some();
         match self.current_host(name) {
-            None => self.is_unregistered(node).then_some(Admission::Continues),
-            Some(_) => (!self.is_alive(name)).then_some(Admission::Replaces),
+            None if is_member && self.is_unregistered(node) => Some(Admission::Continues),
+            Some(_) if is_member && !self.is_alive(name) => Some(Admission::Replaces),
+            _ => None,
         }
     }
 

@@ -3,10 +3,10 @@
 //!
 //! That state has no node IDs, no reserved names and no ended hosts, and an admission takes several commands.
 
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{borrow::Cow, cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use lictor_base::time::{Time, moment, parse_moment};
-use smol_str::format_smolstr;
+use smol_str::{SmolStr, format_smolstr};
 use uuid::Uuid;
 
 use super::{HostError, admission::Admission};
@@ -111,7 +111,7 @@ impl State {
         let mut hosts = Vec::new();
         for mut tokens in by_name.into_values() {
             // The latest token of the agent comes first.
-            tokens.sort_by_key(|(own, token)| (own.purpose != TokenPurpose::Agent, u64::MAX - token.created.0));
+            tokens.sort_by_key(|(own, token)| (own.purpose != TokenPurpose::Agent, Reverse(token.created)));
             let (description, first) = &tokens[0];
             let mut host = Host {
                 id: HostId { name: description.node.into(), admitted: first.created },
@@ -120,8 +120,12 @@ impl State {
                 address: None,
                 tokens: tokens.iter().map(|(own, token)| HostToken::new(own.purpose, token)).collect(),
                 status: description.status,
+                node_address: SmolStr::default(),
             };
-            host.node_id = self.node_of_host(&host).and_then(|node| node.id);
+            if let Some(node) = self.node_of_host(&host) {
+                host.node_id = node.id;
+                host.node_address = node.address.clone();
+            }
             hosts.push(host);
         }
         hosts
@@ -151,8 +155,10 @@ impl State {
     fn has_lost_name(&self, host: &Host) -> bool {
         let Some(node) = self.node(&host.id.name) else { return false };
         let mut tokens = host.tokens.iter().filter_map(|token| self.access_token(token.accessor));
-        // Every agent has an ID and tagged addresses.
-        let is_external = self.node_of_host(host).is_none() && (node.id.is_none() || node.tagged_addresses.is_empty());
+        // The leader may not have added the check of an agent's node yet.
+        let is_like_agent =
+            node.id.is_some() && ["lan", "wan"].iter().all(|tag| node.tagged_addresses.contains_key(*tag));
+        let is_external = self.node_of_host(host).is_none() && !is_like_agent;
         self.is_server(&node.name) || (is_external && tokens.all(|token| token.create_index < node.create_index))
     }
 

@@ -136,7 +136,7 @@ impl State {
     pub(super) fn write_host(&mut self, command: &HostCommand, changes: &mut Changes) -> Result<(), Refusal> {
         match command {
             HostCommand::Admit(claim) => self.admit_host(claim, changes)?,
-            HostCommand::Remove(id) => self.remove_host(self.require_current(id)?, changes),
+            HostCommand::Remove(id) => self.remove_host(self.require_latest(id)?, changes),
             HostCommand::Forget(id) => self.delete_tokens(&self.require_current(id)?, changes),
             HostCommand::NotePresence(id) => {
                 let host = self.require_current(id)?;
@@ -147,7 +147,15 @@ impl State {
     }
 
     fn require_current(&self, id: &HostId) -> Result<Host, HostError> {
-        match self.current_host(&id.name) {
+        let host = self.require_latest(id)?;
+        if host.ended().is_some() {
+            return Err(HostError::NotCurrent(id.name.clone()));
+        }
+        Ok(host)
+    }
+
+    fn require_latest(&self, id: &HostId) -> Result<Host, HostError> {
+        match self.hosts_named(&id.name).next() {
             Some(host) if host.id.admitted == id.admitted => Ok(Host::clone(host)),
             _ => Err(HostError::NotCurrent(id.name.clone())),
         }
@@ -157,8 +165,11 @@ impl State {
         if self.is_present(host) { HostStatus::Joined } else { HostStatus::Absent(now) }
     }
 
+    /// For a host that has ended, it ends what would have admitted it since.
     fn remove_host(&mut self, mut host: Host, changes: &mut Changes) {
-        if let Some(node) = self.node_of_host(&host) {
+        if host.ended().is_none()
+            && let Some(node) = self.node_of_host(&host)
+        {
             host.node_id = node.id;
             self.deregister_node(&host.id.name, changes);
         }

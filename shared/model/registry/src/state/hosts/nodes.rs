@@ -42,7 +42,15 @@ impl State {
     /// Whether gossip alone may add this sidecar to the catalog.
     pub fn admits_member(&self, name: &str, id: Option<Uuid>) -> bool {
         let holder = self.current_host(name).and_then(|host| host.node_id);
-        holder.is_none_or(|holder| Some(holder) == id) && self.check_node_id(name, id).is_ok()
+        holder.is_none_or(|holder| Some(holder) == id)
+            && self.check_node_id(name, id).is_ok()
+            && !self.is_removed_without_id(name)
+    }
+
+    /// Whether any agent of this name may be a removed host. Then only a token for the node itself adds it.
+    fn is_removed_without_id(&self, name: &str) -> bool {
+        let latest = self.hosts_named(name).next();
+        latest.is_some_and(|host| host.node_id.is_none() && matches!(host.status, HostStatus::Removed(_)))
     }
 
     /// Fails for the ID of a host that has ended.
@@ -64,7 +72,13 @@ impl State {
         match registrant {
             Registrant::Host => {
                 let node_id = registration.node.id.or(host.node_id);
-                self.hosts.put(Arc::new(Host { node_id, status: HostStatus::Joined, ..Host::clone(&host) }));
+                let node_address = registration.node.address.clone();
+                self.hosts.put(Arc::new(Host {
+                    node_id,
+                    node_address,
+                    status: HostStatus::Joined,
+                    ..Host::clone(&host)
+                }));
             }
             Registrant::Other => self.end_host(&host, HostStatus::Replaced(changes.time), changes),
             Registrant::Undecided => {}
@@ -91,21 +105,29 @@ impl State {
         }
         let takes_name = match existing {
             None => true,
-            Some(existing) if node.id.is_some() => node.id != existing.id,
+            Some(existing) if node.id.is_some() && node.id != existing.id => true,
             // An agent that runs corrects its address.
             Some(existing) => node.address != existing.address && !self.is_alive(&node.name),
         };
-        if takes_name {
-            // The tokens of its programs must not bring an ended host back.
-            self.check_node_id(&node.name, node.id)?;
+        if !takes_name {
+            return Ok(Registrant::Undecided);
         }
 
-        let Some(host) = host.filter(|_| takes_name && !is_gossip) else { return Ok(Registrant::Undecided) };
+        // The tokens of its programs must not bring an ended host back.
+        self.check_node_id(&node.name, node.id)?;
+        if author.cause == Cause::Agent && service.is_some() && self.is_removed_without_id(&node.name) {
+            return Err(HostError::Removed(node.name.clone()));
+        }
+
+        let Some(host) = host.filter(|_| !is_gossip) else { return Ok(Registrant::Undecided) };
         match author.cause {
             // The host may have a token of the operator, and nothing tells it from another agent.
             Cause::Agent if host.node_id.is_none() => Ok(Registrant::Host),
             // The host may have a new ID. The token of its node decides that, and not the token of a service.
             Cause::Agent if service.is_some() => Err(HostError::NameOfHost(node.name.clone())),
+            Cause::Agent => Ok(Registrant::Other),
+            // A deployment or a mirror may write the host's node while that reboots.
+            _ if host.has_address_of(node) => Ok(Registrant::Undecided),
             _ => Ok(Registrant::Other),
         }
     }

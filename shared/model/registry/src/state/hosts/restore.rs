@@ -12,7 +12,7 @@ use super::key_of;
 use crate::{
     level::Feature,
     model::{
-        AccessToken, Host, HostStatus, Index,
+        AccessToken, Host, HostStatus, Index, Node,
         timeline::{Action, Event, EventKind, Place},
     },
     state::{AccessRow, Record, State, StateWithKeys, apply::Changes},
@@ -62,14 +62,36 @@ impl State {
         for host in self.hosts.rows.clone().values() {
             let name = &host.id.name;
             let Some(node) = self.node(name) else { continue };
-            let is_foreign = archived.current_host(name).is_none() && self.node_of_host(host).is_none();
-            if self.check_node_id(name, node.id).is_err() && !self.is_server(name) {
+            if self.is_node_of_ended(host, node, &archived) {
                 self.deregister_node(name, changes);
-            } else if is_foreign && host.ended().is_none() && present.node_of_host(host).is_none() {
-                // A host that runs takes its node back. The token of an absent one would write the restored node.
+                continue;
+            }
+
+            // A host that runs takes its node back. The token of any other one would write the restored node.
+            let is_own = self.node_of_host(host).is_some() || host.has_address_of(node);
+            let is_foreign = !is_own && archived.current_host(name).is_none();
+            let runs = present.node_of_host(host).is_some() && present.is_alive(name);
+            if is_foreign && !runs && host.ended().is_none() {
                 self.end_host(host, HostStatus::Replaced(now), changes);
             }
         }
+    }
+
+    /// Whether a restored `node` with the name of `host` belongs to a host that has ended.
+    fn is_node_of_ended(&self, host: &Host, node: &Node, archived: &Self) -> bool {
+        if self.is_server(&node.name) {
+            return false;
+        }
+        // Its last node ID may be unknown, or another one than in the archive.
+        let saved = archived.current_host(&node.name).filter(|saved| saved.id == host.id);
+        let was_own = saved.is_some_and(|saved| archived.node_of_host(saved).is_some());
+        (was_own && self.current_host(&node.name).is_none()) || self.check_node_id(&node.name, node.id).is_err()
+    }
+
+    /// Whether this cluster has issued the host's tokens: those from an archive lack their secrets.
+    fn has_issued(&self, host: &Host) -> bool {
+        let mut tokens = host.tokens.iter().filter_map(|token| self.access_token(token.accessor));
+        tokens.any(|token| token.secret.text().is_some())
     }
 
     fn merge_hosts(&mut self, present: &Self) {
@@ -79,8 +101,15 @@ impl State {
             self.access.put(&AccessRow::TokenGone(token.accessor));
         }
         for host in present.hosts() {
-            if rows.get(&key_of(&host.id)).is_none_or(|archived| archived.ended().is_none()) {
-                rows.insert(key_of(&host.id), host.clone());
+            if rows.get(&key_of(&host.id)).is_some_and(|archived| archived.ended().is_some()) {
+                continue;
+            }
+            rows.insert(key_of(&host.id), host.clone());
+            if present.has_issued(host) {
+                // Another cluster has admitted these.
+                for later in archived.hosts_named(&host.id.name).filter(|other| other.id.admitted > host.id.admitted) {
+                    rows.remove(&key_of(&later.id));
+                }
             }
         }
 

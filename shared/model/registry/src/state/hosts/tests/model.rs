@@ -78,7 +78,7 @@ impl Model {
 
     fn restore(&mut self, saved: [Entry; 2]) {
         for (name, entry) in saved.into_iter().enumerate() {
-            if entry == Entry::External && self.catalog[name] == Entry::Nothing {
+            if entry == Entry::External && !matches!(self.catalog[name], Entry::Agent(_, Status::Passing)) {
                 self.end_holder(name);
             }
             let has_ended = matches!(entry, Entry::Agent(machine, _) if self.ended.contains(&machine));
@@ -171,7 +171,9 @@ impl Run {
 
         // Members register themselves again.
         for entry in before {
-            if let Entry::Agent(machine, status) = entry {
+            if let Entry::Agent(machine, status) = entry
+                && !self.model.ended.contains(&machine)
+            {
                 self.register(machine, status);
             }
         }

@@ -63,7 +63,9 @@ fn a_host_that_has_left_ends_when_another_node_takes_its_name() {
     };
     let own = Machine::new("db", 1).node();
     let other = Machine::new("DB", 2).node();
-    let external = Node { id: None, ..own.clone() };
+    let external = Node { id: None, ..other.clone() };
+    let deployed = Node { id: None, ..own.clone() };
+    let mirrored = Node { id: other.id, ..own.clone() };
     let transaction = Command::Transaction(vec![Operation::Put(CatalogRow::Node(external.clone().into()), None)]);
 
     for (case, command, cause, has_its_token, stays) in [
@@ -71,6 +73,9 @@ fn a_host_that_has_left_ends_when_another_node_takes_its_name() {
         ("in a transaction", transaction, Cause::Request, false, false),
         ("another agent", register(&other, None), Cause::Agent, false, false),
         ("a server on its disk", register(&own, Some(SERVER_SERVICE)), Cause::Gossip, false, false),
+        ("a deployment at its address", register(&deployed, Some("db")), Cause::Request, false, true),
+        ("a mirror of its former agent", register(&mirrored, None), Cause::Request, false, true),
+        ("another agent at its address", register(&mirrored, None), Cause::Agent, false, false),
         ("mere gossip", register(&other, None), Cause::Gossip, false, true),
         ("itself, with another token", register(&own, None), Cause::Agent, false, true),
         ("itself, with a new ID", register(&other, None), Cause::Agent, true, true),
@@ -155,4 +160,43 @@ fn a_new_cluster_gets_the_latest_hosts_of_its_archives_at_any_level() {
         }
         new.admit(&mut Machine::new("new", 3), Some(invitation)).unwrap();
     }
+}
+
+#[test]
+fn a_host_outlasts_the_archive_of_another_cluster_with_its_name() {
+    for level in [V3, V4] {
+        let mut registry = Registry::at(level);
+        let own = registry.join("web", 1);
+        let mut other = Registry { now: registry.now, tokens: registry.tokens, ..Registry::at(level) };
+        let foreign = other.join("web", 2);
+        registry.restore(&other.state);
+        assert_eq!([registry.accepts(&own), registry.accepts(&foreign)], [true, false], "{level}");
+    }
+}
+
+#[test]
+fn a_removed_host_whose_id_is_unknown_returns_neither_by_gossip_nor_by_a_restore() {
+    let mut registry = Registry::at(V3);
+    let host = registry.join("off", 1);
+    let saved = registry.state.clone();
+    registry.deregister("off");
+    registry.raise(V4);
+    registry.remove("off");
+    assert!(!registry.state.admits_member("off", host.node().id));
+    registry.restore(&saved);
+    assert_eq!(registry.state.node("off"), None);
+}
+
+#[test]
+fn removing_a_replaced_host_ends_its_later_invitations_and_keeps_the_other_node() {
+    let mut registry = Registry::at(V4);
+    let mut host = registry.join("web", 1);
+    let id = registry.state.current_host("web").unwrap().id.clone();
+    registry.deregister("web");
+    registry.register_external("web");
+    let invitation = registry.invite(Some("web"));
+
+    registry.write(HostCommand::Remove(id)).unwrap();
+    assert_eq!(registry.admit(&mut host, Some(invitation)), Err(HostError::NoInvitation));
+    assert!(registry.state.node("web").is_some());
 }
