@@ -26,9 +26,10 @@ fn main() -> io::Result<()> {
     fs::write(out.join("files.rs"), format!("&[{list}]"))
 }
 
-/// Empties the lines that begin with `// `. So errors in a browser still name the lines of the source.
+/// Empties the lines that begin with `// ` or `/// `. So errors in a browser still name the lines of the source.
 fn without_comments(script: &str) -> String {
-    script.lines().flat_map(|line| [if line.trim_start().starts_with("// ") { "" } else { line }, "\n"]).collect()
+    let is_comment = |line: &str| ["// ", "/// "].iter().any(|mark| line.trim_start().starts_with(mark));
+    script.lines().flat_map(|line| [if is_comment(line) { "" } else { line }, "\n"]).collect()
 }
 
 /// Finds all files below a directory.
