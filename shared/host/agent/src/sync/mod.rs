@@ -43,8 +43,8 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     overlay::Overlay,
+    queue::FinishedWrite,
     retry::{OUTAGE_WAIT_MAX, RetryDelay, backoff},
-    write::WriteError,
 };
 use crate::{Agent, local_table::LocalTable};
 
@@ -82,7 +82,7 @@ struct AntiEntropy {
     queued: BTreeSet<Key>,
     /// The groups that have a task in `writes`.
     in_flight: BTreeMap<Key, InFlight>,
-    writes: JoinSet<(Key, Result<Index, WriteError>)>,
+    writes: JoinSet<FinishedWrite>,
     /// Groups whose last write had no response, and until when it may still be committed.
     unanswered: BTreeMap<Key, Instant>,
     /// Groups that must not be written yet: they were rejected, written a moment ago, or are `unanswered`.

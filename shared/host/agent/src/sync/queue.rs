@@ -14,6 +14,7 @@
 
 use std::{fmt::Display, time::Duration};
 
+use lictor_acl::Credential;
 use lictor_backend::BackendError;
 use lictor_registry::{
     command::Command,
@@ -38,6 +39,13 @@ const REPAIR_SPACING: Duration = Duration::from_millis(500);
 /// How long the servers may still commit a write that had no response: the default `rpc_hold_timeout` of this node and
 /// of a server, and a second.
 const LATE_WRITE_LIMIT: Duration = Duration::from_secs(15);
+
+pub(super) struct FinishedWrite {
+    group: Key,
+    /// The group's token when the write began.
+    token: Credential,
+    result: Result<Index, WriteError>,
+}
 
 impl AntiEntropy {
     /// Queues the groups that have changed in the local table since the last pass.
@@ -101,13 +109,14 @@ impl AntiEntropy {
         }
 
         let agent = self.agent.clone();
+        let token = local.token(&group);
         let concerns_container = local.is_or_was_from_container(&group, base);
         self.writes.spawn(async move {
             // No caller waits for the journal here, and after a crash an older journal would undo the write.
             if concerns_container && let Some(saver) = agent.inner.saver.get() {
                 saver.save_ahead().await;
             }
-            (group, write.send(&agent).await)
+            FinishedWrite { group, token, result: write.send(&agent).await }
         });
     }
 
@@ -132,22 +141,22 @@ impl AntiEntropy {
         local.mark_committed(group);
     }
 
-    pub(super) fn finish_write(&mut self, done: Result<(Key, Result<Index, WriteError>), JoinError>) {
+    pub(super) fn finish_write(&mut self, done: Result<FinishedWrite, JoinError>) {
         // A write never panics and is never aborted while this loop runs.
-        let Ok((group, result)) = done else { return };
+        let Ok(FinishedWrite { group, token, result }) = done else { return };
         let is_superseded = self.in_flight.remove(&group) == Some(InFlight::Superseded);
         self.overlay.is_stale = true;
 
         match result {
             Ok(index) => self.record_success(group, index, is_superseded),
-            Err(WriteError::Refused(refusal)) => self.delay_rejected(group, &refusal),
+            Err(WriteError::Refused(refusal)) => self.delay_rejected(group, &token, &refusal),
             Err(WriteError::Denied(denial)) => {
                 let remedy = if self.agent.inner.local().is_from_container(&group) {
                     "set docker.token to a token that has the permission"
                 } else {
                     "register it with a token that has the permission, or give such a token to this agent (acl.tokens)"
                 };
-                self.delay_rejected(group, &format_args!("{denial}: {remedy}"));
+                self.delay_rejected(group, &token, &format_args!("{denial}: {remedy}"));
             }
             Err(WriteError::Unreachable(error)) => {
                 self.unanswered.insert(group.clone(), Instant::now() + LATE_WRITE_LIMIT);
@@ -175,14 +184,21 @@ impl AntiEntropy {
         }
     }
 
-    fn delay_rejected(&mut self, group: Key, reason: &dyn Display) {
+    fn delay_rejected(&mut self, group: Key, token: &Credential, reason: &dyn Display) {
+        self.queued.insert(group.clone());
+        let mut local = self.agent.inner.local();
+        if local.token(&group) != *token {
+            // The rejection says nothing about the new token, whose caller waits for its own write.
+            self.delays.remove(&group);
+            return;
+        }
+
         let delay = RetryDelay::after_failure(self.delays.get(&group).copied(), REFUSED_WAIT_MAX);
         if delay.failures == 1 {
             tracing::warn!(about = group_name(&group), %reason, "registration rejected; retrying");
         }
-        self.agent.inner.local().mark_rejected(&group, reason.to_string());
-        self.delays.insert(group.clone(), delay);
-        self.queued.insert(group);
+        local.mark_rejected(&group, reason.to_string());
+        self.delays.insert(group, delay);
     }
 
     /// Counts concurrent writes that failed together as one failure.
