@@ -24,7 +24,7 @@
 //! | `protocol`, `push_pull`, `dissemination`, `broadcast` | the behaviour of one node, without sockets or a clock |
 //! | `health_score`, `suspicion` | adapt timeouts to the node's own health and to other members' suspicions (Lifeguard) |
 //! | `pending_updates` | updates the table from the failure detector |
-//! | `conflicts`, `twins` | two nodes that claim the same name or node ID |
+//! | `conflicts`, `duplicates` | two nodes that claim the same name or node ID |
 //! | `clusters`, `join` | keep the pools of different clusters apart; join a pool, and change to another cluster |
 //! | `tcp_probe` | probes over TCP, for networks that block UDP |
 //! | `user_event` | messages to all nodes and which of them are kept, pure |
@@ -36,6 +36,7 @@
 
 mod config;
 mod coordinate;
+mod duplicates;
 mod envelope;
 mod error;
 mod identity;
@@ -50,7 +51,6 @@ mod runtime;
 mod table;
 pub mod tags;
 mod transport;
-mod twins;
 mod user_event;
 mod wire;
 

@@ -61,8 +61,8 @@ pub(super) struct Shared {
     pub cluster: Option<OwnCluster>,
     /// Locked during a join while the node knows no cluster.
     pub first_joins: tokio::sync::Mutex<()>,
-    /// See [`Pool::twin`](crate::Pool::twin).
-    pub twin: watch::Sender<Option<SocketAddr>>,
+    /// See [`Pool::duplicate`](crate::Pool::duplicate).
+    pub duplicate: watch::Sender<Option<SocketAddr>>,
     /// A weak reference: the port is released when the tasks end, even if handles remain.
     socket: Weak<UdpSocket>,
     tasks: Tasks,
@@ -90,7 +90,7 @@ impl Shared {
             claims: Semaphore::new(MAX_CLAIMS),
             cluster,
             first_joins: tokio::sync::Mutex::default(),
-            twin: watch::Sender::default(),
+            duplicate: watch::Sender::default(),
             socket: Arc::downgrade(&socket),
             tasks: tasks.clone(),
         });

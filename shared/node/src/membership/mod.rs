@@ -2,6 +2,7 @@
 
 pub mod coordinates;
 mod discovery;
+pub mod duplicates;
 pub mod join;
 pub mod join_targets;
 pub mod keyring;
@@ -9,7 +10,6 @@ pub mod pools;
 pub mod rejoin;
 pub mod rejoin_addresses;
 pub mod server_addresses;
-pub mod twins;
 pub mod unlisted_servers;
 pub mod wan;
 pub mod wan_flood_join;

@@ -8,7 +8,7 @@ use lictor_config::Config;
 use lictor_gossip::Pool;
 use uuid::Uuid;
 
-use super::{join::Joiner, rejoin, rejoin_addresses, twins, wan, wan_flood_join};
+use super::{duplicates, join::Joiner, rejoin, rejoin_addresses, wan, wan_flood_join};
 use crate::{RoleError, settings::pool_config};
 
 /// Identifies this node to other members.
@@ -51,12 +51,12 @@ impl Pools {
     }
 }
 
-/// The copy of a single server may meet its twin only in the WAN pool.
+/// The copy of a single server may meet its duplicate only in the WAN pool.
 async fn join_unless_copy(joiner: &Joiner, config: &Config, tasks: &Tasks) -> Result<(), RoleError> {
     let joined = joiner.start().await;
-    twins::record_encounter(config.data_dir.as_deref(), &joiner.pool)?;
+    duplicates::record_encounter(config.data_dir.as_deref(), &joiner.pool)?;
     joined?;
-    twins::watch(config.data_dir.clone(), joiner.pool.clone(), tasks);
+    duplicates::watch(config.data_dir.clone(), joiner.pool.clone(), tasks);
     Ok(())
 }
 

@@ -26,8 +26,8 @@ use crate::{
     first_contact,
     logging::{Level, file::RotatingFile},
     membership::{
+        duplicates,
         pools::{Identity, Pools},
-        twins,
     },
     metric_sinks,
     pid_file::PidFile,
@@ -53,7 +53,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let Startup { flags, config, level, mut role, profiler, control } = startup;
 
     // Prepare the process. Look at the data directory before any phase writes to it.
-    twins::check_before_enrollment(&config)?;
+    duplicates::check_before_enrollment(&config)?;
     let pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
     raise_descriptors();
     set_bound_address(config.listen.bind);
@@ -65,7 +65,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     // Enroll with the servers. The future is boxed because it is large for the stack of a debug build.
     let enrolling = Box::pin(enroll(role.as_mut(), flags, config, &dns));
     let FinalSettings { flags, config, tls } = listeners.hold_during(enrolling).await?;
-    twins::check_stored(&config)?;
+    duplicates::check_stored(&config)?;
 
     // Bind the sockets and open the role's data, so that errors appear before the node joins a pool.
     check_supported(&config)?;

@@ -44,7 +44,7 @@ fn a_copy_of_a_running_host_exits_and_takes_nothing_at_its_reboot() {
 
     // The operator keeps the copy. The pool still has the original as alive, which is no proof.
     cluster.sidecars[0].kill();
-    fs::remove_file(copy.data_directory().join("twin.json")).unwrap();
+    fs::remove_file(copy.data_directory().join("duplicate.json")).unwrap();
     copy.start();
     wait_until_working(&copy);
 }

@@ -18,14 +18,14 @@ use uuid::Uuid;
 
 use crate::node_id;
 
-const FILE: &str = "twin.json";
+const FILE: &str = "duplicate.json";
 
 /// The content of the file. It has no effect on an agent with another ID.
 #[derive(Debug, Serialize, Deserialize)]
 struct Encounter {
     node: String,
     node_id: Uuid,
-    twin: SocketAddr,
+    duplicate: SocketAddr,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -33,23 +33,23 @@ struct Encounter {
     "the node ID {} of {:?} was in use by a running agent at {}, so one of the two is a copy. Start the copy with an empty data \
      directory, another name, no node_id, and an invitation if it needs one. To keep this agent instead, \
      stop the other one for good and delete {}",
-    encounter.node_id, encounter.node, encounter.twin, path.display()
+    encounter.node_id, encounter.node, encounter.duplicate, path.display()
 )]
-pub struct TwinError {
+pub struct DuplicateError {
     encounter: Encounter,
     path: PathBuf,
 }
 
 /// Like [`check_stored`], but accepts another name, with which the enrollment may give the agent another ID.
-pub fn check_before_enrollment(config: &Config) -> Result<(), TwinError> {
+pub fn check_before_enrollment(config: &Config) -> Result<(), DuplicateError> {
     match check_stored(config) {
         Err(error) if Key::new(&error.encounter.node) == Key::new(&config.node_name) => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Fails if an earlier process has met its twin. Blocks.
-pub fn check_stored(config: &Config) -> Result<(), TwinError> {
+/// Fails if an earlier process has met its duplicate. Blocks.
+pub fn check_stored(config: &Config) -> Result<(), DuplicateError> {
     let Some(directory) = &config.data_dir else { return Ok(()) };
     let path = directory.join(FILE);
     let Ok(encounter) = serde_json::from_slice::<Encounter>(&fs::read(&path).unwrap_or_default()) else {
@@ -58,31 +58,33 @@ pub fn check_stored(config: &Config) -> Result<(), TwinError> {
 
     let id = config.node_id.or_else(|| node_id::load(directory).ok().flatten());
     if id == Some(encounter.node_id) {
-        return Err(TwinError { encounter, path });
+        return Err(DuplicateError { encounter, path });
     }
     Ok(())
 }
 
-/// Fails if this process has met its twin, and stores that, which blocks a process that is about to exit.
-pub fn record_encounter(data_dir: Option<&Path>, pool: &Pool) -> Result<(), TwinError> {
+/// Fails if this process has met its duplicate, and stores that, which blocks a process that is about to exit.
+pub fn record_encounter(data_dir: Option<&Path>, pool: &Pool) -> Result<(), DuplicateError> {
     let own = pool.own();
-    let twin = *pool.twin().borrow();
-    let (Some(directory), Some(node_id), Some(twin)) = (data_dir, tags::id(&own), twin) else { return Ok(()) };
+    let duplicate = *pool.duplicate().borrow();
+    let (Some(directory), Some(node_id), Some(duplicate)) = (data_dir, tags::id(&own), duplicate) else {
+        return Ok(());
+    };
 
-    tracing::error!(%node_id, %twin, "a running agent has the same node ID; exiting");
-    let encounter = Encounter { node: own.name, node_id, twin };
+    tracing::error!(%node_id, %duplicate, "a running agent has the same node ID; exiting");
+    let encounter = Encounter { node: own.name, node_id, duplicate };
     let path = directory.join(FILE);
     if let Err(error) = durable_files::replace(&path, serde_json::json!(encounter).to_string()) {
-        tracing::warn!(path = %path.display(), %error, "cannot store that this agent has a twin; do not start it again");
+        tracing::warn!(path = %path.display(), %error, "cannot store that this agent has a duplicate; do not start it again");
     }
-    Err(TwinError { encounter, path })
+    Err(DuplicateError { encounter, path })
 }
 
 /// Ends the process as soon as [`record_encounter`] fails.
 pub fn watch(data_dir: Option<PathBuf>, pool: Pool, tasks: &Tasks) {
     let group = tasks.clone();
     tasks.spawn_cancellable(async move {
-        drop(pool.twin().wait_for(Option::is_some).await);
+        drop(pool.duplicate().wait_for(Option::is_some).await);
         if let Err(error) = record_encounter(data_dir.as_deref(), &pool) {
             group.fail(error.to_string());
         }

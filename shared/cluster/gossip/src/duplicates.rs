@@ -1,4 +1,4 @@
-//! Finds this node's twin: another process with the same node ID, as after the copy of a disk.
+//! Finds this node's duplicate: another process with the same node ID, as after the copy of a disk.
 //!
 //! A refused join proves nothing, because the pool may not have noticed yet that this host has moved. So the node asks the
 //! member with its ID directly.
@@ -18,29 +18,29 @@ use crate::{
 
 impl Pool {
     /// The address of a member with this node's ID, once it has kept this node out of the pool, and has answered itself.
-    pub fn twin(&self) -> watch::Receiver<Option<SocketAddr>> {
-        self.shared.twin.subscribe()
+    pub fn duplicate(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.shared.duplicate.subscribe()
     }
 }
 
 impl Shared {
-    /// Sends the request of an exchange. If it is refused, looks for a twin before it returns.
+    /// Sends the request of an exchange. If it is refused, looks for a duplicate before it returns.
     pub async fn ask_member(&self, address: SocketAddr, request: &Request) -> Result<PoolState, ExchangeError> {
         let answer = transport::ask(address, &self.envelope, request).await;
         let is_refused = matches!(&answer, Err(error @ ExchangeError::Refused { .. }) if !error.is_other_cluster());
         // A node that knows others has been a member. It may be the original, which a partition has cut off.
         let is_kept_out = is_refused && self.lock().table.all().count() == 1;
-        if is_kept_out && let Some(twin) = self.find_twin(address).await {
-            self.twin.send_replace(Some(twin));
+        if is_kept_out && let Some(duplicate) = self.find_duplicate(address).await {
+            self.duplicate.send_replace(Some(duplicate));
         }
         answer
     }
 
-    async fn find_twin(&self, peer: SocketAddr) -> Option<SocketAddr> {
+    async fn find_duplicate(&self, peer: SocketAddr) -> Option<SocketAddr> {
         let own = self.lock().own().clone();
         let id = tags::id(&own.member())?;
         let is_alive = |record: &&Record| record.facts == DepartureFacts::default();
-        let is_twin = |record: &&Record| {
+        let is_duplicate = |record: &&Record| {
             is_alive(record)
                 && record.identity.address != own.identity.address
                 && tags::id(&record.member()) == Some(id)
@@ -48,15 +48,15 @@ impl Shared {
         };
 
         let table = transport::ask(peer, &self.envelope, &Request::PushPull(PoolState::default())).await.ok()?;
-        let listed = table.records.iter().find(is_twin)?;
+        let listed = table.records.iter().find(is_duplicate)?;
         let answer = transport::ask(listed.identity.address, &self.envelope, &Request::Describe).await.ok()?;
-        let twin = answer.records.first().filter(is_twin)?;
+        let duplicate = answer.records.first().filter(is_duplicate)?;
 
         // Of two that know only each other, the process that has started first stays.
-        let is_twin_alone = table.records.iter().filter(is_alive).count() == 1;
-        if is_twin_alone && own.identity.generation < twin.identity.generation {
+        let is_duplicate_alone = table.records.iter().filter(is_alive).count() == 1;
+        if is_duplicate_alone && own.identity.generation < duplicate.identity.generation {
             return None;
         }
-        Some(twin.identity.address)
+        Some(duplicate.identity.address)
     }
 }
