@@ -108,7 +108,10 @@ impl Replicator {
     pub(super) fn shared_token_symptom(&self, token: &Credential) -> Option<Symptom> {
         let state = self.reader.load();
         let copy = state.access_token_by_secret(SecretDigest::of(token.expose()))?;
-        if *token != self.setup_token && !copy.grants.policies.contains(&MANAGEMENT_POLICY) {
+        let mut roles = copy.grants.roles.iter().filter_map(|role| state.access_role(*role));
+        let is_management = copy.grants.policies.contains(&MANAGEMENT_POLICY)
+            || roles.any(|role| role.grants.policies.contains(&MANAGEMENT_POLICY));
+        if *token != self.setup_token && !is_management {
             return None;
         }
 
