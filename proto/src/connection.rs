@@ -2,7 +2,7 @@
 //!
 //! After the preface, HTTP/2 limits the peer: the streams per connection, the size of headers (16 KiB)
 //! and messages, and the number of streams that it may open and reset before the connection is closed
-//! (20, against "rapid reset" attacks). These are h2's defaults, which the ports set explicitly.
+//! (against "rapid reset" attacks). It may reset as many as it may open: their deadlines can all pass while this process is paused.
 //!
 //! Where the servers' port requires a certificate, a peer without one can only request one. Its connection ends after a short time.
 
@@ -32,17 +32,16 @@ use tokio_util::{
 };
 use tonic::transport::{Server, server::Connected};
 
-/// The most streams that a peer may reset before they are accepted. Further ones close the connection.
-const MAX_RESET_STREAMS: usize = 20;
 /// The most streams that may be reset because of the peer's errors. Further ones close the connection.
 const MAX_WRONG_STREAMS: usize = 256;
 /// The size limit for all headers of a request, in bytes.
 const MAX_HEADERS_BYTES: u32 = 16 << 10;
 
-/// A server with limits for each connection. The caller sets the number of streams per connection.
-pub fn bounded_server() -> Server {
+/// A server with limits for each connection.
+pub fn bounded_server(max_streams: u32) -> Server {
     Server::builder()
-        .http2_max_pending_accept_reset_streams(Some(MAX_RESET_STREAMS))
+        .max_concurrent_streams(max_streams)
+        .http2_max_pending_accept_reset_streams(Some(max_streams as usize))
         .http2_max_local_error_reset_streams(Some(MAX_WRONG_STREAMS))
         .http2_max_header_list_size(MAX_HEADERS_BYTES)
 }

@@ -181,10 +181,9 @@ impl RegistryService {
 
 /// The gRPC server for the RPC port. It closes dead connections and limits the requests of each connection.
 pub fn server() -> Server {
-    connection::bounded_server()
+    connection::bounded_server(MAX_REQUESTS_OF_CONNECTION)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_LIMIT))
-        .max_concurrent_streams(MAX_REQUESTS_OF_CONNECTION)
 }
 
 /// Opens the RPC port.

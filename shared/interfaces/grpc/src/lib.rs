@@ -153,10 +153,9 @@ async fn listen(
     let discovery = cfg!(feature = "xds").then(|| memory.meter(AggregatedDiscoveryServiceServer::new(discovery)));
     let health = tonic_health::server::HealthService::from_health_reporter(health);
 
-    let router = connection::bounded_server()
+    let router = connection::bounded_server(MAX_STREAMS_OF_CONNECTION)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_LIMIT))
-        .max_concurrent_streams(MAX_STREAMS_OF_CONNECTION)
         .initial_connection_window_size(WINDOW_BYTES)
         .add_service(memory.meter(TracedService::applications(RegistryServer::new(registry))))
         .add_optional_service(discovery)

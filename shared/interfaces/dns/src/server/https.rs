@@ -73,7 +73,11 @@ pub(super) async fn serve(
 
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_ENCRYPTED).max_buf_size(HEADERS_BYTES as usize);
-    builder.http2().max_concurrent_streams(MAX_WAITING).max_header_list_size(HEADERS_BYTES);
+    builder
+        .http2()
+        .max_concurrent_streams(MAX_WAITING)
+        .max_pending_accept_reset_streams(MAX_WAITING as usize)
+        .max_header_list_size(HEADERS_BYTES);
     let connection = builder.serve_connection(TokioIo::new(Paced::new(stream)), service);
     tokio::pin!(connection);
 

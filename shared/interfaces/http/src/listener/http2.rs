@@ -50,7 +50,10 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) fn builder() -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).keep_alive_interval(IDLE_TIMEOUT).keep_alive_timeout(WRITE_TIMEOUT);
-    builder.max_concurrent_streams(STREAMS).initial_connection_window_size(WINDOW_BYTES);
+    builder
+        .max_concurrent_streams(STREAMS)
+        .max_pending_accept_reset_streams(STREAMS as usize)
+        .initial_connection_window_size(WINDOW_BYTES);
     builder.initial_stream_window_size(STREAM_WINDOW_BYTES);
     builder.max_header_list_size(u32::try_from(HEAD_BYTES).unwrap_or(u32::MAX));
     builder
