@@ -12,16 +12,15 @@ use hyper::{
     header::{HOST, MAX_FORWARDS},
     http::request::Builder,
 };
-use hyper_util::rt::TokioIo;
 use lictor_base::reason::system_reason;
 use lictor_config::service_proxy::{DEFAULT_ADDRESS, parse_address, parse_name};
 use lictor_net::{
     limits::{Acceptor, Connections, Port, raise_descriptors},
     outbound::dial,
 };
+use lictor_proxy::{Socket, relay};
 use lictor_terminal::{text::one_line, warning::warn};
 use tokio::{
-    io::copy_bidirectional,
     net::{TcpListener, TcpStream},
     signal::unix::{SignalKind, signal},
     time::timeout,
@@ -95,7 +94,7 @@ impl ForwardFlags {
     /// Asks the proxy about the name, without a connection to an instance. Instances may still come, so their lack is
     /// only a warning.
     async fn check(&self) -> anyhow::Result<()> {
-        let response = self.send(Request::options("*").header(MAX_FORWARDS, 0)).await?;
+        let (response, _) = self.send(Request::options("*").header(MAX_FORWARDS, 0)).await?;
         match response.status() {
             StatusCode::OK => {}
             StatusCode::SERVICE_UNAVAILABLE => warn(&message(response).await),
@@ -106,27 +105,28 @@ impl ForwardFlags {
         Ok(())
     }
 
-    async fn forward(&self, mut client: TcpStream) -> anyhow::Result<()> {
+    async fn forward(&self, client: TcpStream) -> anyhow::Result<()> {
+        let client = relay::raw(Socket::new(client)?);
         let request = Request::connect(format!("{}:{}", self.host, self.listen.port()));
-        let response = self.send(request.header(lictor_proxy::LISTENER, self.listen.to_string())).await?;
+        let (response, proxy) = self.send(request.header(lictor_proxy::LISTENER, self.listen.to_string())).await?;
         if !response.status().is_success() {
             bail!(message(response).await);
         }
 
-        client.set_nodelay(true)?;
-        let mut tunnel = lictor_proxy::LateWriteErrors::new(TokioIo::new(hyper::upgrade::on(response).await?));
+        let tunnel = relay::upgraded(hyper::upgrade::on(response).await?, proxy);
         // The two programs report a broken connection themselves.
-        drop(copy_bidirectional(&mut client, &mut tunnel).await);
+        drop(relay::copy(client, tunnel).await);
         Ok(())
     }
 
-    async fn send(&self, request: Builder) -> anyhow::Result<Response<Incoming>> {
+    async fn send(&self, request: Builder) -> anyhow::Result<(Response<Incoming>, Socket)> {
         let request = request.header(HOST, &self.host).body(Empty::<Bytes>::new())?;
         let exchange = async {
             let stream = dial(&[self.proxy_addr]).await.map_err(|error| {
                 anyhow!("No proxy: {error}\nGive the agent service_proxy {{ enabled = true }} and reload it, or set -proxy-addr")
             })?;
-            Ok(lictor_net::outbound::exchange(stream, request).await?)
+            let socket = Socket::new(stream)?;
+            Ok((lictor_net::outbound::exchange(socket.clone(), request).await?, socket))
         };
         timeout(RESPONSE_LIMIT, exchange).await.context("The proxy does not respond")?
     }

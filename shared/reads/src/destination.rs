@@ -1,5 +1,7 @@
 //! Where calls of a name go. The DNS interface selects the instances as for its answers, and the proxy calls them.
 
+use std::{collections::HashSet, net::IpAddr, sync::Arc};
+
 use async_trait::async_trait;
 use lictor_acl::{Credential, Denial};
 use smol_str::SmolStr;
@@ -16,8 +18,11 @@ pub trait Resolver: Send + Sync + 'static {
     /// The DNS name that a host name in lower case stands for. `None` if it is no name of a service or a query.
     fn dns_name(&self, host: &str) -> Option<String>;
 
-    /// Selects among the instances that `token` may read. The caller sets the time limit.
+    /// Selects among the instances that `token` may read, or without one among those of DNS. The caller sets the time limit.
     async fn resolve(&self, dns_name: &str, token: &Credential) -> Result<Destination, ResolveError>;
+
+    /// The addresses that DNS answers have for the host name of an instance.
+    async fn addresses(self: Arc<Self>, host: &str) -> Vec<IpAddr>;
 }
 
 /// The instances behind a name.
@@ -35,6 +40,8 @@ pub struct Destination {
     pub accessor: Option<Uuid>,
     pub settings: ServiceSettings,
     pub targets: Vec<Target>,
+    /// The hosts and ports of the instances that have not failed, also of drained ones. `None` if they are not known.
+    pub running: Option<HashSet<(SmolStr, u16)>>,
 }
 
 /// An instance that may be called.

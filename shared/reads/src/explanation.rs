@@ -1,6 +1,6 @@
 //! Why a DNS name has an answer or not (`lictor why`). The DNS interface finds these facts, and the HTTP interface words them.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
 use lictor_acl::{Credential, Denial, Rights};
@@ -59,6 +59,12 @@ pub enum Finding {
     UnknownDnsToken,
     /// That token may not read this `service` or `node`.
     DnsTokenLacks(&'static str, SmolStr),
+    /// `service_proxy.token` does not exist.
+    UnknownProxyToken,
+    /// That token may not read this `service` or `node`.
+    ProxyTokenLacks(&'static str, SmolStr),
+    /// This port of the proxy leads to the name, which does not exist.
+    ForwardedPort(SocketAddr),
     /// The data is not here, and the servers that have it do not answer, with the error.
     Unavailable(String),
     NoDatacenter(SmolStr),

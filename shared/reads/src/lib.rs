@@ -49,7 +49,7 @@ pub use self::{
     follower::{FollowError, Followed, Follower, JITTER_PART, Pace},
     lookup::{Lookup, LookupError, LookupSubject},
     remote_services::{CachedInstance, CachedInstances, CachedService, MAX_CACHED_SERVICES, RemoteService},
-    service_settings::{Balance, ServiceSettings},
+    service_settings::{Balance, InvalidSetting, ServiceSettings},
     source::Source,
     subscribed_services::{MAX_SUBSCRIBED_SERVICES, SubscribedInstances},
 };

@@ -24,6 +24,12 @@ fn names_select_as_in_dns() {
     }
     assert!((72..=78).contains(&proxy.answers("web.localhost", 100)["blue"]));
 
+    for (service, address) in [("named", "local.node.consul"), ("own", "own.service.consul")] {
+        let instance = json!({"Service": service, "Address": address, "Port": far.port});
+        put(&agent, "/v1/catalog/register", &json!({"Node": "local", "Address": "127.0.0.1", "Service": instance}));
+        assert_eq!(proxy.reached(&format!("{service}.localhost")), "far");
+    }
+
     // A distant instance stands in for a nearby one that is dead, and not yet critical.
     let service = json!({"Service": "near", "Port": far.port});
     put(&agent, "/v1/catalog/register", &json!({"Node": "far", "Address": "localhost", "Service": service}));
@@ -119,6 +125,12 @@ fn the_token_limits_the_services_also_after_a_restore() {
     put(host, "/v1/agent/reload", &Value::Null);
     assert_has(&proxy.get("db.localhost"), &["503 service unavailable", "Permission denied"]);
     assert_eq!(proxy.reached("web.localhost"), "web");
+
+    let of_query = token(server, "all", r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#);
+    let template = json!({"Type": "name_prefix_match"});
+    create_query(server, &json!({"Token": of_query, "Template": template, "Service": {"Service": "${name.full}"}}));
+    proxy.wait_for("web.query.localhost", "200 ok");
+    assert_has(&proxy.get("db.query.localhost"), &["503 service unavailable"]);
 
     server.http().require("PUT", "/v1/snapshot", &snapshot).unwrap();
     proxy.wait_for("web.localhost", "token is not accepted");

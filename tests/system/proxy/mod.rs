@@ -2,8 +2,10 @@
 
 mod choice;
 mod clients;
+mod diagnosis;
 mod messages;
 mod tunnels;
+mod vanishing;
 mod wire;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -1,6 +1,6 @@
 //! Forwarded ports, `CONNECT`, upgrades and `lictor forward`. Each keeps a half-closed connection open.
 
-use std::net::TcpStream;
+use std::{io::ErrorKind, net::TcpStream};
 
 use lictor_tests::{child, command::attempt, process::Process};
 use rustix::process::Signal;
@@ -79,7 +79,8 @@ fn the_command_forwards_a_port() {
     assert_has(&attempt(&mut forward(proxy.0)).unwrap_err(), &["Cannot listen on"]);
 
     register(&agent, "db", port, json!({"Tags": ["primary"]}));
-    assert_eq!(Peer::connect(port).rest(), "");
+    let refused = TcpStream::connect(("127.0.0.1", port)).and_then(|stream| stream.peek(&mut [0]));
+    assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionReset);
     register(&agent, "db", Instance::echo("db").port, json!({"Tags": ["primary"]}));
     assert_eq!(Peer::connect(port).send("query").finish(), "db: query");
 

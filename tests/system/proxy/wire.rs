@@ -18,7 +18,7 @@ use super::LIMIT;
 pub struct Peer(pub BufReader<TcpStream>);
 
 impl Peer {
-    fn new(stream: TcpStream) -> Self {
+    pub fn new(stream: TcpStream) -> Self {
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         stream.set_write_timeout(Some(LIMIT)).unwrap();
         Self(BufReader::new(stream))

@@ -53,6 +53,7 @@ pub enum SymptomKind {
     NextStart,
     Reload,
     Token,
+    Proxy,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,

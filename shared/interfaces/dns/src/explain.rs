@@ -26,6 +26,7 @@ use smol_str::SmolStr;
 use super::{
     answer::{is_other_datacenter, selection::Selection},
     client::Client,
+    destinations::subject_of_host,
     question::{self, Subject},
     responder::Responder,
 };
@@ -131,6 +132,9 @@ impl Inquiry<'_> {
         };
         let has_state = !self.facts.findings.contains(&Finding::NoState);
         self.facts.findings.extend(examined.err().filter(|_| has_state));
+        if has_state {
+            self.examine_proxy(&subject).await;
+        }
 
         // The code would reveal instances that the caller may not see.
         let may_hide = !(self.facts.sees_all && rights.sees_all_instances());
@@ -199,6 +203,41 @@ impl Inquiry<'_> {
                 findings.extend(is_denied.then(|| Finding::DnsTokenLacks(resource.as_str(), name.clone())));
             }
             _ => {}
+        }
+    }
+
+    /// Adds what keeps the service proxy from calling the name, to the findings about DNS.
+    async fn examine_proxy(&mut self, subject: &Subject) {
+        let proxy = self.responder.proxy.load_full();
+        let findings = &self.facts.findings;
+        let service = match (subject, findings.last()) {
+            (_, Some(Finding::Unknown(..) | Finding::NoDatacenter(_))) => {
+                let leads_here =
+                    |host| subject_of_host(host, self.settings).is_some_and(|own| is_same_target(&own, subject));
+                let ports = proxy.forwarded().filter(|(_, host)| leads_here(host));
+                return self.facts.findings.extend(ports.map(|(address, _)| Finding::ForwardedPort(address)));
+            }
+            (_, Some(Finding::Query(service))) | (Subject::Service { name: service, .. }, _) => service.clone(),
+            _ => return,
+        };
+        if proxy.ports.is_empty() || proxy.token.is_none() {
+            return;
+        }
+
+        let authority = &self.responder.reads.authority;
+        let caller = match (authority.identify(&proxy.token).await, &self.facts.datacenter) {
+            (Err(Denial::NotFound), _) => return self.facts.findings.push(Finding::UnknownProxyToken),
+            (Err(_), _) => None,
+            (Ok(caller), None) => Some(caller),
+            (Ok(_), Some(datacenter)) => authority.identify_in(datacenter, true, &proxy.token),
+        };
+        let Some(caller) = caller else { return };
+        let nodes = self.facts.instances.iter().map(|(instance, _)| (Resource::Node, instance.node.name.as_str()));
+        let mut needed = std::iter::once((Resource::Service, service.as_str())).chain(nodes);
+        if let Some((resource, name)) =
+            needed.find(|(resource, name)| !caller.rights.allow(*resource, Level::Read, name))
+        {
+            self.facts.findings.push(Finding::ProxyTokenLacks(resource.as_str(), name.into()));
         }
     }
 
@@ -302,5 +341,16 @@ impl Inquiry<'_> {
                 Err(Finding::Unknown("prepared query", name.clone()))
             }
         }
+    }
+}
+
+/// Whether two names have the same service or query, whatever their tags and ports.
+fn is_same_target(one: &Subject, other: &Subject) -> bool {
+    match (one, other) {
+        (
+            Subject::Service { name, datacenter, .. },
+            Subject::Service { name: other_name, datacenter: other_datacenter, .. },
+        ) => name.eq_ignore_ascii_case(other_name) && datacenter == other_datacenter,
+        _ => one == other,
     }
 }

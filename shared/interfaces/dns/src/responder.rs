@@ -2,10 +2,12 @@
 
 use std::{net::IpAddr, sync::Arc, time::Instant};
 
+use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use hickory_proto::rr::rdata::opt::EdnsCode;
 use lictor_acl::{Denial, Rights};
 use lictor_base::tasks::Tasks;
+use lictor_config::service_proxy::ServiceProxy;
 use lictor_net::limits::{Capacity, Lease};
 use lictor_reads::Reads;
 use lictor_registry::state::State;
@@ -32,6 +34,7 @@ pub struct Responder {
     pub(crate) interface: Arc<DnsInterface>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) tasks: Tasks,
+    pub(crate) proxy: ArcSwap<ServiceProxy>,
     /// An empty state, used when the view is too old.
     empty_state: State,
     lookups: Capacity,
@@ -80,10 +83,16 @@ impl Responder {
             tasks: interface.tasks.clone(),
             interface,
             reads,
+            proxy: ArcSwap::default(),
             empty_state: State::default(),
             lookups: capacity(MAX_LOOKUPS),
             following: capacity(MAX_FOLLOWING),
         }
+    }
+
+    /// Sets the settings of the service proxy that `lictor why` examines.
+    pub fn set_proxy(&self, settings: &ServiceProxy) {
+        self.proxy.store(Arc::new(settings.clone()));
     }
 
     /// Answers a packet that came by a connection from `requester`.

@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn least_request_spares_a_busy_instance() {
         let balancer = balancer(Balance::LeastRequest, [(1, 0), (1, 0), (1, 1)]);
-        let _open = balancer.all[0].endpoint.clone().begin_use();
+        let _open = balancer.all[0].endpoint.clone().begin_use(Arc::default());
         assert_eq!(shares(&balancer, &[]), [0, 100, 0]);
     }
 

@@ -27,6 +27,7 @@ pub(crate) struct Call {
     pub plan: Arc<Plan>,
     begun: Instant,
     tried: Vec<Arc<Endpoint>>,
+    ruled_out: Vec<Arc<Endpoint>>,
     is_counted: bool,
     has_failed: bool,
 }
@@ -36,7 +37,16 @@ impl Call {
         let begun = Instant::now();
         let plan = route.plan(shared).await;
         route.budget.earn();
-        Self { shared: shared.clone(), route, plan, begun, tried: Vec::new(), is_counted: false, has_failed: false }
+        Self {
+            shared: shared.clone(),
+            route,
+            plan,
+            begun,
+            tried: Vec::new(),
+            ruled_out: Vec::new(),
+            is_counted: false,
+            has_failed: false,
+        }
     }
 
     /// The end of `proxy-timeout`.
@@ -46,7 +56,7 @@ impl Call {
 
     pub fn dialer(&self, listener: Option<SocketAddr>) -> Dialer<'_> {
         let timeout = self.plan.destination.settings.connect_timeout.min(LONGEST_TIMEOUT);
-        Dialer { shared: &self.shared, deadline: Instant::now() + timeout, listener }
+        Dialer { shared: &self.shared, timeout, listener }
     }
 
     /// The instance for the next attempt, if one is left.
@@ -64,11 +74,18 @@ impl Call {
             self.plan.metrics.retries.increment();
         }
         self.tried.push(endpoint.clone());
-        Some(endpoint.begin_use())
+        Some(endpoint.begin_use(self.route.clone()))
+    }
+
+    /// The instance of the last attempt gets no further one.
+    pub fn rule_out_last(&mut self) {
+        self.ruled_out.extend(self.tried.last().cloned());
     }
 
     fn may_retry_at(&self, endpoint: &Arc<Endpoint>) -> bool {
-        if !endpoint.is_avoided() {
+        if self.ruled_out.iter().any(|other| Arc::ptr_eq(other, endpoint)) {
+            return false;
+        } else if !endpoint.is_avoided() {
             return self.tried.len() < MAX_ATTEMPTS;
         }
         self.tried.len() < ATTEMPTS_WITH_AVOIDED && !self.tried.iter().any(|tried| Arc::ptr_eq(tried, endpoint))

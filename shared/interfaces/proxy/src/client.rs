@@ -5,13 +5,16 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
-use http::{HeaderValue, Method, Request, Response, header::CONNECTION};
-use hyper::{body::Incoming, service::service_fn};
+use http::{Method, Request, Response, Version};
+use hyper::{
+    body::{Body, Incoming},
+    service::service_fn,
+};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
@@ -19,19 +22,19 @@ use hyper_util::{
 use lictor_base::tasks::GRACE;
 use lictor_net::limits::{Claimant, ConnectionPermit, Lease};
 use tokio::{
-    net::TcpStream,
+    io::{AsyncReadExt, AsyncWriteExt},
     time::{sleep, timeout},
 };
 
 use crate::{
-    BUFFER_BYTES, Shared,
+    BUFFER_BYTES, SMALL_FRAMES_BYTES, Shared, Socket, browsers,
     call::Call,
     client_stream::ClientStream,
     download::{ResponseBody, text},
     exchange,
     failure::Failure,
     framing::{Framing, Scanner},
-    headers, tunnel,
+    headers, target, tunnel,
 };
 
 /// A connection without requests is closed after one to two times this duration. Most clients close theirs earlier.
@@ -40,61 +43,100 @@ const MAX_STREAMS: u32 = 1024;
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 /// What an open request counts against its client's memory. Its buffers reach several times that while a peer stalls.
 const REQUEST_BYTES: usize = 64 << 10;
+/// How long the input of a closing connection is discarded, and the longest pause in it. nginx has the same times.
+const LINGER_LIMIT: Duration = Duration::from_secs(30);
+const LINGER_PAUSE: Duration = Duration::from_secs(5);
+const LINGER_BUFFER_BYTES: usize = 16 << 10;
 
-struct Client {
+/// Tells the connections of clients apart.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct ClientId(u64);
+
+pub(crate) struct Client {
+    pub id: ClientId,
+    pub socket: Socket,
+    pub framing: Arc<Framing>,
     shared: Arc<Shared>,
     claimant: Claimant,
-    framing: Arc<Framing>,
     /// The number of requests so far.
     requests: AtomicU64,
+    /// Whether a tunnel has taken over the socket.
+    is_tunnel: AtomicBool,
     /// Each open request has a reference.
     permit: Arc<ConnectionPermit>,
 }
 
-/// A request's part of its client's limits.
+/// A request's client, and its part of that client's limits.
 pub(crate) struct OpenRequest {
+    pub client: Arc<Client>,
     _connection: Arc<ConnectionPermit>,
     _memory: Lease,
 }
 
-pub(crate) async fn serve(shared: Arc<Shared>, stream: TcpStream, permit: ConnectionPermit) {
+pub(crate) async fn serve(shared: Arc<Shared>, socket: Socket, claimant: Claimant, permit: ConnectionPermit) {
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
     let stopping = shared.node.tasks.stopping();
-    let claimant = Claimant::client(stream.peer_addr().ok().map(|peer| peer.ip()));
     let client = Arc::new(Client {
+        id: ClientId(NEXT_ID.fetch_add(1, Relaxed)),
+        socket,
+        framing: Arc::default(),
         shared,
         claimant,
-        framing: Arc::default(),
         requests: AtomicU64::new(0),
+        is_tunnel: AtomicBool::new(false),
         permit: Arc::new(permit),
     });
+    client.serve_requests().await;
 
+    if !client.is_tunnel.load(Relaxed) && !client.socket.closes_with_reset() {
+        stopping.run_until_cancelled(timeout(LINGER_LIMIT, linger(client.socket.clone()))).await;
+    }
+}
+
+/// Closes in stages, because unread input causes a reset. A client that still sends would lose its response (RFC 9112, section 9.6).
+async fn linger(mut socket: Socket) {
+    drop(socket.shutdown().await);
+    let mut discarded = Vec::with_capacity(LINGER_BUFFER_BYTES);
+    while let Ok(Ok(1..)) = timeout(LINGER_PAUSE, socket.read_buf(&mut discarded)).await {
+        discarded.clear();
+    }
+}
+
+fn server() -> auto::Builder<TokioExecutor> {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().title_case_headers(true).max_buf_size(BUFFER_BYTES);
-    // The connection's window covers all streams, so that a stalled one blocks no other.
+    builder.http1().preserve_header_case(true).title_case_headers(true).max_buf_size(BUFFER_BYTES);
+    // The connection's window covers all streams, so that a stalled one blocks no other. h2 allows half of it for small frames.
     builder
         .http2()
         .max_concurrent_streams(MAX_STREAMS)
+        .max_pending_accept_reset_streams(MAX_STREAMS as usize)
         .max_header_list_size(BUFFER_BYTES as u32)
         .max_send_buf_size(STREAM_WINDOW_BYTES as usize)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(MAX_STREAMS * STREAM_WINDOW_BYTES);
-
-    let stream =
-        TokioIo::new(ClientStream::new(stream, Scanner::new(client.framing.clone()), Arc::downgrade(&client.permit)));
-    let service = service_fn(|request| Box::pin(client.clone().respond(request, client.permit.clone())));
-    let mut connection = pin!(builder.serve_connection_with_upgrades(stream, service));
-    tokio::select! {
-        biased;
-        _ = &mut connection => return,
-        () = stopping.cancelled() => {}
-        () = client.idle() => {}
-    }
-
-    connection.as_mut().graceful_shutdown();
-    drop(timeout(GRACE, connection).await);
+        .initial_connection_window_size(2 * SMALL_FRAMES_BYTES);
+    builder
 }
 
 impl Client {
+    async fn serve_requests(self: &Arc<Self>) {
+        let stopping = self.shared.node.tasks.stopping();
+        let scanner = Scanner::new(self.framing.clone());
+        let stream = TokioIo::new(ClientStream::new(self.socket.clone(), scanner, Arc::downgrade(&self.permit)));
+        let service = service_fn(|request| Box::pin(self.clone().respond(request, self.permit.clone())));
+        let server = server();
+        let mut connection = pin!(server.serve_connection_with_upgrades(stream, service));
+        tokio::select! {
+            biased;
+            _ = &mut connection => return,
+            () = stopping.cancelled() => {}
+            () = self.idle() => {}
+        }
+
+        connection.as_mut().graceful_shutdown();
+        drop(timeout(GRACE, connection).await);
+    }
+
     async fn idle(&self) {
         loop {
             let before = self.requests.load(Relaxed);
@@ -111,29 +153,52 @@ impl Client {
         request: Request<Incoming>,
         permit: Arc<ConnectionPermit>,
     ) -> Result<Response<ResponseBody>, Infallible> {
+        let number = self.requests.fetch_add(1, Relaxed) + 1;
+        let version = request.version();
         let is_grpc = headers::is_grpc(&request);
         let is_connect = request.method() == Method::CONNECT;
-        let mut response = self.handle(request, permit).await.unwrap_or_else(|failure| failure.response(is_grpc));
-        if response.status().is_informational() || (is_connect && response.status().is_success()) {
-            self.framing.end();
-        } else if is_connect {
-            // Data for the tunnel may have followed, and must not be read as requests.
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        // After a failure, a body or data for the tunnel may be unread.
+        let has_more_input = is_connect || !request.body().is_end_stream();
+
+        let result = self.handle(request, number, permit).await;
+        let has_failed = result.is_err();
+        let mut response = result.unwrap_or_else(|failure| failure.response(is_grpc));
+        if version == Version::HTTP_2 {
+            return Ok(response);
         }
+
+        if has_failed && has_more_input {
+            headers::set_close(response.headers_mut());
+        } else if is_connect || response.status().is_informational() {
+            self.is_tunnel.store(true, Relaxed);
+            self.framing.end();
+        } else if version == Version::HTTP_10 && response.body().size_hint().exact().is_none() {
+            // Only the end of the connection ends this body.
+            headers::set_close(response.headers_mut());
+            self.socket.reset_unless_shut_down();
+        }
+        self.framing.continue_after(number);
         Ok(response)
     }
 
     async fn handle(
-        &self,
+        self: &Arc<Self>,
         mut request: Request<Incoming>,
+        number: u64,
         permit: Arc<ConnectionPermit>,
     ) -> Result<Response<ResponseBody>, Failure> {
-        if self.framing.is_ambiguous(self.requests.fetch_add(1, Relaxed) + 1) {
+        if self.framing.is_ambiguous(number) {
             return Err(Failure::Invalid("it has both Content-Length and Transfer-Encoding"));
         }
+        if let Some(original) = self.framing.take_target(number) {
+            target::unmask(&mut request, &original)?;
+        }
         let authority = headers::admit(&mut request)?;
+        if browsers::is_cross_site(&request) && !self.shared.settings.load().allows_cross_site {
+            return Err(Failure::CrossSite);
+        }
         let memory = self.shared.memory.take(self.claimant, REQUEST_BYTES).map_err(Failure::Limit)?;
-        let open = OpenRequest { _connection: permit, _memory: memory };
+        let open = OpenRequest { client: self.clone(), _connection: permit, _memory: memory };
 
         let route = self.shared.routes.get(&self.shared, authority.host())?;
         if headers::has_passed(request.headers(), &route.pseudonym) {

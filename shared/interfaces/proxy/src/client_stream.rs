@@ -14,16 +14,15 @@ use std::{
 use lictor_net::limits::ConnectionPermit;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
     time::{Sleep, sleep},
 };
 
-use crate::framing::Scanner;
+use crate::{Socket, framing::Scanner};
 
 const HALF_CLOSED_LIMIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct ClientStream {
-    stream: TcpStream,
+    stream: Socket,
     scanner: Scanner,
     /// The connection has one reference to it, and each open request another.
     permit: Weak<ConnectionPermit>,
@@ -31,7 +30,7 @@ pub(crate) struct ClientStream {
 }
 
 impl ClientStream {
-    pub fn new(stream: TcpStream, scanner: Scanner, permit: Weak<ConnectionPermit>) -> Self {
+    pub fn new(stream: Socket, scanner: Scanner, permit: Weak<ConnectionPermit>) -> Self {
         Self { stream, scanner, permit, half_closed: None }
     }
 }
@@ -40,10 +39,10 @@ impl AsyncRead for ClientStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        let received = &buffer.filled()[before..];
+        let received = &mut buffer.filled_mut()[before..];
         self.scanner.scan(received);
 
-        if received.is_empty() && self.scanner.is_active() && self.permit.strong_count() > 1 {
+        if received.is_empty() && self.scanner.is_between_requests() && self.permit.strong_count() > 1 {
             ready!(self.half_closed.get_or_insert_with(|| Box::pin(sleep(HALF_CLOSED_LIMIT))).as_mut().poll(cx));
         }
         Poll::Ready(Ok(()))

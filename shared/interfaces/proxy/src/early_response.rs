@@ -17,7 +17,7 @@ use tokio::{
 const DELAY: Duration = Duration::from_secs(1);
 
 /// A connection that reports a failed write only after a second.
-pub struct LateWriteErrors<S> {
+pub(crate) struct LateWriteErrors<S> {
     stream: S,
     failure: Option<(ErrorKind, Pin<Box<Sleep>>)>,
 }
@@ -48,9 +48,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for LateWriteErrors<S> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
 
-        // The kernel reports a reset only once. After the write has got it, the data would seem complete.
-        let is_reset = buffer.filled().len() == before && matches!(self.failure, Some((ErrorKind::ConnectionReset, _)));
-        Poll::Ready(if is_reset { Err(ErrorKind::ConnectionReset.into()) } else { Ok(()) })
+        match self.failure {
+            // These errors also follow an orderly close.
+            None | Some((ErrorKind::BrokenPipe | ErrorKind::NotConnected, _)) => Poll::Ready(Ok(())),
+            // The kernel reports a reset or a timeout only once. After the write has got it, the data would seem complete.
+            Some((kind, _)) if buffer.filled().len() == before => Poll::Ready(Err(kind.into())),
+            Some(_) => Poll::Ready(Ok(())),
+        }
     }
 }
 

@@ -8,8 +8,8 @@ use std::{
     net::{IpAddr, SocketAddr, UdpSocket},
     ops::Deref,
     sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -20,20 +20,15 @@ use lictor_net::{
     outbound::{DialError, LookupError, dial},
     resolve,
 };
+use lictor_reads::destination::Resolver;
 use parking_lot::Mutex;
-use rustix::net::sockopt;
 use smol_str::SmolStr;
-use tokio::{
-    net::TcpStream,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::{Shared, pool::Pool};
+use crate::{BoxError, Shared, Socket, pool::Pool, routes::Route};
 
 const FIRST_AVOIDANCE: Duration = Duration::from_secs(1);
 const LONGEST_AVOIDANCE: Duration = Duration::from_secs(8);
-/// The time until a silent connection is probed, and between its probes. Three unanswered ones end it.
-const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Why there is no connection to an instance. It has received nothing.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +44,9 @@ pub(crate) enum ConnectError {
     #[error(transparent)]
     Socket(#[from] io::Error),
     #[error(transparent)]
-    Handshake(#[from] hyper::Error),
+    Http1(#[from] hyper::Error),
+    #[error("{0} has not accepted HTTP/2: {1}")]
+    Http2(String, BoxError),
     #[error(transparent)]
     Limit(#[from] Exhausted),
 }
@@ -61,6 +58,10 @@ impl Endpoints {
     pub fn get(&self, host: &SmolStr, port: u16) -> Arc<Endpoint> {
         let new = || Arc::new(Endpoint { host: host.clone(), port, ..Endpoint::default() });
         self.0.lock().entry((host.clone(), port)).or_insert_with(new).clone()
+    }
+
+    pub fn all(&self) -> Vec<Arc<Endpoint>> {
+        self.0.lock().values().cloned().collect()
     }
 
     /// Drops the endpoints that no plan and no request uses, and the idle connections of the others.
@@ -78,6 +79,9 @@ pub(crate) struct Endpoint {
     pub pool: Pool,
     /// The open requests and tunnels.
     load: AtomicU64,
+    /// The routes that have used it since it was last found without load.
+    routes: Mutex<Vec<Weak<Route>>>,
+    has_failed: AtomicBool,
     /// `None` if the last connection has succeeded.
     outage: Mutex<Option<Outage>>,
 }
@@ -92,7 +96,7 @@ struct Outage {
 #[derive(Clone, Copy)]
 pub(crate) struct Dialer<'a> {
     pub shared: &'a Shared,
-    pub deadline: Instant,
+    pub timeout: Duration,
     /// A further address that leads back to the proxy.
     pub listener: Option<SocketAddr>,
 }
@@ -102,9 +106,37 @@ impl Endpoint {
         self.load.load(Relaxed)
     }
 
-    pub fn begin_use(self: Arc<Self>) -> UsedEndpoint {
+    pub fn begin_use(self: Arc<Self>, route: Arc<Route>) -> UsedEndpoint {
+        let mut routes = self.routes.lock();
         self.load.fetch_add(1, Relaxed);
-        UsedEndpoint(self)
+        if routes.iter().all(|known| known.as_ptr() != Arc::as_ptr(&route)) {
+            routes.push(Arc::downgrade(&route));
+        }
+        drop(routes);
+        UsedEndpoint { endpoint: self, _route: route }
+    }
+
+    /// Whether it is in use, and the registry had it as failed or gone at the last [`Self::consult_registry`].
+    pub fn has_failed(&self) -> bool {
+        self.has_failed.load(Relaxed)
+    }
+
+    pub fn consult_registry(&self, shared: &Arc<Shared>) {
+        let routes: Vec<_> = {
+            let mut routes = self.routes.lock();
+            routes.retain(|route| self.load() > 0 && route.strong_count() > 0);
+            routes.iter().filter_map(Weak::upgrade).collect()
+        };
+        let address = (self.host.clone(), self.port);
+        let mut plans = routes.iter().filter_map(|route| route.follow(shared));
+        let is_missing = plans.any(|plan| plan.destination.running.as_ref().is_some_and(|all| !all.contains(&address)));
+        self.has_failed.store(is_missing, Relaxed);
+    }
+
+    /// Avoids it as after this many failed connections in a row.
+    pub fn avoid(&self, failures: u32) {
+        let avoided_until = Instant::now() + Backoff::new(FIRST_AVOIDANCE, LONGEST_AVOIDANCE).after(failures);
+        *self.outage.lock() = Some(Outage { failures, avoided_until });
     }
 
     pub fn is_avoided(&self) -> bool {
@@ -112,30 +144,27 @@ impl Endpoint {
     }
 
     /// Opens a connection, which counts against the limit until the lease is dropped.
-    pub async fn connect(&self, dialer: Dialer<'_>) -> Result<(TcpStream, Lease), ConnectError> {
+    pub async fn connect(self: &Arc<Self>, dialer: Dialer<'_>) -> Result<(Socket, Lease), ConnectError> {
         let claimant = Claimant::client(None).part((&self.host, self.port));
         let lease = dialer.shared.connections_to_instances.take(claimant, 1)?;
+        let deadline = Instant::now() + dialer.timeout;
 
         // Other requests keep avoiding it during this trial.
         let failures = self.outage.lock().as_mut().map_or(0, |outage| {
-            outage.avoided_until = outage.avoided_until.max(dialer.deadline);
+            outage.avoided_until = outage.avoided_until.max(deadline);
             outage.failures
         });
 
-        let stream = timeout_at(dialer.deadline, self.dial(dialer)).await;
-        let stream = stream.unwrap_or_else(|_| Err(ConnectError::Timeout(self.to_string())));
-        *self.outage.lock() = stream.is_err().then(|| {
-            let failures = failures.saturating_add(1);
-            Outage {
-                failures,
-                avoided_until: Instant::now() + Backoff::new(FIRST_AVOIDANCE, LONGEST_AVOIDANCE).after(failures),
-            }
-        });
-        Ok((stream?, lease))
+        let dialed = timeout_at(deadline, self.dial(dialer)).await;
+        let dialed = dialed.unwrap_or_else(|_| Err(ConnectError::Timeout(self.to_string())));
+        let socket = dialed.inspect_err(|_| self.avoid(failures.saturating_add(1)))?;
+        *self.outage.lock() = None;
+        dialer.shared.watchdog.watch(&socket, Arc::downgrade(self));
+        Ok((socket, lease))
     }
 
-    async fn dial(&self, dialer: Dialer<'_>) -> Result<TcpStream, ConnectError> {
-        let ips = self.ips(dialer.shared).await?;
+    async fn dial(&self, dialer: Dialer<'_>) -> Result<Socket, ConnectError> {
+        let ips = self.ips(dialer).await?;
         let addresses: Vec<_> = ips.into_iter().map(|ip| SocketAddr::new(ip, self.port)).collect();
 
         let settings = dialer.shared.settings.load_full();
@@ -145,19 +174,39 @@ impl Endpoint {
             return Err(ConnectError::Loop(*own));
         }
 
-        let stream = dial(&addresses).await?;
-        configure(&stream)?;
-        Ok(stream)
+        Ok(Socket::new(dial(&addresses).await?)?)
     }
 
-    async fn ips(&self, shared: &Shared) -> Result<Vec<IpAddr>, ConnectError> {
+    async fn ips(&self, dialer: Dialer<'_>) -> Result<Vec<IpAddr>, ConnectError> {
         if let Ok(ip) = self.host.parse() {
             return Ok(vec![ip]);
         }
-        let host = self.host.to_string();
-        let lookup = async move { resolve::lookup(&host).await.map_err(|cause| LookupError { host, cause }) };
-        Ok(shared.node_threads.spawn(lookup).await.map_err(io::Error::from)??)
+        let lookup = look_up(dialer.shared.node.resolver.clone(), self.host.to_string(), dialer.timeout / 2);
+        Ok(dialer.shared.node_threads.spawn(lookup).await.map_err(io::Error::from)??)
     }
+}
+
+/// Asks the agent's DNS. If that has no address, or needs longer than `patience`, it also asks as other programs on this host do.
+async fn look_up(resolver: Arc<dyn Resolver>, host: String, patience: Duration) -> Result<Vec<IpAddr>, LookupError> {
+    let mut of_agent = resolver.addresses(&host);
+    let mut of_system = resolve::lookup(&host);
+    let found = match timeout(patience, &mut of_agent).await {
+        Ok(found) => found,
+        Err(_) => tokio::select! {
+            found = &mut of_agent => found,
+            result = &mut of_system => {
+                if let Ok(found) = result {
+                    return Ok(found);
+                }
+                of_system = Box::pin(std::future::ready(result));
+                of_agent.await
+            }
+        },
+    };
+    if !found.is_empty() {
+        return Ok(found);
+    }
+    of_system.await.map_err(|cause| LookupError { host: host.clone(), cause })
 }
 
 impl fmt::Display for Endpoint {
@@ -175,28 +224,23 @@ fn reaches(address: SocketAddr, listener: SocketAddr) -> bool {
         && (ip == listener.ip().to_canonical() || ip.is_unspecified() || (listener.ip().is_unspecified() && is_local()))
 }
 
-/// Lets a connection send without delay, and end when its peer has vanished.
-pub(crate) fn configure(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    sockopt::set_tcp_keepidle(stream, KEEPALIVE)?;
-    sockopt::set_tcp_keepintvl(stream, KEEPALIVE)?;
-    sockopt::set_tcp_keepcnt(stream, 3)?;
-    Ok(sockopt::set_socket_keepalive(stream, true)?)
-}
-
 /// Counts in the load of its endpoint.
-pub(crate) struct UsedEndpoint(Arc<Endpoint>);
+pub(crate) struct UsedEndpoint {
+    endpoint: Arc<Endpoint>,
+    /// It tells when the instance has failed.
+    _route: Arc<Route>,
+}
 
 impl Deref for UsedEndpoint {
     type Target = Arc<Endpoint>;
 
     fn deref(&self) -> &Arc<Endpoint> {
-        &self.0
+        &self.endpoint
     }
 }
 
 impl Drop for UsedEndpoint {
     fn drop(&mut self) {
-        self.0.load.fetch_sub(1, Relaxed);
+        self.endpoint.load.fetch_sub(1, Relaxed);
     }
 }

@@ -22,11 +22,14 @@ use tokio::time::timeout_at;
 use crate::{
     BoxError,
     call::Call,
-    client::OpenRequest,
+    client::{Client, ClientId, OpenRequest},
     download::{Download, GRPC_STATUS, ResponseBody, text},
+    endpoint::ConnectError,
+    expectation::Expectation,
     failure::Failure,
     headers::{self, NextHop},
-    pool::{Connection, IDLE_LIMIT, Protocol},
+    pool::{Connection, IDLE_LIMIT, InstanceBody, Protocol},
+    target::RawTarget,
     tunnel,
     upload::Upload,
 };
@@ -36,6 +39,10 @@ const MAX_REPETITIONS: u32 = 3;
 /// A request that cannot be repeated takes only a connection of this age. Some servers close theirs after two idle
 /// seconds, and a request at that moment would be lost.
 const SAFE_IDLE: Duration = Duration::from_millis(900);
+/// How much of a body is kept for a further attempt.
+const RECORDED_BYTES: usize = 64 << 10;
+/// With HTTP/2, an instance can decline any request after its window and the buffers before it have filled.
+const RECORDED_BYTES_OF_HTTP2: usize = 512 << 10;
 
 pub(crate) async fn run(
     mut call: Call,
@@ -43,7 +50,8 @@ pub(crate) async fn run(
     authority: Authority,
     open: OpenRequest,
 ) -> Result<Response<ResponseBody>, Failure> {
-    let mut exchange = Exchange::new(&call, request, authority)?;
+    let is_grpc = headers::is_grpc(&request);
+    let mut exchange = Exchange::new(&call, request, authority, &open.client)?;
     let sent = match call.deadline() {
         None => Ok(exchange.send(&mut call).await),
         Some(deadline) => timeout_at(deadline, exchange.send(&mut call)).await,
@@ -64,19 +72,24 @@ pub(crate) async fn run(
     let version = std::mem::replace(response.version_mut(), Version::HTTP_11);
     headers::pass_on(response.headers_mut(), version, &call.route.pseudonym);
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
-        return Ok(Download::begin(response, call, connection, open));
+        if !exchange.upload.has_ended() {
+            // The instance may never read the rest. The client must not count on a further request then.
+            headers::set_close(response.headers_mut());
+        }
+        return Ok(Download::begin(response, is_grpc, call, connection, open));
     }
 
     let Some((client, protocol)) = exchange.upgrade.zip(protocol) else {
         return Err(call.give_up(Some("it has switched to a protocol that was not requested".into())).await);
     };
     headers::set_upgrade(response.headers_mut(), protocol);
-    tunnel::join_upgraded(&call.shared, client, hyper::upgrade::on(&mut response), (open, connection));
+    tunnel::join_upgraded(&call.shared, (client, open), (hyper::upgrade::on(&mut response), connection));
     Ok(response.map(|_| text(String::new())))
 }
 
 /// A request in the form for its instances.
 struct Exchange {
+    client: ClientId,
     head: Parts,
     upload: Upload,
     protocol: Protocol,
@@ -87,13 +100,15 @@ struct Exchange {
 }
 
 impl Exchange {
-    fn new(call: &Call, request: Request<Incoming>, authority: Authority) -> Result<Self, Failure> {
+    fn new(call: &Call, request: Request<Incoming>, authority: Authority, client: &Client) -> Result<Self, Failure> {
         let settings = call.plan.destination.settings;
         let is_grpc = headers::is_grpc(&request);
         let (mut head, body) = request.into_parts();
+        let version = head.version;
+        let expectation = Expectation::of(&head, client);
 
         let wanted = headers::upgrade(&head);
-        let upgrade = wanted.as_ref().and_then(|_| head.extensions.remove::<OnUpgrade>());
+        let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| wanted.is_some());
         let protocol =
             if (settings.is_http2 || is_grpc) && wanted.is_none() { Protocol::Http2 } else { Protocol::Http1 };
         NextHop { protocol, authority, pseudonym: &call.route.pseudonym, has_body: !body.is_end_stream() }
@@ -103,21 +118,36 @@ impl Exchange {
         }
 
         let is_repeatable = head.method.is_idempotent() || (is_grpc && settings.repeats_calls);
-        // With HTTP/2, an instance can decline any request after its body was sent.
-        let upload = Upload::new(body, is_repeatable || protocol == Protocol::Http2);
-        Ok(Self { head, upload, protocol, upgrade, is_repeatable, repetitions: 0 })
+        let recorded_bytes = match protocol {
+            Protocol::Http2 => RECORDED_BYTES_OF_HTTP2,
+            Protocol::Http1 if is_repeatable => RECORDED_BYTES,
+            Protocol::Http1 => 0,
+        };
+        let upload = Upload::new(body, version, expectation, recorded_bytes);
+        Ok(Self { client: client.id, head, upload, protocol, upgrade, is_repeatable, repetitions: 0 })
     }
 
-    async fn send(&mut self, call: &mut Call) -> Result<(Response<Incoming>, Connection), Failure> {
+    async fn send(&mut self, call: &mut Call) -> Result<(Response<InstanceBody>, Connection), Failure> {
         let mut max_idle = if self.is_repeatable && self.upload.is_small() { IDLE_LIMIT } else { SAFE_IDLE };
         let mut last_error: Option<BoxError> = None;
 
         while let Some(body) = self.upload.restart()
             && let Some(endpoint) = call.next_endpoint().await
         {
-            let mut connection = match Connection::to(endpoint, self.protocol, max_idle, call.dialer(None)).await {
+            let connected = match self.protocol {
+                Protocol::Http1 => {
+                    let start = self.head.extensions.get::<RawTarget>().map(|raw| raw.request_start(&self.head.method));
+                    Connection::http1(endpoint, max_idle, start, call.dialer(None)).await
+                }
+                Protocol::Http2 => Connection::http2(endpoint, self.client, call.dialer(None)).await,
+            };
+            let mut connection = match connected {
                 Ok(connection) => connection,
                 Err(error) => {
+                    // Other calls do not avoid the instance, because they may use HTTP/1.
+                    if matches!(error, ConnectError::Http2(..)) {
+                        call.rule_out_last();
+                    }
                     last_error = Some(error.into());
                     continue;
                 }
@@ -150,6 +180,6 @@ impl Exchange {
     }
 }
 
-fn is_unavailable(response: &Response<Incoming>) -> bool {
+fn is_unavailable(response: &Response<InstanceBody>) -> bool {
     response.version() == Version::HTTP_2 && response.headers().get(GRPC_STATUS).is_some_and(|status| status == "14")
 }

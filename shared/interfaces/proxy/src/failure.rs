@@ -1,8 +1,9 @@
 //! The responses that the proxy makes itself. `Proxy-Status` (RFC 9209) tells them from those of an instance.
 
+use h2::Reason;
 use http::{
-    HeaderName, HeaderValue, Response, StatusCode,
-    header::{CONNECTION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+    HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
+    header::{CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
 };
 use lictor_base::{query::encode, text::beginning};
 use lictor_net::limits::Exhausted;
@@ -11,6 +12,8 @@ use smol_str::SmolStr;
 use crate::{
     BoxError,
     download::{GRPC_STATUS, ResponseBody, text},
+    headers::set_close,
+    pool::reset_reason,
 };
 
 const PROXY_STATUS: HeaderName = HeaderName::from_static("proxy-status");
@@ -27,7 +30,9 @@ pub(crate) enum Failure {
         "{0:?} is no name of a service or a prepared query. Use a name such as web.localhost or web.service.consul"
     )]
     NoService(SmolStr),
-    #[error("The proxy refuses requests that a browser sends for another site")]
+    #[error(
+        "The proxy refuses requests that a browser sends for another site (behind a web server, set service_proxy.allow_cross_site)"
+    )]
     CrossSite,
     #[error("The request has passed this proxy for the same name before")]
     Loop,
@@ -56,6 +61,7 @@ impl Failure {
     }
 
     fn grpc_status(&self) -> u16 {
+        const CANCELLED: u16 = 1;
         const DEADLINE_EXCEEDED: u16 = 4;
         const PERMISSION_DENIED: u16 = 7;
         const RESOURCE_EXHAUSTED: u16 = 8;
@@ -67,14 +73,22 @@ impl Failure {
             Self::NoService(_) | Self::CrossSite => PERMISSION_DENIED,
             Self::Limit(_) => RESOURCE_EXHAUSTED,
             Self::Invalid(_) | Self::Loop => INTERNAL,
-            Self::NoResponse { .. } | Self::NoInstance { .. } => UNAVAILABLE,
+            Self::NoInstance { .. } => UNAVAILABLE,
+            // The statuses that a client derives from these resets ("gRPC over HTTP2", Errors).
+            Self::NoResponse { cause, .. } => match reset_reason(cause) {
+                None | Some(Reason::REFUSED_STREAM) => UNAVAILABLE,
+                Some(Reason::CANCEL) => CANCELLED,
+                Some(Reason::ENHANCE_YOUR_CALM) => RESOURCE_EXHAUSTED,
+                Some(Reason::INADEQUATE_SECURITY) => PERMISSION_DENIED,
+                Some(_) => INTERNAL,
+            },
         }
     }
 
     pub fn response(self, is_grpc: bool) -> Response<ResponseBody> {
         let message = self.to_string();
         tracing::debug!(reason = message, "request not proxied");
-        let mut response = if is_grpc { self.for_grpc(&message) } else { self.as_text(message) };
+        let mut response = if is_grpc { self.for_grpc() } else { self.as_text(message) };
 
         let (_, kind) = self.status();
         response
@@ -83,14 +97,19 @@ impl Failure {
         response
     }
 
-    fn for_grpc(&self, message: &str) -> Response<ResponseBody> {
+    pub fn grpc_trailers(&self) -> HeaderMap {
+        let message = HeaderValue::from_str(&encode(beginning(&self.to_string(), GRPC_MESSAGE_BYTES)));
+        let mut trailers = HeaderMap::new();
+        trailers.insert(GRPC_STATUS, self.grpc_status().into());
+        trailers.extend(message.map(|value| (GRPC_MESSAGE, value)));
+        trailers
+    }
+
+    fn for_grpc(&self) -> Response<ResponseBody> {
         let mut response = Response::new(text(String::new()));
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        headers.insert(GRPC_STATUS, self.grpc_status().into());
-        headers.extend(
-            HeaderValue::from_str(&encode(beginning(message, GRPC_MESSAGE_BYTES))).map(|value| (GRPC_MESSAGE, value)),
-        );
+        headers.extend(self.grpc_trailers());
         response
     }
 
@@ -101,7 +120,7 @@ impl Failure {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         if matches!(self, Self::Invalid(_)) {
-            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+            set_close(headers);
         }
         response
     }

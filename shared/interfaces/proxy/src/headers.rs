@@ -9,9 +9,12 @@ use http::{
     request::Parts,
     uri::{Authority, PathAndQuery, Scheme},
 };
-use lictor_net::cross_site::is_cross_site;
 
-use crate::{failure::Failure, pool::Protocol};
+use crate::{
+    failure::Failure,
+    pool::Protocol,
+    target::{NO_URL, RawTarget},
+};
 
 /// The address at which the sender of a `CONNECT` has accepted the connection. An instance there would be a loop.
 pub const LISTENER: HeaderName = HeaderName::from_static("lictor-listener");
@@ -43,9 +46,7 @@ pub(crate) fn admit<B>(request: &mut Request<B>) -> Result<Authority, Failure> {
     }
     let authority = request.headers().get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let authority = authority.filter(|authority| !authority.as_str().contains('@'));
-    let authority = authority.ok_or(Failure::Invalid("it has no valid Host"))?;
-
-    if is_cross_site(request.headers()) { Err(Failure::CrossSite) } else { Ok(authority) }
+    authority.ok_or(Failure::Invalid("it has no valid Host"))
 }
 
 /// Whether a message has at most one way to find its end, and no transfer coding that the next hop would lose.
@@ -57,10 +58,12 @@ pub(crate) fn has_plain_framing(headers: &HeaderMap) -> bool {
 }
 
 pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {
-    let is_grpc_type = |value: &HeaderValue| {
-        matches!(value.as_bytes().strip_prefix(b"application/grpc"), Some([] | [b'+' | b';', ..]))
-    };
-    request.version() == Version::HTTP_2 && request.headers().get(CONTENT_TYPE).is_some_and(is_grpc_type)
+    request.version() == Version::HTTP_2 && has_grpc_type(request.headers())
+}
+
+pub(crate) fn has_grpc_type(headers: &HeaderMap) -> bool {
+    let rest = headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().strip_prefix(b"application/grpc"));
+    matches!(rest, Some([] | [b'+' | b';', ..]))
 }
 
 /// Whether `Via` names this hop.
@@ -92,6 +95,15 @@ pub(crate) fn set_upgrade(headers: &mut HeaderMap, protocol: HeaderValue) {
     headers.insert(UPGRADE, protocol);
 }
 
+pub(crate) fn set_close(headers: &mut HeaderMap) {
+    headers.insert(CONNECTION, HeaderValue::from_static("close"));
+}
+
+/// Whether a connection goes on after a message of HTTP/1.0 (RFC 9112, sections 6.1 and 9.3).
+pub(crate) fn keeps_alive(headers: &HeaderMap) -> bool {
+    has_item(headers, &CONNECTION, "keep-alive") && !headers.contains_key(TRANSFER_ENCODING)
+}
+
 /// Removes the headers of the last hop, and adds this one to `Via`.
 pub(crate) fn pass_on(headers: &mut HeaderMap, received: Version, pseudonym: &str) {
     let named = items(headers, &CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
@@ -119,16 +131,18 @@ pub(crate) struct NextHop<'a> {
 }
 
 impl NextHop<'_> {
-    /// Turns the head of a client's request into that for an instance.
+    /// Turns the head of a client's request into that for an instance. Its extensions keep the case of its headers.
     pub fn rewrite(self, head: &mut Parts) -> Result<(), Failure> {
         let accepts_trailers = has_item(&head.headers, &TE, "trailers");
         pass_on(&mut head.headers, head.version, self.pseudonym);
-        head.extensions.clear();
         if accepts_trailers {
             head.headers.insert(TE, HeaderValue::from_static("trailers"));
         }
 
-        let path = head.uri.path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/"));
+        let path = match head.extensions.get::<RawTarget>() {
+            Some(target) => target.accepted_form(self.protocol)?,
+            None => head.uri.path_and_query().cloned().unwrap_or(PathAndQuery::from_static("/")),
+        };
         match self.protocol {
             Protocol::Http1 => {
                 if accepts_trailers {
@@ -147,7 +161,7 @@ impl NextHop<'_> {
             Protocol::Http2 => {
                 head.headers.remove(HOST);
                 let uri = Uri::builder().scheme(Scheme::HTTP).authority(self.authority).path_and_query(path).build();
-                head.uri = uri.map_err(|_| Failure::Invalid("its target is no URL"))?;
+                head.uri = uri.map_err(|_| NO_URL)?;
                 head.version = Version::HTTP_2;
             }
         }

@@ -1,18 +1,21 @@
 //! The service proxy: programs on this host call a service by its name, over HTTP or at a forwarded TCP port.
 //!
-//! - `ports` accepts connections, `client` serves those with HTTP, and `framing` finds ambiguous requests in a
-//!   `client_stream`.
-//! - `headers` admits a request, and rewrites the headers of both directions.
+//! - `ports` accepts connections, and `client` serves those with HTTP. In a `client_stream`, `framing` finds ambiguous
+//!   requests, and each `target` that hyper would refuse.
+//! - `headers` admits a request, and rewrites the headers of both directions. `browsers` refuses other sites.
 //! - `routes` keeps the instances of each name current, and `balancer` chooses one.
 //! - `call` makes the attempts of one request or connection, and counts them. `exchange` decides whether a request
-//!   may be repeated. `upload` and `download` are its bodies, and `tunnel` copies raw bytes.
+//!   may be repeated. `upload` and `download` are its bodies, and an `expectation` delays the former.
+//! - `tunnel` opens raw connections, and `relay` copies their bytes.
 //! - `endpoint` connects to an instance, `pool` keeps these connections, and `early_response` reads them to their end.
+//! - Each connection is a `socket`, which the `watchdog` ends when its peer has vanished.
 //! - `failure` has the proxy's own responses, with the reasons from `why`.
 //!
 //! Traffic runs on separate threads, at most half of the processors, so that lookups and checks never queue behind it.
 //! Only the resolution of names runs on the node's threads, about once a second for each name in use.
 
 mod balancer;
+mod browsers;
 mod call;
 mod client;
 mod client_stream;
@@ -20,14 +23,21 @@ mod download;
 mod early_response;
 mod endpoint;
 mod exchange;
+mod expectation;
 mod failure;
 mod framing;
 mod headers;
 mod pool;
 mod ports;
+pub mod relay;
 mod routes;
+mod socket;
+mod target;
+#[cfg(test)]
+mod tests;
 mod tunnel;
 mod upload;
+mod watchdog;
 mod why;
 
 use std::sync::Arc;
@@ -42,17 +52,19 @@ use lictor_reads::{Reads, destination::Resolver};
 use lictor_telemetry::metrics::ExceededLimit;
 use tokio::runtime::Handle;
 
+use self::{endpoint::Endpoints, routes::Routes, watchdog::Watchdog};
 pub use self::{
-    early_response::LateWriteErrors,
     headers::LISTENER,
     ports::{Bound, PortError, Proxy, bind},
+    socket::Socket,
 };
-use self::{endpoint::Endpoints, routes::Routes};
 
 /// The most connections of clients, and the most to instances.
 const MAX_CONNECTIONS: usize = 16_384;
 /// The largest head of a message, and the buffer of an HTTP/1 connection in each direction.
 const BUFFER_BYTES: usize = 128 << 10;
+/// For the small DATA frames that wait in an HTTP/2 connection. h2 counts up to 256 bytes for each, and ends the connection beyond it.
+const SMALL_FRAMES_BYTES: u32 = 256 << 20;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -75,6 +87,7 @@ struct Shared {
     settings: ArcSwap<ServiceProxy>,
     routes: Routes,
     endpoints: Endpoints,
+    watchdog: Watchdog,
     acceptor: Acceptor,
     connections_to_instances: Capacity,
     memory: Capacity,
@@ -88,6 +101,7 @@ impl Shared {
             settings: ArcSwap::default(),
             routes: Routes::default(),
             endpoints: Endpoints::default(),
+            watchdog: Watchdog::default(),
             acceptor: Acceptor::new(Port::Proxy, MAX_CONNECTIONS, Connections::default()),
             connections_to_instances: Capacity::new(ExceededLimit::ProxyConnections, connections, connections),
             memory: Capacity::memory(ExceededLimit::ProxyMemory, node.memory_per_client),

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     io,
     net::{self, SocketAddr},
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -14,11 +14,11 @@ use lictor_base::{
     threads::Threads,
 };
 use lictor_config::service_proxy::{ProxyPort, ServiceProxy};
-use lictor_net::listeners::Listeners;
+use lictor_net::{limits::Claimant, listeners::Listeners};
 use tokio::net::TcpListener;
 use tokio_util::sync::DropGuard;
 
-use crate::{Node, Shared, client, endpoint::configure, tunnel};
+use crate::{Node, Shared, Socket, client, tunnel, watchdog};
 
 /// How often unused routes and connections are dropped.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -92,6 +92,7 @@ impl Proxy {
         let _entered = threads.enter();
         let socket = listen(socket).map_err(|error| PortError::Bind(address, error))?;
 
+        follow_forwarded(&self.shared);
         tracing::info!(service_proxy = %address, "listening");
         let tasks = &self.shared.node.tasks;
         let closing = tasks.stopping().child_token();
@@ -106,6 +107,7 @@ fn start_threads(shared: &Arc<Shared>) -> io::Result<Threads> {
     let threads = Threads::start("proxy", background_threads())?;
     let entered = threads.enter();
     shared.node.tasks.spawn_loop("the service proxy", sweep(shared.clone()));
+    shared.node.tasks.spawn_loop("the watchdog of the service proxy", watchdog::run(shared.clone()));
     drop(entered);
     Ok(threads)
 }
@@ -115,13 +117,13 @@ async fn accept(shared: Arc<Shared>, address: SocketAddr, socket: TcpListener) {
     loop {
         let (stream, permit) = shared.acceptor.next(&socket).await;
         let Some(port) = shared.settings.load().ports.get(&address).cloned() else { continue };
-        if configure(&stream).is_err() {
-            continue;
-        }
+        let claimant = Claimant::client(stream.peer_addr().ok().map(|peer| peer.ip()));
+        let Ok(stream) = Socket::new(stream) else { continue };
+        shared.watchdog.watch(&stream, Weak::new());
 
         let shared = shared.clone();
         match port {
-            ProxyPort::Http => tasks.spawn_short(client::serve(shared, stream, permit)),
+            ProxyPort::Http => tasks.spawn_short(client::serve(shared, stream, claimant, permit)),
             ProxyPort::Forward(host) => tasks.spawn_short(async move {
                 run_with_grace(&shared.node.tasks.stopping(), tunnel::forward(&shared, stream, &host)).await;
                 drop(permit);
@@ -135,5 +137,15 @@ async fn sweep(shared: Arc<Shared>) {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         shared.routes.sweep();
         shared.endpoints.sweep();
+        follow_forwarded(&shared);
+    }
+}
+
+/// Resolves the names of the forwarded ports in advance, so that their first use needs no server.
+fn follow_forwarded(shared: &Arc<Shared>) {
+    for (_, host) in shared.settings.load().forwarded() {
+        if let Ok(route) = shared.routes.get(shared, host) {
+            route.follow(shared);
+        }
     }
 }

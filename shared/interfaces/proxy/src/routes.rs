@@ -34,6 +34,8 @@ const MAX_ROUTES: usize = 8192;
 const REFRESH_AFTER: Duration = Duration::from_secs(1);
 /// A request waits for the refresh of a plan of this age.
 const EXPIRES_AFTER: Duration = Duration::from_secs(5);
+/// How often a plan from the view is made again without requests. That counts as a use of its copy.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
 const RESOLVE_LIMIT: Duration = Duration::from_secs(3);
 /// How long an unused route with instances is kept.
 const RETENTION: Duration = Duration::from_secs(3600);
@@ -104,9 +106,22 @@ impl Route {
         self.refresh(shared, turn).await.unwrap_or_else(stopped)
     }
 
+    /// Keeps the plan current without requests. Returns the last one immediately.
+    pub fn follow(self: &Arc<Self>, shared: &Arc<Shared>) -> Option<Arc<Plan>> {
+        let plan = self.plan.load_full();
+        let is_current = plan.as_ref().is_some_and(|plan| {
+            let is_from_view = plan.destination.running.is_some() && !plan.destination.is_from_server;
+            let max_age = if is_from_view { FOLLOW_INTERVAL } else { REFRESH_AFTER };
+            plan.made.elapsed() < max_age && plan.matches_view(shared)
+        });
+        if !is_current && let Ok(turn) = self.refreshing.clone().try_lock_owned() {
+            self.refresh(shared, turn);
+        }
+        plan
+    }
+
     fn valid_plan(&self, shared: &Shared, now: Instant) -> Option<Arc<Plan>> {
-        let plan = self.plan.load_full().filter(|plan| now - plan.made < EXPIRES_AFTER)?;
-        (plan.indexes == indexes(&shared.node.reads.reader.load(), plan.local_service.as_ref())).then_some(plan)
+        self.plan.load_full().filter(|plan| now - plan.made < EXPIRES_AFTER && plan.matches_view(shared))
     }
 
     fn refresh(self: &Arc<Self>, shared: &Arc<Shared>, turn: OwnedMutexGuard<()>) -> JoinHandle<Arc<Plan>> {
@@ -126,7 +141,8 @@ impl Route {
     }
 
     async fn resolve(&self, shared: &Shared) -> Result<Destination, ResolveError> {
-        let resolved = timeout(RESOLVE_LIMIT, shared.node.resolver.resolve(&self.name, &shared.token())).await;
+        let token = shared.settings.load().token.clone();
+        let resolved = timeout(RESOLVE_LIMIT, shared.node.resolver.resolve(&self.name, &token)).await;
         let resolved = resolved.unwrap_or(Err(ResolveError::Lookup(BackendError::NoServers.into())));
         match (resolved, self.plan.load_full()) {
             (Err(error), Some(last)) if error.is_outage() && last.destination.is_from_server => {
@@ -179,6 +195,10 @@ impl Plan {
             begun,
             made: Instant::now(),
         }
+    }
+
+    fn matches_view(&self, shared: &Shared) -> bool {
+        self.indexes == indexes(&shared.node.reads.reader.load(), self.local_service.as_ref())
     }
 
     pub async fn require_instances(&self, shared: &Arc<Shared>, route: &Route) -> Result<(), Failure> {

@@ -1,33 +1,29 @@
-//! Copies bytes between a client and an instance: at a forwarded port, after `CONNECT`, and after an upgrade.
-//!
-//! Each direction ends separately, so a peer that has closed its sending side still gets its response.
+//! Raw connections between a client and an instance: at a forwarded port, after `CONNECT`, and after an upgrade.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc};
 
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use lictor_base::tasks::run_with_grace;
-use lictor_net::{limits::Lease, outbound::Stream};
+use lictor_net::limits::Lease;
 use lictor_telemetry::log_interval::LogInterval;
-use tokio::{io::copy_bidirectional_with_sizes, net::TcpStream};
 
 use crate::{
-    BoxError, LateWriteErrors, Shared,
+    BoxError, Shared, Socket, browsers,
     call::Call,
     client::OpenRequest,
     download::{ResponseBody, text},
     endpoint::UsedEndpoint,
     failure::Failure,
     headers::LISTENER,
+    pool::Connection,
+    relay,
 };
-
-/// The buffer of each direction.
-const BUFFER_BYTES: usize = 32 << 10;
 
 /// A raw connection to an instance.
 struct Tunnel {
-    stream: TcpStream,
+    socket: Socket,
     _endpoint: UsedEndpoint,
     _lease: Lease,
 }
@@ -37,34 +33,26 @@ impl Tunnel {
         let mut last_error = None;
         while let Some(endpoint) = call.next_endpoint().await {
             match endpoint.connect(call.dialer(listener)).await {
-                Ok((stream, lease)) => return Ok(Self { stream, _endpoint: endpoint, _lease: lease }),
+                Ok((socket, lease)) => return Ok(Self { socket, _endpoint: endpoint, _lease: lease }),
                 Err(error) => last_error = Some(error.into()),
             }
         }
         Err(call.give_up(last_error).await)
     }
-
-    async fn join(mut self, client: &mut impl Stream) -> io::Result<()> {
-        copy(client, &mut LateWriteErrors::new(&mut self.stream)).await.inspect_err(|_| reset(&self.stream))
-    }
 }
 
 /// Serves a connection at a forwarded port. Only the log can explain a failure.
-pub(crate) async fn forward(shared: &Arc<Shared>, mut client: TcpStream, host: &str) {
+pub(crate) async fn forward(shared: &Arc<Shared>, client: Socket, host: &str) {
     static INTERVAL: LogInterval = LogInterval::seconds(10);
 
+    let client = relay::raw(client);
     let opening = async { Tunnel::open(&mut Call::begin(shared, shared.routes.get(shared, host)?).await, None).await };
-    let is_complete = match opening.await {
-        Ok(tunnel) => tunnel.join(&mut client).await.is_ok(),
-        Err(failure) => {
-            if INTERVAL.is_over() {
-                tracing::warn!(reason = failure.to_string(), "cannot forward a connection");
-            }
-            false
+    match opening.await {
+        Ok(tunnel) => drop(relay::copy(client, relay::raw(tunnel.socket.clone())).await),
+        Err(failure) if INTERVAL.is_over() => {
+            tracing::warn!(reason = failure.to_string(), "cannot forward a connection")
         }
-    };
-    if !is_complete {
-        reset(&client);
+        Err(_) => {}
     }
 }
 
@@ -76,18 +64,38 @@ pub(crate) async fn connect(
 ) -> Result<Response<ResponseBody>, Failure> {
     let listener = request.headers().get(LISTENER).and_then(|address| address.to_str().ok()?.parse().ok());
     let tunnel = Tunnel::open(&mut call, listener).await?;
-    let client = hyper::upgrade::on(request);
-    spawn(&call.shared, open, async { Ok(tunnel.join(&mut TokioIo::new(client.await?)).await?) });
+    let mut instance = tunnel.socket.clone();
+    instance.reset_unless_shut_down();
+
+    let is_screened = browsers::is_browser(request.headers()) && !call.shared.settings.load().allows_cross_site;
+    let is_stream = request.version() == Version::HTTP_2;
+    let socket = open.client.socket.clone();
+    let upgrade = hyper::upgrade::on(request);
+    spawn(&call.shared, (open, tunnel), async move {
+        let upgraded = upgrade.await?;
+        let mut client = if is_stream { Box::new(TokioIo::new(upgraded)) } else { relay::upgraded(upgraded, socket) };
+        if is_screened {
+            client = browsers::screen_tunnel(client, &mut instance).await?;
+        }
+        Ok(relay::copy(client, Box::new(instance)).await?)
+    });
     Ok(Response::new(text(String::new())))
 }
 
-/// Joins two connections once they have switched their protocol. `held` is dropped when they end.
-pub(crate) fn join_upgraded(shared: &Shared, client: OnUpgrade, instance: OnUpgrade, held: impl Send + 'static) {
-    spawn(shared, held, async {
-        Ok(copy(&mut TokioIo::new(client.await?), &mut TokioIo::new(instance.await?)).await?)
+/// Joins the connections of a request once they have switched their protocol.
+pub(crate) fn join_upgraded(shared: &Shared, client: (OnUpgrade, OpenRequest), instance: (OnUpgrade, Connection)) {
+    let (client_upgrade, open) = client;
+    let (instance_upgrade, connection) = instance;
+    let client_socket = open.client.socket.clone();
+    let instance_socket = connection.own_socket();
+    spawn(shared, (open, connection), async {
+        let instance = relay::upgraded(instance_upgrade.await?, instance_socket.ok_or("HTTP/2 has no upgrade")?);
+        let client = relay::upgraded(client_upgrade.await?, client_socket);
+        Ok(relay::copy(client, instance).await?)
     });
 }
 
+/// `held` is dropped when the copying ends.
 fn spawn(
     shared: &Shared,
     held: impl Send + 'static,
@@ -100,13 +108,4 @@ fn spawn(
         }
         drop(held);
     });
-}
-
-async fn copy(client: &mut impl Stream, instance: &mut impl Stream) -> io::Result<()> {
-    copy_bidirectional_with_sizes(client, instance, BUFFER_BYTES, BUFFER_BYTES).await.map(drop)
-}
-
-/// Lets the connection end with a reset, so that its peer does not take the data for complete.
-fn reset(stream: &TcpStream) {
-    drop(stream.set_zero_linger());
 }

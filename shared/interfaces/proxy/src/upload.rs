@@ -7,18 +7,23 @@ use std::{
 };
 
 use bytes::Bytes;
+use http::Version;
 use hyper::body::{Body, Frame, Incoming};
 use parking_lot::Mutex;
 
-use crate::BoxError;
-
-const RECORDED_BYTES: usize = 64 << 10;
+use crate::{
+    BoxError,
+    expectation::{Approval, Expectation},
+};
 
 /// `None` if the request has no body.
 pub(crate) struct Upload(Option<Arc<Mutex<Source>>>);
 
 struct Source {
     body: Incoming,
+    version: Version,
+    /// Until the client may send.
+    expectation: Option<Expectation>,
     /// All data read so far. `None` once that is more than `limit`.
     recorded: Option<Vec<u8>>,
     limit: usize,
@@ -29,21 +34,26 @@ struct Source {
 }
 
 impl Upload {
-    /// Without `records`, it can restart only until its first byte is read.
-    pub fn new(body: Incoming, records: bool) -> Self {
+    /// It can restart until more than `limit` bytes are read.
+    pub fn new(body: Incoming, version: Version, expectation: Option<Expectation>, limit: usize) -> Self {
         if body.is_end_stream() {
             return Self(None);
         }
-        let limit = if records { RECORDED_BYTES } else { 0 };
-        let source = Source { body, recorded: Some(Vec::new()), limit, attempt: 0, has_ended: false, is_broken: false };
+        let recorded = Some(Vec::new());
+        let source =
+            Source { body, version, expectation, recorded, limit, attempt: 0, has_ended: false, is_broken: false };
         Self(Some(Arc::new(Mutex::new(source))))
     }
 
     /// Whether all of it will be recorded. Valid before the first attempt.
     pub fn is_small(&self) -> bool {
-        self.0.as_ref().is_none_or(|source| {
-            source.lock().body.size_hint().upper().is_some_and(|bytes| bytes <= RECORDED_BYTES as u64)
-        })
+        let Some(source) = self.0.as_deref().map(Mutex::lock) else { return true };
+        source.body.size_hint().upper().is_some_and(|bytes| bytes <= source.limit as u64)
+    }
+
+    /// Whether all of it was read.
+    pub fn has_ended(&self) -> bool {
+        self.0.as_ref().is_none_or(|source| source.lock().has_ended)
     }
 
     pub fn can_restart(&self) -> bool {
@@ -70,11 +80,29 @@ impl Upload {
 }
 
 impl Source {
-    fn record(&mut self, frame: Option<&hyper::Result<Frame<Bytes>>>) {
-        let Some(frame) = frame else {
-            self.has_ended = true;
-            return;
+    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
+        if let Some(expectation) = &mut self.expectation {
+            ready!(expectation.poll(cx));
+            self.expectation = None;
+        }
+
+        let frame = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
+            Some(frame) => frame.map_err(Into::into),
+            // hyper takes a reset with NO_ERROR for the end. Only END_STREAM is one (RFC 9113, section 8.1).
+            None if self.version == Version::HTTP_2 && !self.body.is_end_stream() => {
+                Err("the client has reset the stream".into())
+            }
+            None => {
+                self.has_ended = true;
+                return Poll::Ready(None);
+            }
         };
+        self.has_ended = frame.as_ref().is_ok_and(|frame| frame.is_trailers() || self.body.is_end_stream());
+        self.record(&frame);
+        Poll::Ready(Some(frame))
+    }
+
+    fn record(&mut self, frame: &Result<Frame<Bytes>, BoxError>) {
         self.is_broken |= frame.is_err();
         match (&mut self.recorded, frame.as_ref().ok().and_then(Frame::data_ref)) {
             (Some(recorded), Some(data)) if recorded.len() + data.len() <= self.limit => {
@@ -94,6 +122,13 @@ pub(crate) struct UploadBody {
     replayed: Bytes,
 }
 
+impl UploadBody {
+    /// `None` unless the client waits for the instance.
+    pub fn approval(&self) -> Option<Approval> {
+        Some(self.source.as_ref()?.lock().expectation.as_ref()?.approval.clone())
+    }
+}
+
 impl Body for UploadBody {
     type Data = Bytes;
     type Error = BoxError;
@@ -108,10 +143,7 @@ impl Body for UploadBody {
         } else if source.has_ended {
             return Poll::Ready(None);
         }
-
-        let frame = ready!(Pin::new(&mut source.body).poll_frame(cx));
-        source.record(frame.as_ref());
-        Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
+        source.poll_frame(cx)
     }
 
     fn is_end_stream(&self) -> bool {

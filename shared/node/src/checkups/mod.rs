@@ -21,6 +21,7 @@ use lictor_dns::{DnsInterface, FileEffect, RecursorFault};
 use lictor_doctor::{CHECKUP_PATH, Checkup, Notices, REPEAT, Receipt, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
+use lictor_reads::destination::Resolver;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -45,7 +46,13 @@ pub(super) struct Examiner {
 }
 
 impl Examiner {
-    pub fn start(self, connect: ConnectionProbe, reloaded: watch::Receiver<Arc<Config>>, tasks: &Tasks) {
+    pub fn start(
+        self,
+        connect: ConnectionProbe,
+        resolver: Arc<dyn Resolver>,
+        reloaded: watch::Receiver<Arc<Config>>,
+        tasks: &Tasks,
+    ) {
         let (announced, datacenters) = watch::channel(Vec::new());
         let probes = Probes {
             config: self.config.clone(),
@@ -54,6 +61,7 @@ impl Examiner {
             tls: self.tls.clone(),
             reloaded,
             connect,
+            resolver,
             datacenters,
             notices: self.notices.clone(),
         };

@@ -72,12 +72,11 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let has_inherited_sockets = !listeners.is_empty();
     let sockets = Sockets::bind(&config, &tls, listeners).await?;
     let identity = prepare_role(role.as_mut(), &config).await?;
-    let id = identity.id;
     tls.start(tasks);
 
     // Join the gossip pools.
     let pools = Pools::start(&config, &identity, tasks).await?;
-    log_startup(&config, id);
+    log_startup(&config, identity.id);
     let retry_joins = pools.join(&config, tasks).await?;
 
     // Create the view and the other components that all later phases share.
@@ -86,7 +85,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let notices = Notices::default();
     let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
     let node = Components {
-        id,
+        id: identity.id,
         config: &config,
         tls: &tls,
         pools: &pools,
@@ -127,7 +126,8 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let current = watch::Sender::new(config.clone());
     let left_out = watch::Sender::default();
     let binding_lock = Arc::default();
-    node.examiner(http, dns.clone(), servers.leader_link).start(role.connection_probe(), current.subscribe(), tasks);
+    let examiner = node.examiner(http, dns.clone(), servers.leader_link);
+    examiner.start(role.connection_probe(), responder, current.subscribe(), tasks);
     let next_start = NextStart {
         flags: flags.clone(),
         role: role.start_check(),

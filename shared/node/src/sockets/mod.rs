@@ -8,7 +8,7 @@ use std::{mem, net::SocketAddr, sync::Arc};
 use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
 use lictor_config::{Config, service_proxy::ServiceProxy};
-use lictor_dns::DnsServer;
+use lictor_dns::{DnsServer, Responder};
 use lictor_grpc::{Applications, GrpcServer};
 use lictor_http::{HttpInterface, LocalReads};
 use lictor_net::{listeners::Listeners, tls::Tls};
@@ -84,6 +84,7 @@ pub(super) struct Serving {
     tls: Arc<Tls>,
     http: Arc<lictor_http::Context>,
     dns: DnsServer,
+    responder: Arc<Responder>,
     grpc: GrpcServer,
     proxy: Proxy,
     tasks: Tasks,
@@ -122,6 +123,7 @@ impl Serving {
             tls: tls.clone(),
             http: http.clone(),
             dns: DnsServer::new(dns.clone()),
+            responder: dns.clone(),
             grpc,
             proxy,
             tasks: tasks.clone(),
@@ -173,6 +175,7 @@ impl Serving {
 
     /// Serves further sockets, and closes the ports that the proxy no longer has.
     pub fn apply(&mut self, proxy: &ServiceProxy, added: Sockets) {
+        self.responder.set_proxy(proxy);
         self.proxy.apply(proxy, &mut self.listeners);
         self.left_out.retain(|(port, _)| !matches!(port, Port::Proxy(address) if !proxy.ports.contains_key(address)));
         self.serve(added);

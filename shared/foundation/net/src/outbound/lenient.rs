@@ -1,4 +1,4 @@
-//! A connection for one HTTP/1 request to a server that may be written by hand. It accepts what Go's client accepts
+//! An HTTP/1 connection to a server that may be written by hand. In its first exchange, it accepts what Go's client accepts
 //! and hyper has no option for:
 //!
 //! - The server responds before it has read the request, and may close the connection without reading it.
@@ -8,6 +8,10 @@
 use std::{
     io,
     pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll, Waker, ready},
 };
 
@@ -17,11 +21,11 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Stream;
 
-/// How hyper sees the start of each response. It would refuse `Transfer-Encoding` in an HTTP/1.0 response.
+/// How hyper sees the start of the response. It would refuse `Transfer-Encoding` in an HTTP/1.0 response.
 const STATUS_PREFIX: &[u8] = b"HTTP/1.1 ";
 
 /// The connection. It has no vectored writes, so hyper's first write contains the whole head of the request.
-pub(super) struct LenientStream {
+pub struct LenientStream {
     stream: Box<dyn Stream>,
     has_written: bool,
     /// The task that waits for the first write in order to read.
@@ -32,6 +36,7 @@ pub(super) struct LenientStream {
     respelled: Bytes,
     /// The number of bytes read of [`STATUS_PREFIX`]; `None` from the status code on.
     prefix_position: Option<usize>,
+    has_other_version: Arc<AtomicBool>,
 }
 
 impl LenientStream {
@@ -43,7 +48,18 @@ impl LenientStream {
             header_names,
             respelled: Bytes::new(),
             prefix_position: Some(0),
+            has_other_version: Arc::default(),
         }
+    }
+
+    /// Sends `start` in place of as many of the first bytes that are written.
+    pub fn starting_with(stream: Box<dyn Stream>, start: Bytes) -> Self {
+        Self { respelled: start, ..Self::new(stream, Vec::new()) }
+    }
+
+    /// Is set if the first response only seems to have HTTP/1.1.
+    pub fn has_other_version(&self) -> Arc<AtomicBool> {
+        self.has_other_version.clone()
     }
 
     /// Rewrites the part of the status line in `received`, and returns the number of bytes that remain.
@@ -53,6 +69,7 @@ impl LenientStream {
         while let (Some(position), Some(&byte)) = (self.prefix_position, received.get(read)) {
             match STATUS_PREFIX.get(position) {
                 Some(&expected) if byte == expected || (byte.is_ascii_digit() && expected.is_ascii_digit()) => {
+                    self.has_other_version.fetch_or(byte != expected, Relaxed);
                     received[length] = expected;
                     length += 1;
                     read += 1;

@@ -35,6 +35,7 @@ pub use self::{
     dial::{DialError, PortError, dial, host_and_port, literal_ip},
     error::{ConnectError, LookupError, OutsideNetworks, RequestError},
     exchange::{TransferError, exchange},
+    lenient::LenientStream,
     request::HttpRequest,
     tls::{Protocol, system_roots},
     url::{HttpUrl, UrlError, without_passwords},

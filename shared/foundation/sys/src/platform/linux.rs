@@ -1,7 +1,7 @@
 //! The forms for Linux.
 
 use std::{
-    fs, io,
+    fs, io, mem,
     os::{
         fd::{AsRawFd, BorrowedFd, OwnedFd},
         linux::net::SocketAddrExt,
@@ -11,8 +11,9 @@ use std::{
     time::Duration,
 };
 
-use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with, sockopt};
+use rustix::net::{AddressFamily, SocketFlags, SocketType, connect_unspec, socket_with, sockopt};
 
+use super::set_tcp_option;
 use crate::host::{Process, parse, read};
 
 /// Clock ticks per second in `/proc`. This is the same on every Linux system (`USER_HZ`).
@@ -26,6 +27,39 @@ pub fn tcp_socket(family: AddressFamily) -> io::Result<OwnedFd> {
 /// Lets the system close a connection whose peer does not acknowledge data within `limit`.
 pub fn set_user_timeout(socket: BorrowedFd<'_>, limit: Duration) -> io::Result<()> {
     Ok(sockopt::set_tcp_user_timeout(socket, u32::try_from(limit.as_millis()).unwrap_or(u32::MAX))?)
+}
+
+/// Lets the system repeat unanswered packets for at least 45 seconds, and often enough for [`silence`].
+///
+/// Unlike [`set_user_timeout`], it spares a peer that only stops reading. Linux before 6.15 returns an error, and probes such a peer
+/// only every two minutes.
+pub fn bound_retransmissions(socket: BorrowedFd<'_>) -> io::Result<()> {
+    const TCP_RTO_MAX_MS: libc::c_int = 44;
+    set_tcp_option(socket, TCP_RTO_MAX_MS, 4000)
+}
+
+/// The time since the peer's last packet, if it has not answered a retransmission or a probe.
+pub fn silence(socket: BorrowedFd<'_>) -> Option<Duration> {
+    let mut length = mem::size_of::<libc::tcp_info>() as libc::socklen_t;
+    // SAFETY: zeros are a valid value, and the system writes at most `length` bytes. After an error, the zeros remain.
+    let info = unsafe {
+        let mut info: libc::tcp_info = mem::zeroed();
+        libc::getsockopt(
+            socket.as_raw_fd(),
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            (&raw mut info).cast(),
+            &raw mut length,
+        );
+        info
+    };
+    let is_unanswered = info.tcpi_retransmits > 0 || info.tcpi_probes > 0;
+    is_unanswered.then(|| Duration::from_millis(info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv).into()))
+}
+
+/// Resets a connection without closing its descriptor, and wakes its reader and its writer.
+pub fn abort(socket: BorrowedFd<'_>) -> io::Result<()> {
+    Ok(connect_unspec(socket)?)
 }
 
 /// Whether a stream socket accepts connections.

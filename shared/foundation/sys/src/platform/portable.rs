@@ -4,7 +4,7 @@ use std::{
     fs, io, mem,
     net::{Ipv4Addr, UdpSocket},
     os::{
-        fd::{AsRawFd, BorrowedFd, OwnedFd},
+        fd::{BorrowedFd, OwnedFd},
         unix::net::SocketAddr,
     },
     path::PathBuf,
@@ -14,11 +14,12 @@ use std::{
 
 use rustix::{
     io::{Errno, FdFlags, fcntl_setfd, ioctl_fionbio},
-    net::{AddressFamily, SocketType, getpeername, socket},
+    net::{AddressFamily, Shutdown, SocketType, getpeername, shutdown, socket},
     process::{Pid, test_kill_process},
     time::{ClockId, clock_gettime},
 };
 
+use super::set_tcp_option;
 use crate::host::Process;
 
 /// The option for the time of retransmissions, and its unit: `TCP_RXT_CONNDROPTIME` of `netinet/tcp.h`.
@@ -45,11 +46,22 @@ pub fn tcp_socket(family: AddressFamily) -> io::Result<OwnedFd> {
 pub fn set_user_timeout(socket: BorrowedFd<'_>, limit: Duration) -> io::Result<()> {
     let (option, unit) = USER_TIMEOUT;
     let value = libc::c_int::try_from(limit.as_nanos().div_ceil(unit.as_nanos())).unwrap_or(libc::c_int::MAX);
-    let length = mem::size_of_val(&value) as libc::socklen_t;
-    // SAFETY: the value is an integer that lives until the call returns, and the length is its size.
-    let result =
-        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, option, (&raw const value).cast(), length) };
-    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    set_tcp_option(socket, option, value)
+}
+
+/// The system ends the connection after these 45 seconds. On macOS, that limit does not apply to a closed window.
+pub fn bound_retransmissions(socket: BorrowedFd<'_>) -> io::Result<()> {
+    set_user_timeout(socket, Duration::from_secs(45))
+}
+
+/// It is never known.
+pub fn silence(_socket: BorrowedFd<'_>) -> Option<Duration> {
+    None
+}
+
+/// Both ends see an orderly close.
+pub fn abort(socket: BorrowedFd<'_>) -> io::Result<()> {
+    Ok(shutdown(socket, Shutdown::Both)?)
 }
 
 /// Every socket without a peer counts.

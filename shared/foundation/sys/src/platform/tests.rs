@@ -2,6 +2,7 @@
 
 use std::{
     fs::File,
+    io::{ErrorKind, Read},
     net::{Ipv4Addr, TcpListener, TcpStream},
     os::fd::AsFd,
     time::Duration,
@@ -30,6 +31,20 @@ fn the_user_timeout_is_set() {
         let socket = linux::tcp_socket(AddressFamily::INET).unwrap();
         set_user_timeout(socket.as_fd(), Duration::from_millis(1500)).unwrap();
         assert_eq!(sockopt::tcp_user_timeout(&socket), Ok(1500));
+    }
+}
+
+#[test]
+fn a_connection_has_no_silence_and_can_be_aborted() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    for (abort, expected) in [linux::abort, portable::abort].into_iter().zip([Err(ErrorKind::ConnectionReset), Ok(0)]) {
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (mut peer, _) = listener.accept().unwrap();
+        portable::bound_retransmissions(stream.as_fd()).unwrap();
+        assert_eq!([linux::silence(stream.as_fd()), portable::silence(stream.as_fd())], [None, None]);
+
+        abort(stream.as_fd()).unwrap();
+        assert_eq!(peer.read(&mut [0]).map_err(|error| error.kind()), expected);
     }
 }
 

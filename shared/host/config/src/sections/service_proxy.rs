@@ -19,6 +19,17 @@ pub struct ServiceProxy {
     pub ports: BTreeMap<SocketAddr, ProxyPort>,
     /// None: the agent's token for DNS.
     pub token: Credential,
+    pub allows_cross_site: bool,
+}
+
+impl ServiceProxy {
+    /// The forwarded ports, each with its host name.
+    pub fn forwarded(&self) -> impl Iterator<Item = (SocketAddr, &str)> {
+        self.ports.iter().filter_map(|(address, port)| match port {
+            ProxyPort::Http => None,
+            ProxyPort::Forward(host) => Some((*address, host.as_str())),
+        })
+    }
 }
 
 /// What a port of the proxy does.
@@ -77,7 +88,11 @@ pub(crate) fn service_proxy(given: &Partial) -> Result<ServiceProxy, ConfigError
     if given.proxy_enabled == Some(false) {
         ports.clear();
     }
-    Ok(ServiceProxy { ports, token: Credential::new(given.proxy_token.as_deref().unwrap_or_default()) })
+    Ok(ServiceProxy {
+        ports,
+        token: Credential::new(given.proxy_token.as_deref().unwrap_or_default()),
+        allows_cross_site: given.proxy_allow_cross_site == Some(true),
+    })
 }
 
 #[cfg(test)]

@@ -617,6 +617,8 @@ settings! {
         proxy_forward: Meta, "service_proxy.forward", PAIRS.format_as("map of names", "{\"5432\": \"db\"}"), RELOAD;
         /// The proxy calls only the instances that this token may read.
         proxy_token: Option<SmolStr>, "service_proxy.token", TEXT, RELOAD, words("the token for DNS");
+        /// Whether the proxy passes on requests that a browser sends for another site. A web server in front of it needs that.
+        proxy_allow_cross_site: Option<bool>, "service_proxy.allow_cross_site", SWITCH, RELOAD, words("they get 403");
     }
 
     section AGENTLESS {

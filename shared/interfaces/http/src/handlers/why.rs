@@ -23,7 +23,7 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
     let mut registered = if is_local { context.agent.services() } else { Vec::new() };
     registered.retain(|service| service.name.eq_ignore_ascii_case(&explanation.service));
     if !registered.is_empty() {
-        explanation.findings.retain(|finding| !matches!(finding, Finding::Unknown(..)));
+        explanation.findings.retain(|finding| !matches!(finding, Finding::Unknown(..) | Finding::ForwardedPort(_)));
         explanation.similar.clear();
     }
 

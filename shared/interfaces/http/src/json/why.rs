@@ -8,7 +8,10 @@ use lictor_base::{
     text::shell_word,
     time::{Time, moment},
 };
-use lictor_reads::explanation::{Explanation, Finding, Standing};
+use lictor_reads::{
+    ServiceSettings,
+    explanation::{Explanation, Finding, Standing},
+};
 use lictor_registry::{
     model::{AGENTLESS_NODE, Check, Key, Node, SERF_HEALTH, Service, Status},
     state::{Instance, PREFER, Verdict, Vicinity, WHEN_UNHEALTHY},
@@ -96,6 +99,8 @@ fn reason(kind: &str, summary: impl Into<String>, remedy: impl Into<String>) -> 
 
 const SERVERS: &str = "Look at the servers: lictor members";
 const DNS_TOKEN: &str = "Give this agent a token for DNS that may read services and nodes (acl.tokens.dns)";
+const PROXY_TOKEN: &str =
+    "If the proxy should call it, set service_proxy.token to a token that may read the service and its nodes";
 
 impl WhyRow {
     pub fn new(facts: Explanation, agent: &AgentFacts<'_>) -> Self {
@@ -255,7 +260,11 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
         };
         reason("weight", summary, undrain(facts))
     });
-    selection.into_iter().chain(failing.map(|check| check_reason(check, instance, facts))).chain(weight).collect()
+    let metadata = ServiceSettings::invalid(&service.meta).map(|invalid| {
+        reason("proxy-metadata", format!("Its metadata {invalid} has no effect"), format!("Use {}", invalid.expected))
+    });
+    let checks = failing.map(|check| check_reason(check, instance, facts));
+    selection.into_iter().chain(checks).chain(weight).chain(metadata).collect()
 }
 
 /// The flags that select the service in another command.
@@ -357,6 +366,13 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
         Finding::UnknownDnsToken => reason("dns-token", "The agent's token for DNS does not exist", DNS_TOKEN),
         Finding::DnsTokenLacks(kind, name) => {
             reason("dns-token", format!("The agent's token for DNS may not read the {kind} {name:?}"), DNS_TOKEN)
+        }
+        Finding::UnknownProxyToken => reason("proxy-token", "The proxy's token does not exist", PROXY_TOKEN),
+        Finding::ProxyTokenLacks(kind, name) => {
+            reason("proxy-token", format!("The proxy's token may not read the {kind} {name:?}"), PROXY_TOKEN)
+        }
+        Finding::ForwardedPort(address) => {
+            reason("proxy-forward", format!("The proxy forwards {address} to it"), "Check service_proxy.forward")
         }
         Finding::Unavailable(error) => {
             reason("unavailable", format!("This agent lacks the data, and cannot get it: {error}"), servers)

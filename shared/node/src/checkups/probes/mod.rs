@@ -1,4 +1,4 @@
-//! Tries what this agent's clients depend on: lookups, writes, tokens, and new connections to the servers.
+//! Tries what this agent's clients depend on: lookups, writes, tokens, the proxy, and new connections to the servers.
 //!
 //! Each agent probes by itself, so `lictor doctor` needs no connection to it. The rate falls with the size of the pool,
 //! and a barrier stands for a write, so an idle cluster appends nothing to its log.
@@ -7,6 +7,7 @@
 //! datacenter that does not answer delays neither the others nor the checkups.
 
 mod lookups;
+mod proxy;
 mod servers;
 mod tokens;
 
@@ -18,6 +19,7 @@ use lictor_config::Config;
 use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
+use lictor_reads::destination::Resolver;
 use tokio::{sync::watch, time::sleep};
 
 pub use self::servers::ConnectionProbe;
@@ -44,6 +46,7 @@ pub(super) struct Probes {
     pub backend: Arc<dyn Backend>,
     pub tls: Arc<Tls>,
     pub connect: ConnectionProbe,
+    pub resolver: Arc<dyn Resolver>,
     /// The datacenters that the leader has named.
     pub datacenters: watch::Receiver<Vec<String>>,
     pub notices: Notices,
@@ -60,6 +63,7 @@ impl Probes {
             self.repeat(SymptomKind::Write, pool_interval, || self.write()),
             self.repeat(SymptomKind::Connection, pool_interval, || self.connections()),
             self.repeat(SymptomKind::Token, pool_interval, || self.tokens()),
+            self.repeat(SymptomKind::Proxy, pool_interval, || self.proxy()),
         );
     }
 

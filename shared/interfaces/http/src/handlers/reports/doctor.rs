@@ -2,10 +2,13 @@
 
 use std::{sync::Arc, time::Instant};
 
+use lictor_acl::Rights;
 use lictor_backend::BackendError;
 use lictor_base::time::Time;
-use lictor_doctor::{Checkup, Cluster, Member, Receipt};
+use lictor_doctor::{Checkup, Cluster, Member, Receipt, Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, tags};
+use lictor_reads::ServiceSettings;
+use lictor_registry::state::State;
 
 use super::{admit, ask_leader, decode, leads};
 use crate::{
@@ -54,10 +57,27 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     let diagnosis = scans::run(request.claimant, || {
         let mut symptoms = unparsable_policies(context, &state, &request.caller.rights);
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));
+        symptoms.extend(invalid_metadata(&state, &request.caller.rights));
         let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels, symptoms };
         encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))
     });
     Ok(Answer::json(diagnosis.await))
+}
+
+/// A symptom for each of the first services with `proxy-*` metadata that has no effect.
+fn invalid_metadata(state: &State, rights: &Rights) -> Vec<Symptom> {
+    const MAX_SERVICES: usize = 10;
+
+    let of_service = |name: &str| {
+        let invalid = state.instances(name).find_map(|instance| {
+            ServiceSettings::invalid(&instance.service.meta)
+                .next()
+                .filter(|_| rights.sees_instance(&instance.node.name, name))
+        })?;
+        let summary = format!("The metadata {invalid} of the service {name:?} has no effect");
+        Some(Symptom::warning(SymptomKind::Proxy, &summary, &format!("Use {}", invalid.expected)))
+    };
+    state.services().filter_map(|service| of_service(&service.name)).take(MAX_SERVICES).collect()
 }
 
 /// Takes the checkup of an agent.

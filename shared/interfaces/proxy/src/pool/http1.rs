@@ -1,0 +1,108 @@
+//! HTTP/1 connections to an instance. They accept the responses that its HTTP check accepts.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{Request, Response, StatusCode, Version};
+use hyper::{body::Incoming, client::conn::http1};
+use hyper_util::rt::TokioIo;
+use lictor_net::outbound::LenientStream;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{IDLE_LIMIT, Unanswered};
+use crate::{
+    BUFFER_BYTES,
+    early_response::LateWriteErrors,
+    endpoint::{ConnectError, Dialer, Endpoint, UsedEndpoint},
+    headers,
+    socket::WeakSocket,
+    upload::UploadBody,
+};
+
+/// The idle connections, each with the time of its last use. The most recent one is last.
+#[derive(Default)]
+pub(super) struct Pool(Mutex<Vec<(Sender, Instant)>>);
+
+impl Pool {
+    pub fn sweep(&self) {
+        self.0.lock().retain(|(sender, used)| used.elapsed() < IDLE_LIMIT && !sender.requests.is_closed());
+    }
+
+    pub fn take(&self, max_idle: Duration) -> Option<Sender> {
+        let mut idle = self.0.lock();
+        let recent = std::iter::from_fn(|| idle.pop().filter(|(_, used)| used.elapsed() < max_idle));
+        recent.map(|(sender, _)| sender).find(|sender| sender.requests.is_ready())
+    }
+
+    fn put(&self, sender: Sender) {
+        self.0.lock().push((sender, Instant::now()));
+    }
+}
+
+pub(super) struct Sender {
+    pub socket: WeakSocket,
+    requests: http1::SendRequest<UploadBody>,
+    /// Whether the instance has HTTP/1.0. hyper does not see that in the first response.
+    is_old: Arc<AtomicBool>,
+    is_reusable: bool,
+}
+
+impl Sender {
+    pub async fn open(endpoint: &Arc<Endpoint>, start: Bytes, dialer: Dialer<'_>) -> Result<Self, ConnectError> {
+        let (socket, lease) = endpoint.connect(dialer).await?;
+        let stream = LenientStream::starting_with(Box::new(LateWriteErrors::new(socket.clone())), start);
+        let is_old = stream.has_other_version();
+        let (requests, connection) = http1::Builder::new()
+            .preserve_header_case(true)
+            .title_case_headers(true)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
+            .max_buf_size(BUFFER_BYTES)
+            .handshake(TokioIo::new(stream))
+            .await?;
+        super::drive(connection.with_upgrades(), lease);
+        Ok(Self { socket: socket.downgrade(), requests, is_old, is_reusable: true })
+    }
+
+    pub async fn send(&mut self, mut request: Request<UploadBody>) -> Result<Response<Incoming>, Unanswered> {
+        if let Some(approval) = request.body().approval() {
+            hyper::ext::on_informational(&mut request, move |interim| {
+                if interim.status() == StatusCode::CONTINUE {
+                    approval.give();
+                }
+            });
+        }
+
+        let mut response =
+            self.requests.try_send_request(request).await.map_err(|mut error| match error.take_message() {
+                Some(_) => Unanswered::NotProcessed(error.into_error().into()),
+                None => Unanswered::MayBeProcessed(error.into_error().into()),
+            })?;
+        if self.is_old.load(Relaxed) {
+            *response.version_mut() = Version::HTTP_10;
+            self.is_reusable = headers::keeps_alive(response.headers());
+        }
+        Ok(response)
+    }
+
+    pub fn release(mut self, endpoint: UsedEndpoint) {
+        if !self.is_reusable {
+            return;
+        } else if self.requests.is_ready() {
+            return endpoint.pool.http1.put(self);
+        }
+        tokio::spawn(async move {
+            if self.requests.ready().await.is_ok() {
+                endpoint.pool.http1.put(self);
+            }
+        });
+    }
+}

@@ -1,0 +1,139 @@
+//! The HTTP connections to one instance: idle ones of `http1`, and those of `http2`, which have a `stream` for each request.
+//!
+//! hyper-util's pool does not say whether a failed request was sent, which decides whether it may be repeated.
+
+mod http1;
+mod http2;
+mod stream;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body_util::Either;
+use hyper::body::Incoming;
+use lictor_net::{limits::Lease, outbound::TransferError};
+
+use crate::{
+    BoxError, Socket,
+    client::ClientId,
+    endpoint::{ConnectError, Dialer, UsedEndpoint},
+    upload::UploadBody,
+};
+
+/// How long an unused connection is kept.
+pub(crate) const IDLE_LIMIT: Duration = Duration::from_secs(30);
+
+/// The body of a response. It ends with an error unless it is complete.
+pub(crate) type InstanceBody = Either<Incoming, stream::StreamBody>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Http1,
+    Http2,
+}
+
+#[derive(Default)]
+pub(crate) struct Pool {
+    http1: http1::Pool,
+    http2: http2::Pool,
+}
+
+impl Pool {
+    pub fn sweep(&self) {
+        self.http1.sweep();
+        self.http2.sweep();
+    }
+}
+
+enum Sender {
+    Http1(http1::Sender),
+    Http2(Arc<http2::Slot>),
+}
+
+/// The error of a sender.
+enum Unanswered {
+    /// The request was not sent, or the instance has declared that it ignores it.
+    NotProcessed(BoxError),
+    MayBeProcessed(BoxError),
+}
+
+/// A request has no response.
+#[derive(Debug, thiserror::Error)]
+#[error("{endpoint} has not responded: {cause}")]
+pub(crate) struct SendError {
+    endpoint: String,
+    cause: TransferError,
+    pub may_be_processed: bool,
+}
+
+/// The code with which an instance has reset a stream, if that has caused the error of a request or a body.
+pub(crate) fn reset_reason(error: &BoxError) -> Option<h2::Reason> {
+    let cause = error.downcast_ref::<SendError>().map_or(error, |error| &error.cause.0);
+    cause.downcast_ref::<h2::Error>().filter(|cause| cause.is_remote() && cause.is_reset())?.reason()
+}
+
+/// A connection or a stream for one request.
+pub(crate) struct Connection {
+    sender: Sender,
+    endpoint: UsedEndpoint,
+}
+
+impl Connection {
+    /// Takes a connection that has been idle for less than `max_idle`, or opens one. `start` replaces the first bytes of the request.
+    pub async fn http1(
+        endpoint: UsedEndpoint,
+        max_idle: Duration,
+        start: Option<Bytes>,
+        dialer: Dialer<'_>,
+    ) -> Result<Self, ConnectError> {
+        let sender = match (endpoint.pool.http1.take(max_idle), start) {
+            (Some(sender), None) => sender,
+            // Only a new connection knows where its request begins. It replaces an idle one, so that the pool does not grow.
+            (_, start) => Box::pin(http1::Sender::open(&endpoint, start.unwrap_or_default(), dialer)).await?,
+        };
+        Ok(Self { sender: Sender::Http1(sender), endpoint })
+    }
+
+    /// Reserves a stream on a connection that no other client uses.
+    pub async fn http2(endpoint: UsedEndpoint, client: ClientId, dialer: Dialer<'_>) -> Result<Self, ConnectError> {
+        let slot = http2::Slot::reserve(&endpoint, client, dialer).await?;
+        Ok(Self { sender: Sender::Http2(Arc::new(slot)), endpoint })
+    }
+
+    pub async fn send(&mut self, request: Request<UploadBody>) -> Result<Response<InstanceBody>, SendError> {
+        let sent = match &mut self.sender {
+            Sender::Http1(sender) => sender.send(request).await.map(|response| response.map(Either::Left)),
+            Sender::Http2(slot) => stream::send(slot, request).await.map(|response| response.map(Either::Right)),
+        };
+        let (cause, may_be_processed) = match sent {
+            Ok(response) => return Ok(response),
+            Err(Unanswered::NotProcessed(cause)) => (cause, false),
+            Err(Unanswered::MayBeProcessed(cause)) => (cause, true),
+        };
+        Err(SendError { endpoint: self.endpoint.to_string(), cause: TransferError(cause), may_be_processed })
+    }
+
+    /// The socket, unless other requests may share it.
+    pub fn own_socket(&self) -> Option<Socket> {
+        match &self.sender {
+            Sender::Http1(sender) => sender.socket.upgrade(),
+            Sender::Http2(_) => None,
+        }
+    }
+
+    /// Returns the connection to its pool, once both bodies have ended.
+    pub fn release(self) {
+        if let Sender::Http1(sender) = self.sender {
+            sender.release(self.endpoint);
+        }
+    }
+}
+
+/// The task ends with its connection, or with the proxy's threads. The requests report its errors.
+fn drive(connection: impl Future + Send + 'static, lease: Lease) {
+    tokio::spawn(async move {
+        connection.await;
+        drop(lease);
+    });
+}
