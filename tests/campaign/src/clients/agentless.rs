@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::{IpAddr, TcpListener, UdpSocket},
+    net::{IpAddr, TcpListener},
     sync::Mutex,
     thread,
 };
@@ -82,13 +82,6 @@ impl Agentless {
     }
 }
 
-/// The address at which the agents reach this process.
-fn own_ip(caller: &Caller) -> Option<IpAddr> {
-    let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-    socket.connect((caller.address, CLOSED_PORT)).ok()?;
-    Some(socket.local_addr().ok()?.ip())
-}
-
 /// Sends a heartbeat for each TTL check that should pass and does not.
 fn renew_ttls(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
     let agents = installation.agents(datacenter).into_iter().cycle();
@@ -104,7 +97,7 @@ fn renew_ttls(installation: &Installation, datacenter: usize) -> Result<(), Viol
 
 impl Workload for Agentless {
     fn write(&self, caller: &mut Caller) {
-        let Some(ip) = own_ip(caller) else { return };
+        let Some(ip) = caller.own_ip() else { return };
         let number = caller.random.random_range(0..INSTANCES);
         let id = format!("away-{number}");
         let is_external = number.is_multiple_of(2);

@@ -1,7 +1,7 @@
 //! Sends the requests of one thread to its agent, and judges how long those took that must succeed.
 
 use std::{
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr, UdpSocket},
     sync::{Arc, Mutex, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -71,6 +71,13 @@ impl Caller {
     pub(super) fn find_agent(&mut self) -> bool {
         let address = self.shared.timeline().members[self.agent].address;
         address.inspect(|address| self.address = *address).is_some()
+    }
+
+    /// The address at which the agents reach this process.
+    pub fn own_ip(&self) -> Option<IpAddr> {
+        let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
+        socket.connect((self.address, HTTP_PORT)).ok()?;
+        Some(socket.local_addr().ok()?.ip())
     }
 
     /// A number that no other caller gets.

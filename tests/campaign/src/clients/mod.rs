@@ -5,6 +5,7 @@
 
 mod agentless;
 mod caller;
+mod calls;
 mod containers;
 mod drains;
 mod health;
@@ -78,6 +79,8 @@ pub enum Kind {
     Containers,
     /// External nodes and the cluster's registrations, with checks that the agents share
     Agentless,
+    /// Requests with bodies through the service proxy, to instances on the other hosts (not with previous-release)
+    Calls,
 }
 
 impl Kind {
@@ -85,6 +88,7 @@ impl Kind {
         match self {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
+            Self::Calls => !schedule.has(Feature::PreviousRelease),
             _ => true,
         }
     }
@@ -106,6 +110,7 @@ impl Kind {
             Self::Drains => Box::<drains::Drains>::default(),
             Self::Containers => Box::<containers::Containers>::default(),
             Self::Agentless => Box::new(agentless::Agentless::start()),
+            Self::Calls => Box::new(calls::Calls::start()),
         }
     }
 }

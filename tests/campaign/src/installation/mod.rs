@@ -31,6 +31,7 @@ pub const GRPC_PORT: u16 = 8502;
 pub const RPC_PORT: u16 = 8300;
 pub const DNS_PORT: u16 = 8600;
 pub const PROXY_PORT: u16 = 8580;
+pub const FORWARDED_PORT: u16 = 8581;
 /// Longest time for an operation, and for the recovery from all faults. Members retry a failed member about every 30 s.
 pub const LIMIT: Duration = Duration::from_secs(75);
 const RETRY_PAUSE: Duration = Duration::from_millis(400);

@@ -4,7 +4,7 @@ use lictor_tests::source;
 use serde_json::{Value, json};
 
 use super::{
-    GRPC_PORT, HTTP_PORT, Installation, Node, PROXY_PORT, datacenter_name,
+    FORWARDED_PORT, GRPC_PORT, HTTP_PORT, Installation, Node, PROXY_PORT, datacenter_name,
     node::{HOSTS, ZONE},
     tokens,
 };
@@ -44,6 +44,10 @@ impl Installation {
             let token = if node.is_server { "" } else { tokens::WRITER };
             settings["agentless"] =
                 json!({"checks": true, "networks": ["198.18.0.0/15"], "token": token, "registrations": true});
+        }
+        if self.schedule.clients.contains(&Kind::Calls) {
+            settings["service_proxy"]["forward"] =
+                json!({format!("{}:{FORWARDED_PORT}", node.address()): "application"});
         }
         if let Some(engine) = &node.engine {
             settings["docker"] = json!({"enabled": true, "socket": engine.socket(), "token": tokens::WRITER});

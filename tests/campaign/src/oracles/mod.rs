@@ -36,6 +36,7 @@ pub enum Oracle {
     Steering,
     Containers,
     Agentless,
+    Calls,
     Resources,
     Processes,
     Procedures,
