@@ -75,6 +75,12 @@ fn only_connections_to_vanished_hosts_end() {
     let upload = thread::spawn(move || uploader.0.get_mut().write_all(&vec![b'x'; UPLOAD_BYTES]));
     change("service/deregister/slow");
 
+    // This client reads its response only long after the proxy has closed the connection.
+    let large = Host::register(&agent, "large", 4);
+    let (mut late_reader, mut end) = large.open(proxy, "GET / HTTP/1.0\nHost: large.localhost\n\n");
+    let download = "x".repeat(1 << 20);
+    end.respond(&download);
+
     let listed = Host::register(&agent, "listed", 2);
     let (mut sending, _end) = listed.open(proxy, &tunnel("listed"));
     let (mut idle, _end) = listed.open(proxy, &tunnel("listed"));
@@ -99,5 +105,6 @@ fn only_connections_to_vanished_hosts_end() {
     assert!(is_reset(&mut idle) && begun.elapsed().as_secs() < 60, "{:?}", begun.elapsed());
 
     assert_eq!(slow_reader.rest().len(), UPLOAD_BYTES);
+    assert!(late_reader.rest().ends_with(&download));
     upload.join().unwrap().unwrap();
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::{
     BoxError, Shared,
-    endpoint::{Dialer, Endpoint, UsedEndpoint},
+    endpoint::{ConnectError, Dialer, Endpoint, UsedEndpoint},
     failure::Failure,
     routes::{Plan, Route},
 };
@@ -77,9 +77,13 @@ impl Call {
         Some(endpoint.begin_use(self.route.clone()))
     }
 
-    /// The instance of the last attempt gets no further one.
-    pub fn rule_out_last(&mut self) {
-        self.ruled_out.extend(self.tried.last().cloned());
+    /// Notes that the last attempt has got no connection.
+    pub fn not_connected(&mut self, error: ConnectError) -> BoxError {
+        // After these errors, other calls do not avoid the instance.
+        if matches!(error, ConnectError::Http2(..) | ConnectError::Limit(_)) {
+            self.ruled_out.extend(self.tried.last().cloned());
+        }
+        error.into()
     }
 
     fn may_retry_at(&self, endpoint: &Arc<Endpoint>) -> bool {

@@ -29,6 +29,7 @@ use tokio::{
 use crate::{
     BUFFER_BYTES, SMALL_FRAMES_BYTES, Shared, Socket, browsers,
     call::Call,
+    client_body::ClientBody,
     client_stream::ClientStream,
     download::{ResponseBody, text},
     exchange,
@@ -44,8 +45,8 @@ const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 /// What an open request counts against its client's memory. Its buffers reach several times that while a peer stalls.
 const REQUEST_BYTES: usize = 64 << 10;
 /// How long the input of a closing connection is discarded, and the longest pause in it. nginx has the same times.
-const LINGER_LIMIT: Duration = Duration::from_secs(30);
-const LINGER_PAUSE: Duration = Duration::from_secs(5);
+pub(crate) const LINGER_LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const LINGER_PAUSE: Duration = Duration::from_secs(5);
 const LINGER_BUFFER_BYTES: usize = 16 << 10;
 
 /// Tells the connections of clients apart.
@@ -160,10 +161,16 @@ impl Client {
         // After a failure, a body or data for the tunnel may be unread.
         let has_more_input = is_connect || !request.body().is_end_stream();
 
+        let request = ClientBody::wrap(request);
+        let lingering = request.body().lingering.clone();
         let result = self.handle(request, number, permit).await;
         let has_failed = result.is_err();
         let mut response = result.unwrap_or_else(|failure| failure.response(is_grpc));
         if version == Version::HTTP_2 {
+            // After a success, the client must learn that nobody reads the rest of its body.
+            if let Some(lingering) = lingering.filter(|_| response.status().is_success()) {
+                lingering.cancel();
+            }
             return Ok(response);
         }
 
@@ -183,7 +190,7 @@ impl Client {
 
     async fn handle(
         self: &Arc<Self>,
-        mut request: Request<Incoming>,
+        mut request: Request<ClientBody>,
         number: u64,
         permit: Arc<ConnectionPermit>,
     ) -> Result<Response<ResponseBody>, Failure> {

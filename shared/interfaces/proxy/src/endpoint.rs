@@ -23,12 +23,14 @@ use lictor_net::{
 use lictor_reads::destination::Resolver;
 use parking_lot::Mutex;
 use smol_str::SmolStr;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::{BoxError, Shared, Socket, pool::Pool, routes::Route};
+use crate::{BoxError, Shared, Socket, pool::Pool, routes::Route, watchdog};
 
 const FIRST_AVOIDANCE: Duration = Duration::from_secs(1);
 const LONGEST_AVOIDANCE: Duration = Duration::from_secs(8);
+/// The time for the tasks of closed connections to end.
+const CLOSING_TIME: Duration = Duration::from_millis(50);
 
 /// Why there is no connection to an instance. It has received nothing.
 #[derive(Debug, thiserror::Error)]
@@ -65,10 +67,10 @@ impl Endpoints {
     }
 
     /// Drops the endpoints that no plan and no request uses, and the idle connections of the others.
-    pub fn sweep(&self) {
+    pub fn sweep(&self, max_idle: Duration) {
         let mut endpoints = self.0.lock();
         endpoints.retain(|_, endpoint| Arc::strong_count(endpoint) > 1);
-        endpoints.values().for_each(|endpoint| endpoint.pool.sweep());
+        endpoints.values().for_each(|endpoint| endpoint.pool.sweep(max_idle));
     }
 }
 
@@ -121,6 +123,16 @@ impl Endpoint {
         self.has_failed.load(Relaxed)
     }
 
+    /// Returns once it [has failed](Self::has_failed), but not immediately: it may be a last resort.
+    pub async fn failure(&self) {
+        loop {
+            sleep(watchdog::INTERVAL).await;
+            if self.has_failed() {
+                return;
+            }
+        }
+    }
+
     pub fn consult_registry(&self, shared: &Arc<Shared>) {
         let routes: Vec<_> = {
             let mut routes = self.routes.lock();
@@ -145,8 +157,7 @@ impl Endpoint {
 
     /// Opens a connection, which counts against the limit until the lease is dropped.
     pub async fn connect(self: &Arc<Self>, dialer: Dialer<'_>) -> Result<(Socket, Lease), ConnectError> {
-        let claimant = Claimant::client(None).part((&self.host, self.port));
-        let lease = dialer.shared.connections_to_instances.take(claimant, 1)?;
+        let lease = self.lease(dialer.shared).await?;
         let deadline = Instant::now() + dialer.timeout;
 
         // Other requests keep avoiding it during this trial.
@@ -161,6 +172,17 @@ impl Endpoint {
         *self.outage.lock() = None;
         dialer.shared.watchdog.watch(&socket, Arc::downgrade(self));
         Ok((socket, lease))
+    }
+
+    /// At the limit, all idle connections give way.
+    async fn lease(&self, shared: &Shared) -> Result<Lease, Exhausted> {
+        let claimant = Claimant::client(None).part((&self.host, self.port));
+        if let Ok(lease) = shared.connections_to_instances.take(claimant, 1) {
+            return Ok(lease);
+        }
+        shared.endpoints.sweep(Duration::ZERO);
+        sleep(CLOSING_TIME).await;
+        shared.connections_to_instances.take(claimant, 1)
     }
 
     async fn dial(&self, dialer: Dialer<'_>) -> Result<Socket, ConnectError> {

@@ -12,10 +12,7 @@
 use std::time::Duration;
 
 use http::{Request, Response, StatusCode, Version, header::UPGRADE, request::Parts, uri::Authority};
-use hyper::{
-    body::{Body, Incoming},
-    upgrade::OnUpgrade,
-};
+use hyper::{body::Body, upgrade::OnUpgrade};
 use lictor_telemetry::metrics::proxy::ErrorSource;
 use tokio::time::timeout_at;
 
@@ -23,8 +20,8 @@ use crate::{
     BoxError,
     call::Call,
     client::{Client, ClientId, OpenRequest},
+    client_body::ClientBody,
     download::{Download, GRPC_STATUS, ResponseBody, text},
-    endpoint::ConnectError,
     expectation::Expectation,
     failure::Failure,
     headers::{self, NextHop},
@@ -46,7 +43,7 @@ const RECORDED_BYTES_OF_HTTP2: usize = 512 << 10;
 
 pub(crate) async fn run(
     mut call: Call,
-    request: Request<Incoming>,
+    request: Request<ClientBody>,
     authority: Authority,
     open: OpenRequest,
 ) -> Result<Response<ResponseBody>, Failure> {
@@ -100,11 +97,10 @@ struct Exchange {
 }
 
 impl Exchange {
-    fn new(call: &Call, request: Request<Incoming>, authority: Authority, client: &Client) -> Result<Self, Failure> {
+    fn new(call: &Call, request: Request<ClientBody>, authority: Authority, client: &Client) -> Result<Self, Failure> {
         let settings = call.plan.destination.settings;
         let is_grpc = headers::is_grpc(&request);
         let (mut head, body) = request.into_parts();
-        let version = head.version;
         let expectation = Expectation::of(&head, client);
 
         let wanted = headers::upgrade(&head);
@@ -123,7 +119,7 @@ impl Exchange {
             Protocol::Http1 if is_repeatable => RECORDED_BYTES,
             Protocol::Http1 => 0,
         };
-        let upload = Upload::new(body, version, expectation, recorded_bytes);
+        let upload = Upload::new(body, expectation, recorded_bytes);
         Ok(Self { client: client.id, head, upload, protocol, upgrade, is_repeatable, repetitions: 0 })
     }
 
@@ -144,11 +140,7 @@ impl Exchange {
             let mut connection = match connected {
                 Ok(connection) => connection,
                 Err(error) => {
-                    // Other calls do not avoid the instance, because they may use HTTP/1.
-                    if matches!(error, ConnectError::Http2(..)) {
-                        call.rule_out_last();
-                    }
-                    last_error = Some(error.into());
+                    last_error = Some(call.not_connected(error));
                     continue;
                 }
             };

@@ -99,11 +99,6 @@ pub(crate) fn set_close(headers: &mut HeaderMap) {
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
-/// Whether a connection goes on after a message of HTTP/1.0 (RFC 9112, sections 6.1 and 9.3).
-pub(crate) fn keeps_alive(headers: &HeaderMap) -> bool {
-    has_item(headers, &CONNECTION, "keep-alive") && !headers.contains_key(TRANSFER_ENCODING)
-}
-
 /// Removes the headers of the last hop, and adds this one to `Via`.
 pub(crate) fn pass_on(headers: &mut HeaderMap, received: Version, pseudonym: &str) {
     let named = items(headers, &CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());

@@ -5,7 +5,7 @@
 //! - `headers` admits a request, and rewrites the headers of both directions. `browsers` refuses other sites.
 //! - `routes` keeps the instances of each name current, and `balancer` chooses one.
 //! - `call` makes the attempts of one request or connection, and counts them. `exchange` decides whether a request
-//!   may be repeated. `upload` and `download` are its bodies, and an `expectation` delays the former.
+//!   may be repeated. `upload` passes the `client_body` on, after any `expectation`, and `download` the response.
 //! - `tunnel` opens raw connections, and `relay` copies their bytes.
 //! - `endpoint` connects to an instance, `pool` keeps these connections, and `early_response` reads them to their end.
 //! - Each connection is a `socket`, which the `watchdog` ends when its peer has vanished.
@@ -18,6 +18,7 @@ mod balancer;
 mod browsers;
 mod call;
 mod client;
+mod client_body;
 mod client_stream;
 mod download;
 mod early_response;

@@ -18,7 +18,7 @@ use lictor_net::{limits::Claimant, listeners::Listeners};
 use tokio::net::TcpListener;
 use tokio_util::sync::DropGuard;
 
-use crate::{Node, Shared, Socket, client, tunnel, watchdog};
+use crate::{Node, Shared, Socket, client, pool::IDLE_LIMIT, tunnel, watchdog};
 
 /// How often unused routes and connections are dropped.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -136,7 +136,7 @@ async fn sweep(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
         shared.routes.sweep();
-        shared.endpoints.sweep();
+        shared.endpoints.sweep(IDLE_LIMIT);
         follow_forwarded(&shared);
     }
 }

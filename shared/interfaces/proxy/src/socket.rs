@@ -37,6 +37,12 @@ struct Inner {
     has_vanished: bool,
 }
 
+impl Drop for Inner {
+    fn drop(&mut self) {
+        drop(platform::unbound_retransmissions(self.stream.as_fd()));
+    }
+}
+
 impl Socket {
     /// Lets a connection send without delay, and probe its peer.
     pub fn new(stream: TcpStream) -> io::Result<Self> {

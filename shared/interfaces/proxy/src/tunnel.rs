@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use http::{Request, Response, Version};
-use hyper::{body::Incoming, upgrade::OnUpgrade};
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use lictor_base::tasks::run_with_grace;
 use lictor_net::limits::Lease;
@@ -13,6 +13,7 @@ use crate::{
     BoxError, Shared, Socket, browsers,
     call::Call,
     client::OpenRequest,
+    client_body::ClientBody,
     download::{ResponseBody, text},
     endpoint::UsedEndpoint,
     failure::Failure,
@@ -34,7 +35,7 @@ impl Tunnel {
         while let Some(endpoint) = call.next_endpoint().await {
             match endpoint.connect(call.dialer(listener)).await {
                 Ok((socket, lease)) => return Ok(Self { socket, _endpoint: endpoint, _lease: lease }),
-                Err(error) => last_error = Some(error.into()),
+                Err(error) => last_error = Some(call.not_connected(error)),
             }
         }
         Err(call.give_up(last_error).await)
@@ -59,7 +60,7 @@ pub(crate) async fn forward(shared: &Arc<Shared>, client: Socket, host: &str) {
 /// Answers `CONNECT`. The port in the request does not count: the tunnel leads to the registered one.
 pub(crate) async fn connect(
     mut call: Call,
-    request: Request<Incoming>,
+    request: Request<ClientBody>,
     open: OpenRequest,
 ) -> Result<Response<ResponseBody>, Failure> {
     let listener = request.headers().get(LISTENER).and_then(|address| address.to_str().ok()?.parse().ok());

@@ -7,12 +7,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::Version;
-use hyper::body::{Body, Frame, Incoming};
+use hyper::body::{Body, Frame};
 use parking_lot::Mutex;
 
 use crate::{
     BoxError,
+    client_body::ClientBody,
     expectation::{Approval, Expectation},
 };
 
@@ -20,8 +20,7 @@ use crate::{
 pub(crate) struct Upload(Option<Arc<Mutex<Source>>>);
 
 struct Source {
-    body: Incoming,
-    version: Version,
+    body: ClientBody,
     /// Until the client may send.
     expectation: Option<Expectation>,
     /// All data read so far. `None` once that is more than `limit`.
@@ -29,19 +28,17 @@ struct Source {
     limit: usize,
     /// Only this attempt may read.
     attempt: u32,
-    has_ended: bool,
     is_broken: bool,
 }
 
 impl Upload {
     /// It can restart until more than `limit` bytes are read.
-    pub fn new(body: Incoming, version: Version, expectation: Option<Expectation>, limit: usize) -> Self {
+    pub fn new(body: ClientBody, expectation: Option<Expectation>, limit: usize) -> Self {
         if body.is_end_stream() {
             return Self(None);
         }
         let recorded = Some(Vec::new());
-        let source =
-            Source { body, version, expectation, recorded, limit, attempt: 0, has_ended: false, is_broken: false };
+        let source = Source { body, expectation, recorded, limit, attempt: 0, is_broken: false };
         Self(Some(Arc::new(Mutex::new(source))))
     }
 
@@ -53,7 +50,7 @@ impl Upload {
 
     /// Whether all of it was read.
     pub fn has_ended(&self) -> bool {
-        self.0.as_ref().is_none_or(|source| source.lock().has_ended)
+        self.0.as_ref().is_none_or(|source| source.lock().body.is_end_stream())
     }
 
     pub fn can_restart(&self) -> bool {
@@ -86,20 +83,8 @@ impl Source {
             self.expectation = None;
         }
 
-        let frame = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
-            Some(frame) => frame.map_err(Into::into),
-            // hyper takes a reset with NO_ERROR for the end. Only END_STREAM is one (RFC 9113, section 8.1).
-            None if self.version == Version::HTTP_2 && !self.body.is_end_stream() => {
-                Err("the client has reset the stream".into())
-            }
-            None => {
-                self.has_ended = true;
-                return Poll::Ready(None);
-            }
-        };
-        self.has_ended = frame.as_ref().is_ok_and(|frame| frame.is_trailers() || self.body.is_end_stream());
-        self.record(&frame);
-        Poll::Ready(Some(frame))
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        Poll::Ready(frame.inspect(|frame| self.record(frame)))
     }
 
     fn record(&mut self, frame: &Result<Frame<Bytes>, BoxError>) {
@@ -140,8 +125,6 @@ impl Body for UploadBody {
         let Some(mut source) = self.source.as_deref().map(Mutex::lock) else { return Poll::Ready(None) };
         if source.attempt != self.attempt {
             return Poll::Ready(Some(Err("the request has gone to another instance".into())));
-        } else if source.has_ended {
-            return Poll::Ready(None);
         }
         source.poll_frame(cx)
     }

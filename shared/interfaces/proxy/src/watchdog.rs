@@ -17,7 +17,7 @@ use crate::{
     socket::{Probes, Socket, WeakSocket},
 };
 
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// Without a suspicion, a connection is examined once in this many intervals.
 const QUIET_ROUNDS: u64 = 5;
 /// How long packets may stay unanswered.

@@ -36,7 +36,7 @@ pub struct LenientStream {
     respelled: Bytes,
     /// The number of bytes read of [`STATUS_PREFIX`]; `None` from the status code on.
     prefix_position: Option<usize>,
-    has_other_version: Arc<AtomicBool>,
+    is_rewritten: Arc<AtomicBool>,
 }
 
 impl LenientStream {
@@ -48,7 +48,7 @@ impl LenientStream {
             header_names,
             respelled: Bytes::new(),
             prefix_position: Some(0),
-            has_other_version: Arc::default(),
+            is_rewritten: Arc::default(),
         }
     }
 
@@ -57,9 +57,9 @@ impl LenientStream {
         Self { respelled: start, ..Self::new(stream, Vec::new()) }
     }
 
-    /// Is set if the first response only seems to have HTTP/1.1.
-    pub fn has_other_version(&self) -> Arc<AtomicBool> {
-        self.has_other_version.clone()
+    /// Is set if the status line was rewritten. The connection then suits no further request.
+    pub fn is_rewritten(&self) -> Arc<AtomicBool> {
+        self.is_rewritten.clone()
     }
 
     /// Rewrites the part of the status line in `received`, and returns the number of bytes that remain.
@@ -69,13 +69,16 @@ impl LenientStream {
         while let (Some(position), Some(&byte)) = (self.prefix_position, received.get(read)) {
             match STATUS_PREFIX.get(position) {
                 Some(&expected) if byte == expected || (byte.is_ascii_digit() && expected.is_ascii_digit()) => {
-                    self.has_other_version.fetch_or(byte != expected, Relaxed);
+                    self.is_rewritten.fetch_or(byte != expected, Relaxed);
                     received[length] = expected;
                     length += 1;
                     read += 1;
                     self.prefix_position = Some(position + 1);
                 }
-                None if byte == b' ' => read += 1,
+                None if byte == b' ' => {
+                    self.is_rewritten.store(true, Relaxed);
+                    read += 1;
+                }
                 _ => self.prefix_position = None,
             }
         }

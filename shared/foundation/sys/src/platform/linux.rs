@@ -18,6 +18,8 @@ use crate::host::{Process, parse, read};
 
 /// Clock ticks per second in `/proc`. This is the same on every Linux system (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
+/// The option for the longest pause between retransmissions, from `linux/tcp.h`.
+const TCP_RTO_MAX_MS: libc::c_int = 44;
 
 /// Opens a TCP socket that does not block, and that children do not inherit.
 pub fn tcp_socket(family: AddressFamily) -> io::Result<OwnedFd> {
@@ -34,8 +36,12 @@ pub fn set_user_timeout(socket: BorrowedFd<'_>, limit: Duration) -> io::Result<(
 /// Unlike [`set_user_timeout`], it spares a peer that only stops reading. Linux before 6.15 returns an error, and probes such a peer
 /// only every two minutes.
 pub fn bound_retransmissions(socket: BorrowedFd<'_>) -> io::Result<()> {
-    const TCP_RTO_MAX_MS: libc::c_int = 44;
     set_tcp_option(socket, TCP_RTO_MAX_MS, 4000)
+}
+
+/// Undoes [`bound_retransmissions`] before a close. The system would otherwise drop the unsent data as soon as the peer pauses for seconds.
+pub fn unbound_retransmissions(socket: BorrowedFd<'_>) -> io::Result<()> {
+    set_tcp_option(socket, TCP_RTO_MAX_MS, 120_000)
 }
 
 /// The time since the peer's last packet, if it has not answered a retransmission or a probe.

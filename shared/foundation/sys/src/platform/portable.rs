@@ -54,6 +54,11 @@ pub fn bound_retransmissions(socket: BorrowedFd<'_>) -> io::Result<()> {
     set_user_timeout(socket, Duration::from_secs(45))
 }
 
+/// Zero selects the system's own limit.
+pub fn unbound_retransmissions(socket: BorrowedFd<'_>) -> io::Result<()> {
+    set_user_timeout(socket, Duration::ZERO)
+}
+
 /// It is never known.
 pub fn silence(_socket: BorrowedFd<'_>) -> Option<Duration> {
     None

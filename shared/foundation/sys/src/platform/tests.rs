@@ -41,6 +41,7 @@ fn a_connection_has_no_silence_and_can_be_aborted() {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut peer, _) = listener.accept().unwrap();
         portable::bound_retransmissions(stream.as_fd()).unwrap();
+        portable::unbound_retransmissions(stream.as_fd()).unwrap();
         assert_eq!([linux::silence(stream.as_fd()), portable::silence(stream.as_fd())], [None, None]);
 
         abort(stream.as_fd()).unwrap();

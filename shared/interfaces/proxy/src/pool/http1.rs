@@ -9,19 +9,18 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode, Version};
+use http::{Request, Response, StatusCode};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use lictor_net::outbound::LenientStream;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{IDLE_LIMIT, Unanswered};
+use super::Unanswered;
 use crate::{
     BUFFER_BYTES,
     early_response::LateWriteErrors,
     endpoint::{ConnectError, Dialer, Endpoint, UsedEndpoint},
-    headers,
     socket::WeakSocket,
     upload::UploadBody,
 };
@@ -31,8 +30,8 @@ use crate::{
 pub(super) struct Pool(Mutex<Vec<(Sender, Instant)>>);
 
 impl Pool {
-    pub fn sweep(&self) {
-        self.0.lock().retain(|(sender, used)| used.elapsed() < IDLE_LIMIT && !sender.requests.is_closed());
+    pub fn sweep(&self, max_idle: Duration) {
+        self.0.lock().retain(|(sender, used)| used.elapsed() < max_idle && !sender.requests.is_closed());
     }
 
     pub fn take(&self, max_idle: Duration) -> Option<Sender> {
@@ -49,16 +48,14 @@ impl Pool {
 pub(super) struct Sender {
     pub socket: WeakSocket,
     requests: http1::SendRequest<UploadBody>,
-    /// Whether the instance has HTTP/1.0. hyper does not see that in the first response.
-    is_old: Arc<AtomicBool>,
-    is_reusable: bool,
+    is_rewritten: Arc<AtomicBool>,
 }
 
 impl Sender {
     pub async fn open(endpoint: &Arc<Endpoint>, start: Bytes, dialer: Dialer<'_>) -> Result<Self, ConnectError> {
         let (socket, lease) = endpoint.connect(dialer).await?;
         let stream = LenientStream::starting_with(Box::new(LateWriteErrors::new(socket.clone())), start);
-        let is_old = stream.has_other_version();
+        let is_rewritten = stream.is_rewritten();
         let (requests, connection) = http1::Builder::new()
             .preserve_header_case(true)
             .title_case_headers(true)
@@ -69,7 +66,7 @@ impl Sender {
             .handshake(TokioIo::new(stream))
             .await?;
         super::drive(connection.with_upgrades(), lease);
-        Ok(Self { socket: socket.downgrade(), requests, is_old, is_reusable: true })
+        Ok(Self { socket: socket.downgrade(), requests, is_rewritten })
     }
 
     pub async fn send(&mut self, mut request: Request<UploadBody>) -> Result<Response<Incoming>, Unanswered> {
@@ -81,20 +78,14 @@ impl Sender {
             });
         }
 
-        let mut response =
-            self.requests.try_send_request(request).await.map_err(|mut error| match error.take_message() {
-                Some(_) => Unanswered::NotProcessed(error.into_error().into()),
-                None => Unanswered::MayBeProcessed(error.into_error().into()),
-            })?;
-        if self.is_old.load(Relaxed) {
-            *response.version_mut() = Version::HTTP_10;
-            self.is_reusable = headers::keeps_alive(response.headers());
-        }
-        Ok(response)
+        self.requests.try_send_request(request).await.map_err(|mut error| match error.take_message() {
+            Some(_) => Unanswered::NotProcessed(error.into_error().into()),
+            None => Unanswered::MayBeProcessed(error.into_error().into()),
+        })
     }
 
     pub fn release(mut self, endpoint: UsedEndpoint) {
-        if !self.is_reusable {
+        if self.is_rewritten.load(Relaxed) {
             return;
         } else if self.requests.is_ready() {
             return endpoint.pool.http1.put(self);

@@ -10,6 +10,7 @@ use std::{
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -18,7 +19,6 @@ use lictor_net::limits::Lease;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::IDLE_LIMIT;
 use crate::{
     BUFFER_BYTES, BoxError, SMALL_FRAMES_BYTES, Socket,
     client::ClientId,
@@ -45,8 +45,8 @@ struct Groups {
 }
 
 impl Pool {
-    pub fn sweep(&self) {
-        self.0.lock().idle.retain(|(_, returned)| returned.elapsed() < IDLE_LIMIT);
+    pub fn sweep(&self, max_idle: Duration) {
+        self.0.lock().idle.retain(|(_, returned)| returned.elapsed() < max_idle);
     }
 }
 
@@ -96,12 +96,15 @@ impl Slot {
         }
 
         // Requests that have waited for a failed connection do not each wait again.
-        if endpoint.is_avoided() && begun.elapsed() >= dialer.timeout / 2 {
+        if (endpoint.is_avoided() || endpoint.has_failed()) && begun.elapsed() >= dialer.timeout / 2 {
             return Err(ConnectError::Timeout(endpoint.to_string()));
         }
         // The futures are boxed, because few requests need them.
         let (socket, lease) = Box::pin(endpoint.connect(dialer)).await?;
-        let opened = Box::pin(Connection::open(socket, lease)).await;
+        let opened = tokio::select! {
+            opened = Box::pin(Connection::open(socket, lease)) => opened,
+            () = endpoint.failure() => Err("it is silent, and the registry has it as failed or gone".into()),
+        };
         let connection = Arc::new(opened.map_err(|cause| ConnectError::Http2(endpoint.to_string(), cause))?);
         group.push(connection.clone());
         Ok(Self { connection, loan })

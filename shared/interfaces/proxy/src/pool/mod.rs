@@ -40,9 +40,9 @@ pub(crate) struct Pool {
 }
 
 impl Pool {
-    pub fn sweep(&self) {
-        self.http1.sweep();
-        self.http2.sweep();
+    pub fn sweep(&self, max_idle: Duration) {
+        self.http1.sweep(max_idle);
+        self.http2.sweep(max_idle);
     }
 }
 

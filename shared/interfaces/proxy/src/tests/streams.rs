@@ -223,3 +223,28 @@ async fn an_instance_without_http_2_is_tried_once() {
     Wire::accept(&listener).await.send("HTTP/1.1 400 Bad Request\n\n").await;
     assert_has(&client.rest().await.unwrap(), &[" 502 ", "has not accepted HTTP/2"]);
 }
+
+#[tokio::test]
+async fn no_reset_follows_the_refusal_of_an_upload() {
+    let setup = Setup::start().await;
+    let request = Request::put("http://none/").body(()).unwrap();
+    let (response, mut upload) = Channel::open(&setup).await.0.send_request(request, false).unwrap();
+    assert_eq!(soon(response).await.unwrap().status(), 503);
+    for _ in 0..20 {
+        upload.send_data(vec![0; 100_000].into(), false).unwrap();
+        upload.reserve_capacity(1);
+        soon(poll_fn(|cx| upload.poll_capacity(cx))).await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn an_unsent_request_leaves_an_instance_that_is_silent_and_gone() {
+    let setup = Setup::start().await;
+    let silent = setup.instance("web", true).await;
+    let _call = Channel::open(&setup).await.call();
+    let _unanswered = accept(&silent).await;
+
+    let mut successor = Instance::start(&setup, 100).await;
+    setup.registry.0.lock().get_mut("web").unwrap().running = Some([].into());
+    assert_eq!(successor.next().await.0.method(), "POST");
+}
