@@ -3,6 +3,7 @@
 pub mod backend;
 pub mod backups;
 pub mod consensus;
+mod disk_symptom;
 mod enrollment;
 pub mod execute;
 pub mod fanout;

@@ -20,6 +20,7 @@ use crate::{
     backend::{LocalServer, ServerBackend, server_backend},
     backups::{ArchiveService, InitialTokens, scheduled},
     consensus::Consensus,
+    disk_symptom,
     enrollment::{EnrollmentService, RemoteLookups},
     execute::Executor,
     fanout::Fanout,
@@ -160,6 +161,7 @@ impl Role for ServerRole {
         let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
         let raft = self.start_raft(settings, writer, fanout.clone(), tasks.clone()).await?;
+        tasks.spawn_loop("the check of the disk", disk_symptom::report(raft.clone(), notices.clone()));
 
         let server = ServerContext { config, address, cluster, pool, raft, reader, tls, authority, notices, tasks };
         self.running = Some(Running {

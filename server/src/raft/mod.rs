@@ -32,6 +32,7 @@
 mod admission;
 mod command_metrics;
 pub mod data_dir;
+mod election_hold;
 mod environment;
 mod epochs;
 pub(crate) mod fail_point;
@@ -54,6 +55,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 pub use self::{
+    log::DiskFault,
     machine::ChangeSink,
     migration::MigrationError,
     network::{DirectService, RaftService, is_direct, is_readable},

@@ -21,6 +21,7 @@ mod journal;
 mod recent_entries;
 #[cfg(test)]
 pub(super) mod simulated;
+mod sync_times;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -42,14 +43,16 @@ use openraft::{
 };
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
+pub use self::sync_times::DiskFault;
 use self::{
     disk::{Directory, Disk, Memory},
     journal::{Journal, JournalReader},
     recent_entries::Tail,
+    sync_times::SyncTimes,
 };
-use super::{Entry, LogId, Membership, TypeConfig, Vote, environment};
+use super::{Entry, LogId, Membership, TypeConfig, Vote, election_hold::ElectionHold, environment};
 
 /// The most bytes of entries in one replication request. A single larger entry is still sent.
 const REQUEST_BYTES: usize = 1 << 20;
@@ -73,6 +76,7 @@ struct Shared {
     /// Reads entries from the disk.
     journal: JournalReader,
     log: Mutex<Log>,
+    election_hold: Arc<ElectionHold>,
     /// Notified when the queue gets a job or the store is closed.
     wake: Condvar,
     /// Replaces `wake` for the simulated writer task.
@@ -94,6 +98,7 @@ struct Log {
     failure: Option<String>,
     /// Commits since the start.
     commits: u64,
+    sync_times: SyncTimes,
 }
 
 /// One change to the log and the caller to notify.
@@ -129,6 +134,15 @@ impl OnDurable {
 }
 
 impl LogReader {
+    /// The hold that each stored vote begins.
+    pub fn election_hold(&self) -> &Arc<ElectionHold> {
+        &self.shared.election_hold
+    }
+
+    pub fn disk_fault(&self) -> Option<DiskFault> {
+        self.shared.lock().sync_times.fault(Instant::now())
+    }
+
     /// The number of commits since the start.
     pub fn commits(&self) -> u64 {
         self.shared.lock().commits
@@ -276,10 +290,12 @@ impl Shared {
             closed: false,
             failure: None,
             commits: 0,
+            sync_times: SyncTimes::default(),
         };
         let shared = Self {
             journal: journal.reader(),
             log: Mutex::new(log),
+            election_hold: Arc::default(),
             wake: Condvar::new(),
             #[cfg(test)]
             queued: tokio::sync::Notify::new(),
@@ -415,7 +431,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let (sender, saved) = oneshot::channel();
         self.shared.queue(LogOperation::Vote(*vote), OnDurable::Waiting(sender), |_| {})?;
-        durable(saved).await
+        self.shared.election_hold.while_storing(vote.leader_id.term, durable(saved)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {

@@ -4,10 +4,11 @@
 //! be broken, and a retried fsync may succeed although the kernel has dropped the pages. So every waiting caller
 //! gets the error, the store rejects further changes, and the process ends with a message that states the reason.
 
-use std::{collections::VecDeque, io, time::Instant};
+use std::{collections::VecDeque, io};
 
 use lictor_telemetry::metrics::RAFT_LOG_WRITE_SECONDS;
 use openraft::entry::RaftEntry;
+use tokio::time::Instant;
 
 use super::{Job, Log, LogId, LogOperation, OnFailure, Shared, journal::Journal};
 use crate::raft::fail_point::FailPoint;
@@ -68,6 +69,7 @@ fn next_batch(shared: &Shared) -> Option<Batch> {
 
 /// Takes all queued jobs, and the commit index if it has changed.
 pub(super) fn take_batch(log: &mut Log) -> Batch {
+    log.sync_times.begin(Instant::now());
     let moved = std::mem::take(&mut log.committed_moved);
     let committed = log.committed.filter(|_| moved);
     Batch { jobs: std::mem::take(&mut log.queue), committed }
@@ -77,6 +79,7 @@ pub(super) fn take_batch(log: &mut Log) -> Batch {
 pub(super) fn complete_batch(shared: &Shared, batch: Batch) {
     let mut log = shared.lock();
     log.commits += 1;
+    log.sync_times.end(Instant::now());
     for job in &batch.jobs {
         if let LogOperation::Vote(vote) = job.operation {
             log.vote = Some(vote);

@@ -2,8 +2,8 @@
 //! peer fails the handshake of `direct`; a snapshot uses a separate one, with gRPC.
 //!
 //! A connection is established on first use and again after it broke. While a peer is unreachable, calls fail
-//! within the connect timeout and openraft backs off. Replication has a longer timeout than openraft's default
-//! because a follower answers only after its fsync: a slow disk is no reason to send the same entries again.
+//! within the connect timeout and openraft backs off. The other limits measure silence: a slow disk or a narrow link
+//! is no reason to send the same request again.
 //!
 //! The address of a peer is the one last discovered in the LAN gossip pool and proven ([`Peers::set_addresses`]),
 //! otherwise the one in the membership. A server that restarted with a new address is therefore
@@ -27,7 +27,7 @@ use lictor_telemetry::{
     refusals::{self, Protocol},
 };
 use openraft::{
-    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
+    errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
     raft::{
         AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
@@ -36,7 +36,11 @@ use openraft::{
 };
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{runtime::Handle, sync::mpsc, time::Instant};
+use tokio::{
+    runtime::Handle,
+    sync::mpsc,
+    time::{Instant, sleep, timeout, timeout_at},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{
     Code, Request, Status,
@@ -63,8 +67,11 @@ use crate::raft::{
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 /// An idle connection is probed after this long and closed if the probe is not answered for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// The time limit for sending and installing a snapshot. A dead peer is detected much earlier.
-const SNAPSHOT_LIMIT: Duration = Duration::from_secs(600);
+/// The time for a probe behind the pieces of a snapshot, and the longest time after failed transfers.
+const SNAPSHOT_PROBE_LIMIT: Duration = Duration::from_secs(6);
+const LONGEST_SNAPSHOT_PROBE_LIMIT: Duration = Duration::from_secs(96);
+/// The time for a peer to take a piece of a snapshot, and to install all of them. A dead peer is detected much earlier.
+const SNAPSHOT_STEP_LIMIT: Duration = Duration::from_secs(600);
 /// Chunks of a snapshot that are read ahead of the network.
 const PIECES_AHEAD: usize = 4;
 /// How long gRPC is used for a peer that does not support direct connections.
@@ -86,6 +93,8 @@ pub(in crate::raft) struct Peers {
     direct: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<DirectState>>>>>,
     /// The last discovered RPC address of each Raft ID.
     discovered: Arc<Mutex<BTreeMap<u64, String>>>,
+    /// By Raft ID, for the peers whose last snapshot has failed.
+    snapshot_probe_limits: Arc<Mutex<BTreeMap<u64, Duration>>>,
     tls: Arc<Tls>,
     datacenter: Arc<str>,
     /// Serves the connections, whichever task has opened them.
@@ -115,6 +124,7 @@ impl Peers {
             channels: Arc::default(),
             direct: Arc::default(),
             discovered: Arc::default(),
+            snapshot_probe_limits: Arc::default(),
             tls: settings.tls.clone(),
             datacenter: settings.datacenter.as_str().into(),
             runtime,
@@ -183,7 +193,7 @@ impl Peers {
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let channel = self.connection(address)?;
+        let channel = self.connection(address, KEEP_ALIVE)?;
         if channels.len() >= MAX_CHANNELS {
             channels.clear();
         }
@@ -192,11 +202,11 @@ impl Peers {
     }
 
     /// A new connection that is not shared. It is established on first use.
-    fn connection(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
+    fn connection(&self, address: &str, probe_limit: Duration) -> Result<Channel, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .connect_timeout(CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(probe_limit)
             .keep_alive_while_idle(true);
         Ok(environment::channel(&endpoint, Connector::new(self.tls.clone(), &self.datacenter)))
     }
@@ -261,9 +271,8 @@ impl Peer {
     /// Checks that the claimed address has a server's certificate, this Raft ID and the claimed identity. The server may be of another
     /// cluster, so nothing of its response is kept, and neither is the connection.
     pub async fn verify(&self, claimed: &ServerAddress) -> Result<(), CallError> {
-        let grpc = grpc(&claimed.rpc, self.peers.connection(&claimed.rpc)).map_err(CallError::Failed)?;
-        let answer =
-            tokio::time::timeout(self.peers.append_limit, unary(grpc, Method::Describe, self.request(())?)).await;
+        let grpc = grpc(&claimed.rpc, self.peers.connection(&claimed.rpc, KEEP_ALIVE)).map_err(CallError::Failed)?;
+        let answer = timeout(self.peers.append_limit, unary(grpc, Method::Describe, self.request(())?)).await;
         let answer = match answer.map_err(|_| CallError::TimedOut(self.peers.append_limit))? {
             // Releases before 0.3.0 can only show their certificate. A server's other ports have it too, but not this message.
             Err(status) if status.code() == Code::Unimplemented && NO_SUCH_METHOD.begins(status.message()) => {
@@ -298,21 +307,23 @@ impl Peer {
     ) -> Result<A, CallError> {
         let body = self.request(body)?;
         let address = self.address();
-        let mut connection = None;
-        let answer = async {
-            connection = self.peers.direct(&address).await?;
-            match &connection {
-                Some(connection) => connection.call(method, &body).await,
-                None => unary(grpc(&address, self.peers.channel(&address))?, method, body).await,
-            }
+        let began = Instant::now();
+        let timed_out = |_| CallError::TimedOut(limit);
+        let connection =
+            timeout(limit, self.peers.direct(&address)).await.map_err(timed_out)?.map_err(CallError::Failed)?;
+        let Some(connection) = connection else {
+            let grpc = grpc(&address, self.peers.channel(&address)).map_err(CallError::Failed)?;
+            return self.response(timeout_at(began + limit, unary(grpc, method, body)).await.map_err(timed_out)?);
         };
-        let answer = tokio::time::timeout(limit, answer).await;
-        let Ok(answer) = answer else {
-            // The peer may have stopped, although its host still acknowledges data.
-            if let Some(connection) = connection {
+
+        let answer = tokio::select! {
+            biased;
+            answer = connection.call(method, &body) => answer,
+            () = connection.silence(began, limit) => {
+                // The peer may have stopped, although its host still acknowledges data.
                 connection.close();
+                return Err(CallError::TimedOut(limit));
             }
-            return Err(CallError::TimedOut(limit));
         };
         self.response(answer)
     }
@@ -359,7 +370,7 @@ impl Peer {
 
         if answer.vote_granted && is_first {
             // Both servers may have returned from older disks. Give the others time to report their commit indexes.
-            tokio::time::sleep(self.peers.heartbeat).await;
+            sleep(self.peers.heartbeat).await;
         }
         if answer.vote_granted && admission.lacks_committed(last) {
             return Err(Unreachable::from_string("this server lacks committed entries, and cannot lead").into());
@@ -374,7 +385,12 @@ impl Peer {
         last_discovered.clone().unwrap_or_else(|| self.member_address.clone())
     }
 
-    async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot) -> Result<format::Vote, CallError> {
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: Snapshot,
+        probe_limit: Duration,
+    ) -> Result<format::Vote, CallError> {
         self.check_level().await?;
         let body = format::SnapshotOpening { leader: vote.into(), meta: (&snapshot.meta).into() };
         let opening = self.request(body)?;
@@ -382,18 +398,23 @@ impl Peer {
 
         // A separate connection, so that heartbeats do not queue behind megabytes of snapshot.
         let address = self.address();
-        let mut grpc = grpc(&address, self.peers.connection(&address)).map_err(CallError::Failed)?;
+        let mut grpc = grpc(&address, self.peers.connection(&address, probe_limit)).map_err(CallError::Failed)?;
         let answer = async move {
             grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
             let pieces = Request::new(ReceiverStream::new(pieces));
             grpc.client_streaming(pieces, PathAndQuery::from_static(SNAPSHOT), RawCodec).await
         };
 
-        let (answer, sent) = tokio::join!(answer, send_pieces(opening, snapshot.snapshot, sender));
-        // If reading the snapshot failed, the peer has rejected the incomplete snapshot. Report the
-        // read error, which is the cause.
-        sent.map_err(internal)?;
-        self.response(answer.map(tonic::Response::into_inner))
+        let sending = async {
+            send_pieces(opening, snapshot.snapshot, sender).await.map_err(internal)?;
+            sleep(SNAPSHOT_STEP_LIMIT).await;
+            Err(CallError::TimedOut(SNAPSHOT_STEP_LIMIT))
+        };
+        tokio::select! {
+            biased;
+            failed = sending => failed,
+            answer = answer => self.response(answer.map(tonic::Response::into_inner)),
+        }
     }
 
     fn rpc_error(&self, action: RPCTypes, error: CallError) -> RPCError<TypeConfig> {
@@ -419,7 +440,7 @@ async fn send_pieces(opening: Bytes, snapshot: SnapshotData, sender: mpsc::Sende
     };
     let mut reader = snapshot.read();
     let mut piece = opening;
-    while !piece.is_empty() && sender.send(piece).await.is_ok() {
+    while !piece.is_empty() && timeout(SNAPSHOT_STEP_LIMIT, sender.send(piece)).await?.is_ok() {
         let read = move || {
             let mut bytes = Vec::with_capacity(PIECE_BYTES);
             reader.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut bytes).map(|_| (reader, bytes))
@@ -482,17 +503,24 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let id = self.peers.id;
         let target = self.target;
+        let began = Instant::now();
+        let limits = &self.peers.snapshot_probe_limits;
+        let probe_limit = limits.lock().remove(&target).unwrap_or(SNAPSHOT_PROBE_LIMIT);
         let sent = tokio::select! {
             closed = cancel => return Err(closed.into()),
-            sent = tokio::time::timeout(SNAPSHOT_LIMIT, self.send_snapshot(vote, snapshot)) => match sent {
-                Ok(Ok(vote)) => Ok(SnapshotResponse::new(vote.into())),
-                Ok(Err(CallError::Failed(status))) => Err(Unreachable::new(&status).into()),
-                Ok(Err(CallError::TimedOut(timeout))) => {
+            sent = self.send_snapshot(vote, snapshot, probe_limit) => match sent {
+                Ok(vote) => Ok(SnapshotResponse::new(vote.into())),
+                Err(CallError::Failed(status)) => Err(Unreachable::new(&status).into()),
+                Err(CallError::TimedOut(timeout)) => {
                     Err(Timeout { action: RPCTypes::InstallSnapshot, id, target, timeout }.into())
                 }
-                Err(_) => Err(NetworkError::from_string("the snapshot took too long").into()),
             },
         };
+        if sent.is_err() {
+            // A failure before the limit had another cause.
+            let factor = if began.elapsed() < probe_limit { 1 } else { 2 };
+            limits.lock().insert(target, (probe_limit * factor).min(LONGEST_SNAPSHOT_PROBE_LIMIT));
+        }
         self.peers.log.sent_snapshot(target, &self.member_address, sent.as_ref().err());
         sent
     }

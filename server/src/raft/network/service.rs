@@ -40,6 +40,7 @@ use super::{
 use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
     admission::Admission,
+    election_hold::ElectionHold,
     environment,
     format::{self, LevelClaim, Sender, Trailer},
     levels::Levels,
@@ -51,6 +52,10 @@ use crate::raft::{
 
 /// The longest wait for the next piece of a snapshot. Until the end of it, this server cannot store its own changes.
 const PIECE_LIMIT: Duration = Duration::from_secs(30);
+/// After an append of less than this time, most of the leader's lease remains.
+const QUICK_APPEND: Duration = Duration::from_millis(100);
+/// How long a part of a request stands for the heartbeats that wait behind it.
+const PART_AS_HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// The time of the last contact with a leader or, as the leader, with a majority.
 #[derive(Debug)]
@@ -89,6 +94,7 @@ pub(in crate::raft) struct Server {
     pub id: u64,
     pub address: ServerAddress,
     pub raft: Raft<TypeConfig, Machine>,
+    pub election_hold: Arc<ElectionHold>,
     pub contact: Arc<Contact>,
     pub leader_connection: Arc<LatestConnection>,
     pub admission: Arc<Admission>,
@@ -129,6 +135,12 @@ impl Server {
             Method::Transfer => self.transfer(request).await,
             Method::Describe => self.describe(request),
         }
+    }
+
+    /// Notes that a further part of a leader's request has arrived.
+    pub(super) fn note_part(&self) {
+        self.contact.record_now();
+        self.election_hold.extend(PART_AS_HEARTBEAT);
     }
 
     /// Refuses a sender of another cluster, lineage or level. `entries` are IDs from its log, if it leads.
@@ -222,10 +234,14 @@ impl Server {
         self.follow_level(&leader, trailer.levels).await?;
 
         let committed = request.leader_commit;
+        let began = Instant::now();
         let answer = self.raft.append_entries(request).await.map_err(unavailable)?;
         if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.contact.record_now();
             self.admission.note_committed(committed);
+            if began.elapsed() < QUICK_APPEND {
+                self.election_hold.release();
+            }
             if let Some(peer) = peer {
                 self.leader_connection.used(&leader, &peer.closed);
             }

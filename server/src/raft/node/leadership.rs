@@ -222,8 +222,15 @@ impl RaftNode {
         }
     }
 
+    pub(super) async fn hold_elections(self) {
+        self.inner.log.election_hold().enforce(|is_allowed| self.inner.raft.runtime_config().elect(is_allowed)).await;
+    }
+
     fn publish_leader(&self) {
         let leader = self.leader_id();
+        if leader == Some(self.id()) {
+            self.inner.log.election_hold().release();
+        }
         self.inner.leader.send_if_modified(|published| std::mem::replace(published, leader) != leader);
     }
 

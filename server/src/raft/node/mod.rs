@@ -50,7 +50,7 @@ use super::{
     admission::Admission,
     environment,
     levels::Levels,
-    log::LogReader,
+    log::{DiskFault, LogReader},
     machine::Machine,
     network::{Contact, Peers, Server},
     store::StateStore,
@@ -108,6 +108,7 @@ impl RaftNode {
             id: self.id(),
             address: inner.settings.server.clone(),
             raft: inner.raft.clone(),
+            election_hold: inner.log.election_hold().clone(),
             contact: inner.contact.clone(),
             leader_connection: inner.leader_connection.clone(),
             admission: inner.admission.clone(),
@@ -196,6 +197,10 @@ impl RaftNode {
     /// The number of log commits (one fsync each) since the start. Concurrent writes share a commit.
     pub fn log_commits(&self) -> u64 {
         self.inner.log.commits()
+    }
+
+    pub fn disk_fault(&self) -> Option<DiskFault> {
+        self.inner.log.disk_fault()
     }
 
     pub fn term(&self) -> u64 {

@@ -18,7 +18,7 @@ const LEASE_MS: u64 = 800;
 /// candidate. The longest is another lease. Together, an election starts after 1.2 to 1.6 seconds of
 /// silence: a slow fsync does not cause one, and writes continue within two seconds of a failure.
 const ELECTION_MS: u64 = 400;
-/// The time limit of a replication request at a multiplier of 1.
+/// How long a peer may be silent about a replication request at a multiplier of 1.
 const APPEND_MS: u64 = 1000;
 /// The most entries in one replication request. The log limits their bytes.
 const REQUEST_ENTRIES: u64 = 1024;
@@ -80,7 +80,7 @@ impl RaftSettings {
         ms * u64::from(self.raft_multiplier.clamp(1, 10))
     }
 
-    /// The time limit of a replication request.
+    /// How long a peer may be silent about a replication request.
     pub(in crate::raft) fn append_limit(&self) -> Duration {
         Duration::from_millis(self.scaled(APPEND_MS))
     }

@@ -90,6 +90,7 @@ impl RaftNode {
 
         tasks.spawn("raft", node.clone().monitor(tasks.stopping()));
         tasks.spawn_short(node.clone().replace_dead_leaders(tasks.stopping()));
+        tasks.spawn_cancellable(node.clone().hold_elections());
         Ok(node)
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
     net::TcpStream,
     sync::oneshot,
-    time::timeout,
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::{
     codec::{FramedRead, FramedWrite, LengthDelimitedCodec},
@@ -23,13 +23,15 @@ use tokio_util::{
 };
 use tonic::{Code, Status};
 
-use super::{HELLO, WELCOME, codec, frame, parse};
+use super::{HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
 use crate::raft::{environment, network::Method};
 
 /// The time until the peer has completed TLS and sent its welcome.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(2);
 /// A connection is closed if sent data is not acknowledged for this long.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
+/// Unanswered requests lengthen a time limit by their time at this rate. In a narrow link, the repetition of a lost packet waits behind them.
+const SLOW_BYTES_PER_SECOND: f64 = 125_000.0;
 
 type Socket = Either<TcpStream, TlsStream<TcpStream>>;
 type Stream = environment::Stream<Socket>;
@@ -48,8 +50,20 @@ impl From<io::Error> for ConnectError {
     }
 }
 
-/// The requests without a response, by number. `None` once the connection is closed.
-type Waiting = Arc<Mutex<Option<BTreeMap<u32, oneshot::Sender<Result<Bytes, Status>>>>>>;
+/// `None` once the connection is closed.
+type Waiting = Arc<Mutex<Option<Requests>>>;
+
+struct Requests {
+    /// By number.
+    unanswered: BTreeMap<u32, Unanswered>,
+    /// When the peer has last sent a frame.
+    heard: Instant,
+}
+
+struct Unanswered {
+    caller: oneshot::Sender<Result<Bytes, Status>>,
+    bytes: usize,
+}
 
 /// A connection to a peer.
 pub struct DirectConnection {
@@ -93,7 +107,7 @@ async fn open_socket(address: &str, tls: &Tls, datacenter: &str, limit: Duration
 impl DirectConnection {
     fn new(stream: Stream) -> Self {
         let (reader, writer) = tokio::io::split(stream);
-        let waiting = Waiting::new(Mutex::new(Some(BTreeMap::new())));
+        let waiting = Waiting::new(Mutex::new(Some(Requests { unanswered: BTreeMap::new(), heard: Instant::now() })));
         let closed = CancellationToken::new();
         let answered = waiting.clone();
         let ended = closed.clone();
@@ -116,6 +130,20 @@ impl DirectConnection {
         self.closed.cancel();
     }
 
+    /// Returns when the peer has been silent for `limit`, counted from `since` at the earliest.
+    pub async fn silence(&self, since: Instant, limit: Duration) {
+        let mut deadline = since + limit;
+        loop {
+            sleep_until(deadline).await;
+            let Some(waiting) = &*self.waiting.lock() else { return };
+            let bytes: usize = waiting.unanswered.values().map(|request| request.bytes).sum();
+            deadline = since.max(waiting.heard) + limit + Duration::from_secs_f64(bytes as f64 / SLOW_BYTES_PER_SECOND);
+            if deadline <= Instant::now() {
+                return;
+            }
+        }
+    }
+
     /// Sends a request and returns the response.
     ///
     /// # Errors
@@ -125,9 +153,14 @@ impl DirectConnection {
         let response = {
             let mut writer = self.writer.lock().await;
             let (writer, number) = &mut *writer;
-            *number = number.wrapping_add(1);
-            let (sender, response) = oneshot::channel();
-            self.waiting.lock().as_mut().ok_or_else(lost)?.insert(*number, sender);
+            *number = number.checked_add(1).unwrap_or(SIGN_OF_LIFE + 1);
+            let (caller, response) = oneshot::channel();
+            self.waiting
+                .lock()
+                .as_mut()
+                .ok_or_else(lost)?
+                .unanswered
+                .insert(*number, Unanswered { caller, bytes: body.len() });
             // If the caller gives up during the write, the rest of the frame is missing.
             let unfinished = self.closed.clone().drop_guard();
             writer
@@ -146,7 +179,10 @@ async fn receive(reader: ReadHalf<Stream>, waiting: &Waiting) {
     let mut frames = FramedRead::new(reader, codec());
     while let Some(Ok(received)) = frames.next().await {
         let Some((number, code, body)) = parse(received) else { return };
-        let caller = waiting.lock().as_mut().and_then(|waiting| waiting.remove(&number));
+        let caller = waiting.lock().as_mut().and_then(|waiting| {
+            waiting.heard = Instant::now();
+            Some(waiting.unanswered.remove(&number)?.caller)
+        });
         let result = match Code::from(i32::from(code)) {
             Code::Ok => Ok(body),
             code => Err(Status::new(code, String::from_utf8_lossy(&body))),

@@ -5,6 +5,9 @@
 //! frames: a length of four bytes (big-endian), then the number of the request, its method or the result, and the body.
 //! Responses can arrive in another order than the requests. The bodies are the same as with gRPC.
 //!
+//! A server that is still receiving a request or working on one sends a *sign of life*: a frame with the number 0. So a client's time limit
+//! measures silence, and neither a disk nor a link. Releases before 0.4.0 send none, and ignore it.
+//!
 //! `peer` uses gRPC for snapshots, to verify the claim of a server, and as a fallback after a handshake without a
 //! welcome. Releases 0.1.0 and 0.2.0 fall back in the same way.
 
@@ -26,6 +29,8 @@ const HELLO: [u8; 8] = *b"\0raft/1\n";
 const WELCOME: [u8; 8] = *b"\0raft/1.";
 /// The length of a frame's number and of its method or result.
 const HEAD_BYTES: usize = 5;
+/// The number that no request has.
+const SIGN_OF_LIFE: u32 = 0;
 
 fn codec() -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder().max_frame_length(MAX_MESSAGE_BYTES + HEAD_BYTES).new_codec()

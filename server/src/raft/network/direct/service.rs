@@ -3,17 +3,17 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt, stream::FuturesUnordered};
+use futures_util::{FutureExt, SinkExt, StreamExt, stream::FuturesUnordered};
 use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_proto::connection::ConnectInfo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    time::sleep,
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::codec::Framed;
-use tonic::{Code, transport::server::Connected};
+use tonic::{Code, Status, transport::server::Connected};
 
-use super::{HELLO, WELCOME, codec, frame, parse};
+use super::{HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
 use crate::raft::network::{Method, service::Server};
 
 /// The most requests of one connection in progress. Raft sends a few at a time.
@@ -21,6 +21,10 @@ const MAX_REQUESTS: usize = 64;
 /// A connection without requests is closed after this time, because its peer may have disappeared. A leader sends
 /// heartbeats much more often, and other peers connect again.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
+/// The time between two signs of life. It is longer than that between heartbeats, and well below the limit of a vote.
+const SIGN_INTERVAL: Duration = Duration::from_millis(150);
+/// A request fails if the disk takes longer.
+const WORK_LIMIT: Duration = Duration::from_secs(30);
 
 /// Whether a connection with this first byte uses the protocol.
 pub fn is_direct(first: u8) -> bool {
@@ -50,32 +54,62 @@ impl DirectService {
         }
         connection.write_all(&WELCOME).await?;
         connection.flush().await?;
+
         let mut frames = Framed::new(connection, codec());
         let mut responses = FuturesUnordered::new();
-        loop {
-            tokio::select! {
+        let mut last_sent = Instant::now();
+        let mut next_sign = last_sent + SIGN_INTERVAL;
+        let mut partial_bytes = 0;
+        let mut is_of_leader = false;
+        while last_sent.elapsed() < IDLE_LIMIT || !responses.is_empty() {
+            let outgoing = tokio::select! {
                 // A fixed order lets a simulation repeat its run.
                 biased;
-                Some(response) = responses.next() => frames.send(response).await?,
-                request = frames.next(), if responses.len() < MAX_REQUESTS => match request {
-                    None => return Ok(()),
-                    Some(request) => {
-                        let (number, method, body) = parse(request?).ok_or(io::ErrorKind::InvalidData)?;
-                        responses.push(self.answer(number, method, body, &peer));
+                Some((number, method, result)) = responses.next() => {
+                    if method == Method::Append as u8 {
+                        is_of_leader = Result::is_ok(&result);
                     }
-                },
-                () = sleep(IDLE_LIMIT), if responses.is_empty() => return Ok(()),
-            }
+                    response(number, result)
+                }
+                request = frames.next(), if responses.len() < MAX_REQUESTS => {
+                    let Some(request) = request else { break };
+                    let (number, method, body) = parse(request?).ok_or(io::ErrorKind::InvalidData)?;
+                    responses.push(self.answer(method, body, &peer).map(move |result| (number, method, result)));
+                    partial_bytes = 0;
+                    continue;
+                }
+                () = sleep_until(next_sign) => {
+                    next_sign = Instant::now() + SIGN_INTERVAL;
+                    let is_receiving = frames.read_buffer().len() > partial_bytes;
+                    partial_bytes = frames.read_buffer().len();
+                    if is_receiving && is_of_leader {
+                        self.server.note_part();
+                    }
+                    // With the most requests, it reads no more. The peer must then give up, and not queue further ones.
+                    if !is_receiving && !(1..MAX_REQUESTS).contains(&responses.len()) {
+                        continue;
+                    }
+                    frame(SIGN_OF_LIFE, Code::Unavailable as u8, &[])
+                }
+            };
+            frames.send(outgoing).await?;
+            last_sent = Instant::now();
+            next_sign = last_sent + SIGN_INTERVAL;
         }
+        Ok(())
     }
 
-    async fn answer(&self, number: u32, method: u8, body: Bytes, peer: &ConnectInfo) -> Bytes {
-        let Some(method) = Method::ALL.into_iter().find(|known| *known as u8 == method) else {
-            return frame(number, Code::Unimplemented as u8, NO_SUCH_METHOD.as_str().as_bytes());
-        };
-        match self.server.answer(method, &body, Some(peer)).await {
-            Ok(body) => frame(number, Code::Ok as u8, &body),
-            Err(status) => frame(number, status.code() as u8, status.message().as_bytes()),
-        }
+    async fn answer(&self, method: u8, body: Bytes, peer: &ConnectInfo) -> Result<Bytes, Status> {
+        let method = Method::ALL.into_iter().find(|known| *known as u8 == method);
+        let method = method.ok_or_else(|| Status::unimplemented(NO_SUCH_METHOD.as_str()))?;
+        let answer = timeout(WORK_LIMIT, self.server.answer(method, &body, Some(peer))).await;
+        answer.map_err(|_| Status::deadline_exceeded(format!("it has not stored the request within {WORK_LIMIT:?}")))?
+    }
+}
+
+fn response(number: u32, result: Result<Bytes, Status>) -> Bytes {
+    match result {
+        Ok(body) => frame(number, Code::Ok as u8, &body),
+        Err(status) => frame(number, status.code() as u8, status.message().as_bytes()),
     }
 }

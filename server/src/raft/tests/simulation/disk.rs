@@ -102,7 +102,7 @@ impl PoweredDisk {
 
     /// Waits until a commit starts to reach the disk.
     pub async fn delay(&self) {
-        self.wait(shared_state::disk_delay()).await;
+        self.wait(shared_state::disk_delay(self.server)).await;
     }
 
     /// Waits until the process is notified of the completed commit.

@@ -1,53 +1,134 @@
-//! How soon a leader is replaced whose process has ended.
+//! How soon a dead leader is replaced and a follower catches up, also with slow disks and narrow links.
 
 use std::time::Duration;
 
-use super::{faults::LATENCY_MS, server, shared_state};
+use lictor_registry::command::{Command, KeyCommand, KeyEntry};
+use turmoil::Sim;
 
-const SERVERS: usize = 3;
+use super::{
+    clients::ask,
+    faults::LATENCY_MS,
+    server::{self, Answer, Ask},
+    shared_state::{self, SLOW_SYNC},
+};
+
 /// The lease that every server has granted when the leader dies.
 const LEASE: Duration = Duration::from_millis(800);
-/// The time limit of the first election, and a pause after it.
-const START: Duration = Duration::from_secs(10);
+const LIMIT: Duration = Duration::from_secs(60);
 
-/// Waits until a server leads that is not `other`, and returns it with the time that this took.
-fn wait_for_leader(sim: &mut turmoil::Sim<'_>, other: Option<usize>) -> (usize, Duration) {
-    let began = sim.elapsed();
-    loop {
-        sim.step().unwrap();
-        let leader = shared_state::with(|world| world.oracles.leaders.leader());
-        if let Some(leader) = leader.filter(|leader| Some(*leader) != other) {
-            return (leader, sim.elapsed() - began);
-        }
-        assert!(sim.elapsed() - began < START, "no leader");
+fn start(seed: u64, servers: usize, tick_ms: u64) -> Sim<'static> {
+    let mut sim = turmoil::Builder::new()
+        .simulation_duration(10 * LIMIT)
+        .tick_duration(Duration::from_millis(tick_ms))
+        .min_message_latency(Duration::from_millis(1))
+        .max_message_latency(Duration::from_millis(LATENCY_MS))
+        .tcp_capacity(4096)
+        .rng_seed(seed)
+        .build();
+    for number in 0..servers {
+        sim.host(server::name(number), move || server::live(number, servers));
     }
+    sim
+}
+
+/// Returns how long the condition took.
+fn run_until(sim: &mut Sim<'_>, condition: impl Fn(Duration) -> bool) -> Duration {
+    let began = sim.elapsed();
+    while !condition(sim.elapsed() - began) {
+        sim.step().unwrap();
+        assert!(sim.elapsed() - began < LIMIT, "{:#?}", shared_state::with(|world| world.trace.clone()));
+    }
+    sim.elapsed() - began
+}
+
+fn leader() -> Option<usize> {
+    shared_state::with(|world| world.oracles.leaders.leader())
+}
+
+/// A leader that every follower has acknowledged, and that therefore has its lease.
+fn settled_leader(sim: &mut Sim<'_>) -> usize {
+    run_until(sim, |_| leader().is_some());
+    run_until(sim, |elapsed| elapsed > 3 * LEASE);
+    leader().unwrap()
+}
+
+fn applied(server: usize) -> u64 {
+    shared_state::with(|world| world.readers[server].as_ref().unwrap().load().index().0)
+}
+
+/// Returns the time until another server leads.
+fn replace(sim: &mut Sim<'_>, former: usize) -> Duration {
+    sim.crash(server::name(former));
+    shared_state::with(|world| world.oracles.leaders.seen(former, None));
+    run_until(sim, |_| leader().is_some_and(|leader| leader != former))
 }
 
 #[test]
 fn a_dead_leader_is_replaced_before_its_lease_ends() {
-    let _ended = shared_state::begin(1, SERVERS);
-    let mut sim = turmoil::Builder::new()
-        .simulation_duration(5 * START)
-        .min_message_latency(Duration::from_millis(1))
-        .max_message_latency(Duration::from_millis(LATENCY_MS))
-        .rng_seed(1)
-        .build();
-    for number in 0..SERVERS {
-        sim.host(server::name(number), move || server::live(number, SERVERS));
-    }
-    let mut took = Vec::new();
+    let _ended = shared_state::begin(1, 3);
+    let mut sim = start(1, 3, 1);
     for _ in 0..3 {
-        let (leader, _) = wait_for_leader(&mut sim, None);
-        // Every follower has acknowledged the leader, which therefore has its lease.
-        let settled = sim.elapsed() + START / 5;
-        while sim.elapsed() < settled {
-            sim.step().unwrap();
-        }
-        sim.crash(server::name(leader));
-        shared_state::with(|world| world.oracles.leaders.seen(leader, None));
-        took.push(wait_for_leader(&mut sim, Some(leader)).1);
+        let leader = settled_leader(&mut sim);
+        let took = replace(&mut sim, leader);
+        assert!(took < LEASE / 2, "{took:?}");
         shared_state::lose_power(leader);
         sim.bounce(server::name(leader));
     }
-    assert!(took.iter().all(|took| *took < LEASE / 2), "{took:?}");
+}
+
+#[test]
+fn slow_disks_elect_a_leader_that_stays() {
+    for (seed, (servers, slow_servers)) in (0..).step_by(2).zip([(3, 3), (3, 1), (5, 5), (5, 3), (5, 2), (3, 3)]) {
+        let _ended = shared_state::begin(seed, servers);
+        let mut sim = start(seed, servers, 4);
+        let former = settled_leader(&mut sim);
+        shared_state::with(|world| world.slow_syncs.extend((1..=slow_servers).map(|next| (former + next) % servers)));
+        if seed % 4 == 0 {
+            // Its host vanishes, so only the timeouts tell.
+            let others = (0..servers).filter(|other| *other != former);
+            others.for_each(|other| sim.partition(server::name(former), server::name(other)));
+        }
+
+        let took = replace(&mut sim, former);
+        assert!(took < 10 * SLOW_SYNC, "seed {seed}: {took:?}");
+        let elected = leader().unwrap();
+        run_until(&mut sim, |_| applied(elected) > applied(former));
+        run_until(&mut sim, |elapsed| elapsed > 5 * SLOW_SYNC);
+        assert_eq!(leader(), Some(elected), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_follower_catches_up_over_a_narrow_link() {
+    const VALUE_BYTES: u32 = 60_000;
+
+    // The larger numbers of writes need a snapshot. At the lowest rate, its first attempt fails.
+    for (writes, bytes_per_second) in [(15, 250_000), (15, 40_000), (50, 250_000), (70, 125_000)] {
+        let _ended = shared_state::begin(1, 3);
+        let mut sim = start(1, 3, 4);
+        let leader = settled_leader(&mut sim);
+        let follower = (leader + 1) % 3;
+        sim.crash(server::name(follower));
+        sim.client("writer", async move {
+            for number in 0..writes {
+                let entry = KeyEntry {
+                    key: format!("{number}").as_str().into(),
+                    value: vec![7; VALUE_BYTES as usize].into(),
+                    flags: 0,
+                };
+                let command = lictor_proto::encode_command(&Command::Key(KeyCommand::Set(entry)));
+                let answer = ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
+                assert!(matches!(answer, Some(Answer::Written { .. })), "{answer:?}");
+            }
+            Ok(())
+        });
+        sim.run().unwrap();
+
+        shared_state::with(|world| world.link_rate = Some(bytes_per_second));
+        shared_state::lose_power(follower);
+        sim.bounce(server::name(follower));
+        let took = run_until(&mut sim, |_| applied(follower) == applied(leader));
+        let needed = Duration::from_secs(writes) * VALUE_BYTES / bytes_per_second;
+        assert!(needed / 2 < took && took < 2 * needed, "{writes} writes: {took:?} instead of {needed:?}");
+    }
 }

@@ -12,6 +12,7 @@
 //! | torn commit | a server loses power between two writes of a commit |
 //! | broken connections | all connections between servers break, and the leader is partitioned from the others soon after |
 //! | slow network, lossy network, slow disks | reordering, timeouts and full queues |
+//! | slow syncs, narrow links | some servers need two seconds for a commit; requests arrive in parts |
 //!
 //! The clock of a frozen server continues to run, unlike that of a stopped process: turmoil cannot stop a clock.
 
@@ -30,6 +31,8 @@ use super::{campaign::CLIENT_HOST, server::name, shared_state};
 const GAP_MS: std::ops::Range<u64> = 200..3000;
 /// The latency of messages without faults, in milliseconds.
 pub(super) const LATENCY_MS: u64 = 5;
+/// The messages of the clients are small, so a link must be very narrow to delay them.
+const NARROW_BYTES_PER_SECOND: u32 = 2000;
 
 /// A kind of fault that is rare in the mix, and therefore has separate runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +58,8 @@ enum Fault {
     SlowNetwork,
     LossyNetwork,
     SlowDisks,
+    SlowSyncs(BTreeSet<usize>),
+    NarrowLinks,
 }
 
 /// A crash that waits for an event.
@@ -183,7 +188,7 @@ impl Faults {
         }
         let for_ms = self.random.random_range(300..4000);
         let majority = self.servers / 2 + 1;
-        let fault = match self.random.random_range(0..22) {
+        let fault = match self.random.random_range(0..24) {
             0..4 => Fault::CutOff([self.important()].into()),
             4 => {
                 let count = self.random.random_range(1..self.servers);
@@ -224,6 +229,8 @@ impl Faults {
             18 => Fault::LossyNetwork,
             19 => return self.restart_quickly(sim),
             20 => return self.break_connections(sim),
+            21 => Fault::SlowSyncs(self.some(majority)),
+            22 => Fault::NarrowLinks,
             _ => Fault::SlowDisks,
         };
         self.add(sim, fault, for_ms);
@@ -296,6 +303,8 @@ impl Faults {
             Fault::Frozen(server) => drop(shared_state::with(|world| world.frozen.insert(*server))),
             Fault::SlowNetwork => sim.set_max_message_latency(Duration::from_millis(200)),
             Fault::SlowDisks => shared_state::with(|world| world.slow_disks = true),
+            Fault::SlowSyncs(servers) => shared_state::with(|world| world.slow_syncs.clone_from(servers)),
+            Fault::NarrowLinks => shared_state::with(|world| world.link_rate = Some(NARROW_BYTES_PER_SECOND)),
             _ => {}
         }
         self.active.push((sim.elapsed() + Duration::from_millis(for_ms), fault));
@@ -310,6 +319,8 @@ impl Faults {
             Fault::Frozen(server) => drop(shared_state::with(|world| world.frozen.remove(server))),
             Fault::SlowNetwork => sim.set_max_message_latency(Duration::from_millis(LATENCY_MS)),
             Fault::SlowDisks => shared_state::with(|world| world.slow_disks = false),
+            Fault::SlowSyncs(_) => shared_state::with(|world| world.slow_syncs.clear()),
+            Fault::NarrowLinks => shared_state::with(|world| world.link_rate = None),
             Fault::Down(server) => sim.bounce(name(*server)),
             Fault::LossyNetwork => {
                 // turmoil may have cut links, and would repair them at some later message. Mark

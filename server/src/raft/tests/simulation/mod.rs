@@ -22,7 +22,7 @@
 //! | `runtime`, `watch_channel`, `network`, `disk` | replacements for real dependencies (`raft/environment.rs`, `raft/log/simulated.rs`) |
 //! | `server`, `clients` | the participants |
 //! | `faults` | fault injection |
-//! | `fail_over` | measures the replacement of a dead leader |
+//! | `fail_over` | measures the replacement of a dead leader, and the return of a follower |
 //! | `oracles` | invariants that must hold under every fault |
 //!
 //! To measure what the simulation finds, these bugs were introduced on purpose and run with the seeds 0 to 7:

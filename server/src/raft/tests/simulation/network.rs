@@ -4,7 +4,8 @@ use std::{
     future::Future,
     io,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use futures_util::{Stream, StreamExt};
@@ -13,6 +14,7 @@ use lictor_proto::connection::ConnectInfo;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::mpsc,
+    time::{Sleep, sleep},
 };
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::DropGuard;
@@ -70,7 +72,7 @@ pub(super) fn incoming(
         while let Ok((stream, _)) = listener.accept().await {
             let info = ConnectInfo::default();
             let before = shared_state::with(|world| world.broken_connections);
-            let accepted = Accepted { stream, _closes: info.closed.clone().drop_guard(), info, before };
+            let accepted = Accepted { stream, _closes: info.closed.clone().drop_guard(), info, before, pause: None };
             tokio::spawn(dispatch(accepted, direct.clone(), grpc.clone()));
         }
     });
@@ -97,6 +99,8 @@ pub(super) struct Accepted {
     _closes: DropGuard,
     /// The number of times that connections had been broken before this one.
     before: u64,
+    /// The time that a narrow link needs for the last read.
+    pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl Connected for Accepted {
@@ -112,7 +116,20 @@ impl AsyncRead for Accepted {
         if shared_state::with(|world| world.broken_connections) > self.before {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        let Some(rate) = shared_state::with(|world| world.link_rate) else {
+            return Pin::new(&mut self.stream).poll_read(cx, buf);
+        };
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.as_mut().poll(cx));
+        }
+
+        // At most the data of 50 ms.
+        let mut packet = vec![0; buf.remaining().min(rate as usize / 20)];
+        let mut packet = ReadBuf::new(&mut packet);
+        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut packet))?;
+        buf.put_slice(packet.filled());
+        self.pause = Some(Box::pin(sleep(Duration::from_secs(packet.filled().len() as u64) / rate)));
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -18,6 +18,7 @@ thread_local! {
 
 /// The share of commits that are delayed by a disk stall.
 const STALL: f64 = 0.02;
+pub(super) const SLOW_SYNC: Duration = Duration::from_secs(2);
 
 /// The shared state.
 pub(crate) struct World {
@@ -36,6 +37,10 @@ pub(crate) struct World {
     pub without_direct: Option<usize>,
     /// Whether commits take much longer.
     pub slow_disks: bool,
+    /// The servers whose commits each take [`SLOW_SYNC`].
+    pub slow_syncs: BTreeSet<usize>,
+    /// The bytes per second that each connection to a server carries, if that is limited.
+    pub link_rate: Option<u32>,
     /// Whether clients only read, so that partitioned servers miss no writes.
     pub read_only: bool,
     /// The view of each server since its last start.
@@ -64,6 +69,8 @@ pub(super) fn begin(seed: u64, servers: usize) -> Ended {
         direct_connections: 0,
         without_direct: (seed % 6 == 3).then_some(0),
         slow_disks: false,
+        slow_syncs: BTreeSet::new(),
+        link_rate: None,
         read_only: false,
         readers: vec![None; servers],
         oracles: Oracles::new(servers),
@@ -139,8 +146,11 @@ pub(crate) fn is_frozen(server: usize) -> bool {
 }
 
 /// How long a commit takes to reach the disk.
-pub(crate) fn disk_delay() -> Duration {
+pub(crate) fn disk_delay(server: usize) -> Duration {
     with(|world| {
+        if world.slow_syncs.contains(&server) {
+            return SLOW_SYNC;
+        }
         let ms = match () {
             () if world.slow_disks => world.random.random_range(20..300),
             () if world.random.random_bool(STALL) => world.random.random_range(20..200),
