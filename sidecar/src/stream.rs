@@ -24,7 +24,7 @@ use lictor_backend::forward::{AskError, Router, SpareConnections};
 use lictor_base::{backoff::Backoff, cluster::ClusterId};
 use lictor_proto::{
     DecodeError,
-    client::{Client, PROTOCOL_VERSION},
+    client::{Client, PROTOCOL_VERSION, Progress},
     decode_cluster,
     internal::{Heartbeat, Resumption, WatchEvent, WatchRequest},
 };
@@ -56,6 +56,8 @@ use crate::{
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// A stream that lasted this long has worked: when it ends, the next server is tried without delay.
 const MIN_WORKING_STREAM: Duration = Duration::from_secs(1);
+/// A server is not silent if its data has arrived this shortly before the end of a probe.
+const DURING_PROBE: Duration = Duration::from_millis(500);
 /// A server without a leader for this long is not in an election. Its sidecars may follow another lineage's leader.
 const LOST_QUORUM: Duration = Duration::from_secs(10);
 /// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
@@ -293,9 +295,16 @@ impl StreamTask {
         let contact = self.contact.clone();
         let silence = self.settings.behind_limit / 2;
         let shortest_stay = self.limits.delay(silence);
+        let progress = self.client.progress(&address);
         let better_servers = async {
             sleep(shortest_stay).await;
-            router.better_than(&address).await
+            loop {
+                let others = router.better_than(&address).await;
+                // On a narrow link, the answer to a probe waits behind the stream's data.
+                if progress.last().is_none_or(|last| last.elapsed() > DURING_PROBE) {
+                    return others;
+                }
+            }
         };
 
         tokio::select! {
@@ -337,6 +346,7 @@ impl StreamTask {
         info!(%server, resume = resume.0, "following server");
 
         let mut followed = FollowedServer::new(server);
+        let progress = self.client.progress(&server.to_string());
         let mut sweep_at = Instant::now() + SWEEP_INTERVAL;
         loop {
             if Instant::now() >= sweep_at {
@@ -344,7 +354,7 @@ impl StreamTask {
                 self.record_uses();
             }
 
-            let event = next_message(&mut stream, self.silence_deadline()).await?;
+            let event = next_message(&mut stream, &progress, Instant::now(), self.silence_limit()).await?;
             self.handle_watch_event(event, &mut followed)?;
         }
     }
@@ -357,9 +367,8 @@ impl StreamTask {
         Ok(opened.map_err(|_| StreamEnd::OpenTimedOut)??)
     }
 
-    /// The time by which the next message must arrive.
-    pub(super) fn silence_deadline(&self) -> Instant {
-        Instant::now() + self.limits.limit(self.settings.silence_limit)
+    pub(super) fn silence_limit(&self) -> Duration {
+        self.limits.limit(self.settings.silence_limit)
     }
 
     /// Identifies this node and the state from which it resumes.
@@ -543,9 +552,19 @@ impl StreamTask {
     }
 }
 
-pub(super) async fn next_message<T>(stream: &mut Streaming<T>, deadline: Instant) -> Result<T, StreamEnd> {
-    let message = timeout_at(deadline, stream.message()).await.map_err(|_| StreamEnd::Silent)??;
-    message.ok_or(StreamEnd::Closed)
+/// Fails if no message and no part of one arrives within `limit` after the server was last `heard`.
+pub(super) async fn next_message<T>(
+    stream: &mut Streaming<T>,
+    progress: &Progress,
+    mut heard: Instant,
+    limit: Duration,
+) -> Result<T, StreamEnd> {
+    loop {
+        if let Ok(message) = timeout_at(heard + limit, stream.message()).await {
+            return message?.ok_or(StreamEnd::Closed);
+        }
+        heard = progress.last().filter(|last| *last > heard).ok_or(StreamEnd::Silent)?;
+    }
 }
 
 /// Makes the router probe the servers whenever no leader has been heard for `silence`: the followed server may have

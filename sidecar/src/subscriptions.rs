@@ -51,13 +51,14 @@ impl StreamTask {
         let Some(mut stream) = self.open_in_time(opening).await? else { return Ok(Unsupported) };
         info!(%server, "following server, with copies of used services only");
 
-        let mut silent_at = self.silence_deadline();
+        let progress = self.client.progress(&address);
+        let mut heard = Instant::now();
         let mut swept_at = Instant::now();
         let mut followed = FollowedServer::new(server);
         loop {
             tokio::select! {
-                event = next_message(&mut stream, silent_at) => {
-                    silent_at = self.silence_deadline();
+                event = next_message(&mut stream, &progress, heard, self.silence_limit()) => {
+                    heard = Instant::now();
                     self.handle_subscribe_event(event?, &mut subscriptions, &mut followed)?;
                 }
                 demand = self.decoder.writer.demand() => self.add_demand(&demand, &mut subscriptions),

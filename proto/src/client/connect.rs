@@ -18,11 +18,13 @@ use lictor_net::{
     tls::{Tls, TlsStream},
 };
 use tokio::{net::TcpStream, time::timeout};
-use tokio_util::either::Either;
+use tokio_util::{either::Either, io::InspectReader};
 use tonic::{
     codegen::{Service, http::Uri},
     transport::{Channel, Endpoint},
 };
+
+use super::progress::{Counter, Progress};
 
 /// The most handshakes of a client with one server. Each retry of a request opens a connection, so hosts whose certificates are
 /// rejected would otherwise keep the servers busy.
@@ -42,6 +44,7 @@ pub struct Connector {
     datacenter: Arc<str>,
     /// `None` if the caller sets all limits.
     limits: Option<Arc<Limits>>,
+    pub(super) progress: Arc<Progress>,
 }
 
 struct Limits {
@@ -52,7 +55,7 @@ struct Limits {
 impl Connector {
     /// Creates a connector whose caller paces its attempts, and detects a lost server.
     pub fn new(tls: Arc<Tls>, datacenter: &str) -> Self {
-        Self { tls, datacenter: datacenter.into(), limits: None }
+        Self { tls, datacenter: datacenter.into(), limits: None, progress: Arc::default() }
     }
 
     /// Applies the limits of this module.
@@ -94,7 +97,7 @@ fn keep_failing() -> io::Error {
     io::Error::other("TLS connections to this server keep failing; its log may have the reason")
 }
 
-type Connection = TokioIo<Either<TcpStream, TlsStream<TcpStream>>>;
+type Connection = TokioIo<InspectReader<Either<TcpStream, TlsStream<TcpStream>>, Counter>>;
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Connection>> + Send>>;
 
 impl Service<Uri> for Connector {
@@ -111,10 +114,11 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let server = server.authority().map_or("", |authority| authority.as_str());
             let stream = connector.open(server).await?;
-            Ok(TokioIo::new(match connector.tls.connects_with_tls() {
+            let stream = match connector.tls.connects_with_tls() {
                 true => Either::Right(connector.secure(server, stream).await?),
                 false => Either::Left(stream),
-            }))
+            };
+            Ok(TokioIo::new(InspectReader::new(stream, connector.progress.counter())))
         })
     }
 }

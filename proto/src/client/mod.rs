@@ -4,11 +4,12 @@
 //! It does not know the leader and does not retry:
 //! `lictor_backend::forward` does both. `requests` sends the requests of a node's backend, `writes` sends its batched
 //! writes, `fetch` reads long responses, and `connect` establishes connections with and
-//! without TLS.
+//! without TLS. `progress` keeps them open on a narrow link.
 
 mod connect;
 mod fetch;
 pub mod probe;
+mod progress;
 mod requests;
 mod writes;
 
@@ -20,13 +21,14 @@ use lictor_backend::{forward::AskError, handshake_backoff::HandshakeBackoff, wri
 use lictor_net::tls::Tls;
 use lictor_registry::model::NodeName;
 use parking_lot::Mutex;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{
     Code, Request, Streaming,
     transport::{Channel, Endpoint},
 };
 
-pub use self::connect::Connector;
 use self::writes::Server;
+pub use self::{connect::Connector, progress::Progress};
 use crate::{
     errors::{from_status, missing},
     internal::{
@@ -51,6 +53,8 @@ const FETCHES_PER_CONNECTION: usize = 1024;
 /// The system notices a lost host sooner, and the router a frozen server.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_LIMIT: Duration = Duration::from_secs(10);
+/// The data of a call that may be on its way. A narrow link queues all of it, ahead of gossip and other calls.
+const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 
 /// The metadata key for the secret of the caller's token.
 pub const TOKEN: &str = "x-consul-token";
@@ -85,6 +89,8 @@ struct Connection {
     renewals: u64,
     /// Has a clone for each open HTTP request.
     users: Arc<()>,
+    progress: Arc<Progress>,
+    _reports: Arc<AbortOnDropHandle<()>>,
 }
 
 impl Client {
@@ -198,6 +204,11 @@ impl Client {
         }
     }
 
+    /// What arrives on the connection that streams at `server` use.
+    pub fn progress(&self, server: &str) -> Arc<Progress> {
+        self.connection(server).map(|connection| connection.progress).unwrap_or_default()
+    }
+
     /// Closes the connections to all other servers, after their open calls.
     pub fn close_all_except(&self, server: &str) {
         self.connections.lock().retain(|other, _| other == server);
@@ -234,14 +245,23 @@ impl Client {
     fn connect(&self, server: &str, renewals: u64) -> Result<Connection, AskError> {
         let endpoint = Endpoint::from_shared(format!("http://{server}"))
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_LIMIT);
         let connector = Connector::new(self.tls.clone(), &self.datacenter).limited(self.backoff.clone());
+        let progress = connector.progress.clone();
         let channel = connector.into_channel(&endpoint);
         let service = TracedChannel::new(channel, server);
         let origin = self.origin.clone();
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
-        Ok(Connection { writes: WriteBatches::new(Server(channel.clone())), channel, renewals, users: Arc::default() })
+        Ok(Connection {
+            writes: WriteBatches::new(Server(channel.clone())),
+            _reports: Arc::new(AbortOnDropHandle::new(tokio::spawn(progress.clone().report(channel.clone())))),
+            channel,
+            renewals,
+            users: Arc::default(),
+            progress,
+        })
     }
 }
 

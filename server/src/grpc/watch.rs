@@ -12,7 +12,7 @@
 //! A stream never sends older data than the watcher has, unless that belongs to another lineage (`resumption`).
 
 use std::{
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -46,8 +46,8 @@ pub const STALL_LIMIT: Duration = Duration::from_secs(20);
 
 /// The length of the queue for heartbeats and whole states.
 const QUEUED_MESSAGES: usize = 2;
-/// The time limit for sending a whole state, after which other streams get their turn.
-const INIT_LIMIT: Duration = Duration::from_secs(120);
+/// A whole state that takes longer goes on, but no longer keeps other streams waiting.
+const INIT_TURN: Duration = Duration::from_secs(120);
 
 /// The time of the heartbeat after the current one.
 pub(super) fn next_heartbeat(interval: Duration) -> Instant {
@@ -221,9 +221,12 @@ impl HeartbeatTask {
             self.send_heartbeat_if_due().await?;
         }
 
-        let sent = timeout(INIT_LIMIT, self.send_state(floor)).await;
+        let mut sending = pin!(self.send_state(floor));
+        if let Ok(sent) = timeout(INIT_TURN, &mut sending).await {
+            return sent;
+        }
         drop(permit);
-        sent.map_err(|_| StreamEnd::Stalled)?
+        sending.await
     }
 
     async fn send_state(&mut self, floor: Index) -> Result<(), StreamEnd> {
