@@ -45,6 +45,7 @@ use crate::{
         membership::{ForceLeaveFlags, JoinFlags},
         monitor::MonitorFlags,
         operator::OperatorCommand,
+        ready::ReadyFlags,
         rtt::RttFlags,
         services::ServicesCommand,
         snapshot::SnapshotCommand,
@@ -154,6 +155,8 @@ pub enum Command {
     /// Manage the servers: list them, transfer the leadership, configure autopilot
     #[command(subcommand)]
     Operator(OperatorCommand),
+    /// Say whether the agent is ready for requests, or wait for that
+    Ready(ReadyFlags),
     /// Reload the configuration of an agent
     Reload(HttpFlags),
     /// Empty an agent's cache of forwarded DNS answers

@@ -16,6 +16,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "invite",
             "hosts",
             "doctor",
+            "ready",
             "members",
             "join",
             "force-leave",

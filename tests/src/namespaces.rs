@@ -17,7 +17,7 @@ use std::{
     io::{BufRead, BufReader},
     net::Ipv4Addr,
     process::{Child, Command, ExitStatus, Stdio},
-    sync::Mutex,
+    sync::{Mutex, Once},
     thread,
     time::{Duration, Instant},
 };
@@ -110,6 +110,22 @@ pub fn enter_test() -> bool {
         Entered::Impossible(reason) => skip("namespaces", &reason),
     }
     false
+}
+
+/// Drops packets between loopback addresses from now on. `selector` is that of `ip rule`, such as `from 127.0.0.2`.
+///
+/// # Panics
+/// Outside namespaces.
+pub fn drop_on_loopback(selector: &str) {
+    static ROOM: Once = Once::new();
+
+    assert!(env::var_os(INSIDE).is_some(), "packets are dropped inside namespaces only");
+    // The rule for local addresses usually comes before all others.
+    ROOM.call_once(|| {
+        ip(&["rule", "add", "priority", "2", "lookup", "local"]);
+        ip(&["rule", "delete", "priority", "0"]);
+    });
+    ip(&Vec::from_iter(format!("rule add priority 1 {selector} blackhole").split(' ')));
 }
 
 fn runs(program: &str) -> bool {

@@ -25,6 +25,7 @@ pub mod members;
 pub mod membership;
 pub mod monitor;
 pub mod operator;
+pub mod ready;
 pub mod rtt;
 pub mod services;
 pub mod snapshot;
@@ -83,6 +84,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Reload(flags) => membership::reload(flags, out).await,
         Command::FlushDns(flags) => flush_dns::run(flags, out).await,
         Command::Forward(flags) => forward::run(flags, out).await,
+        Command::Ready(flags) => ready::run(flags, out).await,
         Command::Rtt(flags) => rtt::run(flags, out).await,
         Command::Services(command) => services::run(command, out).await,
         Command::Snapshot(command) => snapshot::run(command, out).await,

@@ -1,4 +1,4 @@
-//! Applications register and send heartbeats through HAProxy, configured as in the manual, while servers are killed.
+//! Applications register and send heartbeats through HAProxy, configured as in the manual, while servers are killed or cut off.
 
 use std::{
     fs,
@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use lictor_tests::{child, http::Client, installed, ports, process::Process, source};
+use lictor_tests::{child, http::Client, installed, namespaces, ports, process::Process, source};
 
 use super::*;
 
@@ -104,4 +104,26 @@ fn no_instance_leaves_dns_while_each_server_is_killed() {
     wait_in_dns(&cluster.sidecars[0], "web", APPLICATIONS - 1);
     ALIVE.store(0, SeqCst);
     applications.into_iter().for_each(|thread| thread.join().unwrap());
+}
+
+#[tier(programs)]
+#[test]
+fn no_heartbeat_fails_while_a_server_is_cut_off() {
+    let Some(program) = installed::find("haproxy", "haproxy") else { return };
+    if !namespaces::enter_test() {
+        return;
+    }
+    let cluster = cluster(3, 1, REGISTRATIONS);
+    let port = ports::free();
+    let haproxy = start_haproxy(&program, &cluster, port);
+    let entry = Client::new(port).showing(Some(token(&cluster.servers[0], "web", WRITES_WEB))).with_time_out(LIMIT);
+    wait::until("HAProxy answers", LIMIT, || register(entry, 0).map_err(|error| error + &haproxy.log()));
+
+    let address = |server: &Agent| server.address(0).ip();
+    let cut_off = address(&cluster.servers[(cluster.leader() + 1) % 3]);
+    for other in cluster.servers.iter().map(address).filter(|other| *other != cut_off) {
+        namespaces::drop_on_loopback(&format!("from {other} to {cut_off}"));
+    }
+    (0..12).for_each(|_| heartbeat(entry, 0).unwrap());
+    wait::until("HAProxy knows", LIMIT, || wait::ensure(haproxy.log().contains("is DOWN"), || haproxy.log()));
 }

@@ -7,7 +7,7 @@ use std::{
     time::Instant,
 };
 
-use lictor_tests::{child, namespaces};
+use lictor_tests::namespaces;
 
 use super::*;
 
@@ -42,12 +42,8 @@ impl Host {
 
     /// Its packets are lost from now on, so it acknowledges nothing.
     fn vanish(&self) {
-        ip(&format!("rule add priority 1 from {} blackhole", self.address));
+        namespaces::drop_on_loopback(&format!("from {}", self.address));
     }
-}
-
-fn ip(arguments: &str) {
-    succeeded(child::command("ip").args(arguments.split(' ')));
 }
 
 fn is_reset(peer: &mut Peer) -> bool {
@@ -61,9 +57,6 @@ fn only_connections_to_vanished_hosts_end() {
     if !namespaces::enter_test() {
         return;
     }
-    // Makes room for rules about loopback addresses.
-    ip("rule add priority 2 lookup local");
-    ip("rule delete priority 0");
     let (proxy, agent) = Proxy::of_dev_agent();
     let tunnel = |name: &str| format!("CONNECT {name}.localhost:1 HTTP/1.1\n\n");
     let change = |path: &str| put(&agent, &format!("/v1/agent/{path}"), &Value::Null);

@@ -74,7 +74,7 @@ use crate::handlers::{
     agentless, catalog, coordinate, drains, event, health, history, hosts, kv, login, mesh,
     operator::{self, keyring, snapshot, upgrade},
     page::{self, changes, internal},
-    prepared,
+    prepared, ready,
     reports::{doctor, usage},
     session, status, txn, why,
 };
@@ -352,6 +352,9 @@ endpoints! {
         right "node:read service:read" query "health.since" => [200: HealthHistory, 409: Text];
 
     // Diagnosis and upgrades
+    GET "/v1/lictor/ready" => ready::ready, Open,
+        Local "Whether this agent is ready: a server has caught up with a leader, and a sidecar can answer lookups."
+        => [200: Text, 503: Text];
     GET "/v1/lictor/why/" "{name}" => why::explain, CheckedByHandler,
         Local "Why this agent's DNS serves each instance of a service, or not."
         right "service:read, or that to read the node or the query" => [200: WhyRow, 404, 500];

@@ -16,6 +16,7 @@ pub mod mesh;
 pub mod operator;
 pub mod page;
 pub mod prepared;
+pub mod ready;
 pub mod reports;
 pub mod session;
 pub mod status;

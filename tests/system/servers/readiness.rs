@@ -1,0 +1,47 @@
+//! `lictor ready`, without a token.
+
+use std::time::Duration;
+
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, wait};
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// The exit code, and the last line of the output.
+fn ready(agent: &Agent, wait: &str) -> String {
+    let mut command = child::command(binary::path("lictor"));
+    command.args(["ready", "-wait", wait, "-http-addr", &agent.address(agent.ports.http).to_string()]);
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    format!("{} {}", output.status.code().unwrap(), text.lines().last().unwrap())
+}
+
+#[test]
+fn a_server_needs_a_leader_and_a_sidecar_only_its_copy() {
+    let mut cluster = Cluster::init(3, 1);
+    cluster.agents().for_each(|agent| assert_eq!(ready(agent, "30s"), "0 Ready"));
+
+    cluster.servers[1..].iter_mut().for_each(Agent::kill);
+    wait::until("the last server is not ready", LIMIT, || {
+        let found = ready(&cluster.servers[0], "0s");
+        wait::ensure(found == "2 Not ready: no leader", || found)
+    });
+    assert!(ready(&cluster.servers[1], "300ms").starts_with("1 "));
+    cluster.servers[0].kill();
+    assert_eq!(ready(&cluster.sidecars[0], "0s"), "0 Ready");
+
+    cluster.servers[..2].iter_mut().for_each(Agent::start);
+    assert_eq!(ready(&cluster.servers[1], "60s"), "0 Ready");
+    cluster.servers[1].http().put("/v1/kv/missed", &1.into()).unwrap();
+    cluster.servers[2].start();
+    assert_eq!(ready(&cluster.servers[2], "60s"), "0 Ready");
+    assert_eq!(cluster.servers[2].http().json("/v1/kv/missed?raw&stale").unwrap(), 1);
+}
+
+#[test]
+fn a_sidecar_without_a_copy_is_not_ready() {
+    let mut sidecar = Agent::sidecar("host");
+    sidecar.start();
+    wait::until("it answers", LIMIT, || sidecar.http().get("/v1/lictor/ready"));
+    assert_eq!(ready(&sidecar, "300ms"), "2 Not ready: no copy of the catalog yet");
+    assert!(ready(&sidecar, "soon").contains("-wait"));
+}

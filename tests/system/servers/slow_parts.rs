@@ -1,0 +1,68 @@
+//! Narrow links and hanging disks. The Raft simulation has the elections on slow disks.
+
+use std::time::Duration;
+
+use lictor_tests::{agent::Agent, child, cluster::Cluster, command::succeeded, doctor, namespaces, wait};
+use serde_json::{Map, json};
+
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// Limits the packets to each of these agents to 2 Mbit/s.
+fn narrow_links_to(agents: [&Agent; 2]) {
+    let run = |program: &str, arguments: &str| succeeded(child::command(program).args(arguments.split(' ')));
+    run("ip", "link set lo mtu 1500");
+    run("/sbin/tc", "qdisc add dev lo root handle 1: htb");
+    for (class, agent) in (1..).zip(agents) {
+        let address = agent.address(0).ip();
+        run("/sbin/tc", &format!("class add dev lo parent 1: classid 1:{class} htb rate 2mbit"));
+        run(
+            "/sbin/tc",
+            &format!("filter add dev lo parent 1: protocol ip u32 match ip dst {address} flowid 1:{class}"),
+        );
+    }
+}
+
+#[test]
+fn a_server_and_a_sidecar_get_megabytes_over_narrow_links() {
+    if !namespaces::enter_test() {
+        return;
+    }
+    let mut cluster = Cluster::init(3, 0);
+    let leader = cluster.leader();
+    let follower = (leader + 1) % 3;
+    cluster.servers[follower].kill();
+    let meta: Map<_, _> = (0..60).map(|key| (format!("key-{key}"), "x".repeat(500).into())).collect();
+    for number in 0..150 {
+        let service = json!({"Service": format!("web-{number}"), "Meta": meta});
+        let registration = json!({"Node": "external", "Address": "127.0.7.1", "Service": service});
+        cluster.servers[leader].http().put("/v1/catalog/register", &registration).unwrap();
+    }
+
+    let mut host = cluster.files().invite("host");
+    narrow_links_to([&host, &cluster.servers[follower]]);
+    cluster.servers[follower].start();
+    host.start();
+    for agent in [&host, &cluster.servers[follower]] {
+        wait::until("it is ready", LIMIT, || agent.http().require("GET", "/v1/lictor/ready", b""));
+    }
+
+    cluster.servers[leader].kill();
+    cluster.servers[(leader + 2) % 3].kill();
+    for agent in [&host, &cluster.servers[follower]] {
+        assert_eq!(agent.dns().ports("web-149.service.consul"), Ok(vec![0]));
+    }
+}
+
+#[test]
+fn the_doctor_names_a_server_whose_disk_hangs() {
+    let mut cluster = Cluster::init(3, 0);
+    let leader = cluster.leader();
+    let hanging = &mut cluster.servers[(leader + 1) % 3];
+    hanging.kill();
+    hanging.set_environment(&[("LICTOR_SLOW_DISK_MS", "600000".into())]);
+    hanging.start();
+
+    let finding = format!("error disk {}", hanging.name);
+    cluster.servers[leader].http().put("/v1/kv/written", &1.into()).unwrap();
+    doctor::wait_for(&cluster.servers[leader], &[(&finding, "hang")]);
+}
