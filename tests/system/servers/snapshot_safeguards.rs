@@ -128,16 +128,15 @@ fn a_snapshot_for_consul_names_what_it_omits() {
     let cluster = Cluster::start_with(1, 1, with_access_control);
     let sidecar = &cluster.sidecars[0];
     assert_eq!(save(sidecar, "consul").1, "");
-    let proxy = json!({"DestinationServiceName": "web", "LocalServicePort": 80});
-    let service = json!({"Service": "web-proxy", "Kind": "connect-proxy", "Port": 81, "Proxy": proxy});
+    let check = json!({"Name": "ping", "Definition": {"FailuresBeforeCritical": 3}});
     sidecar
         .http()
-        .put("/v1/catalog/register", &json!({"Node": "ext", "Address": "192.0.2.1", "Service": service}))
+        .put("/v1/catalog/register", &json!({"Node": "ext", "Address": "192.0.2.1", "Check": check}))
         .unwrap();
     snapshot(sidecar, &["restore", &save(sidecar, "lictor").0]);
     let accessor = sidecar.http().json("/v1/acl/token/self").unwrap()["AccessorID"].as_str().unwrap().to_owned();
     let (file, err) = save(sidecar, "consul");
-    assert_has(&err, &[&format!("omits 1 token ({accessor})"), "proxy settings of 1 service (ext/web-proxy)"]);
+    assert_has(&err, &[&format!("omits 1 token ({accessor})"), "FailuresBeforeCritical of 1 check (ext/ping)"]);
     // The anonymous token, whose secret is no secret, keeps its permissions.
     let mut plain = Vec::new();
     flate2::read::GzDecoder::new(fs::File::open(file).unwrap()).read_to_end(&mut plain).unwrap();

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use lictor_registry::{
     fields::{Fields, Strictness, mesh},
     model::{
-        Check, ConsulRecord, Index, Locality, MeshFields, NamedPort, Node, Origin, SERF_HEALTH, SERVER_SERVICE,
-        SentEmpty, Service, ServiceAddress, Status, Weights,
+        AGENTLESS_NODE, Check, ConsulRecord, Index, Locality, MeshFields, NamedPort, Node, Origin, SERF_HEALTH,
+        SERVER_SERVICE, SentEmpty, Service, ServiceAddress, Status, Weights,
     },
     state::Record,
 };
@@ -73,7 +73,7 @@ impl Catalog {
         if let Some(service) = row.service {
             self.is_server |= service.id.0 == SERVER_SERVICE && service.service.0 == SERVER_SERVICE;
             let uses_mesh = service.uses_mesh();
-            let proxy = uses_mesh.then(|| proxy_settings(value)).flatten().unwrap_or_default();
+            let proxy = proxy_settings(value).unwrap_or_default();
             let Some(service) = service.into_service(&name, proxy, archive) else { return Ok(None) };
             records.push(Record::Service(Arc::new(service)));
             if uses_mesh {
@@ -93,6 +93,10 @@ impl Catalog {
         }
         Ok(Some(records))
     }
+}
+
+fn origin(node: &str) -> Origin {
+    if node == AGENTLESS_NODE { Origin::Agent } else { Origin::Catalog }
 }
 
 fn locality(row: Option<LocalityRow>) -> Option<Box<Locality>> {
@@ -119,12 +123,12 @@ fn proxy_settings(record: &[u8]) -> Option<SmolStr> {
     mesh::read(&mut Fields::of(&service, Strictness::Body).ok()?).ok().map(|(fields, _)| fields.proxy)
 }
 
-/// Go writes every field of a structure, also those that are not set. The values in `Config` are the user's.
+/// Go writes every field of a structure, also those that are not set. The values in `Config` and `Arguments` are the user's.
 fn remove_zeros(value: &mut Value) {
     match value {
         Value::Array(items) => items.iter_mut().for_each(remove_zeros),
         Value::Object(members) => members.retain(|name, member| {
-            if name != "Config" {
+            if name != "Config" && name != "Arguments" {
                 remove_zeros(member);
             }
             ![Value::Null, json!(false), json!(0), json!(""), json!([]), json!({})].contains(member)
@@ -178,7 +182,7 @@ impl ServiceRow {
             tagged_addresses: addresses.collect::<Option<_>>()?,
             weights: weights.unwrap_or_else(|| Some(Weights::default()))?,
             enable_tag_override: self.enable_tag_override,
-            origin: Origin::Catalog,
+            origin: origin(node),
             create_index: index(self.create_index, archive),
             modify_index: index(self.modify_index, archive),
         })
@@ -187,6 +191,7 @@ impl ServiceRow {
 
 impl CheckRow {
     fn into_check(self, node: &SmolStr, archive: Index) -> Check {
+        let runs = self.lictor_definition.filter(|_| node == AGENTLESS_NODE);
         Check {
             node: node.clone().into(),
             id: self.id.0.into(),
@@ -200,7 +205,8 @@ impl CheckRow {
             interval: self.interval.0,
             timeout: self.timeout.0,
             definition: self.definition.into(),
-            origin: Origin::Catalog,
+            runs: runs.map(|definition| Box::new(definition.0)),
+            origin: origin(node),
             create_index: index(self.create_index, archive),
             modify_index: index(self.modify_index, archive),
             ..Check::default()

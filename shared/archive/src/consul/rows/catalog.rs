@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use lictor_registry::model::{CheckDefinition, Locality};
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 use smol_str::SmolStr;
 
 use super::fields::{Pairs, Text, Texts, go};
@@ -46,7 +47,6 @@ pub struct ServiceRow {
     pub kind: Text,
     pub connect: ConnectRow,
     pub proxy: ProxyRow,
-    #[serde(skip_serializing)]
     pub socket_path: Text,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub locality: Option<LocalityRow>,
@@ -103,6 +103,9 @@ pub struct ConnectRow {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxyRow {
     pub destination_service_name: Text,
+    /// The other members, which have the same names in Consul's JSON. They are read separately, because that may fail.
+    #[serde(flatten, skip_deserializing)]
+    pub settings: Map<String, Value>,
 }
 
 #[derive(Serialize, Deserialize, Default)]
@@ -124,13 +127,20 @@ pub struct CheckRow {
     pub timeout: Text,
     #[serde(with = "DefinitionRow")]
     pub definition: CheckDefinition,
+    /// What the cluster runs for an agentless registration. Consul ignores it, but would show `definition` to all readers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lictor_definition: Option<PrivateDefinition>,
     #[serde(skip_serializing)]
     pub namespace: Text,
     pub create_index: u64,
     pub modify_index: u64,
 }
 
-/// The definition of a check. Consul's archives do not have the skipped fields.
+#[derive(Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct PrivateDefinition(#[serde(with = "DefinitionRow")] pub CheckDefinition);
+
+/// The definition of a check. Consul ignores the fields that it lacks; no release has the last three.
 #[derive(Serialize, Deserialize, Default)]
 #[serde(remote = "CheckDefinition", rename_all = "PascalCase", default)]
 struct DefinitionRow {
@@ -184,10 +194,14 @@ struct DefinitionRow {
     alias_service: SmolStr,
     #[serde(rename = "TTL", with = "go")]
     ttl: Duration,
-    #[serde(skip)]
+    #[serde(skip_serializing_if = "is_zero")]
     success_before_passing: u32,
-    #[serde(skip)]
+    #[serde(skip_serializing_if = "is_zero")]
     failures_before_warning: u32,
-    #[serde(skip)]
+    #[serde(skip_serializing_if = "is_zero")]
     failures_before_critical: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }

@@ -7,7 +7,8 @@
 use std::io::{self, Write};
 
 use lictor_registry::{
-    model::{Check, CheckDefinition, NamedPort, Node, SERF_HEALTH, SentEmpty, Service},
+    fields::mesh,
+    model::{AGENTLESS_NODE, Check, CheckDefinition, NamedPort, Node, SERF_HEALTH, SentEmpty, Service},
     state::State,
 };
 
@@ -15,7 +16,9 @@ use super::{
     super::{
         fields::{Text, list, map},
         kinds,
-        rows::catalog::{AddressRow, CheckRow, ConnectRow, PortRow, ProxyRow, RegisterRow, ServiceRow, WeightsRow},
+        rows::catalog::{
+            AddressRow, CheckRow, ConnectRow, PortRow, PrivateDefinition, ProxyRow, RegisterRow, ServiceRow, WeightsRow,
+        },
     },
     ConsulRecords, Output,
 };
@@ -36,9 +39,11 @@ pub fn write(
         for service in state.node_services(&node.name) {
             if let Some(original) = originals.service(&node.name.key(), &service.id.key(), service.modify_index) {
                 output.raw(original)?;
-                continue;
+                // The original repeats the node as it was then, so the current node must follow.
+                row.service = None;
+            } else {
+                row.service = Some(service_row(service));
             }
-            row.service = Some(service_row(service));
             output.record(kinds::REGISTER, &row)?;
         }
 
@@ -86,7 +91,11 @@ fn service_row(service: &Service) -> ServiceRow {
         enable_tag_override: service.enable_tag_override,
         kind: Text(service.mesh.kind.clone()),
         connect: ConnectRow { native: service.mesh.is_native },
-        proxy: ProxyRow { destination_service_name: Text(service.mesh.destination.0.clone()) },
+        proxy: ProxyRow {
+            destination_service_name: Text(service.mesh.destination.0.clone()),
+            settings: mesh::settings(&service.mesh),
+        },
+        socket_path: Text(service.mesh.socket_path.clone()),
         create_index: service.create_index.0,
         modify_index: service.modify_index.0,
         ..ServiceRow::default()
@@ -94,6 +103,8 @@ fn service_row(service: &Service) -> ServiceRow {
 }
 
 fn check_row(check: &Check) -> CheckRow {
+    // Agents have the definitions of their own checks.
+    let runs = check.runs.as_deref().filter(|_| check.node.as_str() == AGENTLESS_NODE);
     CheckRow {
         node: Text(check.node.0.clone()),
         id: Text(check.id.0.clone()),
@@ -107,6 +118,7 @@ fn check_row(check: &Check) -> CheckRow {
         interval: Text(check.interval.clone()),
         timeout: Text(check.timeout.clone()),
         definition: CheckDefinition::clone(&check.definition),
+        lictor_definition: runs.cloned().map(PrivateDefinition),
         create_index: check.create_index.0,
         modify_index: check.modify_index.0,
         ..CheckRow::default()

@@ -1,13 +1,13 @@
-//! Finds the data of a state that its archive for Consul lacks.
+//! Finds the data of a state that Consul lacks after it has restored the archive.
 
 use std::{fmt, sync::Arc};
 
 use lictor_registry::{
-    model::{AGENTLESS_NODE, Check, Service},
+    model::{AGENTLESS_NODE, Check},
     state::State,
 };
 
-use super::{ConsulRecords, access};
+use super::access;
 
 /// The most rows that a message names. It has to fit into an HTTP header.
 const MAX_NAMED: usize = 5;
@@ -19,8 +19,6 @@ const MAX_NAME_CHARACTERS: usize = 128;
 pub enum Omission {
     /// Tokens of which the servers know only the digest. Consul looks tokens up by their secrets.
     Tokens(Vec<String>),
-    /// The socket paths and proxy settings of services.
-    MeshSettings(Vec<String>),
     /// The numbers of results after which checks change their status.
     Thresholds(Vec<String>),
     /// Drains, by their services. Nothing would end them in Consul.
@@ -29,35 +27,18 @@ pub enum Omission {
     Definitions(Vec<String>),
 }
 
-/// Lists what [`write`](super::write) leaves out of this state.
+/// Lists what [`write`](super::write) leaves out of this state, or writes only for Lictor.
 pub fn omissions(state: &State) -> Vec<Omission> {
     let tokens = state.access_tokens().filter(|token| access::secret(token).is_none());
     let tokens: Vec<_> = tokens.map(|token| token.accessor.to_string()).collect();
-
-    let originals = ConsulRecords::of(state);
-    let has_original =
-        |service: &Service| originals.service(&service.node.key(), &service.id.key(), service.modify_index).is_some();
-    let services = state.nodes().flat_map(|node| state.node_services(&node.name));
-    let services = services.filter(|service| has_mesh_settings(service) && !has_original(service));
-    let services: Vec<_> = services.map(|service| format!("{}/{}", service.node.0, service.id.0)).collect();
 
     let name = |check: &Arc<Check>| format!("{}/{}", check.node.0, check.id.0);
     let checks = state.checks().filter(|check| has_thresholds(check)).map(name).collect();
     let agentless = state.node_checks(AGENTLESS_NODE).filter(|check| check.runs.is_some()).map(name).collect();
 
     let drains = Omission::Drains(state.drains().map(|drain| drain.selector.service.to_string()).collect());
-    let all = [
-        Omission::Tokens(tokens),
-        Omission::MeshSettings(services),
-        Omission::Thresholds(checks),
-        drains,
-        Omission::Definitions(agentless),
-    ];
+    let all = [Omission::Tokens(tokens), Omission::Thresholds(checks), drains, Omission::Definitions(agentless)];
     all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
-}
-
-fn has_mesh_settings(service: &Service) -> bool {
-    !service.mesh.socket_path.is_empty() || !matches!(service.mesh.proxy.as_str(), "" | "{}")
 }
 
 fn has_thresholds(check: &Check) -> bool {
@@ -67,14 +48,10 @@ fn has_thresholds(check: &Check) -> bool {
 }
 
 impl Omission {
-    /// The accessor IDs of tokens, `NODE/ID` of services and checks, or the services of drains.
+    /// The accessor IDs of tokens, `NODE/ID` of checks, or the services of drains.
     pub fn rows(&self) -> &[String] {
         match self {
-            Self::Tokens(rows)
-            | Self::MeshSettings(rows)
-            | Self::Thresholds(rows)
-            | Self::Drains(rows)
-            | Self::Definitions(rows) => rows,
+            Self::Tokens(rows) | Self::Thresholds(rows) | Self::Drains(rows) | Self::Definitions(rows) => rows,
         }
     }
 }
@@ -88,15 +65,14 @@ impl fmt::Display for Omission {
                 "The servers know only the digests of secrets that come from a snapshot of Lictor. Create these tokens \
                  again in Consul, with `consul acl token create -accessor=ID -secret=SECRET`",
             ),
-            Self::MeshSettings(_) => {
-                ("the socket path or the proxy settings of ", "service", "Register these services again in Consul")
-            }
             Self::Thresholds(_) => (
                 "SuccessBeforePassing, FailuresBeforeWarning and FailuresBeforeCritical of ",
                 "check",
-                "Consul's snapshots have no such fields; set them where the checks run",
+                "Consul has no such fields; set them where the checks run",
             ),
-            Self::Definitions(_) => ("the definitions of ", "check", "After a restore, register their services again"),
+            Self::Definitions(_) => {
+                ("the definitions of ", "check", "After a restore in Consul, register their services again")
+            }
             Self::Drains(_) => ("", "drain", "In Consul, use `consul maint` on the hosts of these instances"),
         };
 
@@ -105,6 +81,10 @@ impl fmt::Display for Omission {
         let rest = (count > MAX_NAMED).then(|| format!("and {} more", count - MAX_NAMED));
         let named = named.chain(rest).collect::<Vec<_>>().join(", ");
         let plural = if count == 1 { "" } else { "s" };
-        write!(formatter, "the snapshot omits {part}{count} {noun}{plural} ({named}). {advice}")
+        let loss = match self {
+            Self::Tokens(_) | Self::Drains(_) => "the snapshot omits",
+            Self::Thresholds(_) | Self::Definitions(_) => "Consul does not restore",
+        };
+        write!(formatter, "{loss} {part}{count} {noun}{plural} ({named}). {advice}")
     }
 }
