@@ -6,6 +6,7 @@ pub mod bucket;
 mod hosts;
 mod initial_tokens;
 mod previous;
+mod removals;
 mod restore;
 mod save;
 pub mod scheduled;

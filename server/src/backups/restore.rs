@@ -130,6 +130,8 @@ impl ArchiveService {
             found.push(reason);
         }
 
+        found.extend(summary.rows.report_removals(&present));
+
         for (policy, error) in &summary.unparsable_policies {
             tracing::warn!(%policy, %error, "snapshot has a policy that cannot be parsed");
         }

@@ -17,6 +17,8 @@ use lictor_registry::{
 };
 use smol_str::SmolStr;
 
+use super::removals::ArchivedRows;
+
 /// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
 const MAX_NAME_CHARACTERS: usize = 128;
 /// The most policies that a warning names, for the same reason.
@@ -27,6 +29,7 @@ const MAX_NAMED_POLICIES: usize = 32;
 pub struct ArchiveSummary {
     pub tokens: Vec<Arc<AccessToken>>,
     pub nodes: HashSet<Key>,
+    pub rows: ArchivedRows,
     /// The names of the policies that cannot be parsed, with the reasons.
     pub unparsable_policies: Vec<(SmolStr, RulesError)>,
     /// Has the tables of access control, and the hosts.
@@ -43,6 +46,7 @@ impl ArchiveSummary {
 
     pub fn add(&mut self, entry: &Entry) {
         for record in &entry.records {
+            self.rows.add(record);
             if let Record::Access(_) | Record::Host(_) = record {
                 self.access.push(record.clone());
             }
