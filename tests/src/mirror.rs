@@ -36,10 +36,21 @@ impl Mirrored {
     /// # Panics
     /// A server does not start.
     pub fn start_with(configure: impl Fn(Agent) -> Agent) -> Self {
+        Self::between(
+            configure(Agent::server("consul-1", 1)).started(),
+            configure(Agent::server("lictor-1", 1)).started(),
+        )
+    }
+
+    /// Uses two running servers.
+    ///
+    /// # Panics
+    /// The mirror's directory cannot be created.
+    pub fn between(consul: Agent, lictor: Agent) -> Self {
         let directory = tempfile::Builder::new().prefix("lictor-test-").tempdir();
         Self {
-            consul: configure(Agent::server("consul-1", 1)).started(),
-            lictor: configure(Agent::server("lictor-1", 1)).started(),
+            consul,
+            lictor,
             mirror: None,
             directory: directory.unwrap_or_else(|error| panic!("a temporary directory: {error}")),
         }

@@ -30,6 +30,7 @@ use crate::memory::{
     journal::Journal,
     lineage::{self, Interrupted, Lineages, Positions},
     review::Review,
+    upgrade,
 };
 
 /// Minimum pause between two passes, which collects changes.
@@ -228,6 +229,9 @@ impl<D: Domain> Follower<D> {
 
         let lineages = lineage::read(&registries).await?;
         self.check_uninterrupted(&lineages)?;
+        if !self.is_reviewed {
+            upgrade::update_digests(&mut self.journal, &seen);
+        }
         self.review(&seen, &lineages, false).await?;
         self.domain.resolve_interrupted_writes(&mut self.journal);
 

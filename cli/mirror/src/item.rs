@@ -7,6 +7,9 @@ use serde_json::{Map, Value};
 use super::side::Pair;
 use crate::memory::digest::Digest;
 
+/// The fields whose members are the user's. An empty value in them differs from an absent one.
+const USER_MAPS: [&str; 7] = ["Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses", "Header", "Config", "Arguments"];
+
 /// An object of a registry: a key, a service instance, a policy, ...
 #[derive(Clone, Debug, PartialEq)]
 pub struct Item {
@@ -89,20 +92,33 @@ pub fn index_of(row: &Map<String, Value>) -> u64 {
 }
 
 /// The value without nulls, zeros, and empty texts, lists and objects, at any depth. Versions of Consul differ in which
-/// of them they omit. Lists keep their elements.
-fn without_unset(value: &Value) -> Option<Value> {
-    match value {
-        Value::Null | Value::Bool(false) => None,
-        Value::Number(number) if number.as_f64() == Some(0.0) => None,
-        Value::String(text) if text.is_empty() => None,
-        Value::Array(list) if list.is_empty() => None,
-        Value::Array(list) => Some(list.iter().map(|item| without_unset(item).unwrap_or_default()).collect()),
-        Value::Object(fields) => {
-            let fields = fields.iter().filter_map(|(name, field)| Some((name.clone(), without_unset(field)?)));
-            let fields: Map<String, Value> = fields.collect();
-            (!fields.is_empty()).then_some(Value::Object(fields))
+/// of them they omit. Lists keep their elements, and [`USER_MAPS`] their members.
+pub fn without_unset(value: &Value) -> Option<Value> {
+    let kept = match value {
+        Value::Array(list) => {
+            let element = |item: &Value| if item.is_object() { without_unset(item) } else { Some(item.clone()) };
+            list.iter().map(|item| element(item).unwrap_or_default()).collect()
         }
-        _ => Some(value.clone()),
+        Value::Object(fields) => {
+            let fields = fields.iter().filter_map(|(name, field)| {
+                let is_verbatim = USER_MAPS.contains(&name.as_str()) && !is_unset(field);
+                Some((name.clone(), if is_verbatim { field.clone() } else { without_unset(field)? }))
+            });
+            fields.collect()
+        }
+        _ => value.clone(),
+    };
+    (!is_unset(&kept)).then_some(kept)
+}
+
+pub fn is_unset(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(list) => list.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
     }
 }
 
@@ -127,8 +143,8 @@ mod tests {
     #[test]
     fn unset_fields_make_no_difference() {
         let full = json!({"b": {"x": null, "y": {}}, "a": [0, ""], "c": 0, "d": "", "e": false, "f": 1});
-        assert_eq!(Item::new(&full).content, r#"{"a":[null,null],"f":1}"#);
-        assert_eq!(Item::new(&json!({"f": 1, "a": ["", 0], "z": []})), Item::new(&full));
+        assert_eq!(Item::new(&full).content, r#"{"a":[0,""],"f":1}"#);
+        assert_eq!(Item::new(&json!({"f": 1, "a": [0, ""], "z": [], "Meta": {}})), Item::new(&full));
         assert_eq!(Item::new(&json!({})).fields(), Map::new());
     }
 }

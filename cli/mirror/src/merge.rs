@@ -115,6 +115,8 @@ pub enum Rule {
     BothWays,
     /// This side is always right. An item that it never had remains on the other side.
     From(Side),
+    /// The same, and this side is not even written if it is outdated, because its copies are incomplete.
+    OnlyFrom(Side),
     /// The item is written to this side, whatever it has there.
     To(Side),
     /// The item is locked on this side on behalf of the mirror ([`super::locks`]).
@@ -144,13 +146,13 @@ pub fn decide(seen: &Pair<Content>, memory: &Memory, rule: Rule) -> Step {
         Rule::Leave => return Step::Nothing,
         Rule::To(side) => return Step::Copy(side),
         Rule::Lock(side) => return Step::Lock(side),
-        Rule::BothWays | Rule::From(_) => {}
+        Rule::BothWays | Rule::From(_) | Rule::OnlyFrom(_) => {}
     }
 
     if seen.consul == seen.lictor {
         return if *memory == Memory::Agreed(seen.consul) { Step::Nothing } else { Step::Remember };
     }
-    if let Rule::From(side) = rule {
+    if let Rule::From(side) | Rule::OnlyFrom(side) = rule {
         let is_or_was_at_source = seen[side].is_some() || memory.knows_item();
         return if is_or_was_at_source { Step::Copy(side.other()) } else { Step::Nothing };
     }
@@ -176,6 +178,7 @@ fn decide_outdated(seen: &Pair<Content>, outdated: Outdated, rule: Rule) -> Step
         Rule::Leave => Step::Nothing,
         Rule::Lock(_) => Step::Lock(side),
         _ if seen.consul == seen.lictor => Step::Remember,
+        Rule::OnlyFrom(source) if source == side => Step::Nothing,
         _ if seen[side.other()].is_some() || rule == Rule::To(side) => Step::Copy(side),
         // The agent of a host knows whether it still has the item.
         _ if leftover == Leftover::Keep || rule == Rule::From(side) => Step::Nothing,
@@ -240,6 +243,8 @@ mod tests {
             (OLD, None, Rule::From(lictor), Delete, Step::Nothing),
             (OLD, NEW, Rule::To(consul), Keep, Step::Copy(lictor)),
             (OLD, OLD, Rule::Lock(consul), Keep, Step::Lock(lictor)),
+            (OLD, NEW, Rule::OnlyFrom(lictor), Keep, Step::Nothing),
+            (None, NEW, Rule::OnlyFrom(lictor), Keep, Step::Nothing),
             (OLD, NEW, Rule::Leave, Keep, Step::Nothing),
         ] {
             let seen = Pair { consul: in_consul, lictor: content };

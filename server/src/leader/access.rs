@@ -7,7 +7,7 @@ use lictor_base::time::Time;
 use lictor_config::Acl;
 use lictor_registry::{
     command::{AccessCommand, Command, Named, Presence},
-    model::{ANONYMOUS, AccessToken, Index, MANAGEMENT_POLICY, Secret},
+    model::{ANONYMOUS, AccessToken, INITIAL_DNS_DESCRIPTION, Index, MANAGEMENT_POLICY, Secret},
     state::{AccessRow, State},
 };
 use uuid::Uuid;
@@ -35,7 +35,7 @@ fn dns_token(state: &State, acl: &Acl) -> Option<AccessCommand> {
         return None;
     }
     let token = AccessToken {
-        description: "Initial DNS Token".into(),
+        description: INITIAL_DNS_DESCRIPTION.into(),
         grants: lictor_acl::dns_grants(),
         is_local: acl.settings.has_other_primary(),
         ..AccessToken::new(Uuid::new_v4(), secret)

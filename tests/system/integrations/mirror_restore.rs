@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::mirror::{LIMIT, delete_key, key, put, register, wait_for_key, wait_until_held, write_key};
 
-const TOKEN: &str = "5ec2e700-0000-4000-8000-000000000001";
+pub(super) const TOKEN: &str = "5ec2e700-0000-4000-8000-000000000001";
 const TOKEN_FLAG: &str = "-token=5ec2e700-0000-4000-8000-000000000001";
 /// The part of the mirror's message that all causes have in common.
 const ANNOUNCEMENT: &str = "nothing is deleted or rolled back in Consul; what Consul has is copied back";
@@ -20,7 +20,7 @@ const OBJECTS: [(&str, &str, &str); 4] = [
     ("/v1/query", "/v1/query", "ID"),
 ];
 
-fn guarded(server: Agent) -> Agent {
+pub(super) fn guarded(server: Agent) -> Agent {
     server
         .argument(format!(r#"-hcl=acl {{ enabled = true tokens {{ initial_management = "{TOKEN}" }} }}"#))
         .with_token(TOKEN)
@@ -33,7 +33,7 @@ fn send(client: &Client, method: &str, path: &str, body: &[u8]) -> Vec<u8> {
 }
 
 /// Saves a snapshot in this format.
-fn save(server: &Agent, format: &str) -> Vec<u8> {
+pub(super) fn save(server: &Agent, format: &str) -> Vec<u8> {
     let file = server.directory().join("saved.snap");
     let output =
         server.command(&["snapshot", "save", TOKEN_FLAG, &format!("-format={format}"), file.to_str().unwrap()]);
@@ -41,7 +41,7 @@ fn save(server: &Agent, format: &str) -> Vec<u8> {
     fs::read(file).unwrap()
 }
 
-fn restore(server: &Agent, snapshot: &[u8]) {
+pub(super) fn restore(server: &Agent, snapshot: &[u8]) {
     send(&server.http(), "PUT", "/v1/snapshot", snapshot);
 }
 

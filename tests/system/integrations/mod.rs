@@ -3,7 +3,9 @@
 mod change_over;
 mod haproxy;
 mod mirror;
+mod mirror_own_rows;
 mod mirror_restore;
 mod patroni;
 mod vault;
 mod victoria_metrics;
+mod whole_rows;

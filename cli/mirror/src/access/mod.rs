@@ -3,6 +3,7 @@
 //! Registries choose the IDs of policies and roles, so these are identified by name, also where they are granted. Tokens
 //! keep their accessor ID and secret, so that clients can use them in both registries.
 
+mod issued;
 mod policies;
 mod roles;
 mod tokens;

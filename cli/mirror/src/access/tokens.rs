@@ -4,6 +4,8 @@
 //! before Consul 1.4. If both registries have a token with the same secret but another accessor ID, such as the token
 //! in their configuration files, each keeps its own. A token from a backup of Lictor may have no readable secret. The
 //! mirror then learns of the other token when the registry refuses to create it.
+//!
+//! The tokens that Lictor has [`issued`] to itself stay there.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,7 +15,7 @@ use lictor_base::error_phrases::SECRET_IN_USE;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 
-use super::{grants, with_links};
+use super::{grants, issued, with_links};
 use crate::{
     details::Details,
     domain::{Batch, Domain, Equivalence, Outcome, Rules},
@@ -31,6 +33,8 @@ pub struct Tokens {
     details: Details,
     /// The accessor IDs of Consul's tokens whose secrets Lictor has refused as being in use.
     duplicates: Mutex<HashSet<String>>,
+    /// The accessor IDs of Lictor's own tokens, according to the last read.
+    issued: Mutex<HashSet<String>>,
 }
 
 const ENDPOINT: Endpoint = Endpoint { path: "/v1/acl/token", create: Method::PUT, body };
@@ -44,13 +48,22 @@ impl Domain for Tokens {
         let mut rows: Vec<Map<String, Value>> = registry.rows(Query::new(Self::WATCHED)).await?;
         rows.retain(|row| text(row, "AuthMethod").is_empty() && row.get("Legacy") != Some(&Value::Bool(true)));
         let rows = self.details.read(registry, ENDPOINT.path, "AccessorID", rows).await?;
+        if registry.side == Side::Lictor {
+            let issued = issued::accessors(registry, &rows).await?;
+            *self.issued.lock() = issued;
+        }
         Ok(rows.iter().map(|row| (text(row, "AccessorID").to_owned(), item(row))).collect())
     }
 
     fn rules<'a>(&'a self, seen: &'a Pair<Items>, default_rule: Rule) -> Rules<'a> {
         let accessors = Pair::each(|side| accessors(&seen[side]));
         let duplicates = if has_unreadable_secret(seen) { self.duplicates.lock().clone() } else { HashSet::new() };
-        Box::new(move |name, _| {
+        let issued = self.issued.lock().clone();
+        Box::new(move |name, items| {
+            // An equal copy, as earlier releases made it, is remembered, so that it is deleted with its original.
+            if issued.contains(name) && items.consul.map(|item| item.digest) != items.lictor.map(|item| item.digest) {
+                return Rule::Leave;
+            }
             let is_duplicate = duplicates.contains(name) || has_other_accessor(&accessors, seen, name);
             if is_duplicate { Rule::Leave } else { default_rule }
         })
@@ -58,7 +71,8 @@ impl Domain for Tokens {
 
     fn equivalence<'a>(&'a self, seen: &'a Pair<Items>) -> Equivalence<'a> {
         let accessors = Pair::each(|side| accessors(&seen[side]));
-        Box::new(move |name| has_other_accessor(&accessors, seen, name))
+        let issued = self.issued.lock().clone();
+        Box::new(move |name| issued.contains(name) || has_other_accessor(&accessors, seen, name))
     }
 
     async fn restart(&self, _registries: &Pair<Registry>, _lineages: &Lineages) -> anyhow::Result<()> {

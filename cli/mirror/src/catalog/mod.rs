@@ -1,22 +1,28 @@
 //! The catalog: nodes, services and checks with their status.
 //!
 //! One request reads all of it. Items are named `NODE`, `NODE/service/ID` and `NODE/check/ID`. [`homes`] decides in which
-//! direction they are copied, [`restored`] handles the members that a snapshot brings, and [`register`] writes them.
+//! direction they are copied, [`restored`] handles the members that a snapshot brings, [`fields`] selects their
+//! fields, and [`register`] writes them.
 //!
 //! Not mirrored: the service `consul`, by which a registry lists its servers; nodes that run nothing but a server; the
 //! IDs of nodes, since every agent chooses its own; coordinates.
 
+mod fields;
 mod homes;
 mod register;
 mod restored;
 
 use lictor_api_client::query::Query;
-use lictor_registry::model::{Drain, SERVER_SERVICE};
+use lictor_registry::model::{AGENTLESS_NODE, Drain, MIRRORED_SERF_HEALTH, SERVER_SERVICE};
 use parking_lot::Mutex;
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
-use self::{homes::Membership, restored::Unconfirmed};
+use self::{
+    fields::{Release, Target, check_item, service_item},
+    homes::Membership,
+    restored::Unconfirmed,
+};
 use super::{
     domain::{Batch, Domain, Outcome, Ownership, Rules},
     item::{Item, Items, index_of, text},
@@ -30,36 +36,14 @@ use crate::memory::lineage::{self, Lineages};
 /// The check by which a registry shows whether a node's agent is alive.
 const MEMBER_CHECK: &str = "serfHealth";
 /// Its copy in the other registry, which would remove a node with a `serfHealth` that is no member there.
-const MEMBER_COPY: &str = "mirrored-serfHealth";
-/// The compared fields of a service: those that all versions of Consul store.
-const SERVICE_FIELDS: [&str; 11] = [
-    "Kind",
-    "Service",
-    "Tags",
-    "Address",
-    "TaggedAddresses",
-    "Meta",
-    "Port",
-    "Weights",
-    "EnableTagOverride",
-    "Proxy",
-    "Connect",
-];
-/// The fields that Consul stores since this release. They are compared only then, because an earlier one may refuse them.
-const LOCALITY_SINCE: (u32, u32) = (1, 17);
-const PORTS_SINCE: (u32, u32) = (1, 22);
-/// The compared fields of a check.
-const CHECK_FIELDS: [&str; 5] = ["Name", "Status", "Notes", "Output", "ServiceID"];
-/// The compared fields of a check's definition, which programs like `consul-esm` use.
-const DEFINITION_FIELDS: [&str; 8] =
-    ["HTTP", "Header", "Method", "TCP", "TLSSkipVerify", "Interval", "Timeout", "DeregisterCriticalServiceAfter"];
+const MEMBER_COPY: &str = MIRRORED_SERF_HEALTH;
 
 pub struct Catalog {
     /// The sides that the mirror writes to.
     targets: &'static [Side],
     unconfirmed: Mutex<Unconfirmed>,
     /// The release of Consul's servers.
-    release: Mutex<(u32, u32)>,
+    release: Mutex<Release>,
 }
 
 impl Catalog {
@@ -74,12 +58,10 @@ impl Catalog {
 #[serde(rename_all = "PascalCase")]
 struct Row {
     node: String,
-    address: String,
-    tagged_addresses: Option<Value>,
-    meta: Option<Value>,
-    locality: Option<Value>,
     services: Option<Vec<Map<String, Value>>>,
     checks: Option<Vec<Map<String, Value>>>,
+    #[serde(flatten)]
+    fields: Map<String, Value>,
 }
 
 impl Domain for Catalog {
@@ -102,12 +84,21 @@ impl Domain for Catalog {
     fn rules<'a>(&'a self, seen: &'a Pair<Items>, default_rule: Rule) -> Rules<'a> {
         let unconfirmed = self.unconfirmed.lock().nodes.clone();
         Box::new(move |name, _| match node_of(name) {
+            // Only Lictor has the definitions of these checks, so a copy from Consul would keep its status for ever.
+            AGENTLESS_NODE if self.targets.contains(&Side::Consul) => Rule::OnlyFrom(Side::Lictor),
+            AGENTLESS_NODE => Rule::Leave,
             node if unconfirmed.contains(node) => Rule::Leave,
             node => homes::rule(homes::members(seen, node), default_rule, self.targets),
         })
     }
 
     fn ownership(&self, seen: &Pair<Items>, side: Side, name: &str) -> Ownership {
+        // The cluster runs these checks, so their restored status becomes current by itself.
+        let is_agentless_check = name.strip_prefix(AGENTLESS_NODE).is_some_and(|rest| rest.starts_with("/check/"));
+        if is_agentless_check && seen[side.other()].contains_key(name) {
+            return Ownership::Maintained;
+        }
+
         let members = homes::members(seen, node_of(name));
         let check = member_check(node_of(name));
         match (members[side], members[side.other()]) {
@@ -138,7 +129,8 @@ impl Domain for Catalog {
     }
 
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
-        Ok(Outcome::Written(register::write(batch).await?))
+        let target = Target { side: batch.to, release: *self.release.lock() };
+        Ok(Outcome::Written(register::write(batch, target).await?))
     }
 }
 
@@ -151,7 +143,7 @@ pub async fn mirrored_members(registry: &Registry) -> anyhow::Result<Vec<String>
 }
 
 /// The items of a node.
-fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
+fn items(row: Row, release: Release) -> Vec<(String, Item)> {
     let services = row.services.unwrap_or_default();
     let checks = row.checks.unwrap_or_default();
     let is_server = services.iter().any(|service| text(service, "ID") == SERVER_SERVICE);
@@ -161,12 +153,13 @@ fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
 
     let name = escaped(&row.node);
     let has_member_check = checks.iter().any(|check| text(check, "CheckID") == MEMBER_CHECK);
+    let has_agent = has_member_check || checks.iter().any(|check| text(check, "CheckID") == MEMBER_COPY);
     // The row has no index of the node itself.
     let index = services.iter().chain(&checks).map(index_of).max().unwrap_or_default();
 
     let services = services.iter().filter(|service| text(service, "ID") != SERVER_SERVICE);
     let services = services.map(|service| {
-        let item = Item { index: index_of(service), ..service_item(service, release) };
+        let item = Item { index: index_of(service), ..service_item(service.clone(), release) };
         (format!("{name}/service/{}", text(service, "ID")), item)
     });
 
@@ -183,45 +176,17 @@ fn items(row: Row, release: (u32, u32)) -> Vec<(String, Item)> {
         };
         Some((
             format!("{name}/check/{id}"),
-            Item { handle: handle.into(), index: index_of(check), ..check_item(check) },
+            Item { handle: handle.into(), index: index_of(check), ..check_item(check.clone(), release) },
         ))
     });
 
-    let locality = row.locality.filter(|_| release >= LOCALITY_SINCE);
-    let node = json!({"Address": row.address, "TaggedAddresses": row.tagged_addresses, "Meta": row.meta, "Locality": locality});
-    std::iter::once((name.clone(), Item { index, ..Item::new(&node) })).chain(services).chain(checks).collect()
-}
-
-fn service_item(service: &Map<String, Value>, release: (u32, u32)) -> Item {
-    let mut content = select_fields(service, &SERVICE_FIELDS);
-    if let Some(weights) = service.get("RegisteredWeights") {
-        content["Weights"] = weights.clone();
+    let mut node = row.fields;
+    if has_agent {
+        // The ID of a former agent must not keep the name from the next one.
+        node.remove("ID");
     }
-    if release >= LOCALITY_SINCE {
-        content["Locality"] = service.get("Locality").cloned().into();
-    }
-    if let Some(ports) = service.get("Ports").filter(|ports| release >= PORTS_SINCE && ports.get(0).is_some()) {
-        // Consul refuses both together.
-        content["Ports"] = ports.clone();
-        content["Port"] = Value::Null;
-    }
-    Item::new(&content)
-}
-
-fn check_item(check: &Map<String, Value>) -> Item {
-    let mut content = select_fields(check, &CHECK_FIELDS);
-    if let Some(Value::Object(definition)) = check.get("Definition") {
-        let mut definition = select_fields(definition, &DEFINITION_FIELDS);
-        if let Some(fields) = definition.as_object_mut() {
-            fields.retain(|_, value| value != "0s");
-        }
-        content["Definition"] = definition;
-    }
-    Item::new(&content)
-}
-
-fn select_fields(fields: &Map<String, Value>, names: &[&str]) -> Value {
-    names.iter().filter_map(|name| Some(((*name).to_owned(), fields.get(*name)?.clone()))).collect()
+    let node = Item { index, ..fields::NODE.item(node, release) };
+    std::iter::once((name.clone(), node)).chain(services).chain(checks).collect()
 }
 
 /// A node's name as the first part of an item's name.
@@ -246,6 +211,8 @@ fn node_of(name: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn names(row: Value) -> Vec<String> {
@@ -266,22 +233,6 @@ mod tests {
         ] {
             let row = json!({"Node": "a/b", "Address": "10.0.0.1", "Services": services, "Checks": checks});
             assert_eq!(names(row.clone()), expected, "{row}");
-        }
-        assert_eq!(
-            Item::new(&select_fields(web.as_object().unwrap(), &SERVICE_FIELDS)).content,
-            r#"{"Service":"web"}"#
-        );
-    }
-
-    #[test]
-    fn newer_fields_are_compared_if_consul_stores_them() {
-        let service = json!({"Port": 80, "Ports": [{"Name": "a", "Port": 80}], "Locality": {"Zone": "z"}});
-        for (release, expected) in [
-            ((1, 10), r#"{"Port":80}"#),
-            ((1, 21), r#"{"Locality":{"Zone":"z"},"Port":80}"#),
-            ((2, 0), r#"{"Locality":{"Zone":"z"},"Ports":[{"Name":"a","Port":80}]}"#),
-        ] {
-            assert_eq!(service_item(service.as_object().unwrap(), release).content, expected);
         }
     }
 }

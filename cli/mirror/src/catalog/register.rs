@@ -6,9 +6,13 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use lictor_api_client::query::Query;
 use lictor_base::path_names::fits_in_path;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
-use super::{MEMBER_CHECK, MEMBER_COPY, node_of};
+use super::{
+    MEMBER_CHECK, MEMBER_COPY,
+    fields::{self, Layout, Target},
+    node_of,
+};
 use crate::{
     domain::{Batch, Change, UnwrittenItem},
     registry::{Registry, refusal},
@@ -22,19 +26,24 @@ const CONCURRENT_NODES: usize = 64;
 ///
 /// # Errors
 /// The registry is unavailable.
-pub(super) async fn write(batch: &Batch<'_>) -> anyhow::Result<Vec<UnwrittenItem>> {
+pub(super) async fn write(batch: &Batch<'_>, target: Target) -> anyhow::Result<Vec<UnwrittenItem>> {
     let mut by_node: BTreeMap<&str, Vec<Change<'_>>> = BTreeMap::new();
     for change in batch.changes {
         by_node.entry(node_of(change.name)).or_default().push(*change);
     }
-    let nodes: Vec<_> = by_node.into_iter().map(|(node, changes)| write_node(batch, node, changes)).collect();
+    let nodes: Vec<_> = by_node.into_iter().map(|(node, changes)| write_node(batch, target, node, changes)).collect();
     let refused: Vec<Vec<UnwrittenItem>> = stream::iter(nodes).buffer_unordered(CONCURRENT_NODES).try_collect().await?;
     Ok(refused.into_iter().flatten().collect())
 }
 
-async fn write_node(batch: &Batch<'_>, node: &str, changes: Vec<Change<'_>>) -> anyhow::Result<Vec<UnwrittenItem>> {
+async fn write_node(
+    batch: &Batch<'_>,
+    target: Target,
+    node: &str,
+    changes: Vec<Change<'_>>,
+) -> anyhow::Result<Vec<UnwrittenItem>> {
     let mut refused = Vec::new();
-    for request in requests(batch, node, &changes) {
+    for request in requests(batch, target, node, &changes) {
         let reason = match request.write {
             Write::Postponed => None,
             Write::RemoveNode => match remove_node(batch.target(), &unescaped(node)).await? {
@@ -104,22 +113,17 @@ const REGISTER: &str = "/v1/catalog/register";
 const DEREGISTER: &str = "/v1/catalog/deregister";
 
 /// The requests for the changes of one node, in order.
-fn requests(batch: &Batch<'_>, node: &str, changes: &[Change<'_>]) -> Vec<Request> {
+fn requests(batch: &Batch<'_>, target: Target, node: &str, changes: &[Change<'_>]) -> Vec<Request> {
     let (put, deleted): (Vec<Change<'_>>, Vec<Change<'_>>) = changes.iter().partition(|change| change.wanted.is_some());
     let mut requests = deregistrations(batch, node, &deleted);
 
     let home = &batch.seen[batch.to.other()];
     let Some(row) = home.get(node) else { return requests };
-    let mut fields = row.fields();
-    let mut base = json!({
-        "Node": unescaped(node),
-        "Address": fields.remove("Address"),
-        "TaggedAddresses": fields.remove("TaggedAddresses"),
-        "NodeMeta": fields.remove("Meta"),
-    });
-    if let Some(locality) = fields.remove("Locality") {
-        base["Locality"] = locality;
-    }
+    let mut fields = fields::NODE.written(row, batch.seen[batch.to].get(node), target);
+    let meta = fields.remove("Meta");
+    let mut base = Value::Object(fields);
+    base["Node"] = unescaped(node).into();
+    base["NodeMeta"] = meta.into();
 
     let (mut checks, others): (Vec<Change<'_>>, Vec<Change<'_>>) =
         put.into_iter().partition(|change| kind_and_id(change.name).0 == "check");
@@ -127,10 +131,10 @@ fn requests(batch: &Batch<'_>, node: &str, changes: &[Change<'_>]) -> Vec<Reques
         let (kind, id) = kind_and_id(change.name);
         let own_checks: Vec<Change<'_>> = checks.extract_if(.., |check| service_of(check) == id).collect();
         let mut body = base.clone();
-        body["Checks"] = own_checks.iter().map(|change| check(change, batch.to)).collect();
+        body["Checks"] = own_checks.iter().map(|change| check(change, target)).collect();
         if kind == "service" {
             body["SkipNodeUpdate"] = true.into();
-            body["Service"] = service(&change, id);
+            body["Service"] = service(&change, id, target);
         }
         requests.push(Request::new(Write::Put(REGISTER, body), std::iter::once(change).chain(own_checks)));
     }
@@ -138,7 +142,7 @@ fn requests(batch: &Batch<'_>, node: &str, changes: &[Change<'_>]) -> Vec<Reques
     if !checks.is_empty() {
         let mut body = base;
         body["SkipNodeUpdate"] = true.into();
-        body["Checks"] = checks.iter().map(|change| check(change, batch.to)).collect();
+        body["Checks"] = checks.iter().map(|change| check(change, target)).collect();
         requests.push(Request::new(Write::Put(REGISTER, body), checks));
     }
     requests
@@ -187,23 +191,45 @@ fn service_of(check: &Change<'_>) -> String {
     service.and_then(|id| id.as_str().map(str::to_owned)).unwrap_or_default()
 }
 
-fn service(change: &Change<'_>, id: &str) -> Value {
-    let mut fields = change.wanted.map(|item| item.fields()).unwrap_or_default();
+fn row(layout: &Layout, change: &Change<'_>, target: Target) -> Map<String, Value> {
+    change.wanted.map(|wanted| layout.written(wanted, change.present, target)).unwrap_or_default()
+}
+
+fn service(change: &Change<'_>, id: &str, target: Target) -> Value {
+    let mut fields = row(&fields::SERVICE, change, target);
     fields.insert("ID".into(), id.into());
     if let Some(Value::Object(weights)) = fields.get_mut("Weights") {
         // An unset weight is 0 for Consul, and 1 for some versions if it is absent.
         weights.entry("Warning").or_insert_with(|| 0.into());
     }
+
+    // For a Consul without named ports, `Port` stands for the default one.
+    if fields.contains_key("Ports")
+        && let Some(number) = fields.remove("Port")
+        && let Some(Value::Array(ports)) = fields.get_mut("Ports")
+    {
+        let default = ports.iter().position(|port| port["Default"] == true).unwrap_or(0);
+        if let Some(Value::Object(port)) = ports.get_mut(default) {
+            port.insert("Port".into(), number);
+        }
+    }
     Value::Object(fields)
 }
 
-fn check(change: &Change<'_>, to: Side) -> Value {
-    let mut fields = change.wanted.map(|item| item.fields()).unwrap_or_default();
+fn check(change: &Change<'_>, target: Target) -> Value {
+    let mut fields = row(&fields::CHECK, change, target);
+    if let Some(Value::Object(definition)) = fields.get_mut("Definition")
+        && definition.contains_key("H2PING")
+    {
+        // Responses omit it if it is false, but Lictor's default is true.
+        definition.entry("H2PingUseTLS").or_insert(Value::Bool(false));
+    }
+
     let is_copy = change.wanted.is_some_and(|item| item.handle.is_empty());
     let id = match kind_and_id(change.name).1 {
         // Consul has only a copy, so the host is a member that Lictor has lost with its data. The leader must watch it again:
         // otherwise a host that never returns would stay healthy in both registries.
-        MEMBER_CHECK if is_copy && to == Side::Lictor => MEMBER_CHECK,
+        MEMBER_CHECK if is_copy && target.side == Side::Lictor => MEMBER_CHECK,
         MEMBER_CHECK => MEMBER_COPY,
         id => id,
     };

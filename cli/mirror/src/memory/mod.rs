@@ -5,3 +5,4 @@ pub mod directory;
 pub mod journal;
 pub mod lineage;
 pub mod review;
+pub mod upgrade;

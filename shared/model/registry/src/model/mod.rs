@@ -524,6 +524,10 @@ impl Default for Autopilot {
 
 /// The check for a node's liveness. The leader updates it from gossip.
 pub const SERF_HEALTH: &str = "serfHealth";
+/// Its copy, which `lictor mirror` writes: a registry removes a node with a `serfHealth` that is no member there.
+pub const MIRRORED_SERF_HEALTH: &str = "mirrored-serfHealth";
+/// The description of the token that the first leader creates for `acl.tokens.initial_dns`.
+pub const INITIAL_DNS_DESCRIPTION: &str = "Initial DNS Token";
 /// The kind of the checks that agents create for maintenance.
 pub const MAINTENANCE: &str = "maintenance";
 /// The kind of the checks that follow a session.

@@ -75,7 +75,7 @@ pub use self::{
     access::AccessRow,
     apply::Applied,
     difference::Difference,
-    hosts::{HostError, check_host_name},
+    hosts::{HostError, check_host_name, describes_membership},
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},
     parts::{CommonPart, NodePart, Part, ServicePart},

@@ -9,8 +9,8 @@ use super::HostError;
 use crate::{
     command::{Applicant, HostClaim, Refusal},
     model::{
-        AGENTLESS_NODE, AccessToken, Host, HostId, HostStatus, HostToken, Invitee, Key, Node, NodeName, SERF_HEALTH,
-        SERVER_SERVICE,
+        AGENTLESS_NODE, AccessToken, Host, HostId, HostStatus, HostToken, Invitee, Key, MIRRORED_SERF_HEALTH, Node,
+        SERF_HEALTH, SERVER_SERVICE, Status,
     },
     state::{State, apply::Changes},
 };
@@ -102,7 +102,7 @@ impl State {
                 return Err(in_use());
             }
         }
-        if is_general { self.general_admission(name).ok_or_else(in_use) } else { Ok(Admission::Continues) }
+        if is_general { self.general_admission(applicant).ok_or_else(in_use) } else { Ok(Admission::Continues) }
     }
 
     /// Returns `None` for an introduction.
@@ -133,14 +133,25 @@ impl State {
     }
 
     /// How any invited host may take a name; `None` if it is in use.
-    fn general_admission(&self, name: &NodeName) -> Option<Admission> {
+    fn general_admission(&self, applicant: &Applicant) -> Option<Admission> {
+        let name = &applicant.name;
         let Some(node) = self.node(name) else { return Some(Admission::Continues) };
         let is_member = self.node_check(name, SERF_HEALTH).is_some();
         match self.current_host(name) {
             None if is_member && self.is_unregistered(node) => Some(Admission::Continues),
             Some(_) if is_member && !self.is_alive(name) => Some(Admission::Replaces),
+            // The mirror would write a removed node again. An agent adopts none of its copies.
+            _ if !is_member && self.is_changing_over(node, applicant) => Some(Admission::Continues),
             _ => None,
         }
+    }
+
+    /// Whether the node is the mirror's copy of a host whose agent of Consul the applicant replaces.
+    fn is_changing_over(&self, node: &Node, applicant: &Applicant) -> bool {
+        let Some(check) = self.node_check(&node.name, MIRRORED_SERF_HEALTH) else { return false };
+        // The sidecar starts before Consul has noticed the end of its agent.
+        let is_same_machine = applicant.address.is_some_and(|address| node.address.parse() == Ok(address));
+        is_same_machine || check.status == Status::Critical
     }
 
     /// Whether the catalog announces this node as a server.

@@ -33,7 +33,11 @@ impl<'a> Description<'a> {
         if !token.auth_method.is_empty() || token.invitee.is_some() {
             return None;
         }
-        let (purpose, rest) = match token.description.split_once(" of node ")? {
+        Self::parse(&token.description)
+    }
+
+    fn parse(text: &'a str) -> Option<Self> {
+        let (purpose, rest) = match text.split_once(" of node ")? {
             ("Agent", rest) => (TokenPurpose::Agent, rest),
             ("DNS", rest) => (TokenPurpose::Dns, rest),
             _ => return None,
@@ -53,11 +57,19 @@ fn as_invitation(token: &AccessToken) -> Option<AccessToken> {
     if !is_bare || !token.is_local || token.expires.is_none() {
         return None;
     }
-    let invitee = match token.description.strip_prefix("Invitation for ")? {
-        "any new node" => Invitee::AnyNewNode,
-        rest => Invitee::Node(rest.strip_prefix("node ")?.into()),
-    };
-    Some(AccessToken { invitee: Some(invitee), ..token.clone() })
+    Some(AccessToken { invitee: Some(described_invitee(&token.description)?), ..token.clone() })
+}
+
+fn described_invitee(description: &str) -> Option<Invitee> {
+    match description.strip_prefix("Invitation for ")? {
+        "any new node" => Some(Invitee::AnyNewNode),
+        rest => Some(Invitee::Node(rest.strip_prefix("node ")?.into())),
+    }
+}
+
+/// Whether servers give this description to a host's token or to an invitation.
+pub fn describes_membership(description: &str) -> bool {
+    Description::parse(description).is_some() || described_invitee(description).is_some()
 }
 
 impl State {

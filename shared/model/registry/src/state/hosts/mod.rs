@@ -22,7 +22,7 @@ use imbl::OrdMap;
 use lictor_base::time::Time;
 use uuid::Uuid;
 
-pub use self::{admission::check_host_name, error::HostError};
+pub use self::{admission::check_host_name, descriptions::describes_membership, error::HostError};
 use super::{AccessRow, State, apply::Changes};
 use crate::{
     command::{HostCommand, Refusal},

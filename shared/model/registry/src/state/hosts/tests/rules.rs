@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     command::{CatalogRow, Operation},
-    model::{HostStatus, SERVER_SERVICE, Service},
+    model::{HostStatus, MIRRORED_SERF_HEALTH, SERVER_SERVICE, Service},
     state::{check_host_name, hosts::admission::RESERVATION_MS},
 };
 
@@ -199,4 +199,25 @@ fn removing_a_replaced_host_ends_its_later_invitations_and_keeps_the_other_node(
     registry.write(HostCommand::Remove(id)).unwrap();
     assert_eq!(registry.admit(&mut host, Some(invitation)), Err(HostError::NoInvitation));
     assert!(registry.state.node("web").is_some());
+}
+
+#[test]
+fn a_general_invitation_admits_a_host_that_changes_over() {
+    for (case, check, status, number, is_admitted) in [
+        ("its former agent has failed", MIRRORED_SERF_HEALTH, Status::Critical, 2, true),
+        ("its former agent has just stopped", MIRRORED_SERF_HEALTH, Status::Passing, 1, true),
+        ("another machine runs in Consul", MIRRORED_SERF_HEALTH, Status::Passing, 2, false),
+        ("an external node", "ping", Status::Critical, 1, false),
+    ] {
+        for level in [V3, V4] {
+            let mut registry = Registry::at(level);
+            let node = Node { id: None, ..Machine::new("web", 1).node() };
+            let checks = vec![Check { id: check.into(), status, ..Check::default() }];
+            registry.apply(&Command::Register(Box::new(Registration { node, checks, ..Registration::default() })));
+
+            let invitation = registry.invite(None);
+            let admitted = registry.admit(&mut Machine::new("web", number), Some(invitation));
+            assert_eq!(admitted.is_ok(), is_admitted, "{case}, {level}");
+        }
+    }
 }
