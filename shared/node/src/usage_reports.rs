@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use lictor_backend::json_call::USAGE_REPORT;
 use lictor_base::{backoff::Backoff, tasks::Tasks};
-use lictor_usage::{MAX_REPORT_INTERVAL, REPORT_PATH, Receipt, Usage};
+use lictor_usage::{MAX_REPORT_INTERVAL, Usage};
 use tokio::time::{Instant, sleep};
 
 use super::leader_link::LeaderLink;
@@ -51,7 +52,7 @@ impl Reporter {
                 continue;
             }
 
-            match self.link.post::<Receipt>(REPORT_PATH, &report).await {
+            match self.link.post(USAGE_REPORT, &report).await {
                 Ok(receipt) => {
                     // A new ledger lacks the earlier lookups, unless this report had all of them.
                     let is_new_ledger = ledger.replace(receipt.ledger) != Some(receipt.ledger);

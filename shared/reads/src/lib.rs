@@ -11,6 +11,7 @@
 //! [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other
 //! datacenters (`cache.remote`), and `subscribed_services` for those that streams ask for. [`explanation`] has the
 //! facts by which DNS explains an answer to the HTTP interface, and [`destination`] those that it gives the proxy.
+//! [`scans`] runs the reads of large tables.
 //!
 //! Nodes forward reads as requests of Consul's HTTP API, so a server needs no second implementation of them, and nodes
 //! of different releases work together. DNS and gRPC ask typed questions, and only this crate writes them as paths.
@@ -24,6 +25,7 @@ mod follower;
 mod lookup;
 mod prepared;
 mod remote_services;
+pub mod scans;
 mod service_settings;
 mod shared_lookups;
 mod source;

@@ -1,6 +1,7 @@
 //! Services without an agent on their host.
 
 mod checks;
+mod esm;
 mod load_balancer;
 mod registrations;
 

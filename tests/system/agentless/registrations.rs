@@ -76,6 +76,7 @@ fn every_agent_serves_every_route_with_the_token_of_the_service() {
         ),
         (own, web(&json!({"Args": ["true"], "Interval": "1s"})), "cannot have a script check"),
         (own, web(&json!({"CheckID": "serfHealth", "TTL": "1h"})), "reserved"),
+        (own, web(&json!({"CheckID": "_service_maintenance:db", "TTL": "1h"})), "reserved"),
     ] {
         assert!(host.http().showing(Some(token)).put(REGISTER, &body).unwrap_err().contains(error), "{body}");
     }
@@ -136,4 +137,43 @@ fn registrations_wait_for_the_end_of_an_upgrade() {
     server.http().require("POST", "/v1/lictor/upgrade/finish", b"").unwrap();
     put(&host, REGISTER, &web(&json!({"TTL": "1h"})));
     assert_eq!(nodes(&host), ["_agentless"]);
+}
+
+#[test]
+fn an_id_in_the_cluster_and_the_same_at_an_agent_stay_with_their_services() {
+    let cluster = cluster(1, 1, REGISTRATIONS);
+    let server = &cluster.servers[0];
+    let host = &cluster.sidecars[0];
+    let db_token = token(server, "db", r#"service "db" { policy = "write" }"#);
+    let as_db = host.http().showing(Some(db_token));
+    let as_web = host.http().showing(Some(token(server, "web", WRITES_WEB)));
+
+    for (id, is_registered_first) in [("web-1", true), ("web", false)] {
+        let local = json!({"Name": "web", "ID": id, "Check": {"TTL": "1h"}});
+        let shared = json!({"Name": "db", "ID": id, "Address": OTHER_HOST, "Check": {"TTL": "1h"}});
+        if is_registered_first {
+            as_web.put(REGISTER, &local).unwrap();
+        }
+        server.http().showing(Some(db_token)).put(REGISTER, &shared).unwrap();
+        wait_for(host, "/v1/agent/health/service/name/db", "critical");
+
+        let check = format!("service:{id}");
+        as_web.put(REGISTER, &local).unwrap();
+        as_web.put("/v1/agent/check/register", &json!({"Name": check, "ServiceID": id, "TTL": "1h"})).unwrap();
+        for (path, count) in [(format!("check/pass/{check}"), 1), (format!("service/deregister/{id}"), 0)] {
+            for (client, service) in [(&as_db, "db"), (&as_web, "web")] {
+                client.put(&format!("/v1/agent/{path}"), &Value::Null).unwrap();
+                wait_in_dns(server, service, count);
+            }
+        }
+    }
+}
+
+#[test]
+fn the_doctor_names_a_copy_at_an_agent_without_the_setting() {
+    let cluster = cluster(1, 1, "");
+    let server = &cluster.servers[0];
+    configure(server, REGISTRATIONS);
+    cluster.agents().for_each(|agent| _ = put(agent, REGISTER, &web(&json!({"TTL": "1h"}))));
+    wait_for(server, "/v1/lictor/doctor", r#"\"sidecar-1\" has its own copy"#);
 }

@@ -4,7 +4,7 @@
 //! finds the leader, retries and shares identical requests, for both. `write_batches` combines concurrent writes,
 //! and [`handshake_backoff`] spares overloaded servers.
 //! `copy` waits for parts of the catalog that a sidecar does not have yet, [`datacenters`] connects servers to other
-//! datacenters, and [`prepared`] executes prepared queries.
+//! datacenters, and [`prepared`] executes prepared queries. [`json_call`] has the calls to the leader that are JSON.
 
 pub mod coalesce;
 mod copy;
@@ -14,6 +14,7 @@ pub mod fake;
 pub mod forward;
 pub mod handshake_backoff;
 mod interface;
+pub mod json_call;
 mod local_interface;
 mod measured_backend;
 mod messages;

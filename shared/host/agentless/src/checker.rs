@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_agent::check::{RemoteCheck, RemoteResult, RemoteRunner};
+use lictor_agent::check::{RemoteCheck, RemoteEvent, RemoteResult, RemoteRunner};
 use lictor_backend::BackendError;
 use lictor_base::{tasks::Tasks, ticks::next_tick};
 use lictor_net::limits::{Claimant, Duty};
@@ -16,7 +16,7 @@ use tokio_util::sync::DropGuard;
 
 use crate::{
     Agentless, Caller, Settings,
-    protocol::{Basis, Call, Job, JobId, Orders, Poll, TICK, batch},
+    protocol::{Basis, Job, JobId, Orders, Poll, TICK, batch},
 };
 
 /// How long checks go on without the leader. By then it has moved them, or nobody can write their results.
@@ -58,16 +58,36 @@ struct Jobs {
     running: HashMap<JobId, RunningJob>,
     /// Those whose result the leader lacks.
     unsent: HashSet<JobId>,
+    /// The changes of `is_overdue` that the leader lacks.
+    unsent_overdue: HashMap<JobId, bool>,
 }
 
 struct RunningJob {
     result: Option<RemoteResult>,
     changed: Instant,
+    is_overdue: bool,
     _task: DropGuard,
 }
 
 impl Jobs {
-    fn record(&mut self, id: JobId, result: RemoteResult, output_delay: Duration) {
+    fn record(&mut self, id: JobId, event: RemoteEvent, output_delay: Duration) {
+        match event {
+            RemoteEvent::OnTime => self.set_overdue(id, false),
+            RemoteEvent::Overdue => self.set_overdue(id, true),
+            RemoteEvent::Finished(result) => self.set_result(id, result, output_delay),
+        }
+    }
+
+    fn set_overdue(&mut self, id: JobId, is_overdue: bool) {
+        if let Some(job) = self.running.get_mut(&id)
+            && job.is_overdue != is_overdue
+        {
+            job.is_overdue = is_overdue;
+            self.unsent_overdue.insert(id, is_overdue);
+        }
+    }
+
+    fn set_result(&mut self, id: JobId, result: RemoteResult, output_delay: Duration) {
         let Some(job) = self.running.get_mut(&id) else { return };
         let is_news = match (&job.result, &result) {
             (Some(old), new) if old == new => false,
@@ -121,15 +141,19 @@ impl<'a> Checker<'a> {
     async fn poll(&mut self) -> Result<Option<Orders>, BackendError> {
         let node = &self.agentless.node;
         let basis = self.version.take().map_or_else(|| self.whole_state(), Basis::Version);
-        let poll = Poll { node: node.agent.node().name.clone(), basis, results: self.jobs.lock().take_unsent() };
+        let results = self.jobs.lock().take_unsent();
+        let overdue = batch(self.jobs.lock().unsent_overdue.extract_if(|_, _| true));
+        let poll = Poll { node: node.agent.node().name.clone(), basis, results, overdue };
 
         let token = &self.settings.token.or(&node.reads.authority.own_credential());
-        self.agentless.call(&Call::Poll(poll), Caller { token, claimant: Claimant::AGENT.on(Duty::Health) }).await
+        self.agentless.call(poll, Caller { token, claimant: Claimant::AGENT.on(Duty::Health) }).await
     }
 
     fn whole_state(&self) -> Basis {
         let mut jobs = self.jobs.lock();
         jobs.unsent = jobs.running.keys().copied().collect();
+        jobs.unsent_overdue =
+            jobs.running.iter().filter(|(_, job)| job.is_overdue).map(|(id, _)| (*id, true)).collect();
         let networks = self.settings.networks.iter().map(ToString::to_string).collect();
         Basis::Whole { networks, jobs: jobs.running.keys().copied().collect() }
     }
@@ -139,6 +163,7 @@ impl<'a> Checker<'a> {
         let mut jobs = self.jobs.lock();
         for id in orders.stop {
             jobs.running.remove(&id);
+            jobs.unsent_overdue.remove(&id);
         }
         for job in orders.start {
             jobs.running.insert(job.id, self.start(job));
@@ -151,16 +176,17 @@ impl<'a> Checker<'a> {
         let jobs = Arc::downgrade(&self.jobs);
         let output_delay = self.agentless.node.check_update_interval.min(OUTPUT_DELAY);
         let id = job.id;
-        let record = move |result| _ = jobs.upgrade().map(|jobs| jobs.lock().record(id, result, output_delay));
+        let record = move |event| _ = jobs.upgrade().map(|jobs| jobs.lock().record(id, event, output_delay));
 
         let stopped = self.tasks.stopping().child_token();
         let task = stopped.clone().drop_guard();
         self.tasks.spawn_short(async move {
             // This agent decides what it may run, whatever the leader sends.
             if let Some(check) = RemoteCheck::of(&job.definition) {
-                stopped.run_until_cancelled(runner.repeat(check, job.is_urgent, record)).await;
+                let owner = Claimant::AGENT.part(job.owner);
+                stopped.run_until_cancelled(runner.repeat(check, owner, job.is_urgent, record)).await;
             }
         });
-        RunningJob { result: None, changed: Instant::now(), _task: task }
+        RunningJob { result: None, changed: Instant::now(), is_overdue: false, _task: task }
     }
 }

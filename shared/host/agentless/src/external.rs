@@ -13,7 +13,10 @@ use lictor_registry::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::protocol::JobId;
+use crate::{
+    esm,
+    protocol::{JobId, Owner},
+};
 
 /// Whether other hosts run the checks of this node, unless it has an agent.
 pub fn is_external(node: &Node) -> bool {
@@ -33,7 +36,15 @@ pub(crate) fn hash(value: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
 }
 
-/// Why nobody runs a check.
+pub(crate) fn owner(check: &Check) -> Owner {
+    if check.service_id.is_empty() {
+        Owner(hash(("node", check.node.key())))
+    } else {
+        Owner(hash(("service", check.service_name.key())))
+    }
+}
+
+/// Why a check gets no current result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Obstacle {
     NoChecker,
@@ -41,6 +52,22 @@ pub enum Obstacle {
     Kind,
     /// Consul's archives do not have the definitions from registrations at agents.
     NoDefinition,
+    /// Its runs wait too long for their turn.
+    Overdue,
+    /// The node relies on pings.
+    NoPings,
+    /// Only consul-esm writes this check.
+    LeftByEsm,
+    /// One of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl Obstacle {
+    /// Whether release 0.3.0 can decode it.
+    pub(crate) fn is_portable(self) -> bool {
+        matches!(self, Self::NoChecker | Self::Networks | Self::Kind | Self::NoDefinition)
+    }
 }
 
 /// A check that a checker can run.
@@ -67,11 +94,13 @@ impl Method {
         }
         let definition = definition(check);
         if let Some(remote) = RemoteCheck::of(definition) {
-            let job = hash((check.node.key(), check.id.key(), check.create_index, serde_json::to_vec(definition).ok()));
+            let row = (check.node.key(), check.id.key(), check.create_index);
+            let job = hash((row, owner(check), serde_json::to_vec(definition).ok()));
             return Some(Self::Probe(Probe { job: JobId(job), ip: remote.ip() }));
         }
 
         match kind_name(definition) {
+            "ttl" if esm::is_ping_check(check) => Some(Self::Impossible(Obstacle::LeftByEsm)),
             "ttl" if check.node.as_str() != AGENTLESS_NODE => None,
             "ttl" if definition.ttl.is_zero() => Some(Self::Impossible(Obstacle::NoDefinition)),
             "ttl" => Some(Self::Ttl(definition.ttl)),

@@ -1,6 +1,6 @@
 //! Services without an agent on their host.
 //!
-//! - `external` says which checks have no agent, and what each of them needs.
+//! - `external` says which checks have no agent, and what each of them needs. `esm` finds what only consul-esm does.
 //! - A `checker` is an agent that runs some of these. The `leader` assigns them, decides from their results, expires TTLs,
 //!   and alone writes their status.
 //! - [`registrations`] has the services that belong to the cluster: ordinary rows of one shared node.
@@ -10,6 +10,7 @@
 //! gets the first two from the checkers, and starts all deadlines again.
 
 mod checker;
+mod esm;
 mod external;
 mod leader;
 mod link;
@@ -21,14 +22,15 @@ use std::{sync::Arc, time::Duration};
 use lictor_acl::Credential;
 use lictor_agent::Agent;
 use lictor_backend::Backend;
+pub use lictor_backend::json_call::Caller;
 use lictor_base::{network::Network, tasks::Tasks};
 use lictor_reads::Reads;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::{
+    esm::{PING_CHECK, PROBE_KEY, asks_for_pings},
     external::{Obstacle, is_external},
-    link::Caller,
     protocol::{CALL_PATH, CheckState, Heartbeat, Receipt, Scope},
 };
 

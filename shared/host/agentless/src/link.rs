@@ -1,39 +1,23 @@
 //! Sends calls to the leader, and waits for an election if there is one.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use lictor_acl::Credential;
-use lictor_backend::{BackendError, Fetch, forward::RETRY_PAUSE};
-use lictor_net::limits::Claimant;
-use serde::de::DeserializeOwned;
+use lictor_backend::{BackendError, Fetch, Fetched, forward::RETRY_PAUSE, json_call::JsonCallError};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    Agentless, CALL_PATH, CheckState, Heartbeat, Receipt, Scope,
-    protocol::{Call, CallError, FINAL_CALL_PATH, encode},
+    Agentless, Caller, CheckState, Heartbeat, Receipt, Scope,
+    protocol::{ANY_CALL, ATTEMPT_LIMIT, Call, FINAL_CALL_PATH, LeaderCall, List},
 };
-
-/// After this time, a silent leader is usually replaced.
-const ATTEMPT_LIMIT: Duration = Duration::from_secs(3);
-const RESPONSE_BYTES: usize = 64 << 20;
-
-/// On whose behalf a call is made.
-#[derive(Clone, Copy)]
-pub struct Caller<'a> {
-    pub token: &'a Credential,
-    pub claimant: Claimant,
-}
 
 impl Agentless {
     /// The checks without an agent that the caller may read.
     pub async fn list(&self, scope: Scope, caller: Caller<'_>) -> Result<Vec<CheckState>, BackendError> {
-        self.call(&Call::List(scope), caller).await
+        self.call(List { scope, accepts_any_obstacle: true }, caller).await
     }
 
     /// Reports to a TTL check of the cluster. On return, a new status is committed.
     pub async fn heartbeat(&self, heartbeat: Heartbeat, caller: Caller<'_>) -> Result<Receipt, BackendError> {
-        let receipt = self.call(&Call::Heartbeat(heartbeat), caller).await?;
+        let receipt = self.call(heartbeat, caller).await?;
         if let Receipt::Written(index) = receipt {
             _ = timeout(ATTEMPT_LIMIT, self.node.reads.reader.reach(index)).await;
         }
@@ -43,24 +27,18 @@ impl Agentless {
     /// Answers the call of another node. A follower passes that of a sidecar on, which may not reach the leader itself.
     pub async fn answer(&self, fetch: Fetch) -> Bytes {
         if fetch.path_and_query == FINAL_CALL_PATH {
-            return self.execute(&fetch.body, &fetch.token).await;
+            return self.execute(&fetch).await;
         }
-        let sent = self.send(fetch.body, Caller { token: &fetch.token, claimant: fetch.claimant }).await;
-        sent.unwrap_or_else(|error| encode::<()>(&Err(error.into())))
+        let caller = Caller { token: &fetch.token, claimant: fetch.claimant };
+        let response = ANY_CALL.relay(fetch.body, caller, |fetch| self.deliver(fetch)).await;
+        response.unwrap_or_else(|error| ANY_CALL.encode_response(&Err(backend_error(error).into())))
     }
 
-    pub(crate) async fn call<T: DeserializeOwned>(&self, call: &Call, caller: Caller<'_>) -> Result<T, BackendError> {
-        let invalid = |error: serde_json::Error| BackendError::Failed(error.to_string());
-        let body = Bytes::from(serde_json::to_vec(call).map_err(invalid)?);
-        let attempt = async || {
-            let response = timeout(ATTEMPT_LIMIT, self.send(body.clone(), caller)).await;
-            let response = response.unwrap_or(Err(BackendError::NoLeader))?;
-            Ok(serde_json::from_slice::<Result<T, CallError>>(&response).map_err(invalid)??)
-        };
-
+    pub(crate) async fn call<C: LeaderCall>(&self, call: C, caller: Caller<'_>) -> Result<C::Output, BackendError> {
+        let call = C::VARIANT(call);
         let deadline = Instant::now() + self.node.reads.settings.leader_wait;
         loop {
-            match attempt().await {
+            match self.attempt::<C>(&call, caller).await {
                 Err(BackendError::NoLeader | BackendError::Failed(_)) if Instant::now() < deadline => {
                     sleep(RETRY_PAUSE).await
                 }
@@ -69,31 +47,34 @@ impl Agentless {
         }
     }
 
-    async fn send(&self, body: Bytes, caller: Caller<'_>) -> Result<Bytes, BackendError> {
-        if self.leads() {
-            return Ok(self.execute(&body, caller.token).await);
-        } else if self.node.server_address.is_some() && self.node.backend.leader().is_none() {
-            return Err(BackendError::NoLeader);
+    async fn attempt<C: LeaderCall>(&self, call: &Call, caller: Caller<'_>) -> Result<C::Output, BackendError> {
+        match timeout(ATTEMPT_LIMIT, C::CALL.send(call, caller, |fetch| self.deliver(fetch))).await {
+            Ok(Ok(response)) => Ok(response?),
+            Ok(Err(error)) => Err(backend_error(error)),
+            Err(_) => Err(BackendError::NoLeader),
         }
+    }
 
-        let fetch = Fetch {
-            method: "POST".into(),
-            path_and_query: if self.node.server_address.is_some() { FINAL_CALL_PATH } else { CALL_PATH }.into(),
-            body,
-            token: caller.token.clone(),
-            limit: ATTEMPT_LIMIT,
-            claimant: caller.claimant,
-            ..Fetch::default()
-        };
-        let fetched = self.node.backend.fetch(fetch).await?;
-        let status = fetched.status;
-        let body = fetched.whole(RESPONSE_BYTES).await?;
-        match status {
-            200 => Ok(body),
-            404 => Err(BackendError::Refused(
-                "The leader has no agentless checks and registrations: upgrade the servers".into(),
-            )),
-            _ => Err(BackendError::Refused(String::from_utf8_lossy(&body).into_owned())),
+    async fn deliver(&self, mut fetch: Fetch) -> Result<Fetched, BackendError> {
+        if self.leads() {
+            let body = self.execute(&fetch).await;
+            return Ok(Fetched { status: 200, body, ..Fetched::default() });
         }
+        if self.node.server_address.is_some() {
+            self.node.backend.leader().ok_or(BackendError::NoLeader)?;
+            fetch.path_and_query = FINAL_CALL_PATH.into();
+        }
+        self.node.backend.fetch(fetch).await
+    }
+}
+
+fn backend_error(error: JsonCallError) -> BackendError {
+    match error {
+        JsonCallError::Backend(error) => error,
+        JsonCallError::Json(error) => BackendError::Failed(error.to_string()),
+        JsonCallError::Refused { status: 404, .. } => {
+            BackendError::Refused("The leader has no agentless checks and registrations: upgrade the servers".into())
+        }
+        JsonCallError::Refused { reason, .. } => BackendError::Refused(reason),
     }
 }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use lictor_acl::Denial;
+use lictor_acl::{Denial, Level, Resource, Rights};
 use lictor_agent::check::RemoteResult;
-use lictor_backend::BackendError;
+use lictor_backend::{BackendError, json_call::JsonCall};
 use lictor_registry::model::{CheckDefinition, CheckId, Index, NodeName, ServiceId, ServiceName, Status};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use smol_str::SmolStr;
 
 use crate::Obstacle;
@@ -21,18 +20,50 @@ pub(crate) const FINAL_CALL_PATH: &str = "/internal/agentless/final";
 pub(crate) const TICK: Duration = Duration::from_millis(500);
 /// The size at which a list of jobs or results ends. The rest follows in the next poll.
 const BATCH_BYTES: usize = 1 << 20;
+/// After this time, a silent leader is usually replaced.
+pub(crate) const ATTEMPT_LIMIT: Duration = Duration::from_secs(3);
+const RESPONSE_BYTES: usize = 64 << 20;
 
-/// The response to each is a `Result` with a [`CallError`].
+/// For a call that is not decoded yet: a node can pass it on, or respond with an error.
+pub(crate) const ANY_CALL: JsonCall<Call, Result<(), CallError>> =
+    JsonCall::new(CALL_PATH, ATTEMPT_LIMIT, RESPONSE_BYTES);
+
+/// All calls share one path.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Call {
-    /// Returns [`Orders`], or `None` if the checker must send its whole state.
     Poll(Poll),
-    /// Returns a [`Receipt`].
     Heartbeat(Heartbeat),
-    /// Creates the shared node, for a caller that may write this service.
-    CreateNode(ServiceName),
-    /// Returns a list of [`CheckState`].
-    List(Scope),
+    CreateNode(CreateNode),
+    List(List),
+}
+
+/// Gives a variant of [`Call`] the type of its response.
+pub(crate) trait LeaderCall: Sized {
+    type Output: Serialize + DeserializeOwned;
+    const VARIANT: fn(Self) -> Call;
+    const CALL: JsonCall<Call, Result<Self::Output, CallError>> =
+        JsonCall::new(CALL_PATH, ATTEMPT_LIMIT, RESPONSE_BYTES);
+}
+
+impl LeaderCall for Poll {
+    /// `None` if the checker must send its whole state.
+    type Output = Option<Orders>;
+    const VARIANT: fn(Self) -> Call = Call::Poll;
+}
+
+impl LeaderCall for Heartbeat {
+    type Output = Receipt;
+    const VARIANT: fn(Self) -> Call = Call::Heartbeat;
+}
+
+impl LeaderCall for CreateNode {
+    type Output = ();
+    const VARIANT: fn(Self) -> Call = Call::CreateNode;
+}
+
+impl LeaderCall for List {
+    type Output = Vec<CheckState>;
+    const VARIANT: fn(Self) -> Call = Call::List;
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -75,12 +106,19 @@ impl From<CallError> for BackendError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct JobId(pub u64);
 
+/// Identifies the service of a check, or the node if it has none. Owners take turns.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Owner(pub u64);
+
 /// A checker's report, and its request for work.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Poll {
     pub node: NodeName,
     pub basis: Basis,
     pub results: Vec<(JobId, RemoteResult)>,
+    /// The jobs that have become overdue, or are on time again. Release 0.3.0 neither sends nor reads it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overdue: Vec<(JobId, bool)>,
 }
 
 /// What the checker runs.
@@ -105,6 +143,9 @@ pub(crate) struct Job {
     pub definition: CheckDefinition,
     /// Whether the leader waits for its result, because the check is new or another checker has failed.
     pub is_urgent: bool,
+    /// `None` from a leader of release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<Owner>,
 }
 
 /// Takes the items for one message.
@@ -137,12 +178,34 @@ pub enum Receipt {
     Written(Index),
 }
 
+/// Creates the shared node, for a caller that may write this service.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CreateNode(pub ServiceName);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct List {
+    #[serde(flatten)]
+    pub scope: Scope,
+    /// Release 0.3.0 does not set it, and refuses a whole list for one unknown [`Obstacle`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accepts_any_obstacle: bool,
+}
+
 /// Selects checks. A field that is `None` selects all.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Scope {
     pub node: Option<NodeName>,
     /// Includes the checks of its instances' nodes.
     pub service: Option<ServiceName>,
+}
+
+impl Scope {
+    /// Whether the permissions hide all of it, whatever the catalog has.
+    pub(crate) fn is_hidden(&self, rights: &Rights) -> bool {
+        !rights.sees_any_node()
+            || self.node.as_ref().is_some_and(|node| !rights.allow(Resource::Node, Level::Read, node))
+            || self.service.as_ref().is_some_and(|service| !rights.allow(Resource::Service, Level::Read, service))
+    }
 }
 
 /// Who runs a check. Directly after an election, it has neither runners nor an obstacle.
@@ -157,6 +220,20 @@ pub struct CheckState {
     pub obstacle: Option<Obstacle>,
 }
 
-pub(crate) fn encode<T: Serialize>(response: &Result<T, CallError>) -> Bytes {
-    serde_json::to_vec(response).unwrap_or_default().into()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recorded_messages_keep_their_form() {
+        Poll::CALL.assert_matches(include_str!("../recorded/0.3.0/poll.txt"));
+        Heartbeat::CALL.assert_matches(include_str!("../recorded/0.3.0/heartbeat.txt"));
+        CreateNode::CALL.assert_matches(include_str!("../recorded/0.3.0/create-node.txt"));
+        List::CALL.assert_matches(include_str!("../recorded/0.3.0/list.txt"));
+    }
+
+    #[test]
+    fn an_obstacle_of_a_later_release_is_accepted() {
+        assert_eq!(serde_json::from_str::<Obstacle>(r#""Weather""#).unwrap(), Obstacle::Other);
+    }
 }

@@ -16,12 +16,13 @@ use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
     model::{
-        AGENTLESS_NODE, Check, CheckId, Key, NODE_MAINTENANCE, Node, Origin, SERF_HEALTH, Service, ServiceName, Status,
+        AGENTLESS_NODE, Check, CheckId, Key, NODE_MAINTENANCE, Node, Origin, SERF_HEALTH, SERVICE_MAINTENANCE, Service,
+        ServiceName, Status,
     },
     state::{Instance, State, Topic},
 };
 
-use crate::{Agentless, Caller, protocol::Call};
+use crate::{Agentless, Caller, protocol::CreateNode};
 
 const LOCAL_COPIES_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -32,6 +33,8 @@ pub enum InvalidRegistration {
     Kind { id: CheckId, kind: &'static str },
     #[error("Invalid check {:?}: this ID is reserved for nodes (choose another one)", .0.as_str())]
     ReservedId(CheckId),
+    #[error("Invalid check {:?}: this ID is reserved for the maintenance of another instance (choose another one)", .0.as_str())]
+    MaintenanceId(CheckId),
     #[error("Invalid check {:?}: another instance has this ID (give each one its own, or omit it)", .0.as_str())]
     TakenId(CheckId),
     #[error("Invalid SidecarService: a service of another host cannot have one (register the proxy separately)")]
@@ -100,7 +103,9 @@ impl Registrations {
     /// Enables maintenance mode with a reason, or disables it. `None` if that changes nothing.
     pub fn set_maintenance(&self, service: &Service, reason: Option<&str>) -> Option<Command> {
         let row = service_maintenance(service, reason);
-        match (self.check(&row.id), reason) {
+        // Through the catalog, another instance may have taken the ID.
+        let current = self.check(&row.id).filter(|check| check.service_id.key() == service.id.key());
+        match (current, reason) {
             (None, Some(_)) => Some(register(None, vec![row])),
             (Some(check), None) => Some(deregister_check(check)),
             _ => None,
@@ -122,6 +127,10 @@ impl Registrations {
             return Err(InvalidRegistration::Kind { id: check.id.clone(), kind });
         } else if [SERF_HEALTH, NODE_MAINTENANCE].into_iter().any(|id| check.id.key() == Key::new(id)) {
             return Err(InvalidRegistration::ReservedId(check.id.clone()));
+        } else if let Some(instance) = check.id.key().as_str().strip_prefix(SERVICE_MAINTENANCE)
+            && instance != check.service_id.key().as_str()
+        {
+            return Err(InvalidRegistration::MaintenanceId(check.id.clone()));
         } else if self.check(&check.id).is_some_and(|old| old.service_id.key() != check.service_id.key()) {
             // The other instance would have no check left, and pass for ever.
             return Err(InvalidRegistration::TakenId(check.id.clone()));
@@ -212,7 +221,7 @@ impl Agentless {
         if known.0.as_ref().is_some_and(|state| state.node(AGENTLESS_NODE).is_some()) {
             return Ok(());
         }
-        self.call(&Call::CreateNode(service.clone()), caller).await
+        self.call(CreateNode(service.clone()), caller).await
     }
 }
 
@@ -231,6 +240,13 @@ fn is_same(one: &Service, other: &Service) -> bool {
 /// Whether the cluster has this instance.
 fn has_same(state: &State, service: &Service) -> bool {
     state.node_service(AGENTLESS_NODE, &service.id).is_some_and(|shared| is_same(shared, service))
+}
+
+/// The instances of the cluster that an agent has too. An agent with the setting drops its copy within a second.
+pub fn copies_at_agents(state: &State) -> impl Iterator<Item = &Arc<Service>> {
+    let agents = state.nodes().filter(|node| node.name.as_str() != AGENTLESS_NODE);
+    let services = agents.flat_map(|node| state.node_services(&node.name));
+    services.filter(|service| service.origin == Origin::Agent && has_same(state, service))
 }
 
 /// Deregisters this agent's own copy of an instance once the cluster has it. Such a copy is from before the setting.

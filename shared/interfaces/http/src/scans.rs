@@ -1,18 +1,12 @@
-//! Runs reads that visit every row of a large table, such as the list of services in a registry with a million instances,
-//! or the keys with a prefix.
-//!
-//! Such a scan takes up to seconds. On a thread of the runtime it would delay Raft and gossip, so it leaves the runtime.
-//! Scans use half of the processors, on which their clients take turns.
+//! Decides which reads are large enough to run as [scans](lictor_reads::scans), and paces filters with patterns.
 
 use std::sync::LazyLock;
 
 use lictor_base::tasks::background_threads;
-use lictor_net::limits::{Claimant, Turns};
+use lictor_net::limits::Turns;
+pub(super) use lictor_reads::scans::{run, run_if};
 use lictor_registry::state::{StateWithKeys, Topic};
-use tokio::{
-    runtime::{Handle, RuntimeFlavor},
-    task::{block_in_place, yield_now},
-};
+use tokio::task::yield_now;
 
 use crate::route::Request;
 
@@ -22,8 +16,6 @@ pub(super) const LARGE_ROWS: usize = 20_000;
 const LARGE_KEY_BYTES: usize = 128 << 10;
 /// The bytes that are counted for a key in addition to its name and value.
 pub(super) const KEY_ROW_BYTES: usize = 256;
-
-static TURNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(background_threads(), background_threads()));
 
 /// Whether a read of this topic scans a large table.
 pub(super) fn is_large(state: &StateWithKeys, topic: &Topic) -> bool {
@@ -46,20 +38,6 @@ pub(super) fn is_large_tree(state: &StateWithKeys, prefix: &str) -> bool {
     })
 }
 
-/// Runs `read` as a scan if it is large, and otherwise directly.
-pub(super) async fn run_if<T>(is_large: bool, claimant: Claimant, read: impl FnOnce() -> T) -> T {
-    if is_large { Box::pin(run(claimant, read)).await } else { read() }
-}
-
-/// Waits for a turn, and runs `scan` while other tasks continue on another thread.
-pub(super) async fn run<T>(claimant: Claimant, scan: impl FnOnce() -> T) -> T {
-    let _turn = TURNS.wait(claimant).await;
-    match Handle::current().runtime_flavor() {
-        RuntimeFlavor::MultiThread => block_in_place(scan),
-        _ => scan(),
-    }
-}
-
 /// Lets other tasks run between the requests with regular expressions, which can take milliseconds to compile.
 pub(super) async fn pace_patterns(request: &Request) {
     static PATTERNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(background_threads(), 1));
@@ -73,26 +51,12 @@ pub(super) async fn pace_patterns(request: &Request) {
 /// Keeps all scans waiting until the result is dropped.
 #[cfg(test)]
 pub(super) async fn pause() -> impl Sized {
+    use lictor_net::limits::Claimant;
+    use lictor_reads::scans::turn;
+
     // Two tests with some of the turns each would wait for each other.
     static PAUSING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
     let _alone = PAUSING.lock().await;
-    futures_util::future::join_all((0..background_threads()).map(|_| TURNS.wait(Claimant::AGENT))).await
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{sync::mpsc, time::Duration};
-
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn other_tasks_run_during_a_scan() {
-        let scan = tokio::spawn(run(Claimant::AGENT, || {
-            let (sender, receiver) = mpsc::channel();
-            tokio::spawn(async move { sender.send(()) });
-            receiver.recv_timeout(Duration::from_secs(20))
-        }));
-        assert_eq!(scan.await.unwrap(), Ok(()));
-    }
+    futures_util::future::join_all((0..background_threads()).map(|_| turn(Claimant::AGENT))).await
 }

@@ -11,6 +11,7 @@ mod settings;
 
 use std::{fmt::Display, ops::Deref, sync::Arc, time::Duration};
 
+use lictor_backend::json_call::CHECKUP;
 use lictor_base::{
     backoff::Backoff,
     tasks::{Tasks, detached},
@@ -18,7 +19,7 @@ use lictor_base::{
 };
 use lictor_config::Config;
 use lictor_dns::{DnsInterface, FileEffect, RecursorFault};
-use lictor_doctor::{CHECKUP_PATH, Checkup, Notices, REPEAT, Receipt, Symptom, SymptomKind};
+use lictor_doctor::{Checkup, Notices, REPEAT, Receipt, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
 use lictor_reads::destination::Resolver;
@@ -99,7 +100,7 @@ impl Examiner {
     /// Sends the checkup to the leader, and compares the clocks. Returns `None` if the request fails.
     async fn send(&self, checkup: &Checkup) -> Option<Receipt> {
         let before = Time::now();
-        let receipt = self.link.post::<Receipt>(CHECKUP_PATH, checkup).await;
+        let receipt = self.link.post(CHECKUP, checkup).await;
         if let Ok(receipt) = &receipt {
             self.notices.set(SymptomKind::Clock, clock::symptom(before, Time(receipt.time_ms), Time::now()));
         }

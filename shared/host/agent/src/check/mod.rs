@@ -29,7 +29,7 @@ use self::runner::Runner;
 pub(super) use self::runner::start;
 pub use self::{
     error::UnsupportedCheck,
-    remote::{RemoteCheck, RemoteResult, RemoteRunner},
+    remote::{RemoteCheck, RemoteEvent, RemoteResult, RemoteRunner},
     script::ScriptChecks,
     streak::Streak,
 };

@@ -5,14 +5,20 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, select_all},
+};
 use lictor_base::network::Network;
-use lictor_net::outbound::{HttpUrl, Outbound, host_and_port, literal_ip};
+use lictor_net::{
+    limits::{Claimant, Turn, Turns},
+    outbound::{HttpUrl, Outbound, host_and_port, literal_ip},
+};
 use lictor_registry::model::{CheckDefinition, Status};
 use lictor_telemetry::metrics::CHECK_RUNS;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::timeout;
 
 use super::{
     Streak, grpc, h2ping, http, kind_name,
@@ -24,8 +30,13 @@ use crate::CONCURRENT_REQUESTS_MAX;
 /// For a definition without an interval, as in consul-esm.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Keeps hanging checks from holding all permits.
+/// Keeps hanging checks from holding all turns.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+/// A run is overdue when it has waited for its whole interval, and at least this long.
+const MIN_OVERDUE: Duration = Duration::from_secs(5);
+/// The open runs of each pool, in all and for one service. A run cannot be interrupted, so a fair order alone would leave it
+/// waiting for the timeouts of others. One service can fill the first pool, but it takes 256 to fill the last.
+const POOLS: [(usize, usize); 3] = [(CONCURRENT_REQUESTS_MAX, CONCURRENT_REQUESTS_MAX), (256, 16), (256, 1)];
 
 #[derive(Clone, Copy)]
 enum Protocol {
@@ -102,35 +113,92 @@ pub enum RemoteResult {
     },
 }
 
+/// What a [`RemoteRunner`] reports about a check.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RemoteEvent {
+    /// A run has started in time.
+    OnTime,
+    /// A run still waits for its turn.
+    Overdue,
+    Finished(RemoteResult),
+}
+
 /// Runs remote checks within some networks. They have their own limit, so that they never delay the host's checks.
 pub struct RemoteRunner {
     outbound: Outbound,
-    permits: Semaphore,
+    pools: [Turns; POOLS.len()],
 }
 
 impl RemoteRunner {
     pub fn new(networks: Vec<Network>) -> Self {
-        Self { outbound: Outbound::confined_to(networks), permits: Semaphore::new(CONCURRENT_REQUESTS_MAX) }
+        Self {
+            outbound: Outbound::confined_to(networks),
+            pools: POOLS.map(|(total, per_service)| Turns::new(total, per_service)),
+        }
     }
 
     /// Runs a check at each interval, until the future is dropped.
-    pub async fn repeat(&self, check: RemoteCheck<'_>, runs_immediately: bool, mut record: impl FnMut(RemoteResult)) {
+    pub async fn repeat(
+        &self,
+        check: RemoteCheck<'_>,
+        service: Claimant,
+        runs_immediately: bool,
+        mut record: impl FnMut(RemoteEvent),
+    ) {
         let definition = check.definition;
         let interval = if definition.interval.is_zero() { DEFAULT_INTERVAL } else { definition.interval };
         let limit = time_limit(definition, REQUEST_TIMEOUT).min(MAX_TIMEOUT);
-        let mut schedule = Schedule::new(interval.max(MIN_INTERVAL), runs_immediately, &self.permits);
+        let mut schedule = Schedule::new(interval.max(MIN_INTERVAL), runs_immediately);
         let mut streak = Streak::default();
 
         // The futures are boxed, because a check waits most of the time.
-        while let Some(_permit) = schedule.next().await {
+        loop {
+            schedule.next().await;
+            let _turn = Box::pin(self.turn(service, interval, &mut record)).await;
+
             let (status, output) = check.probe(limit, &self.outbound).await;
             if status == Status::Critical && Box::pin(check.is_outside(limit, &self.outbound)).await {
-                record(RemoteResult::Outside);
+                record(RemoteEvent::Finished(RemoteResult::Outside));
                 continue;
             }
             CHECK_RUNS.count(status as usize);
             streak.add(status, definition);
-            record(RemoteResult::Ran { streak, output: output.into() });
+            record(RemoteEvent::Finished(RemoteResult::Ran { streak, output: output.into() }));
         }
+    }
+
+    /// Waits for the first pool that has room, and records whether that takes too long.
+    async fn turn(&self, service: Claimant, interval: Duration, mut record: impl FnMut(RemoteEvent)) -> Turn<'_> {
+        let queues = self.pools.each_ref().map(|pool| pool.wait(service).boxed());
+        let mut first = select_all(queues);
+        if let Ok((turn, ..)) = timeout(interval.max(MIN_OVERDUE), &mut first).await {
+            record(RemoteEvent::OnTime);
+            return turn;
+        }
+
+        record(RemoteEvent::Overdue);
+        first.await.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn hanging_runs_delay_only_their_own_service_and_that_is_reported() {
+        let runner = RemoteRunner::new(Vec::new());
+        let mut hanging = Vec::new();
+        for number in 0..256 {
+            let service = Claimant::AGENT.part(number);
+            let mut events = Vec::new();
+            while let Ok(turn) =
+                timeout(MAX_TIMEOUT, runner.turn(service, MIN_INTERVAL, |event| events.push(event))).await
+            {
+                hanging.push(turn);
+            }
+            assert!(matches!(events[..], [RemoteEvent::OnTime, .., RemoteEvent::Overdue]), "{number}: {events:?}");
+        }
+        assert_eq!(hanging.len(), 1536);
     }
 }

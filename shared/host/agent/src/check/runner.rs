@@ -60,8 +60,8 @@ impl Runner {
         probe: impl AsyncFn(&CheckDefinition, Duration, &Outbound) -> (Status, String),
     ) {
         let inner = &self.agent.inner;
-        let mut schedule = self.schedule(&inner.request_permits);
-        while let Some(permit) = schedule.next().await {
+        let mut schedule = self.schedule();
+        while let Some(permit) = schedule.next_with(&inner.request_permits).await {
             let result =
                 Box::pin(probe(&self.definition, time_limit(&self.definition, REQUEST_TIMEOUT), &inner.outbound)).await;
             self.finish(permit, result);
@@ -74,9 +74,9 @@ impl Runner {
         &self,
         probe: impl AsyncFn(&CheckDefinition, Duration, &mut L) -> (Status, String),
     ) {
-        let mut schedule = self.schedule(&self.agent.inner.process_permits);
+        let mut schedule = self.schedule();
         let mut leftover = L::default();
-        while let Some(permit) = schedule.next().await {
+        while let Some(permit) = schedule.next_with(&self.agent.inner.process_permits).await {
             let result =
                 Box::pin(probe(&self.definition, time_limit(&self.definition, COMMAND_TIMEOUT), &mut leftover)).await;
             self.finish(permit, result);
@@ -100,8 +100,8 @@ impl Runner {
         self.record(status, &output);
     }
 
-    fn schedule<'a>(&self, permits: &'a Semaphore) -> Schedule<'a> {
-        Schedule::new(self.definition.interval.max(INTERVAL_MIN), self.runs_immediately, permits)
+    fn schedule(&self) -> Schedule {
+        Schedule::new(self.definition.interval.max(INTERVAL_MIN), self.runs_immediately)
     }
 }
 
@@ -111,28 +111,31 @@ pub(super) fn time_limit(definition: &CheckDefinition, default: Duration) -> Dur
 
 /// The times of a check's runs. If a run takes longer than the interval,
 /// the missed runs are skipped and the schedule stays the same.
-pub(super) struct Schedule<'a> {
+pub(super) struct Schedule {
     ticks: Interval,
     /// Whether an additional run precedes the first tick.
     runs_immediately: bool,
-    /// Limits the number of concurrent runs.
-    permits: &'a Semaphore,
 }
 
-impl<'a> Schedule<'a> {
+impl Schedule {
     /// The first regular run is at a random time within the interval. This spreads checks registered together.
-    pub fn new(interval: Duration, runs_immediately: bool, permits: &'a Semaphore) -> Self {
+    pub fn new(interval: Duration, runs_immediately: bool) -> Self {
         let first = Instant::now() + interval.mul_f64(rand::random_range(0.0..1.0));
         let mut ticks = tokio::time::interval_at(first, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        Self { ticks, runs_immediately, permits }
+        Self { ticks, runs_immediately }
     }
 
-    /// Waits until the next run may start. `None` never occurs, because the semaphores are never closed.
-    pub async fn next(&mut self) -> Option<SemaphorePermit<'a>> {
+    /// Waits until the next run is due.
+    pub async fn next(&mut self) {
         if !std::mem::take(&mut self.runs_immediately) {
             self.ticks.tick().await;
         }
-        self.permits.acquire().await.ok()
+    }
+
+    /// Also waits for a permit. `None` never occurs, because the semaphores are never closed.
+    async fn next_with<'a>(&mut self, permits: &'a Semaphore) -> Option<SemaphorePermit<'a>> {
+        self.next().await;
+        permits.acquire().await.ok()
     }
 }

@@ -1,36 +1,40 @@
 //! Authorizes and answers the calls to the leader.
 
-use std::{collections::BTreeMap, sync::Arc};
-
 use bytes::Bytes;
 use lictor_acl::{Credential, Level, Resource};
+use lictor_backend::Fetch;
 use lictor_registry::{
     level::Feature,
-    model::{AGENTLESS_NODE, Check, timeline::Cause},
-    state::State,
+    model::{AGENTLESS_NODE, timeline::Cause},
 };
 
 use crate::{
-    Agentless, CheckState, Heartbeat, Obstacle, Receipt, Scope,
-    external::{Method, is_external},
-    protocol::{Call, CallError, Orders, Poll, encode},
+    Agentless, Caller, Heartbeat, Receipt,
+    protocol::{ANY_CALL, Call, CallError, CreateNode, LeaderCall, Orders, Poll},
     registrations,
 };
 
 /// How often a heartbeat is written if other writes of its check come first.
 const HEARTBEAT_ATTEMPTS: usize = 4;
-/// If this service is registered, it probably runs the checks of external nodes.
-const ESM_SERVICE: &str = "consul-esm";
 
 impl Agentless {
-    pub(crate) async fn execute(&self, body: &[u8], token: &Credential) -> Bytes {
-        match serde_json::from_slice(body) {
-            _ if !self.leads() => encode::<()>(&Err(CallError::NotLeader)),
-            Ok(Call::Poll(poll)) => encode(&self.take_poll(poll, token).await),
-            Ok(Call::Heartbeat(heartbeat)) => encode(&self.take_heartbeat(&heartbeat, token).await),
-            Ok(Call::CreateNode(service)) => encode(&self.create_node(&service, token).await),
-            Ok(Call::List(scope)) => encode(&self.visible_checks(&scope, token).await),
-            Err(error) => encode::<()>(&Err(CallError::Refused(format!("The leader cannot decode the call: {error}")))),
+    pub(crate) async fn execute(&self, fetch: &Fetch) -> Bytes {
+        let token = &fetch.token;
+        let caller = Caller { token, claimant: fetch.claimant };
+        match ANY_CALL.decode_request(&fetch.body) {
+            _ if !self.leads() => ANY_CALL.encode_response(&Err(CallError::NotLeader)),
+            Ok(Call::Poll(poll)) => Poll::CALL.encode_response(&self.take_poll(poll, token).await),
+            Ok(Call::Heartbeat(heartbeat)) => {
+                Heartbeat::CALL.encode_response(&self.take_heartbeat(&heartbeat, token).await)
+            }
+            Ok(Call::CreateNode(CreateNode(service))) => {
+                CreateNode::CALL.encode_response(&self.create_node(&service, token).await)
+            }
+            Ok(Call::List(list)) => self.answer_list(&list, caller).await,
+            Err(error) => {
+                let refusal = CallError::Refused(format!("The leader cannot decode the call: {error}"));
+                ANY_CALL.encode_response(&Err(refusal))
+            }
         }
     }
 
@@ -85,46 +89,5 @@ impl Agentless {
         let command = registrations::register(None, Vec::new()).by(Cause::Leader);
         self.node.backend.write(command, &reads.authority.own_credential()).await?;
         Ok(())
-    }
-
-    async fn visible_checks(&self, scope: &Scope, token: &Credential) -> Result<Vec<CheckState>, CallError> {
-        let caller = self.node.reads.authority.identify(token).await?;
-        let mut checks = self.check_states(scope);
-        checks.retain(|check| caller.rights.sees_check(&check.node, &check.service_name));
-        for check in &mut checks {
-            check.runners.retain(|node| caller.rights.allow(Resource::Node, Level::Read, node));
-        }
-        Ok(checks)
-    }
-
-    /// Who runs the checks, by node and ID, whoever may read them. Empty unless this node leads.
-    pub fn check_states(&self, scope: &Scope) -> Vec<CheckState> {
-        let state = self.node.reads.reader.base();
-        let leader = &self.node.agent.node().name;
-        let describe = |check: &Arc<Check>| {
-            let method = Method::of(&state, check)?;
-            Some(self.table().ok()?.describe(check, method, leader))
-        };
-        let has_esm = state.service(ESM_SERVICE).is_some();
-        let is_left_to_esm = |check: &CheckState| {
-            has_esm && check.obstacle == Some(Obstacle::NoChecker) && check.node.as_str() != AGENTLESS_NODE
-        };
-        checks_in(&state, scope).into_iter().filter_map(describe).filter(|check| !is_left_to_esm(check)).collect()
-    }
-}
-
-fn checks_in<'a>(state: &'a State, scope: &'a Scope) -> Vec<&'a Arc<Check>> {
-    match (&scope.service, &scope.node) {
-        (Some(service), node) => {
-            let checks = state.instances(service).flat_map(|instance| instance.checks.iter());
-            let checks = checks.filter(|check| node.as_ref().is_none_or(|node| node.key() == check.node.key()));
-            // Instances on one node share its checks.
-            let unique: BTreeMap<_, _> = checks.map(|check| ((check.node.key(), check.id.key()), check)).collect();
-            unique.into_values().collect()
-        }
-        (None, Some(node)) => state.node_checks(node).collect(),
-        (None, None) => {
-            state.nodes().filter(|node| is_external(node)).flat_map(|node| state.node_checks(&node.name)).collect()
-        }
     }
 }

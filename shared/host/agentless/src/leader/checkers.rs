@@ -16,7 +16,7 @@ use lictor_registry::model::{Check, NodeName, Status};
 use smol_str::SmolStr;
 
 use crate::{
-    external::{Probe, definition, hash},
+    external::{Probe, definition, hash, owner},
     protocol::{Basis, Job, JobId, Orders, Poll, batch},
 };
 
@@ -31,10 +31,16 @@ struct Checker {
     networks: Vec<Network>,
     last_poll: Duration,
     version: u64,
-    /// Its jobs with their latest results.
-    running: HashMap<JobId, Option<RemoteResult>>,
+    running: HashMap<JobId, Progress>,
     /// `None` until the next round: it keeps what an earlier leader has assigned.
     wanted: Option<HashMap<JobId, WantedJob>>,
+}
+
+/// What a checker has last reported about a job.
+#[derive(Default)]
+struct Progress {
+    result: Option<RemoteResult>,
+    is_overdue: bool,
 }
 
 struct WantedJob {
@@ -50,6 +56,8 @@ pub(super) struct Assignment {
     outside: Vec<NodeName>,
     /// `None` while a result is missing.
     pub result: Option<(Streak, SmolStr)>,
+    /// Whether it is overdue at one of its runners.
+    pub is_overdue: bool,
 }
 
 impl Checkers {
@@ -64,14 +72,17 @@ impl Checkers {
             Basis::Whole { networks, jobs } => {
                 let checker = self.0.entry(poll.node).or_default();
                 checker.networks = networks.iter().filter_map(|network| network.parse().ok()).collect();
-                checker.running = jobs.into_iter().map(|job| (job, None)).collect();
+                checker.running = jobs.into_iter().map(|job| (job, Progress::default())).collect();
                 checker
             }
         };
 
         checker.last_poll = now;
         for (job, result) in poll.results {
-            checker.running.entry(job).and_modify(|latest| *latest = Some(result));
+            checker.running.entry(job).and_modify(|progress| progress.result = Some(result));
+        }
+        for (job, is_overdue) in poll.overdue {
+            checker.running.entry(job).and_modify(|progress| progress.is_overdue = is_overdue);
         }
         Some(checker.orders())
     }
@@ -108,7 +119,8 @@ impl Checkers {
     pub fn assignment(&self, probe: Probe) -> Assignment {
         let mut found = Assignment::default();
         for (node, checker) in self.ranked(probe) {
-            let result = match checker.running.get(&probe.job).and_then(Option::as_ref) {
+            let progress = checker.running.get(&probe.job);
+            let result = match progress.and_then(|progress| progress.result.as_ref()) {
                 Some(RemoteResult::Outside) => {
                     found.outside.push(node.clone());
                     continue;
@@ -117,6 +129,7 @@ impl Checkers {
                 None => None,
             };
             found.runners.push(node.clone());
+            found.is_overdue |= progress.is_some_and(|progress| progress.is_overdue);
 
             let has_failed = result.as_ref().is_some_and(|(streak, _)| streak.is_failure());
             let confirms = has_failed && found.result.is_some();
@@ -159,8 +172,9 @@ impl Checker {
             id,
             definition: definition(&job.check).clone(),
             is_urgent: job.is_urgent,
+            owner: Some(owner(&job.check)),
         }));
-        self.running.extend(start.iter().map(|job| (job.id, None)));
+        self.running.extend(start.iter().map(|job| (job.id, Progress::default())));
         Orders { version: self.version, start, stop }
     }
 }

@@ -1,10 +1,12 @@
 //! The leader's part. Each round compares all checks in the `table` with their results and deadlines, and writes the
 //! differences. So a write that fails or loses a race needs no retry of its own.
 //!
-//! `calls` answers the other nodes, `checkers` shares the work, and `watched` decides about one check.
+//! `calls` answers the other nodes, `listing` says who runs what, `checkers` shares the work,
+//! and `watched` decides about one check.
 
 mod calls;
 mod checkers;
+mod listing;
 mod table;
 #[cfg(test)]
 mod tests;

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     CheckState, Heartbeat, Obstacle, Receipt,
-    external::{Method, has_no_agent},
+    external::{Method, has_no_agent, owner},
     protocol::{Orders, Poll},
 };
 
@@ -82,10 +82,7 @@ impl Table {
             };
             check.write_for(verdict, self.now, self.output_delay)
         });
-        let mut writes: Vec<_> = writes.collect();
-        writes.sort_by_key(|write| write.effect);
-        writes.truncate(MAX_WRITES);
-        writes
+        most_urgent(writes)
     }
 
     /// Restarts a TTL. Returns the write for the heartbeat, or why there is none.
@@ -105,22 +102,24 @@ impl Table {
     }
 
     pub(super) fn describe(&self, check: &Check, method: Method, leader: &NodeName) -> CheckState {
-        let runners = match method {
-            Method::Impossible(obstacle) => Err(obstacle),
-            Method::Ttl(_) => Ok(vec![leader.clone()]),
-            Method::Probe(_) if !self.knows_checkers() => Ok(Vec::new()),
-            Method::Probe(_) if self.checkers.is_empty() => Err(Obstacle::NoChecker),
-            Method::Probe(probe) => Some(self.checkers.assignment(probe).runners)
-                .filter(|runners| !runners.is_empty())
-                .ok_or(Obstacle::Networks),
+        let (runners, obstacle) = match method {
+            Method::Impossible(obstacle) => (Vec::new(), Some(obstacle)),
+            Method::Ttl(_) => (vec![leader.clone()], None),
+            Method::Probe(_) if !self.knows_checkers() => (Vec::new(), None),
+            Method::Probe(_) if self.checkers.is_empty() => (Vec::new(), Some(Obstacle::NoChecker)),
+            Method::Probe(probe) => match self.checkers.assignment(probe) {
+                assignment if assignment.runners.is_empty() => (Vec::new(), Some(Obstacle::Networks)),
+                assignment if assignment.is_overdue => (assignment.runners, Some(Obstacle::Overdue)),
+                assignment => (assignment.runners, None),
+            },
         };
         CheckState {
             node: check.node.clone(),
             id: check.id.clone(),
             service_id: check.service_id.clone(),
             service_name: check.service_name.clone(),
-            obstacle: runners.as_ref().err().copied(),
-            runners: runners.unwrap_or_default(),
+            runners,
+            obstacle,
         }
     }
 
@@ -152,4 +151,18 @@ impl Table {
             (Entry::Vacant(_), None) => {}
         }
     }
+}
+
+/// Selects the writes of one round. Within each kind, the owners take turns.
+fn most_urgent(writes: impl Iterator<Item = Write>) -> Vec<Write> {
+    let mut counts = HashMap::new();
+    let mut ranked = Vec::new();
+    for write in writes {
+        let count = counts.entry((write.effect, owner(&write.row))).or_insert(0_usize);
+        *count += 1;
+        ranked.push((*count, write));
+    }
+
+    ranked.sort_by_key(|(rank, write)| (write.effect, *rank));
+    ranked.into_iter().take(MAX_WRITES).map(|(_, write)| write).collect()
 }

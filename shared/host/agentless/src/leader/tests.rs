@@ -23,7 +23,8 @@ use serde_json::{Value, json};
 
 use super::Table;
 use crate::{
-    Heartbeat, Receipt,
+    Heartbeat, Obstacle, Receipt,
+    external::Method,
     protocol::{Basis, Job, JobId, Poll},
     registrations::{Registrations, deregister_service},
 };
@@ -36,6 +37,7 @@ struct Checker {
     jobs: HashMap<JobId, (Job, Streak)>,
     /// The result of all its runs. `None`: the targets are outside its networks.
     finds: Option<Status>,
+    is_overdue: bool,
 }
 
 impl Checker {
@@ -46,10 +48,11 @@ impl Checker {
             (*id, RemoteResult::Ran { streak: *streak, output: status.as_str().into() })
         });
         let results = results.collect();
+        let overdue = self.jobs.keys().map(|id| (*id, self.is_overdue)).collect();
         let whole = Basis::Whole { networks: vec!["10.0.0.0/8".into()], jobs: self.jobs.keys().copied().collect() };
         let basis = self.version.take().map_or(whole, Basis::Version);
 
-        let Some(orders) = table.poll(Poll { node: name.into(), basis, results }) else { return };
+        let Some(orders) = table.poll(Poll { node: name.into(), basis, results, overdue }) else { return };
         self.version = Some(orders.version);
         self.jobs.retain(|id, _| !orders.stop.contains(id));
         self.jobs.extend(orders.start.into_iter().map(|job| (job.id, (job, Streak::default()))));
@@ -77,7 +80,11 @@ impl Cluster {
     }
 
     fn register(&mut self, id: &str, check: &Value) {
-        let definition = ServiceDefinition::from_json(&json!({"Name": id, "Address": "10.0.0.1", "Check": check}));
+        self.register_service(&json!({"Name": id, "Address": "10.0.0.1", "Check": check}));
+    }
+
+    fn register_service(&mut self, service: &Value) {
+        let definition = ServiceDefinition::from_json(service);
         for command in Registrations(Some(self.snapshot())).register_service(&definition.unwrap(), false).unwrap() {
             self.apply(&command);
         }
@@ -231,4 +238,32 @@ fn the_second_checker_has_the_thresholds_too() {
         cluster.set(&[other], Some(Critical));
         assert_eq!([2, 3].map(|seconds| cluster.status_after(seconds).unwrap()), [Passing, Critical]);
     }
+}
+
+#[test]
+fn a_check_is_named_while_it_is_overdue_and_keeps_its_status() {
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.register("web", &json!({"TCP": "10.0.0.1:1", "Interval": "1s"}));
+    for (is_overdue, expected) in [(false, None), (true, Some(Obstacle::Overdue)), (false, None)] {
+        cluster.checkers.get_mut("a").unwrap().is_overdue = is_overdue;
+        assert_eq!(cluster.status_after(10), Some(Passing));
+
+        let check = cluster.state.node_check(AGENTLESS_NODE, "service:web").unwrap();
+        let method = Method::of(&cluster.state, check).unwrap();
+        assert_eq!(cluster.table.describe(check, method, &"leader".into()).obstacle, expected);
+    }
+}
+
+#[test]
+fn many_changes_of_one_service_do_not_delay_those_of_others() {
+    let check = json!({"TTL": "1s", "Status": "passing"});
+    let mut cluster = Cluster::new(&[]);
+    for number in 0..20 {
+        cluster.register(&format!("small-{number}"), &check);
+        cluster.register_service(&json!({"Name": "large", "ID": number.to_string(), "Checks": vec![&check; 100]}));
+    }
+
+    assert_eq!(cluster.run(3), 1024);
+    let mut waiting = cluster.state.node_checks(AGENTLESS_NODE).filter(|check| check.status == Passing);
+    assert!(waiting.all(|check| check.service_name.as_str() == "large"));
 }

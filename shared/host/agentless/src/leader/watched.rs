@@ -36,7 +36,7 @@ impl Verdict {
 }
 
 /// The kinds of writes, the most urgent first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Effect {
     Status,
     Deregistration,

@@ -3,11 +3,14 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use lictor_acl::Rights;
-use lictor_agentless::{Caller, CheckState, Obstacle, Scope, is_external};
+use lictor_agentless::{
+    Caller, CheckState, Obstacle, Scope, asks_for_pings, is_external, registrations::copies_at_agents,
+};
 use lictor_backend::Fetch;
 use lictor_base::{query::encode, text::beginning};
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_reads::explanation::Explanation;
+use lictor_registry::state::State;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -35,7 +38,7 @@ pub struct AgentlessCheckRow {
     pub service_name: String,
     /// The agents that run it, if the caller may read their nodes. A second one confirms a failure. The leader watches a TTL.
     pub runners: Vec<String>,
-    /// Why no agent runs it; otherwise empty.
+    /// Why no agent runs it, or not in time; otherwise empty.
     pub problem: String,
     pub remedy: String,
 }
@@ -68,6 +71,19 @@ fn problem_and_remedy(obstacle: Obstacle) -> (&'static str, &'static str) {
             ("this kind of check needs an agent on its host", "Use an http, tcp, udp, grpc or h2ping check")
         }
         Obstacle::NoDefinition => ("the definition is missing", "Register the service again"),
+        Obstacle::Overdue => (
+            "runs are overdue, because too many others wait for a response",
+            "Shorten the timeout of the checks that get no response, or set agentless.checks at more agents",
+        ),
+        Obstacle::NoPings => (
+            "the node has external-probe, but Lictor sends no pings",
+            "Register the node with external-node and a tcp or http check, or without external-probe",
+        ),
+        Obstacle::LeftByEsm => (
+            "only consul-esm updates it, and no healthy consul-esm is registered",
+            "Remove the check: PUT /v1/catalog/deregister with its Node and CheckID",
+        ),
+        Obstacle::Other => ("the leader names a reason that this release does not know", "See: lictor doctor"),
     }
 }
 
@@ -89,7 +105,7 @@ async fn list(context: &Context, request: &Request, scope: Scope) -> Result<Vec<
 
 /// The checks of the explained service that nobody runs; none if its leader does not answer.
 pub(crate) async fn idle_checks(context: &Context, request: &Request, facts: &Explanation) -> Vec<AgentlessCheckRow> {
-    if !facts.instances.iter().any(|(instance, _)| is_external(&instance.node)) {
+    if !facts.instances.iter().any(|(instance, _)| is_external(&instance.node) || asks_for_pings(&instance.node)) {
         return Vec::new();
     }
     let ask = async {
@@ -117,7 +133,7 @@ pub(crate) async fn idle_checks(context: &Context, request: &Request, facts: &Ex
 /// At the leader, a finding for each reason why checks are not run.
 pub(crate) fn symptoms(context: &Context, rights: &Rights) -> Vec<Symptom> {
     let mut idle: BTreeMap<Obstacle, Vec<CheckState>> = BTreeMap::new();
-    for check in context.agentless.check_states(&Scope::default()) {
+    for check in context.agentless.check_states(&Scope::default(), |_, _| true) {
         if let Some(obstacle) = check.obstacle {
             idle.entry(obstacle).or_default().push(check);
         }
@@ -133,8 +149,21 @@ pub(crate) fn symptoms(context: &Context, rights: &Rights) -> Vec<Symptom> {
             names.push(format!("{} in all", checks.len()));
         }
         let (problem, remedy) = problem_and_remedy(obstacle);
-        let summary = format!("No agent runs some checks ({}): {problem}", names.join(", "));
+        let in_time = if obstacle == Obstacle::Overdue { " in time" } else { "" };
+        let summary = format!("No agent runs some checks{in_time} ({}): {problem}", names.join(", "));
         Symptom::warning(SymptomKind::Unchecked, &summary, remedy)
     };
     idle.into_iter().map(symptom).collect()
+}
+
+/// A finding if a load balancer has sent registrations to an agent without the setting.
+pub(crate) fn second_copies(state: &State, rights: &Rights) -> Option<Symptom> {
+    let copy = copies_at_agents(state).find(|copy| rights.sees_instance(&copy.node, &copy.name))?;
+    let summary = format!(
+        "The agent {:?} has its own copy of the agentless instance {:?}, which a deregistration elsewhere does not remove",
+        beginning(&copy.node, NAME_BYTES),
+        beginning(&copy.id, NAME_BYTES)
+    );
+    let remedy = "Set agentless.registrations at every agent behind the load balancer";
+    Some(Symptom::warning(SymptomKind::Settings, &summary, remedy))
 }

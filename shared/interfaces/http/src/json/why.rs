@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use lictor_agentless::is_external;
+use lictor_agentless::{PING_CHECK, PROBE_KEY, is_external};
 use lictor_base::{
     duration,
     text::shell_word,
@@ -159,8 +159,14 @@ fn add_idle_checks(instances: &mut [InstanceReasons], checks: &[AgentlessCheckRo
     for instance in instances {
         let subjects = ["", &instance.id].map(|id| (Key::new(&instance.node), Key::new(id)));
         for check in subjects.iter().filter_map(|subject| by_subject.get(subject)).flatten() {
-            let summary =
-                format!("No agent runs its check {:?}, so its status stays: {}", check.check_id, check.problem);
+            let AgentlessCheckRow { check_id, problem, .. } = check;
+            let summary = if check_id == PROBE_KEY {
+                format!("Nothing probes its node: {problem}")
+            } else if check.runners.is_empty() {
+                format!("No agent runs its check {check_id:?}, so its status stays: {problem}")
+            } else {
+                format!("The status of its check {check_id:?} may be outdated: {problem}")
+            };
             instance.reasons.push(reason("unchecked", summary, &check.remedy));
         }
     }
@@ -306,6 +312,10 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
         Status::Warning => {
             let summary = format!("{of} check {name:?} warns, and this agent has dns_config.only_passing");
             reason("warning", summary, format!("On {node}, fix the cause, or correct the check"))
+        }
+        _ if check.id.as_str() == PING_CHECK => {
+            let remedy = format!("If consul-esm runs, let {node} answer its pings. Otherwise, remove the check");
+            reason("check", format!("{of} check {name:?} is critical"), remedy)
         }
         _ if check.kind == "ttl" => {
             let remedy = format!(

@@ -1,7 +1,7 @@
 //! The writes of `/v1/agent/...` for services that belong to the cluster (`agentless.registrations`).
 //!
-//! An ID that this agent has itself never means the cluster's row. The functions that return a `bool` say whether the
-//! request was for the cluster; if not, the agent handles it.
+//! An ID that this agent has itself means the cluster's row only for a caller that may not write the agent's. The functions
+//! that return a `bool` say whether the request was for the cluster; if not, the agent handles it.
 
 use lictor_agent::{
     AgentError,
@@ -11,23 +11,49 @@ use lictor_agentless::{
     Heartbeat, Receipt,
     registrations::{self, Registrations},
 };
-use lictor_registry::{command::Command, model::Origin};
+use lictor_registry::{
+    command::Command,
+    model::{Origin, Service},
+};
 
-use super::{Report, maintenance::requested_reason, require_service_write};
+use super::{Report, maintenance::requested_reason, require_check_write, require_owner_write, require_service_write};
 use crate::{Context, Failure, handlers::agentless::caller, route::Request};
 
 /// A registration replaces the cluster's rows with its IDs, or hides them at this agent. So it needs their permissions.
-pub(super) fn require_ids(
-    context: &Context,
-    request: &Request,
-    service: &str,
-    checks: &[CheckRegistration],
-) -> Result<(), Failure> {
-    let cluster = context.agentless.known_registrations();
-    let owners = checks.iter().filter_map(|check| Some(&cluster.check(&check.id)?.service_name));
-    owners
-        .chain(cluster.service(service).map(|service| &service.name))
-        .try_for_each(|name| require_service_write(request, name))
+///
+/// A service that stays with this agent needs none for the IDs that it has here already, or that follow from its name.
+/// Otherwise, any other service could lock it out.
+pub(super) fn require_ids(context: &Context, request: &Request, definition: &ServiceDefinition) -> Result<(), Failure> {
+    let service = &definition.service;
+    let is_own_id = service.id.key() == service.name.key() || context.agent.service(&service.id).is_some();
+    let keeps_ids = is_own_id && !context.agentless.takes(service);
+
+    if !keeps_ids && let Some(other) = context.agentless.known_registrations().service(&service.id) {
+        require_service_write(request, &other.name)?;
+    }
+    for check in &definition.checks {
+        let is_own_check = context.agent.check(&check.id).is_some() || is_named_after(check, service);
+        if !(keeps_ids && is_own_check) {
+            require_check_id(context, request, &check.id)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the check's ID is `service:NAME` or `service:NAME:NUMBER`.
+fn is_named_after(check: &CheckRegistration, service: &Service) -> bool {
+    match check.id.strip_prefix(&format!("service:{}", service.name)) {
+        Some("") => true,
+        Some(suffix) => suffix.strip_prefix(':').is_some_and(|number| number.parse::<usize>().is_ok()),
+        None => false,
+    }
+}
+
+fn require_check_id(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+    match context.agentless.known_registrations().check(id) {
+        Some(other) => require_service_write(request, &other.service_name),
+        None => Ok(()),
+    }
 }
 
 /// The caller's permissions for this agent's service with the same ID must have been checked.
@@ -60,13 +86,13 @@ pub(super) async fn register_service(
 }
 
 pub(super) async fn deregister_service(context: &Context, request: &Request, id: &str) -> Result<bool, Failure> {
-    let cluster = unless_local(context, context.agent.service(id).is_some()).await?;
+    let cluster = unless_local(context, means_local_service(context, request, id)).await?;
     let Some(service) = cluster.service(id) else { return Ok(false) };
     write(context, request, &service.name, Some(registrations::deregister_service(service))).await
 }
 
 pub(super) async fn set_maintenance(context: &Context, request: &Request, id: &str) -> Result<bool, Failure> {
-    let cluster = unless_local(context, context.agent.service(id).is_some()).await?;
+    let cluster = unless_local(context, means_local_service(context, request, id)).await?;
     let Some(service) = cluster.service(id) else { return Ok(false) };
     write(context, request, &service.name, cluster.set_maintenance(service, requested_reason(request)?)).await
 }
@@ -76,15 +102,19 @@ pub(super) async fn register_check(
     request: &Request,
     check: &CheckRegistration,
 ) -> Result<bool, Failure> {
-    require_ids(context, request, "", std::slice::from_ref(check))?;
     let id = &check.service_id;
-    let cluster = unless_local(context, id.is_empty() || context.agent.service(id).is_some()).await?;
+    let is_local = id.is_empty() || means_local_service(context, request, id);
+    if !is_local || context.agent.check(&check.id).is_none() {
+        require_check_id(context, request, &check.id)?;
+    }
+
+    let cluster = unless_local(context, is_local).await?;
     let Some(service) = cluster.service(id) else { return Ok(false) };
     write(context, request, &service.name, Some(cluster.register_check(check)?)).await
 }
 
 pub(super) async fn deregister_check(context: &Context, request: &Request, id: &str) -> Result<bool, Failure> {
-    let cluster = unless_local(context, context.agent.check(id).is_some()).await?;
+    let cluster = unless_local(context, means_local_check(context, request, id)).await?;
     let Some(check) = cluster.check(id) else { return Ok(false) };
     write(context, request, &check.service_name, Some(registrations::deregister_check(check))).await
 }
@@ -95,7 +125,7 @@ pub(super) async fn report(
     id: &str,
     report: &Result<Report, Failure>,
 ) -> Result<bool, Failure> {
-    if !context.agentless.takes_registrations() || context.agent.check(id).is_some() {
+    if !context.agentless.takes_registrations() || means_local_check(context, request, id) {
         return Ok(false);
     }
     let (status, output) = report.clone()?;
@@ -106,6 +136,18 @@ pub(super) async fn report(
         Receipt::NoTtl => Err(AgentError::NoTtl(id.into()).into()),
         Receipt::Unchanged | Receipt::Written(_) => Ok(true),
     }
+}
+
+fn means_local_service(context: &Context, request: &Request, id: &str) -> bool {
+    context.agent.service(id).is_some()
+        && (context.agentless.known_registrations().service(id).is_none()
+            || require_owner_write(context, request, id).is_ok())
+}
+
+fn means_local_check(context: &Context, request: &Request, id: &str) -> bool {
+    context.agent.check(id).is_some()
+        && (context.agentless.known_registrations().check(id).is_none()
+            || require_check_write(context, request, id).is_ok())
 }
 
 /// A request about this agent's own rows needs no server.

@@ -109,10 +109,16 @@ pub(crate) async fn services(context: &Context, request: &Request) -> Result<Ans
     context.agent.loaded().await?;
     let cluster = context.agentless.registrations().await?;
     let own = context.agent.services();
-    let services = cluster.services().chain(&own);
+    let services = services_to_list(&cluster, request).chain(&own);
     let all = services.map(|service| (service.id.as_str(), AgentServiceRow::new(service, context.datacenter())));
     let by_id: BTreeMap<&str, _> = all.filter(|(_, row)| rows.includes(row)).collect();
     Ok(rows.mark_filtered(rows.value(&by_id)))
+}
+
+/// A caller that may read no service causes no scan. One row is enough to mark its response as filtered.
+fn services_to_list<'a>(cluster: &'a Registrations, request: &Request) -> impl Iterator<Item = &'a Arc<Service>> {
+    let count = if request.caller.rights.sees_any_service() { usize::MAX } else { 1 };
+    cluster.services().take(count)
 }
 
 /// Returns a service. With `?hash=`, waits until the hash of its content differs.
@@ -152,11 +158,13 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
     let rows = Rows::for_request(request, Some(&schema::AGENT_CHECK))?;
     context.agent.loaded().await?;
     let cluster = context.agentless.registrations().await?;
-    let checks = cluster.services().flat_map(|service| cluster.checks_of(service));
+    let checks = services_to_list(&cluster, request).flat_map(|service| cluster.checks_of(service));
     let checks: Vec<_> = checks.chain(checks_with_drains(context)).collect();
     let own = context.agent.services();
-    let services: BTreeMap<_, _> =
-        cluster.services().chain(&own).map(|service| ((service.node.key(), service.id.key()), service)).collect();
+    let services: BTreeMap<_, _> = services_to_list(&cluster, request)
+        .chain(&own)
+        .map(|service| ((service.node.key(), service.id.key()), service))
+        .collect();
     let all = checks.iter().map(|check| {
         let tags = services.get(&(check.node.key(), check.service_id.key())).map_or(&[][..], |service| &service.tags);
         (check.id.as_str(), CheckRow::of_agent(check, tags))
@@ -236,7 +244,7 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
         require_service_write(request, &definition.service.name)?;
         authorize_destination(&request.caller.rights, &definition.service)?;
         require_owner_write(context, request, &definition.service.id)?;
-        cluster::require_ids(context, request, &definition.service.id, &definition.checks)?;
+        cluster::require_ids(context, request, definition)?;
         // The registration would take over a check that belongs to another service.
         let own = &definition.service.id;
         for check in &definition.checks {

@@ -3,14 +3,14 @@
 use std::{sync::Arc, time::Instant};
 
 use lictor_acl::Rights;
-use lictor_backend::BackendError;
+use lictor_backend::{BackendError, json_call::CHECKUP};
 use lictor_base::time::Time;
 use lictor_doctor::{Checkup, Cluster, Member, Receipt, Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, tags};
 use lictor_reads::ServiceSettings;
 use lictor_registry::state::State;
 
-use super::{admit, ask_leader, decode, leads};
+use super::{admit, ask_leader, invalid_report, leads};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
@@ -57,6 +57,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     let diagnosis = scans::run(request.claimant, || {
         let mut symptoms = unparsable_policies(context, &state, &request.caller.rights);
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));
+        symptoms.extend(agentless::second_copies(&state, &request.caller.rights));
         symptoms.extend(invalid_metadata(&state, &request.caller.rights));
         let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels, symptoms };
         encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))
@@ -85,7 +86,7 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
     if let Some(answer) = ask_leader(context, request).await? {
         return Ok(answer);
     }
-    let checkup: Checkup = decode(request)?;
+    let checkup = CHECKUP.decode_request(&request.body).map_err(invalid_report)?;
     admit(context, request, &checkup.node).await?;
     if !leads(context) {
         return Err(BackendError::NoLeader.into());
@@ -96,5 +97,5 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
         context.authority.accessor(&request.token).filter(|id| context.reader.load().access_token(*id).is_some());
     context.checkups.record(Checkup { token, ..checkup }, Instant::now());
     let receipt = Receipt { time_ms: Time::now().0, datacenters: context.reads.known_datacenters() };
-    Ok(Answer::json(encode(&receipt, false)))
+    Ok(Answer::json(CHECKUP.encode_response(&receipt)))
 }

@@ -4,7 +4,6 @@ pub mod doctor;
 pub mod usage;
 
 use lictor_backend::BackendError;
-use serde::de::DeserializeOwned;
 
 use crate::{Context, Failure, answer::Answer, remote, route::Request};
 
@@ -36,10 +35,8 @@ fn leads(context: &Context) -> bool {
     context.is_server() && context.backend.leader() == context.settings.identity.server_address
 }
 
-/// Reads a report. Unknown fields are ignored, because a later release may add some.
-fn decode<T: DeserializeOwned>(request: &Request) -> Result<T, Failure> {
-    serde_json::from_slice(&request.body)
-        .map_err(|error| Failure::BadRequest(format!("Request decode failed: {error}")))
+fn invalid_report(error: serde_json::Error) -> Failure {
+    Failure::BadRequest(format!("Request decode failed: {error}"))
 }
 
 /// Checks that the caller may report for a node. Servers present their own secret, which no guard of an endpoint accepts.

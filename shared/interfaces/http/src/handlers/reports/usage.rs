@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use lictor_acl::{Level, Resource};
+use lictor_backend::json_call::USAGE_REPORT;
 use lictor_base::{duration, time::Time};
-use lictor_usage::{Report, Reports};
+use lictor_usage::Reports;
 use serde::Serialize;
 
-use super::{admit, ask_leader, decode};
+use super::{admit, ask_leader, invalid_report};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
@@ -83,8 +84,8 @@ pub(crate) async fn report(context: &Context, request: &Request) -> Result<Answe
     if let Some(answer) = from_leader(context, request).await? {
         return Ok(answer);
     }
-    let report: Report = decode(request)?;
+    let report = USAGE_REPORT.decode_request(&request.body).map_err(invalid_report)?;
     admit(context, request, &report.node).await?;
     let state = context.reader.load_full();
-    Ok(Answer::json(encode(&context.ledger.record(report, &state, Time::now()), false)))
+    Ok(Answer::json(USAGE_REPORT.encode_response(&context.ledger.record(report, &state, Time::now()))))
 }

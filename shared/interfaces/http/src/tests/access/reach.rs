@@ -30,6 +30,7 @@ async fn a_caller_that_sees_nothing_starts_no_scan() {
         (Method::GET, "kv/large/?recurse", "", 404),
         (Method::GET, "kv/?keys", "", 200),
         (Method::PUT, "txn", r#"[{"KV": {"Verb": "get-tree", "Key": "large/"}}]"#, 200),
+        (Method::GET, "lictor/agentless/checks", "", 200),
         (Method::GET, "lictor/drains/", "", 200),
         (Method::GET, "lictor/history/keys/?recurse", "", 200),
         (Method::GET, "lictor/history/values/?recurse&at=1000", "", 200),
