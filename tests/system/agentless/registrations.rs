@@ -160,6 +160,12 @@ fn an_id_in_the_cluster_and_the_same_at_an_agent_stay_with_their_services() {
         let check = format!("service:{id}");
         as_web.put(REGISTER, &local).unwrap();
         as_web.put("/v1/agent/check/register", &json!({"Name": check, "ServiceID": id, "TTL": "1h"})).unwrap();
+        for client in [&as_db, &host.http()] {
+            client.put(REGISTER, &shared).unwrap();
+        }
+        for (client, service) in [(&as_db, "db"), (&as_web, "web")] {
+            assert_eq!(client.json(&format!("/v1/agent/service/{id}")).unwrap()["Service"], service);
+        }
         for (path, count) in [(format!("check/pass/{check}"), 1), (format!("service/deregister/{id}"), 0)] {
             for (client, service) in [(&as_db, "db"), (&as_web, "web")] {
                 client.put(&format!("/v1/agent/{path}"), &Value::Null).unwrap();

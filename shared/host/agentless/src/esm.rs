@@ -4,7 +4,7 @@
 
 use lictor_agent::check::{RemoteCheck, kind_name};
 use lictor_registry::{
-    model::{Check, Key, Node, SERF_HEALTH, Status},
+    model::{AGENTLESS_NODE, Check, Key, MIRRORED_SERF_HEALTH, Node, SERF_HEALTH, Status},
     state::State,
 };
 
@@ -20,17 +20,21 @@ pub fn asks_for_pings(node: &Node) -> bool {
     node.meta.get(PROBE_KEY).is_some_and(|value| value == "true")
 }
 
-/// A consul-esm that was killed stays registered, with a critical check.
+/// A consul-esm that was killed stays registered, with a critical check. Without an agent, nothing would change its status.
 pub(crate) fn is_running(state: &State) -> bool {
-    state.instances(SERVICE).any(|instance| instance.status() != Status::Critical)
+    let is_watched = |node: &str| {
+        node == AGENTLESS_NODE
+            || [SERF_HEALTH, MIRRORED_SERF_HEALTH].iter().any(|id| state.node_check(node, id).is_some())
+    };
+    state.instances(SERVICE).any(|instance| instance.status() != Status::Critical && is_watched(&instance.node.name))
 }
 
 pub(crate) fn is_ping_check(check: &Check) -> bool {
     check.id.as_str() == PING_CHECK && check.service_id.is_empty()
 }
 
-/// Whether the node asks for pings, and it or one of its instances would stay healthy after the host's death.
-pub(crate) fn relies_on_pings(state: &State, node: &Node) -> bool {
+/// Whether the node asks for pings, and it or an instance of a service that `counts` would stay healthy after the host's death.
+pub(crate) fn relies_on_pings(state: &State, node: &Node, counts: impl Fn(&str) -> bool) -> bool {
     if !asks_for_pings(node) || state.node_check(&node.name, SERF_HEALTH).is_some() {
         return false;
     } else if !is_external(node) {
@@ -44,7 +48,7 @@ pub(crate) fn relies_on_pings(state: &State, node: &Node) -> bool {
         return false;
     }
     let mut services = state.node_services(&node.name).peekable();
-    services.peek().is_none() || services.any(|service| !is_checked(service.id.key()))
+    services.peek().is_none() || services.any(|service| counts(&service.name) && !is_checked(service.id.key()))
 }
 
 /// A UDP check passes without a response.

@@ -50,7 +50,7 @@ pub enum Obstacle {
     NoChecker,
     Networks,
     Kind,
-    /// Consul's archives do not have the definitions from registrations at agents.
+    /// Archives from Consul, or in its format from 0.3.0, do not have the definitions from registrations at agents.
     NoDefinition,
     /// Its runs wait too long for their turn.
     Overdue,

@@ -72,7 +72,11 @@ impl Agentless {
             }
         }
         for node in nodes {
-            if includes(&node.name, "") && esm::relies_on_pings(&state, node) {
+            let counts = |service: &str| {
+                scope.service.as_ref().is_none_or(|own| own.eq_ignore_ascii_case(service))
+                    && includes(&node.name, service)
+            };
+            if includes(&node.name, "") && esm::relies_on_pings(&state, node, counts) {
                 states.push(missing_ping(node));
             }
         }

@@ -3,6 +3,7 @@
 //! An ID that this agent has itself means the cluster's row only for a caller that may not write the agent's. The functions
 //! that return a `bool` say whether the request was for the cluster; if not, the agent handles it.
 
+use lictor_acl::{Level, Resource};
 use lictor_agent::{
     AgentError,
     definition::{CheckRegistration, ServiceDefinition},
@@ -56,7 +57,7 @@ fn require_check_id(context: &Context, request: &Request, id: &str) -> Result<()
     }
 }
 
-/// The caller's permissions for this agent's service with the same ID must have been checked.
+/// Replaces this agent's copy of the same instance. Another service's instance with that ID stays.
 pub(super) async fn register_service(
     context: &Context,
     request: &Request,
@@ -64,7 +65,7 @@ pub(super) async fn register_service(
     replaces_checks: bool,
 ) -> Result<(), Failure> {
     let service = &definition.service;
-    let local = context.agent.service(&service.id);
+    let local = context.agent.service(&service.id).filter(|local| local.name.key() == service.name.key());
     if local.as_ref().is_some_and(|local| local.origin == Origin::File) {
         let id = service.id.as_str();
         return Err(Failure::BadRequest(format!(
@@ -136,6 +137,15 @@ pub(super) async fn report(
         Receipt::NoTtl => Err(AgentError::NoTtl(id.into()).into()),
         Receipt::Unchanged | Receipt::Written(_) => Ok(true),
     }
+}
+
+/// If the cluster has the ID too, a read means the row for which the caller has more permissions, or else the agent's.
+pub(super) fn reads_local(context: &Context, request: &Request, local: &Service) -> bool {
+    let cluster = context.agentless.known_registrations();
+    let permissions = |service: &Service| {
+        [Level::Read, Level::Write].map(|level| request.caller.rights.allow(Resource::Service, level, &service.name))
+    };
+    cluster.service(&local.id).is_none_or(|other| permissions(local) >= permissions(other))
 }
 
 fn means_local_service(context: &Context, request: &Request, id: &str) -> bool {

@@ -45,7 +45,7 @@ pub(crate) async fn by_name(context: &Context, request: &Request) -> Result<Answ
 
 pub(crate) async fn by_id(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing serviceID")?;
-    let (service, cluster) = find_service(context, id).await?;
+    let (service, cluster) = find_service(context, request, id).await?;
     // Check the permission even if there is no such service, to avoid revealing that.
     let name = service.as_deref().map_or(id, |service| &service.name);
     request.caller.rights.require(Resource::Service, Level::Read, name)?;

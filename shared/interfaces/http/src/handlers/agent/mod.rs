@@ -137,7 +137,7 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
     loop {
         let next = changes.next();
         let next_of_cluster = OptionFuture::from(cluster_changes.as_ref().map(TopicWatch::next));
-        let (service, _) = find_service(context, id).await?;
+        let (service, _) = find_service(context, request, id).await?;
         let service = service.ok_or_else(|| Failure::NotFound(format!("unknown service ID: {id}")))?;
         reauthorize(context, request).await?.rights.require(Resource::Service, Level::Read, &service.name)?;
         let (row, hash) = AgentServiceRow::new(&service, context.datacenter()).with_hash();
@@ -183,9 +183,13 @@ fn checks_with_drains(context: &Context) -> Vec<Arc<Check>> {
 }
 
 /// This agent's service with an ID, or else that of the cluster together with the cluster's other rows.
-async fn find_service(context: &Context, id: &str) -> Result<(Option<Arc<Service>>, Registrations), Failure> {
+async fn find_service(
+    context: &Context,
+    request: &Request,
+    id: &str,
+) -> Result<(Option<Arc<Service>>, Registrations), Failure> {
     wait_until_service_known(context, id).await?;
-    if let Some(service) = context.agent.service(id) {
+    if let Some(service) = context.agent.service(id).filter(|local| cluster::reads_local(context, request, local)) {
         return Ok((Some(service), Registrations::default()));
     }
     let cluster = context.agentless.registrations().await?;
@@ -240,11 +244,15 @@ fn require_check_write(context: &Context, request: &Request, id: &str) -> Result
 
 pub(crate) async fn register_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let definition = ServiceDefinition::from_json(&parse(&request.body)?)?;
+    let is_for_cluster = context.agentless.takes(&definition.service);
     for definition in definition.with_sidecar() {
         require_service_write(request, &definition.service.name)?;
         authorize_destination(&request.caller.rights, &definition.service)?;
-        require_owner_write(context, request, &definition.service.id)?;
         cluster::require_ids(context, request, definition)?;
+        if is_for_cluster {
+            continue;
+        }
+        require_owner_write(context, request, &definition.service.id)?;
         // The registration would take over a check that belongs to another service.
         let own = &definition.service.id;
         for check in &definition.checks {
@@ -255,7 +263,7 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
     }
 
     let replace = switch(&request.query, "replace-existing-checks")?;
-    if context.agentless.takes(&definition.service) {
+    if is_for_cluster {
         cluster::register_service(context, request, &definition, replace).await?;
     } else {
         context.agent.register_service(definition, replace, &request.token).await?;
