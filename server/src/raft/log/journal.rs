@@ -407,17 +407,16 @@ impl JournalReader {
     /// The newest entry that does not fit into this many bytes together with all later ones.
     pub fn last_beyond(&self, bytes: u64) -> Option<u64> {
         let entry_index = self.0.lock();
-        // This spares the usual, short log a pass over its entries.
-        if entry_index.segments.len() <= 2 {
-            return None;
-        }
-
         let mut sum = 0;
         let position = entry_index.entries.iter().rposition(|entry| {
             sum += u64::from(entry.length);
             sum > bytes
         })?;
         Some(entry_index.first + position as u64)
+    }
+
+    pub fn segment_count(&self) -> usize {
+        self.0.lock().segments.len()
     }
 
     /// Reads the entries of `range` from the disk, in order, one per iteration. Entries that

@@ -13,7 +13,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     future::Future,
     io::Read,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -54,6 +54,7 @@ use super::{
     direct::{self, ConnectError, DirectConnection},
     frame::RawCodec,
     peer_log::PeerLog,
+    service::PART_AS_HEARTBEAT,
 };
 use crate::raft::{
     RaftSettings, ServerAddress, TypeConfig, Vote,
@@ -91,6 +92,8 @@ pub(in crate::raft) struct Peers {
     log: Arc<PeerLog>,
     channels: Arc<Mutex<HashMap<String, Channel>>>,
     direct: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<DirectState>>>>>,
+    /// The connection of the last request to each Raft ID.
+    in_use: Arc<Mutex<BTreeMap<u64, Weak<DirectConnection>>>>,
     /// The last discovered RPC address of each Raft ID.
     discovered: Arc<Mutex<BTreeMap<u64, String>>>,
     /// By Raft ID, for the peers whose last snapshot has failed.
@@ -123,6 +126,7 @@ impl Peers {
             log: Arc::default(),
             channels: Arc::default(),
             direct: Arc::default(),
+            in_use: Arc::default(),
             discovered: Arc::default(),
             snapshot_probe_limits: Arc::default(),
             tls: settings.tls.clone(),
@@ -139,6 +143,12 @@ impl Peers {
     /// The last discovered address of a server.
     pub fn address(&self, target: u64) -> Option<String> {
         self.discovered.lock().get(&target).cloned()
+    }
+
+    /// Whether a server is receiving a large request of this leader, and therefore starts no election.
+    pub fn is_receiving(&self, target: u64) -> bool {
+        let connection = self.in_use.lock().get(&target).and_then(Weak::upgrade);
+        connection.and_then(|connection| connection.got_part()).is_some_and(|at| at.elapsed() < PART_AS_HEARTBEAT)
     }
 
     /// The client for a server, which need not be a member.
@@ -316,6 +326,7 @@ impl Peer {
             return self.response(timeout_at(began + limit, unary(grpc, method, body)).await.map_err(timed_out)?);
         };
 
+        self.peers.in_use.lock().insert(self.target, Arc::downgrade(&connection));
         let answer = tokio::select! {
             biased;
             answer = connection.call(method, &body) => answer,

@@ -55,7 +55,7 @@ const PIECE_LIMIT: Duration = Duration::from_secs(30);
 /// After an append of less than this time, most of the leader's lease remains.
 const QUICK_APPEND: Duration = Duration::from_millis(100);
 /// How long a part of a request stands for the heartbeats that wait behind it.
-const PART_AS_HEARTBEAT: Duration = Duration::from_secs(2);
+pub(super) const PART_AS_HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// The time of the last contact with a leader or, as the leader, with a majority.
 #[derive(Debug)]

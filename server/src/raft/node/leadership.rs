@@ -98,8 +98,28 @@ impl RaftNode {
 
     fn unless_expired(&self, leader: Option<u64>, age: Option<Duration>) -> Option<u64> {
         let settings = &self.inner.settings;
-        let limit = if leader == Some(self.id()) { settings.lease() } else { settings.leader_limit() };
-        leader.filter(|_| age.is_some_and(|age| age <= limit))
+        let is_recent = if leader? == self.id() {
+            age? <= settings.lease() || self.is_followed_slowly()
+        } else {
+            age? <= settings.leader_limit()
+        };
+        leader.filter(|_| is_recent)
+    }
+
+    /// Whether a majority still follows this leader, although heartbeats wait behind a large request. If it counted as lost,
+    /// the caller would repeat that write, and again.
+    fn is_followed_slowly(&self) -> bool {
+        let membership = self.inner.raft.server_metrics().borrow_watched().membership_config.clone();
+        let heartbeats = self.inner.raft.data_metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
+        let has_answered = |id: &u64| {
+            heartbeats.get(id).copied().flatten().is_some_and(|at| at.elapsed() <= self.inner.settings.lease())
+        };
+        let follows = |id: &&u64| **id == self.id() || has_answered(id) || self.inner.peers.is_receiving(**id);
+        membership
+            .membership()
+            .get_joint_config()
+            .iter()
+            .all(|voters| voters.iter().filter(follows).count() > voters.len() / 2)
     }
 
     /// openraft's leader, and the time since it was last in contact or confirmed by a majority.

@@ -16,8 +16,9 @@ use crate::raft::{ServerAddress, TypeConfig};
 
 /// The time limit for a new server to catch up, and for a majority to agree on a change.
 const CHANGE_LIMIT: Duration = Duration::from_secs(60);
-/// A new server has caught up when it lacks at most this many entries.
+/// A new server has caught up when it lacks at most this many entries, and this many bytes of the log at the start of the wait.
 const CAUGHT_UP_ENTRIES: u64 = 256;
+const CAUGHT_UP_BYTES: u64 = 64 << 10;
 
 /// A server of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,9 +147,10 @@ impl RaftNode {
     }
 
     async fn caught_up(&self, id: u64) -> Result<(), MembershipError> {
+        let by_bytes = self.inner.log.last_beyond(CAUGHT_UP_BYTES).unwrap_or(0);
         self.wait_as_leader(|now| {
             let matched = now.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
-            let wanted = now.last_log_index.unwrap_or(0).saturating_sub(CAUGHT_UP_ENTRIES);
+            let wanted = now.last_log_index.unwrap_or(0).saturating_sub(CAUGHT_UP_ENTRIES).max(by_bytes);
             matched.is_some_and(|matched| matched.index >= wanted)
         })
         .await

@@ -23,7 +23,7 @@ use tokio_util::{
 };
 use tonic::{Code, Status};
 
-use super::{HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
+use super::{GOT_PART, HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
 use crate::raft::{environment, network::Method};
 
 /// The time until the peer has completed TLS and sent its welcome.
@@ -58,6 +58,7 @@ struct Requests {
     unanswered: BTreeMap<u32, Unanswered>,
     /// When the peer has last sent a frame.
     heard: Instant,
+    got_part: Option<Instant>,
 }
 
 struct Unanswered {
@@ -107,7 +108,11 @@ async fn open_socket(address: &str, tls: &Tls, datacenter: &str, limit: Duration
 impl DirectConnection {
     fn new(stream: Stream) -> Self {
         let (reader, writer) = tokio::io::split(stream);
-        let waiting = Waiting::new(Mutex::new(Some(Requests { unanswered: BTreeMap::new(), heard: Instant::now() })));
+        let waiting = Waiting::new(Mutex::new(Some(Requests {
+            unanswered: BTreeMap::new(),
+            heard: Instant::now(),
+            got_part: None,
+        })));
         let closed = CancellationToken::new();
         let answered = waiting.clone();
         let ended = closed.clone();
@@ -128,6 +133,11 @@ impl DirectConnection {
     /// Closes the connection. Requests in progress fail.
     pub fn close(&self) {
         self.closed.cancel();
+    }
+
+    /// When the peer has last taken a part of a request for a heartbeat.
+    pub fn got_part(&self) -> Option<Instant> {
+        self.waiting.lock().as_ref()?.got_part
     }
 
     /// Returns when the peer has been silent for `limit`, counted from `since` at the earliest.
@@ -181,6 +191,9 @@ async fn receive(reader: ReadHalf<Stream>, waiting: &Waiting) {
         let Some((number, code, body)) = parse(received) else { return };
         let caller = waiting.lock().as_mut().and_then(|waiting| {
             waiting.heard = Instant::now();
+            if number == SIGN_OF_LIFE && body == GOT_PART {
+                waiting.got_part = Some(waiting.heard);
+            }
             Some(waiting.unanswered.remove(&number)?.caller)
         });
         let result = match Code::from(i32::from(code)) {

@@ -31,6 +31,8 @@ const WELCOME: [u8; 8] = *b"\0raft/1.";
 const HEAD_BYTES: usize = 5;
 /// The number that no request has.
 const SIGN_OF_LIFE: u32 = 0;
+/// The body of a sign of life after a part of a leader's request.
+const GOT_PART: &[u8] = b"part";
 
 fn codec() -> LengthDelimitedCodec {
     LengthDelimitedCodec::builder().max_frame_length(MAX_MESSAGE_BYTES + HEAD_BYTES).new_codec()

@@ -13,7 +13,7 @@ use tokio::{
 use tokio_util::codec::Framed;
 use tonic::{Code, Status, transport::server::Connected};
 
-use super::{HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
+use super::{GOT_PART, HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
 use crate::raft::network::{Method, service::Server};
 
 /// The most requests of one connection in progress. Raft sends a few at a time.
@@ -82,14 +82,15 @@ impl DirectService {
                     next_sign = Instant::now() + SIGN_INTERVAL;
                     let is_receiving = frames.read_buffer().len() > partial_bytes;
                     partial_bytes = frames.read_buffer().len();
-                    if is_receiving && is_of_leader {
+                    let is_following = is_receiving && is_of_leader;
+                    if is_following {
                         self.server.note_part();
                     }
                     // With the most requests, it reads no more. The peer must then give up, and not queue further ones.
                     if !is_receiving && !(1..MAX_REQUESTS).contains(&responses.len()) {
                         continue;
                     }
-                    frame(SIGN_OF_LIFE, Code::Unavailable as u8, &[])
+                    frame(SIGN_OF_LIFE, Code::Unavailable as u8, if is_following { GOT_PART } else { &[] })
                 }
             };
             frames.send(outgoing).await?;

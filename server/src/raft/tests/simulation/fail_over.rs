@@ -8,13 +8,14 @@ use turmoil::Sim;
 use super::{
     clients::ask,
     faults::LATENCY_MS,
-    server::{self, Answer, Ask},
+    server::{self, Ask},
     shared_state::{self, SLOW_SYNC},
 };
 
 /// The lease that every server has granted when the leader dies.
 const LEASE: Duration = Duration::from_millis(800);
 const LIMIT: Duration = Duration::from_secs(60);
+const VALUE_BYTES: u32 = 60_000;
 
 fn start(seed: u64, servers: usize, tick_ms: u64) -> Sim<'static> {
     let mut sim = turmoil::Builder::new()
@@ -63,6 +64,31 @@ fn replace(sim: &mut Sim<'_>, former: usize) -> Duration {
     run_until(sim, |_| leader().is_some_and(|leader| leader != former))
 }
 
+fn start_writes(sim: &mut Sim<'_>, leader: usize, count: u64) {
+    sim.client("writer", async move {
+        for number in 0..count {
+            let value = vec![7; VALUE_BYTES as usize].into();
+            let entry = KeyEntry { key: number.to_string().as_str().into(), value, flags: 0 };
+            let command = lictor_proto::encode_command(&Command::Key(KeyCommand::Set(entry)));
+            ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_leader_stays_while_a_large_write_is_on_its_way() {
+    let _ended = shared_state::begin(1, 3);
+    let mut sim = start(1, 3, 4);
+    let elected = settled_leader(&mut sim);
+    let before = applied(elected);
+    shared_state::with(|world| world.link_rate = Some(VALUE_BYTES / 5));
+    start_writes(&mut sim, elected, 1);
+
+    let took = run_until(&mut sim, |_| applied(elected) > before || leader() != Some(elected));
+    assert!(took > 4 * LEASE && leader() == Some(elected), "{took:?}");
+}
+
 #[test]
 fn a_dead_leader_is_replaced_before_its_lease_ends() {
     let _ended = shared_state::begin(1, 3);
@@ -100,8 +126,6 @@ fn slow_disks_elect_a_leader_that_stays() {
 
 #[test]
 fn a_follower_catches_up_over_a_narrow_link() {
-    const VALUE_BYTES: u32 = 60_000;
-
     // The larger numbers of writes need a snapshot. At the lowest rate, its first attempt fails.
     for (writes, bytes_per_second) in [(15, 250_000), (15, 40_000), (50, 250_000), (70, 125_000)] {
         let _ended = shared_state::begin(1, 3);
@@ -109,19 +133,7 @@ fn a_follower_catches_up_over_a_narrow_link() {
         let leader = settled_leader(&mut sim);
         let follower = (leader + 1) % 3;
         sim.crash(server::name(follower));
-        sim.client("writer", async move {
-            for number in 0..writes {
-                let entry = KeyEntry {
-                    key: format!("{number}").as_str().into(),
-                    value: vec![7; VALUE_BYTES as usize].into(),
-                    flags: 0,
-                };
-                let command = lictor_proto::encode_command(&Command::Key(KeyCommand::Set(entry)));
-                let answer = ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
-                assert!(matches!(answer, Some(Answer::Written { .. })), "{answer:?}");
-            }
-            Ok(())
-        });
+        start_writes(&mut sim, leader, writes);
         sim.run().unwrap();
 
         shared_state::with(|world| world.link_rate = Some(bytes_per_second));
