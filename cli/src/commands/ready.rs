@@ -49,7 +49,10 @@ pub async fn run(flags: ReadyFlags, out: &mut impl io::Write) -> anyhow::Result<
         let reason = match result {
             Ok(_) => break,
             Err(ClientError::Status { status: StatusCode::SERVICE_UNAVAILABLE, reason, .. }) => reason,
-            Err(error @ ClientError::NoResponse { .. }) if !remaining.is_zero() => error.to_string(),
+            Err(
+                error @ (ClientError::NoResponse { .. }
+                | ClientError::Status { status: StatusCode::TOO_MANY_REQUESTS, .. }),
+            ) if !remaining.is_zero() => error.to_string(),
             Err(error) => return Err(error.into()),
         };
         if printed.as_ref() != Some(&reason) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, command::succeeded, wait};
 
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -44,4 +44,19 @@ fn a_sidecar_without_a_copy_is_not_ready() {
     wait::until("it answers", LIMIT, || sidecar.http().get("/v1/lictor/ready"));
     assert_eq!(ready(&sidecar, "300ms"), "2 Not ready: no copy of the catalog yet");
     assert!(ready(&sidecar, "soon").contains("-wait"));
+}
+
+#[test]
+fn a_removed_host_is_not_ready_and_probes_use_no_rate() {
+    let limit = |agent: Agent| agent.argument("-hcl=limits { rpc_rate = 5 rpc_max_burst = 200 }");
+    let cluster = Cluster::init_with(&binary::path("lictor"), 1, 1, limit);
+    for _ in 0..400 {
+        cluster.servers[0].http().showing(None).require("GET", "/v1/lictor/ready", b"").unwrap();
+    }
+
+    succeeded(&mut cluster.files().admin(&["hosts", "remove", "sidecar-1"]));
+    wait::until("the host is not ready", LIMIT, || {
+        let found = ready(&cluster.sidecars[0], "0s");
+        wait::ensure(found.starts_with("2 "), || found)
+    });
 }

@@ -144,6 +144,8 @@ pub struct Context {
     pub explainer: Option<Arc<dyn Explainer>>,
     /// The certificates of a server that creates invitations.
     pub invitation_tls: Option<Arc<Tls>>,
+    /// Without the rate limit and the counters of clients' requests.
+    pub own_backend: Arc<dyn Backend>,
     /// The usage reports of all agents, while this node leads.
     pub ledger: Ledger,
     /// This agent's checkup, and those of all agents while it leads.
@@ -170,12 +172,25 @@ pub struct Host {
     pub explainer: Option<Arc<dyn Explainer>>,
     /// The certificates of a server that creates invitations.
     pub invitation_tls: Option<Arc<Tls>>,
+    /// Without the rate limit and the counters of clients' requests.
+    pub own_backend: Arc<dyn Backend>,
 }
 
 impl Context {
     /// Creates the context, whose tasks end with `tasks`.
     pub fn new(settings: Settings, reads: Arc<Reads>, host: Host, tasks: &Tasks) -> Arc<Self> {
-        let Host { agent, agentless, members, control, monitor, profiler, audit, explainer, invitation_tls } = host;
+        let Host {
+            agent,
+            agentless,
+            members,
+            control,
+            monitor,
+            profiler,
+            audit,
+            explainer,
+            invitation_tls,
+            own_backend,
+        } = host;
         Arc::new(Self {
             reader: reads.reader.clone(),
             backend: reads.backend.clone(),
@@ -199,6 +214,7 @@ impl Context {
             audit,
             explainer,
             invitation_tls,
+            own_backend,
             ledger: Ledger::default(),
             checkups: Records::default(),
         })

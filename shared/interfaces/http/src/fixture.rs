@@ -106,6 +106,7 @@ impl Fixture {
             audit: None,
             explainer: None,
             invitation_tls: None,
+            own_backend: reads.backend.clone(),
         };
         let context = Context::new(http, reads, host, tasks);
         let listener = bind("127.0.0.1:0".parse().unwrap(), &mut Listeners::default()).await.unwrap();

@@ -177,6 +177,7 @@ impl Components<'_> {
         agent: &Agent,
         agentless: Arc<Agentless>,
         responder: &Arc<Responder>,
+        servers: &ServerAccess,
         process: ProcessHandles,
     ) -> Arc<Context> {
         let ProcessHandles { control, monitor, profiler, audit } = process;
@@ -190,6 +191,7 @@ impl Components<'_> {
             audit,
             explainer: Some(lictor_dns::explainer(responder.clone())),
             invitation_tls: self.config.enrollment.accepts_invitations.then(|| self.tls.clone()),
+            own_backend: servers.leader_link.backend.clone(),
         };
 
         let context = Context::new(http_settings(self.config, self.id), reads, host, self.tasks);

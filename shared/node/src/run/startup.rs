@@ -110,7 +110,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let agentless = node.start_agentless(&agent, &reads, &servers);
     let process = ProcessHandles { control, monitor: level.monitor(), profiler, audit: start_audit_log(&config)? };
     let responder = dns.with_catalog(reads.clone());
-    let http = node.open_http(reads, &agent, agentless.clone(), &responder, process);
+    let http = node.open_http(reads, &agent, agentless.clone(), &responder, &servers, process);
     metric_sinks::start(&config.telemetry, &http, tasks);
 
     // Look for servers, and wait briefly for their current state.

@@ -27,8 +27,7 @@ enum NotReady {
 }
 
 pub(crate) async fn ready(context: &Context, _: &Request) -> Result<Answer, Failure> {
-    let reads = &context.reads;
-    let result = if context.is_server() { check_server(reads).await } else { check_sidecar(reads) };
+    let result = if context.is_server() { check_server(context).await } else { check_sidecar(&context.reads) };
     Ok(match result {
         Ok(()) => Answer::text("ready"),
         Err(reason) => Answer::text(reason.to_string()).with_status(StatusCode::SERVICE_UNAVAILABLE),
@@ -36,27 +35,26 @@ pub(crate) async fn ready(context: &Context, _: &Request) -> Result<Answer, Fail
 }
 
 /// Takes the path of a current read, so a cut in either direction counts.
-async fn check_server(reads: &Reads) -> Result<(), NotReady> {
-    if !reads.backend.contact().known_leader {
+async fn check_server(context: &Context) -> Result<(), NotReady> {
+    let backend = &context.own_backend;
+    if !backend.contact().known_leader {
         return Err(NotReady::NoLeader);
     }
-    let Ok(Ok(index)) = timeout(STEP_LIMIT, reads.backend.barrier()).await else { return Err(NotReady::NoLeader) };
-    timeout(STEP_LIMIT, reads.reader.reach(index)).await.map_err(|_| NotReady::Behind)
+    let Ok(Ok(index)) = timeout(STEP_LIMIT, backend.barrier()).await else { return Err(NotReady::NoLeader) };
+    timeout(STEP_LIMIT, context.reader.reach(index)).await.map_err(|_| NotReady::Behind)
 }
 
 fn check_sidecar(reads: &Reads) -> Result<(), NotReady> {
-    // Without a copy, the servers answer each lookup.
-    if reads.reader.is_withheld() {
-        return if reads.backend.contact().known_leader { Ok(()) } else { Err(NotReady::NoLeader) };
-    }
-
-    if reads.reader.load().index() == Index(0) {
-        Err(NotReady::NoCopy)
+    let Reads { reader, authority, backend, .. } = reads;
+    if reader.is_withheld() {
+        // The servers then answer each lookup.
+        if !backend.contact().known_leader {
+            return Err(NotReady::NoLeader);
+        }
+    } else if reader.load().index() == Index(0) {
+        return Err(NotReady::NoCopy);
     } else if reads.is_too_old() {
-        Err(NotReady::TooOld)
-    } else if reads.authority.is_enabled() && reads.authority.dns_caller().is_none() {
-        Err(NotReady::NoPermissions)
-    } else {
-        Ok(())
+        return Err(NotReady::TooOld);
     }
+    authority.identify_locally(&authority.dns_credential()).map(drop).ok_or(NotReady::NoPermissions)
 }
