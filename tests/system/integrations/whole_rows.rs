@@ -61,7 +61,7 @@ fn the_mirror_copies_every_field_there_and_back() {
     for (writer, field, value) in [
         (&consul, "/Check/Status", "passing"),
         (&lictor, "/Check/Status", "warning"),
-        (&lictor, "/Service/SocketPath", "/run/other"),
+        (&lictor, "/Service/Address", "127.0.0.4"),
         (&lictor, "/Address", "127.0.0.5"),
         (&consul, "/Check/Definition/Body", "other"),
         (&lictor, "/Check/Definition/Body", ""),

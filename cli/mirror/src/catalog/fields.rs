@@ -52,7 +52,7 @@ pub(super) const SERVICE: Layout = Layout {
         (Derived, &["ID", "RegisteredWeights", "CreateIndex", "ModifyIndex"]),
         (Compared(ALWAYS), &["Service", "Tags", "Address", "TaggedAddresses", "Meta", "Port", "Weights"]),
         (Compared(ALWAYS), &["EnableTagOverride", "Kind", "Proxy", "Connect"]),
-        (Compared((1, 10)), &["SocketPath"]),
+        (Accepted((1, 10)), &["SocketPath"]),
         (Compared((1, 17)), &["Locality"]),
         (Compared(PORTS_SINCE), &["Ports"]),
     ],

@@ -42,7 +42,6 @@ fn updated(memory: Memory, items: &Both<'_>) -> Option<Memory> {
 
 fn former_digest(item: &Item) -> Digest {
     let mut fields = item.fields();
-    fields.remove("SocketPath");
     if let Some(Value::Object(definition)) = fields.get_mut("Definition") {
         definition.retain(|name, _| DEFINITION_FIELDS.contains(&name.as_str()));
     }

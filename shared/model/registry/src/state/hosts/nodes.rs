@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use lictor_base::time::Time;
 use uuid::Uuid;
 
-use super::HostError;
+use super::{HostError, admission::RESERVATION_MS};
 use crate::{
     command::{Applicant, Registration},
     model::{
@@ -67,7 +68,7 @@ impl State {
         if self.hosts.rows.is_empty() {
             return Ok(());
         }
-        let registrant = self.registrant(registration, &changes.author)?;
+        let registrant = self.registrant(registration, &changes.author, changes.time)?;
         let Some(host) = self.current_host(&registration.node.name).cloned() else { return Ok(()) };
         match registrant {
             Registrant::Host => {
@@ -86,7 +87,7 @@ impl State {
         Ok(())
     }
 
-    fn registrant(&self, registration: &Registration, author: &Author) -> Result<Registrant, HostError> {
+    fn registrant(&self, registration: &Registration, author: &Author, now: Time) -> Result<Registrant, HostError> {
         let Registration { node, skip_node_update, service, .. } = registration;
         let is_gossip = author.cause == Cause::Gossip && author.token.is_none();
         // The leader announces only proven servers.
@@ -128,7 +129,15 @@ impl State {
             Cause::Agent => Ok(Registrant::Other),
             // A deployment or a mirror may write the host's node while that reboots.
             _ if host.has_address_of(node) => Ok(Registrant::Undecided),
+            // Until it is a member, a mirror takes the node for an outdated copy.
+            _ if self.is_becoming_member(host, now) => Err(HostError::NameOfHost(node.name.clone())),
             _ => Ok(Registrant::Other),
         }
+    }
+
+    /// Whether a new host has registered its node before gossip has.
+    fn is_becoming_member(&self, host: &Host, now: Time) -> bool {
+        let is_new = now.0.saturating_sub(host.id.admitted.0) < RESERVATION_MS;
+        is_new && self.node_of_host(host).is_some() && !self.is_present(host)
     }
 }

@@ -221,3 +221,18 @@ fn a_general_invitation_admits_a_host_that_changes_over() {
         }
     }
 }
+
+#[test]
+fn a_mirror_ends_no_host_that_is_not_yet_a_member() {
+    let register = |node| Command::Register(Box::new(Registration { node, ..Registration::default() }));
+    let mut registry = Registry::at(V4);
+    let mut host = Machine::new("web", 1);
+    let invitation = registry.invite(None);
+    registry.admit(&mut host, Some(invitation)).unwrap();
+    assert!(registry.apply(&register(host.node()).by(Author { token: host.token, ..Cause::Agent.into() })));
+
+    let former = register(Node { id: None, ..Machine::new("web", 2).node() }).by(Cause::Request);
+    assert!(!registry.apply(&former) && registry.state.current_host("web").is_some());
+    registry.now.0 += RESERVATION_MS;
+    assert!(registry.apply(&former) && registry.state.current_host("web").is_none());
+}
