@@ -60,10 +60,18 @@ impl Cluster {
     /// # Panics
     /// As [`Cluster::init`] and [`Cluster::files`].
     pub fn add_server(&mut self) {
-        let mut server = self.files.as_mut().expect("only `Cluster::init` writes files").add_server();
+        let mut server = self.further_server();
         server.start();
         self.servers.push(server);
         self.settle();
+    }
+
+    /// Runs `lictor init -add-server`. The server has not been started.
+    ///
+    /// # Panics
+    /// As [`Cluster::files`].
+    pub fn further_server(&mut self) -> Agent {
+        self.files.as_mut().expect("only `Cluster::init` writes files").add_server()
     }
 
     fn of_files(files: InitFiles, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {

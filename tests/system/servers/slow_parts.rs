@@ -8,7 +8,7 @@ use serde_json::{Map, json};
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Limits the packets to each of these agents to 2 Mbit/s.
-fn narrow_links_to(agents: [&Agent; 2]) {
+fn narrow_links_to(agents: &[&Agent]) {
     let run = |program: &str, arguments: &str| succeeded(child::command(program).args(arguments.split(' ')));
     run("ip", "link set lo mtu 1500");
     run("/sbin/tc", "qdisc add dev lo root handle 1: htb");
@@ -22,24 +22,29 @@ fn narrow_links_to(agents: [&Agent; 2]) {
     }
 }
 
+/// Registers `web-0` to `web-149`, which need 18 s on a narrow link.
+fn register_megabytes(server: &Agent) {
+    let meta: Map<_, _> = (0..60).map(|key| (format!("key-{key}"), "x".repeat(500).into())).collect();
+    for number in 0..150 {
+        let service = json!({"Service": format!("web-{number}"), "Meta": meta});
+        let registration = json!({"Node": "external", "Address": "127.0.7.1", "Service": service});
+        server.http().put("/v1/catalog/register", &registration).unwrap();
+    }
+}
+
 #[test]
 fn a_server_and_a_sidecar_get_megabytes_over_narrow_links() {
     if !namespaces::enter_test() {
         return;
     }
     let mut cluster = Cluster::init(3, 0);
+    let mut host = cluster.files().invite("host");
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     cluster.servers[follower].kill();
-    let meta: Map<_, _> = (0..60).map(|key| (format!("key-{key}"), "x".repeat(500).into())).collect();
-    for number in 0..150 {
-        let service = json!({"Service": format!("web-{number}"), "Meta": meta});
-        let registration = json!({"Node": "external", "Address": "127.0.7.1", "Service": service});
-        cluster.servers[leader].http().put("/v1/catalog/register", &registration).unwrap();
-    }
+    register_megabytes(&cluster.servers[leader]);
 
-    let mut host = cluster.files().invite("host");
-    narrow_links_to([&host, &cluster.servers[follower]]);
+    narrow_links_to(&[&host, &cluster.servers[follower]]);
     cluster.servers[follower].start();
     host.start();
     for agent in [&host, &cluster.servers[follower]] {
@@ -51,6 +56,27 @@ fn a_server_and_a_sidecar_get_megabytes_over_narrow_links() {
     for agent in [&host, &cluster.servers[follower]] {
         assert_eq!(agent.dns().ports("web-149.service.consul"), Ok(vec![0]));
     }
+}
+
+#[test]
+fn a_new_server_votes_only_when_it_has_the_large_entries() {
+    if !namespaces::enter_test() {
+        return;
+    }
+    let mut cluster = Cluster::init(1, 0);
+    register_megabytes(&cluster.servers[0]);
+    let mut added = cluster.further_server();
+    narrow_links_to(&[&added]);
+    added.start();
+
+    // A write would wait for a voter that is behind.
+    let first = cluster.servers[0].http().with_time_out(Duration::from_secs(8));
+    wait::until("both servers vote", LIMIT, || {
+        let configuration = first.json("/v1/operator/raft/configuration?stale")?;
+        first.put("/v1/kv/written", &1.into()).unwrap();
+        let voters = configuration["Servers"].as_array().unwrap().iter().filter(|server| server["Voter"] == true);
+        wait::ensure(voters.count() == 2, || configuration.to_string())
+    });
 }
 
 #[test]
