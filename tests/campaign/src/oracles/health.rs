@@ -51,13 +51,16 @@ pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Vio
         };
         let caught_up = lictor_tests::wait::attempt(std::time::Duration::from_secs(1), has_it);
         ensure(caught_up.is_ok(), server, || format!("is reported as healthy, but lacks a write: {caught_up:?}"))
-    })?;
-    installation.agents(datacenter).into_iter().try_for_each(|at| is_ready(&installation.nodes[at]))
+    })
 }
 
-fn is_ready(node: &Node) -> Result<(), Violation> {
-    let answer = node.http().showing(None).get("/v1/lictor/ready")?;
-    ensure(answer.status == 200 || node.runs_previous_release, node, || format!("is not ready: {}", answer.text()))
+/// Every agent of this release tells a caller without a token that it is ready.
+pub fn readiness(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let upgraded = installation.select(|node| node.datacenter == datacenter && !node.runs_previous_release);
+    upgraded.into_iter().map(|at| &installation.nodes[at]).try_for_each(|node| {
+        let answer = node.http().showing(None).get("/v1/lictor/ready")?;
+        ensure(answer.status == 200, node, || format!("is not ready: {}", answer.text()))
+    })
 }
 
 /// An upgrade waits exactly while a server is older, and is complete afterwards unless it is held.

@@ -98,6 +98,7 @@ fn unconverged(installation: &Installation) -> impl Iterator<Item = Violation> {
     let checks = [
         health::servers,
         health::members,
+        health::readiness,
         doctor::is_content,
         health::upgrade,
         agreement::writes,
