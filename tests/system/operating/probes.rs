@@ -131,6 +131,10 @@ fn a_clock_that_is_days_ahead_is_named_instead_of_the_certificate() {
 #[test]
 fn both_sides_report_a_contact_between_clusters() {
     let [one, other] = ["one", "other"].map(|name| Agent::server(name, 1).started());
+    for server in [&one, &other] {
+        wait::until("its cluster has an ID", LIMIT, || server.cluster_id());
+    }
+
     let address = other.address(other.ports.serf_lan).to_string();
     assert!(!one.command(&["join", &address]).status.success());
     doctor::wait_for(&one, &[("warning other-cluster one", &address)]);

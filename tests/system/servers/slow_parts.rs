@@ -85,8 +85,10 @@ fn the_doctor_names_a_server_whose_disk_hangs() {
     let leader = cluster.leader();
     let hanging = &mut cluster.servers[(leader + 1) % 3];
     hanging.kill();
-    hanging.set_environment(&[("LICTOR_SLOW_DISK_MS", "600000".into())]);
+    hanging.set_environment(&[("LICTOR_SLOW_DISK_MS", "20000".into())]);
     hanging.start();
+    // Until it has answered the leader once, it can report nothing, and is named as a server that does not follow.
+    wait::until("it is ready", LIMIT, || hanging.http().require("GET", "/v1/lictor/ready", b""));
 
     let finding = format!("error disk {}", hanging.name);
     cluster.servers[leader].http().put("/v1/kv/written", &1.into()).unwrap();
