@@ -132,7 +132,11 @@ fn a_clock_that_is_days_ahead_is_named_instead_of_the_certificate() {
 fn both_sides_report_a_contact_between_clusters() {
     let [one, other] = ["one", "other"].map(|name| Agent::server(name, 1).started());
     for server in [&one, &other] {
-        wait::until("its cluster has an ID", LIMIT, || server.cluster_id());
+        // HTTP has the ID earlier than gossip.
+        wait::until("it has stored its cluster ID", LIMIT, || {
+            let log = server.log();
+            wait::ensure(log.contains("cluster ID stored"), || log)
+        });
     }
 
     let address = other.address(other.ports.serf_lan).to_string();
