@@ -124,6 +124,8 @@ fn no_heartbeat_fails_while_a_server_is_cut_off() {
     for other in cluster.servers.iter().map(address).filter(|other| *other != cut_off) {
         namespaces::drop_on_loopback(&format!("from {other} to {cut_off}"));
     }
+    // On loopback, the leader can connect again from another address.
+    namespaces::drop_on_loopback(&format!("to {cut_off} dport 8300"));
     (0..12).for_each(|_| heartbeat(entry, 0).unwrap());
     wait::until("HAProxy knows", LIMIT, || wait::ensure(haproxy.log().contains("is DOWN"), || haproxy.log()));
 }
