@@ -58,6 +58,7 @@ fn after_a_restore_no_agentless_check_comes_back_without_its_definition() {
     let [consul, lictor] = mirrored.clients();
     mirrored.mirror(&["-both"]);
     register_agentless(&mirrored.lictor, "old");
+    wait_for_passing(&mirrored.consul, "web", &["old"]);
     let snapshot = save(&mirrored.lictor, "lictor");
     register_agentless(&mirrored.lictor, "new");
     put(&lictor, "/v1/agent/check/fail/service:old", &Value::Null);
