@@ -166,6 +166,7 @@ impl TryFrom<internal::InstanceRows> for Instance {
             node: Arc::new(required(rows.node, "InstanceRows.node")?.try_into()?),
             service: Arc::new(required(rows.service, "InstanceRows.service")?.try_into()?),
             checks: rows.checks.into_iter().map(|check| Ok(Arc::new(check.try_into()?))).collect::<Result<_, _>>()?,
+            hint: None,
         })
     }
 }

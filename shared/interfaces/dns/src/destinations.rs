@@ -18,7 +18,7 @@ use lictor_reads::{
 };
 use lictor_registry::{
     model::{Index, PreparedQuery, Status},
-    state::{Instance, State, Verdict},
+    state::{Hint, Instance, State, Verdict},
 };
 use smol_str::SmolStr;
 
@@ -250,7 +250,9 @@ impl Search<'_> {
         port: Option<&str>,
     ) -> HashSet<(SmolStr, u16)> {
         let running = instances.filter(|instance| {
-            instance.checks.iter().all(|check| check.status != Status::Critical || check.is_maintenance())
+            let is_failing =
+                instance.checks.iter().any(|check| check.status == Status::Critical && !check.is_maintenance());
+            !is_failing && instance.hint != Some(Hint::HostGone)
         });
         running.filter_map(|instance| self.target(instance, port, 0)).map(|target| (target.host, target.port)).collect()
     }

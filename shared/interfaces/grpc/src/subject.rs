@@ -192,7 +192,8 @@ impl Subject for NodeSubject {
         let entry = |service: &Arc<lictor_registry::model::Service>| {
             let id = service.id.key();
             let checks = state.checks_about(&self.0, &of_node).chain(state.checks_about(&self.0, &id)).cloned();
-            let instance = Instance { node: node.clone(), service: service.clone(), checks: checks.collect() };
+            let instance =
+                Instance { node: node.clone(), service: service.clone(), checks: checks.collect(), hint: None };
             reuse_or_create(&mut previous, (self.0.clone(), id), (&instance).into())
         };
         let entries = state.node_services(name).map(entry).collect();

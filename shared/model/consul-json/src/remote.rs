@@ -164,6 +164,7 @@ pub fn instance(row: &str) -> serde_json::Result<Instance> {
         node: Arc::new(node),
         service: Arc::new(service),
         checks: checks.into_iter().map(Arc::new).collect(),
+        hint: None,
     })
 }
 

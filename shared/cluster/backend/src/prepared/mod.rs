@@ -11,8 +11,8 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use lictor_acl::Rights;
 use lictor_base::duration;
 use lictor_registry::{
-    model::{Check, Key, Meta, PreparedQuery, ServiceQuery, Status},
-    state::{Instance, Protection, State},
+    model::{Check, Key, Meta, PreparedQuery, SERF_HEALTH, ServiceQuery, Status},
+    state::{Hint, Instance, Protection, State, leave_out_doubted},
 };
 use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
@@ -62,6 +62,7 @@ pub fn execute<'s>(
             && has(&instance.service.meta, &service.service_meta)
             && options.rights.is_none_or(|rights| rights.sees_instance(&instance.node.name, &instance.service.name))
     });
+    leave_out_doubted(&mut instances, |instance| is_doubted(instance, service));
 
     instances.shuffle(random);
     let near = if options.near.is_empty() { &service.near } else { options.near };
@@ -109,6 +110,19 @@ fn healthy<'s>(state: &'s State, service: &ServiceQuery, options: &ExecutionOpti
         is_served || instance.checks.iter().filter(counts).all(|check| check.status <= worst)
     });
     instances.collect()
+}
+
+/// Whether there is a hint against an instance that cannot stem from an ignored check. A report does not name its check.
+fn is_doubted(instance: &Instance, service: &ServiceQuery) -> bool {
+    let mut ignored = service.ignored_checks.iter().map(|id| id.key());
+    match instance.hint {
+        Some(Hint::HostGone) => ignored.all(|id| id != Key::new(SERF_HEALTH)),
+        Some(Hint::Reported) => {
+            let is_own = |id: Key| id != Key::new(SERF_HEALTH) && instance.checks.iter().any(|own| own.id.key() == id);
+            !ignored.any(is_own)
+        }
+        Some(Hint::Reachable) | None => false,
+    }
 }
 
 /// The required and the excluded tags of a query.

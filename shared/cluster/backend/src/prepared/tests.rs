@@ -190,3 +190,20 @@ fn instances_of_nodes_that_vanished_together_are_served_where_that_is_wanted() {
         assert_eq!(numbers, expected);
     }
 }
+
+#[test]
+fn a_hint_counts_unless_it_may_be_about_an_ignored_check() {
+    let with_own_check = Instance::clone(state().instances("db").nth(1).unwrap());
+    for (hint, ignored, expected) in [
+        (Hint::Reported, &[][..], true),
+        (Hint::Reported, &["other", SERF_HEALTH], true),
+        (Hint::Reported, &["OWN"], false),
+        (Hint::HostGone, &["own"], true),
+        (Hint::HostGone, &[SERF_HEALTH], false),
+        (Hint::Reachable, &[], false),
+    ] {
+        let instance = Instance { hint: Some(hint), ..with_own_check.clone() };
+        let query = ServiceQuery { ignored_checks: texts(ignored), ..ServiceQuery::default() };
+        assert_eq!(is_doubted(&instance, &query), expected, "{hint:?} {ignored:?}");
+    }
+}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use lictor_backend::prepared::{self, ExecutionOptions};
 use lictor_config::dns::seconds;
 use lictor_reads::{Lookup, LookupSubject, explanation::Standing};
-use lictor_registry::state::{Instance, Topic};
+use lictor_registry::state::{Instance, Topic, leave_out_doubted};
 use rand::Rng;
 use smol_str::SmolStr;
 
@@ -47,6 +47,7 @@ impl<'a, R: Rng> Search<'a, R> {
         let worst = selection::worst_served(self.settings);
         let mut instances = state.connect_instances(service);
         instances.retain(|instance| instance.status() <= worst && self.context.sees(instance));
+        leave_out_doubted(&mut instances, Instance::is_doubted);
         if instances.is_empty() {
             return self.no_such_name();
         }

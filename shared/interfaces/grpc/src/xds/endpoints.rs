@@ -76,6 +76,8 @@ fn endpoint(address: IpAddr, port: u16, instance: &Instance, verdict: Verdict) -
 
 fn health(instance: &Instance, verdict: Verdict) -> HealthStatus {
     match instance.status() {
+        // A hint leaves it out.
+        Status::Passing | Status::Warning if !verdict.is_served() => HealthStatus::Unhealthy,
         // The protocol has no weight 0. Envoy uses such an endpoint only if too few are healthy, and gRPC never does.
         Status::Warning if instance.weight() == 0 => HealthStatus::Degraded,
         Status::Passing | Status::Warning => HealthStatus::Healthy,

@@ -1,12 +1,14 @@
 //! `/v1/health/...`: checks, and instances with their checks. With `?since`, each check includes
 //! the time of its last status change.
 
+use std::sync::Arc;
+
 use http::HeaderName;
 use lictor_consul_json::rows::{CheckRow, InstanceRow};
 use lictor_filter::schema;
 use lictor_registry::{
     model::{Check, Key, Status},
-    state::{State, Topic},
+    state::{Instance, State, Topic, leave_out_doubted},
 };
 
 use super::catalog::{InstanceSelector, connected};
@@ -14,7 +16,7 @@ use crate::{
     Context, Failure,
     answer::Answer,
     params::{NodeMeta, switch},
-    read::{Read, read},
+    read::{Read, Rows, read},
     route::Request,
 };
 
@@ -66,6 +68,9 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
         let worst = if passing { Status::Passing } else { Status::Critical };
         let mut instances = state.served(name, worst, context.reads.settings.protection);
         instances.retain(|instance| selector.matches(instance));
+        if passing {
+            follow_hints(&mut instances, rows, context);
+        }
         let protected = instances.iter().filter(|instance| instance.is_protected(worst));
         let protected =
             protected.filter(|instance| rows.includes(&InstanceRow::new(instance, context.datacenter()))).count();
@@ -89,12 +94,23 @@ pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answ
 
     read(context, request, question, |state, rows| {
         let worst = if passing { Status::Passing } else { Status::Critical };
-        let instances = connected(state, rows, name).into_iter();
-        let instances = instances.filter(|instance| instance.status() <= worst && selector.matches(instance));
-        let instances = near.sort(state, instances, |instance| &instance.node.name).into_iter();
+        let mut instances = connected(state, rows, name);
+        instances.retain(|instance| instance.status() <= worst && selector.matches(instance));
+        if passing {
+            follow_hints(&mut instances, rows, context);
+        }
+        let instances = near.sort(state, instances.into_iter(), |instance| &instance.node.name).into_iter();
         rows.list(instances.map(|instance| InstanceRow::new(instance, context.datacenter()).since_if(since, instance)))
     })
     .await
+}
+
+/// Leaves out doubted instances, if the caller's filter and permissions admit another one.
+fn follow_hints(instances: &mut Vec<&Arc<Instance>>, rows: &Rows, context: &Context) {
+    if instances.iter().any(|instance| instance.is_doubted()) {
+        instances.retain(|instance| rows.includes(&InstanceRow::new(instance, context.datacenter())));
+        leave_out_doubted(instances, Instance::is_doubted);
+    }
 }
 
 fn about_instances(name: &str) -> Read {

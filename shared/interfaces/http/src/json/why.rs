@@ -14,7 +14,7 @@ use lictor_reads::{
 };
 use lictor_registry::{
     model::{AGENTLESS_NODE, Check, Key, Node, SERF_HEALTH, Service, Status},
-    state::{Instance, PREFER, Verdict, Vicinity, WHEN_UNHEALTHY},
+    state::{Hint, Instance, PREFER, Verdict, Vicinity, WHEN_UNHEALTHY},
     view::Contact,
 };
 use schemars::JsonSchema;
@@ -255,6 +255,24 @@ fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation
     }
 }
 
+/// How gossip contradicts the servers about an instance.
+fn hint_reason(instance: &Instance, standing: Standing) -> Option<Reason> {
+    let node = &instance.node.name;
+    let (fact, remedy) = match instance.hint? {
+        Hint::HostGone => ("Its host has failed or left", format!("Start the agent on {node}, or repair its network")),
+        Hint::Reported => (
+            "Its agent reports it as critical or deregistered",
+            format!("On {node}: lictor why {}", shell_word(&instance.service.name)),
+        ),
+        Hint::Reachable => {
+            let summary = "The servers lost its host during their outage, but this agent still reaches it (gossip)";
+            return Some(reason("reachable", summary, ""));
+        }
+    };
+    let exception = if standing.is_served() { ". It is served because no other instance would remain" } else { "" };
+    Some(reason("hint", format!("{fact}, which the servers have not confirmed (gossip){exception}"), remedy))
+}
+
 fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<Reason> {
     let service = &instance.service;
     let selection = selection_reason(instance, standing, facts);
@@ -270,7 +288,7 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
         reason("proxy-metadata", format!("Its metadata {invalid} has no effect"), format!("Use {}", invalid.expected))
     });
     let checks = failing.map(|check| check_reason(check, instance, facts));
-    selection.into_iter().chain(checks).chain(weight).chain(metadata).collect()
+    selection.into_iter().chain(hint_reason(instance, standing)).chain(checks).chain(weight).chain(metadata).collect()
 }
 
 /// The flags that select the service in another command.

@@ -135,8 +135,7 @@ impl Part {
                 let private = |instance: &&mut Arc<Instance>| instance.checks.iter().any(|c| is_private(c, &any_host));
                 for instance in part.instances.iter_mut().filter(private) {
                     let checks = instance.checks.iter().map(|check| check_for(check, &any_host)).collect();
-                    *instance =
-                        Arc::new(Instance { node: instance.node.clone(), service: instance.service.clone(), checks });
+                    *instance = Arc::new(Instance { checks, ..Instance::clone(instance) });
                 }
             }
             Self::Node(part) => part.checks.iter_mut().for_each(|check| *check = check_for(check, node)),

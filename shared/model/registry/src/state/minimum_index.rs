@@ -1,15 +1,17 @@
 //! Floors: minimum indexes for topics whose rows alone would make the index decrease or stay the same.
 //!
-//! The indexes in the tables are those of the servers' log. Two kinds of changes have no log index: results of this
+//! The indexes in the tables are those of the servers' log. Two kinds of changes have no log index: hints and results of this
 //! node that it serves while the servers accept no writes, and the switch to a newly formed cluster. For these,
 //! [`State::raise_indexes_over`] keeps the guarantee for readers: **an index never decreases, and grows with every
 //! change of its topic**. It sets the index to one more than the index that readers saw before. Once the servers' index
-//! of a topic exceeds its floor, the floor is dropped. Servers never have floors, other nodes only in these cases.
+//! of a topic exceeds its floor, the floor is dropped.
 //!
 //! Floors are not part of the registry: snapshots and commands ignore them. Their number is limited by that of
 //! the rows, because all missing rows share one floor.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
+
+use imbl::OrdMap;
 
 use super::{ChangedTopics, State, Topic};
 use crate::model::Index;
@@ -18,7 +20,7 @@ use crate::model::Index;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Floors {
     /// Floors of topics that changed without a log index, until their own index exceeds the floor.
-    topics: HashMap<Topic, Index>,
+    topics: OrdMap<Topic, Index>,
     /// The floor of all services that do not exist.
     services_gone: Index,
     /// The floor of all nodes that do not exist.
@@ -36,14 +38,17 @@ pub(super) struct Floors {
 
 impl Floors {
     fn of(&self, state: &State, topic: &Topic) -> Index {
+        let own = self.topics.get(topic).copied().unwrap_or_default();
         let gone = match topic {
+            // Clients take it for the key's `ModifyIndex`. Only servers have keys, and their views stay in one lineage.
+            Topic::Key(_) => return own,
             Topic::Service(key) if !state.names.contains_key(key) => self.services_gone,
             Topic::Proxies(_) => self.services_gone,
             Topic::Node(key) if !state.nodes.contains_key(key) => self.nodes_gone,
             Topic::Query(id) if state.query(*id).is_none() => self.queries_gone,
             _ => Index(0),
         };
-        self.topics.get(topic).copied().unwrap_or_default().max(gone).max(self.all)
+        own.max(gone).max(self.all)
     }
 
     /// Sets the floor of a topic or, if its row does not exist, of all missing rows of that table.
@@ -97,7 +102,7 @@ impl State {
         floors.services_gone = floors.services_gone.max(previous.indexes.services_gone);
         floors.nodes_gone = floors.nodes_gone.max(previous.indexes.nodes_gone);
         floors.queries_gone = floors.queries_gone.max(previous.indexes.queries_gone);
-        floors.topics.retain(|topic, _| !touched.contains(topic));
+        touched.iter().for_each(|topic| _ = floors.topics.remove(topic));
 
         // Without floors, `index_of` returns the index of the rows.
         self.floors = None;

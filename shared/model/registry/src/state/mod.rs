@@ -30,6 +30,7 @@
 //! - `with_keys` has the only type that reads keys and the timeline.
 //! - `row_set` orders rows by names in them, so that large tables need no keys.
 //! - `topic` defines what a reader can wait for, and `minimum_index` handles changes without a log index.
+//! - `steering`, `protection` and `hints` decide which instances a lookup returns, beyond their health.
 //! - `difference` compares two states, and `stored` lists the edits with which a database follows a state.
 //! - `copies` handles states with only some services and nodes, `parts` computes their changes, and `use_marks` records
 //!   which of them a sidecar uses.
@@ -41,6 +42,7 @@ mod difference;
 mod disclosure;
 mod distance;
 mod drains;
+mod hints;
 mod hosts;
 mod keys;
 mod level;
@@ -71,10 +73,12 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 use uuid::Uuid;
 
+pub(crate) use self::hints::Marks;
 pub use self::{
     access::AccessRow,
     apply::Applied,
     difference::Difference,
+    hints::{Hint, HintCounts, Hints, HostCondition, HostHint, InstanceDigest, OutageIndexes, leave_out_doubted},
     hosts::{HostError, check_host_name, describes_membership},
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},
@@ -182,13 +186,15 @@ pub struct ServiceEntry {
 }
 
 /// A service instance with everything that queries return about it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Instance {
     pub node: Arc<Node>,
     /// The instance as registered.
     pub service: Arc<Service>,
     /// The node's own checks, then those of the service, each sorted by ID.
     pub checks: Arc<[Arc<Check>]>,
+    /// Set only in the visible state of a view.
+    pub hint: Option<Hint>,
 }
 
 impl Instance {

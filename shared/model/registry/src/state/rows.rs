@@ -359,7 +359,7 @@ impl State {
         let id = service.id.key();
         let checks =
             self.checks_about(node_key, &no_service).chain(self.checks_about(node_key, &id)).cloned().collect();
-        let instance = Instance { node: entry.node.clone(), service: service.clone(), checks };
+        let instance = Instance { node: entry.node.clone(), service: service.clone(), checks, hint: None };
         let name = service.name.key();
         if let Some(proxied) = service.proxied() {
             touched.insert(Topic::Proxies(proxied));

@@ -97,6 +97,8 @@ pub struct Steering<'a> {
     /// Set if only nearby instances are served.
     only_near: Option<(&'a Requester, Vicinity)>,
     serves_unhealthy: bool,
+    /// Whether doubted instances count as unhealthy. They do not if no other instance is healthy.
+    follows_hints: bool,
 }
 
 impl<'a> Steering<'a> {
@@ -107,7 +109,12 @@ impl<'a> Steering<'a> {
         candidates: impl IntoIterator<Item = (&'i Instance, bool)>,
         requester: Option<&'a Requester>,
     ) -> Self {
-        let candidates: Vec<_> = candidates.into_iter().collect();
+        let mut candidates: Vec<_> = candidates.into_iter().collect();
+        let follows_hints = candidates.iter().any(|(instance, is_healthy)| *is_healthy && !instance.is_doubted());
+        if follows_hints {
+            candidates.iter_mut().for_each(|(instance, is_healthy)| *is_healthy &= !instance.is_doubted());
+        }
+
         let latest = candidates.iter().map(|(instance, _)| &instance.service).max_by_key(|row| row.modify_index);
         let policies = latest.map(|service| Policies::of(&service.meta)).unwrap_or_default();
 
@@ -119,12 +126,13 @@ impl<'a> Steering<'a> {
         });
 
         let serves_unhealthy = policies.has_last_resort && candidates.iter().all(|(_, is_healthy)| !is_healthy);
-        Self { policies, only_near, serves_unhealthy }
+        Self { policies, only_near, serves_unhealthy, follows_hints }
     }
 
     /// The verdict on a candidate.
     pub fn verdict(&self, instance: &Instance, is_healthy: bool) -> Verdict {
         match is_healthy {
+            true if self.follows_hints && instance.is_doubted() => Verdict::Unhealthy,
             true if self.is_distant(instance) => Verdict::Distant,
             true => Verdict::Served,
             false if self.serves_unhealthy && !instance.is_in_maintenance() => Verdict::LastResort,
@@ -163,7 +171,7 @@ mod tests {
         let status = if health == "+" { Status::Passing } else { Status::Critical };
         let check = Check { status, kind: if health == "m" { MAINTENANCE } else { "" }.into(), ..Check::default() };
         let service = Service { meta: meta.clone(), modify_index: Index(index), ..Service::default() };
-        Instance { node: Arc::new(node), service: Arc::new(service), checks: [Arc::new(check)].into() }
+        Instance { node: Arc::new(node), service: Arc::new(service), checks: [Arc::new(check)].into(), hint: None }
     }
 
     fn served(instances: &[Instance], requester: Option<&Requester>) -> String {

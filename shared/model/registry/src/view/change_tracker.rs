@@ -47,6 +47,7 @@ impl Trackers {
             Update::ChangedTopics(touched) => {
                 touched.iter().filter_map(|topic| self.by_topic.get_key_value(topic)).for_each(mark);
             }
+            Update::Hints(_) => {}
             Update::Whole | Update::Reset { .. } => self.by_topic.iter().for_each(mark),
         }
         woken

@@ -6,8 +6,8 @@
 //!
 //! **Two layers.** The *base* is the state received from the servers. Only the writer changes it; streams
 //! resume from its index, and the agent compares its own services with it. The *visible* state is the base plus
-//! those commands of this node that could not yet be sent to the servers ([`Reader::set_pending`]). Usually there
-//! are none, and both are the same state.
+//! those commands of this node that could not yet be sent to the servers ([`Reader::set_pending`]). Its instances
+//! also carry the hints of gossip ([`Reader::set_hints`]). Usually there are neither, and both are the same state.
 //!
 //! **Indexes.** The index of a topic in the visible state never decreases, and it grows whenever a response about the
 //! topic changes, whatever happens on the servers, this node and the network (`state::minimum_index`). So a response
@@ -44,7 +44,7 @@ use self::{change_tracker::Trackers, demand::PendingDemand};
 use crate::{
     command::Command,
     model::Index,
-    state::{ChangedTopics, State, StateWithKeys, Topic, UseMarks, for_each_woken},
+    state::{ChangedTopics, HintCounts, Hints, Marks, State, StateWithKeys, Topic, UseMarks, for_each_woken},
 };
 
 /// How current this node's knowledge of the servers is, for `X-Consul-Knownleader` and `X-Consul-Lastcontact`.
@@ -104,6 +104,7 @@ struct Layers {
     pending_time: Time,
     /// The topics that these commands change in the visible state.
     pending_touched: ChangedTopics,
+    marks: Marks,
 }
 
 impl Layers {
@@ -126,6 +127,8 @@ impl Layers {
 enum Update<'a> {
     /// Changes touched these topics.
     ChangedTopics(&'a ChangedTopics),
+    /// The base is the same, but other hints apply to these topics.
+    Hints(&'a ChangedTopics),
     /// The whole state was replaced.
     Whole,
     /// The whole state was replaced, and may now have other rows at the same indexes.
@@ -242,8 +245,13 @@ impl Shared {
     /// Computes the visible state from the layers, and wakes the readers that wait for a topic that differs.
     fn refresh_visible(&self, layers: &mut Layers, update: &Update<'_>) {
         let previous = self.visible_with_keys.load();
-        let equals_base = layers.pending.is_empty() && layers.pending_touched.is_empty() && !previous.has_floors();
-        if equals_base && !matches!(update, Update::Reset { .. }) {
+        let has_pending = !layers.pending.is_empty() || !layers.pending_touched.is_empty();
+        if !has_pending {
+            layers.marks.follow(&layers.base);
+        }
+
+        let equals_base = !has_pending && layers.marks.is_empty() && !previous.has_floors();
+        if equals_base && matches!(update, Update::ChangedTopics(_) | Update::Whole) {
             self.visible_with_keys.store(layers.base_with_keys.clone());
             self.visible.store(layers.base.clone());
             return self.wake(update);
@@ -251,9 +259,11 @@ impl Shared {
 
         let mut state = StateWithKeys::clone(&layers.base_with_keys);
         let mut touched = layers.apply_pending(&mut state);
+        layers.marks.follow(&state);
+        layers.marks.show_in(&mut state);
         match update {
-            Update::ChangedTopics(in_base) => {
-                touched.extend(in_base.iter().cloned());
+            Update::ChangedTopics(changed) | Update::Hints(changed) => {
+                touched.extend(changed.iter().cloned());
                 state.raise_indexes_over(&previous, &touched);
             }
             // The differences are unknown, so raise the index of every topic.
@@ -264,7 +274,7 @@ impl Shared {
         self.visible_with_keys.store(state.clone());
         self.visible.store(Arc::new(state.without_keys()));
         match update {
-            Update::ChangedTopics(_) => self.wake(&Update::ChangedTopics(&touched)),
+            Update::ChangedTopics(_) | Update::Hints(_) => self.wake(&Update::ChangedTopics(&touched)),
             whole => self.wake(whole),
         }
     }
@@ -276,7 +286,7 @@ impl Shared {
             let topics = self.subscribers.lock();
             let mut collect = |topic: &Topic, notify: &Arc<Notify>| waiting.push((topic.clone(), notify.clone()));
             match update {
-                Update::ChangedTopics(touched) => {
+                Update::ChangedTopics(touched) | Update::Hints(touched) => {
                     touched.iter().for_each(|topic| for_each_woken(&topics, topic, &mut collect))
                 }
                 Update::Whole | Update::Reset { .. } => {
@@ -337,6 +347,19 @@ impl Reader {
         if layers.base.index() > Index(0) {
             self.shared.refresh_visible(&mut layers, &Update::ChangedTopics(&ChangedTopics::new()));
         }
+    }
+
+    /// Replaces the hints of gossip. They also apply to later states. Takes a pass over the keys of all instances.
+    pub fn set_hints(&self, hints: Hints) {
+        let mut layers = self.shared.layers.lock();
+        let touched = layers.marks.set_hints(hints, &self.load());
+        if !touched.is_empty() {
+            self.shared.refresh_visible(&mut layers, &Update::Hints(&touched));
+        }
+    }
+
+    pub fn hint_counts(&self) -> HintCounts {
+        self.shared.layers.lock().marks.counts()
     }
 
     /// The current snapshot, without keys.

@@ -1,0 +1,123 @@
+//! Keeps a marked copy of the table of instances. A change of the state costs only its own instances, and the others keep
+//! their allocation, by which caches recognize them.
+
+use std::{collections::HashSet, sync::Arc};
+
+use imbl::{OrdMap, ordmap::DiffItem};
+
+use super::{Hint, Hints};
+use crate::{
+    model::Key,
+    state::{ChangedTopics, Instance, State, Topic},
+};
+
+/// Service name, node and service ID.
+type InstanceKey = (Key, Key, Key);
+
+/// The numbers of instances with a hint.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HintCounts {
+    pub doubted: usize,
+    pub reachable: usize,
+}
+
+impl HintCounts {
+    fn of(&mut self, hint: Hint) -> &mut usize {
+        match hint {
+            Hint::HostGone | Hint::Reported => &mut self.doubted,
+            Hint::Reachable => &mut self.reachable,
+        }
+    }
+}
+
+/// The hints of a view, and their effect. Without hints, it holds no rows.
+#[derive(Default)]
+pub(crate) struct Marks {
+    hints: Hints,
+    /// The instances of the last state.
+    plain: OrdMap<InstanceKey, Arc<Instance>>,
+    /// The same instances with their marks.
+    marked: OrdMap<InstanceKey, Arc<Instance>>,
+    counts: HintCounts,
+}
+
+impl Marks {
+    pub fn counts(&self) -> HintCounts {
+        self.counts
+    }
+
+    /// Whether no instance has a mark.
+    pub fn is_empty(&self) -> bool {
+        self.counts == HintCounts::default()
+    }
+
+    /// Replaces the hints, and returns the topics that change. `visible` is the view's current state.
+    pub fn set_hints(&mut self, hints: Hints, visible: &State) -> ChangedTopics {
+        if self.hints.hosts.is_empty() {
+            self.plain = visible.instances.clone();
+            self.marked = visible.instances.clone();
+        }
+
+        let former = std::mem::replace(&mut self.hints, hints);
+        let is_changed =
+            |node: &&Key| former.outage != self.hints.outage || former.hosts.get(*node) != self.hints.hosts.get(*node);
+        let nodes: HashSet<Key> =
+            former.hosts.keys().chain(self.hints.hosts.keys()).filter(is_changed).cloned().collect();
+
+        // A partial state has no index by node.
+        let mut touched = ChangedTopics::new();
+        for (key, plain) in self.plain.clone().iter().filter(|((_, node, _), _)| nodes.contains(node)) {
+            let instance = self.mark(plain);
+            if self.marked.get(key).is_some_and(|shown| shown.hint != instance.hint) {
+                touched.insert(Topic::Service(key.0.clone()));
+                touched.extend(instance.service.proxied().map(Topic::Proxies));
+                self.put(key, Some(instance));
+            }
+        }
+
+        if self.hints.hosts.is_empty() {
+            *self = Self::default();
+        }
+        touched
+    }
+
+    /// Marks the instances in which the next state differs from the last one.
+    pub fn follow(&mut self, state: &State) {
+        if self.hints.hosts.is_empty() {
+            return;
+        }
+        let former = std::mem::replace(&mut self.plain, state.instances.clone());
+        for difference in former.diff(&state.instances) {
+            match difference {
+                DiffItem::Add(key, plain) | DiffItem::Update { new: (key, plain), .. } => {
+                    self.put(key, Some(self.mark(plain)));
+                }
+                DiffItem::Remove(key, _) => self.put(key, None),
+            }
+        }
+    }
+
+    /// Puts the marks into the last state of [`Marks::follow`].
+    pub fn show_in(&self, state: &mut State) {
+        if !self.is_empty() {
+            state.instances = self.marked.clone();
+        }
+    }
+
+    fn mark(&self, plain: &Arc<Instance>) -> Arc<Instance> {
+        self.hints.mark(plain).map_or_else(|| plain.clone(), Arc::new)
+    }
+
+    fn put(&mut self, key: &InstanceKey, instance: Option<Arc<Instance>>) {
+        if let Some(hint) = instance.as_ref().and_then(|instance| instance.hint) {
+            *self.counts.of(hint) += 1;
+        }
+        let former = match instance {
+            Some(instance) => self.marked.insert(key.clone(), instance),
+            None => self.marked.remove(key),
+        };
+        if let Some(hint) = former.and_then(|instance| instance.hint) {
+            *self.counts.of(hint) -= 1;
+        }
+    }
+}

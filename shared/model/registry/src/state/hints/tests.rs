@@ -1,0 +1,198 @@
+//! Tests hints through a view, as lookups see them.
+
+use lictor_base::time::Time;
+use proptest::prelude::*;
+
+use super::*;
+use crate::{
+    command::{Command, Deregistration, KeyCommand, KeyEntry, Registration},
+    model::{Node, Service},
+    state::{State, StateWithKeys, Steering, Topic},
+    view::{self, Reader, Writer},
+};
+
+const ADDRESS: &str = "10.0.0.1";
+const OWN: &str = "own";
+
+/// Registers `web` on a node, and sets the status of `serfHealth` or of [`OWN`].
+fn check(node: usize, id: &str, status: Status) -> Command {
+    let service_id = if id == OWN { "web" } else { "" };
+    Command::Register(Box::new(Registration {
+        node: Node { name: format!("N{node}").into(), address: ADDRESS.into(), ..Node::default() },
+        service: Some(Service { id: "Web".into(), name: "web".into(), ..Service::default() }),
+        checks: vec![Check { id: id.into(), service_id: service_id.into(), status, ..Check::default() }],
+        skip_node_update: false,
+    }))
+}
+
+/// A letter for each node: `+` is alive, `!` reports `web`, `*` reports its node, `-` is gone, and `@` is alive elsewhere.
+fn hints(letters: &str, outage: OutageIndexes) -> Hints {
+    let hosts = letters.chars().enumerate().map(|(number, letter)| {
+        let node = Key::new(&format!("n{number}"));
+        let reporting = |id| HostCondition::Alive([InstanceDigest::of(&node, &Key::new(id))].into());
+        let condition = match letter {
+            '!' => reporting("web"),
+            '*' => reporting(""),
+            '-' => HostCondition::Gone,
+            _ => reporting("other"),
+        };
+        let address = if letter == '@' { "10.0.0.2" } else { ADDRESS }.parse().unwrap();
+        (node, HostHint { address, condition })
+    });
+    Hints { hosts: hosts.collect(), outage }
+}
+
+struct View {
+    writer: Writer,
+    reader: Reader,
+}
+
+impl View {
+    /// Has `web` on three healthy members.
+    fn new() -> Self {
+        let (writer, reader) = view::new();
+        let mut view = Self { writer, reader };
+        (0..3).for_each(|node| _ = view.apply(&check(node, SERF_HEALTH, Status::Passing)));
+        view
+    }
+
+    fn apply(&mut self, command: &Command) -> Index {
+        let mut state = StateWithKeys::clone(&self.writer.state());
+        let index = Index(state.index().0 + 1);
+        let applied = state.apply(index, Time(0), command);
+        self.writer.publish(state, &applied.touched);
+        index
+    }
+
+    /// The numbers of the nodes in an answer.
+    fn served(&self) -> String {
+        let state = self.reader.load();
+        let all = || state.instances("web").map(|instance| (&**instance, instance.status() != Status::Critical));
+        let steering = Steering::of(all(), None);
+        let served = all().filter(|(instance, is_healthy)| steering.verdict(instance, *is_healthy).is_served());
+        served.map(|(instance, _)| &instance.node.name[1..]).collect()
+    }
+}
+
+#[test]
+fn hints_leave_out_instances_but_never_all() {
+    let mut partial = View::new();
+    partial.writer.replace(partial.writer.state().restricted_to([Topic::Service(Key::new("web"))]));
+    for view in [View::new(), partial] {
+        for (letters, expected) in
+            [("+++", "012"), ("!++", "12"), ("+*-", "0"), ("!*-", "012"), ("--", "2"), ("", "012")]
+        {
+            view.reader.set_hints(hints(letters, OutageIndexes::default()));
+            assert_eq!(view.served(), expected, "{letters}");
+            assert_eq!(view.reader.load().critical_checks().count(), 0);
+            assert!(view.reader.base().all_instances().all(|instance| instance.hint.is_none()));
+        }
+    }
+}
+
+#[test]
+fn an_external_node_is_not_the_member_with_its_name() {
+    let mut view = View::new();
+    view.apply(&check(3, OWN, Status::Passing));
+    view.reader.set_hints(hints("+++-", OutageIndexes::default()));
+    assert_eq!(view.served(), "0123");
+}
+
+#[test]
+fn only_a_living_host_that_was_lost_in_the_outage_is_kept() {
+    for (letters, expected) in [("+++", "2"), ("++!", ""), ("++-", ""), ("++@", ""), ("++", "")] {
+        let mut view = View::new();
+        let start = view.apply(&check(0, SERF_HEALTH, Status::Critical));
+        view.reader.set_hints(hints(letters, OutageIndexes { start: Some(start), end: None }));
+        for (node, id) in [(1, OWN), (1, SERF_HEALTH), (2, SERF_HEALTH)] {
+            view.apply(&check(node, id, Status::Critical));
+        }
+        assert_eq!(view.served(), expected, "{letters}");
+        assert_eq!(view.reader.hint_counts(), HintCounts { doubted: 0, reachable: expected.len() });
+    }
+}
+
+#[test]
+fn a_hint_ends_when_the_servers_have_newer_rows() {
+    let mut view = View::new();
+    let index = Some(view.reader.load().index());
+    view.reader.set_hints(hints("!-+", OutageIndexes { start: index, end: index }));
+    for (node, id, expected) in [(0, SERF_HEALTH, "2"), (0, OWN, "02"), (1, SERF_HEALTH, "012")] {
+        view.apply(&check(node, id, Status::Critical));
+        view.apply(&check(node, id, Status::Passing));
+        assert_eq!(view.served(), expected);
+    }
+}
+
+#[test]
+fn a_key_keeps_its_index_at_a_server_that_had_hints() {
+    let mut view = View::new();
+    let written = view.apply(&Command::Key(KeyCommand::Set(KeyEntry { key: "k".into(), value: "v".into(), flags: 0 })));
+    view.reader.set_hints(hints("-++", OutageIndexes::default()));
+    view.writer.replace(StateWithKeys::clone(&view.writer.state()));
+    assert_eq!(view.reader.read_keys(|state| state.index_of(&Topic::Key("k".into()))), written);
+}
+
+#[derive(Clone, Debug)]
+enum Event {
+    Replicated(Command),
+    Pending(Vec<Command>),
+    Gossiped(Hints),
+    Replaced(Command),
+}
+
+fn any_event() -> impl Strategy<Value = Event> {
+    let command = || {
+        let status = prop::sample::select(&Status::ALL[..]);
+        (0..3_usize, 0..5, status).prop_map(|(node, kind, status)| match kind {
+            0 => Command::Deregister(Deregistration::Node(format!("n{node}").into())),
+            1 | 2 => check(node, OWN, status),
+            _ => check(node, SERF_HEALTH, status),
+        })
+    };
+    let index = || prop::option::of((0..20_u64).prop_map(Index));
+    prop_oneof![
+        3 => command().prop_map(Event::Replicated),
+        1 => prop::collection::vec(command(), 0..2).prop_map(Event::Pending),
+        3 => ("[-+!*@]{0,3}", index(), index())
+            .prop_map(|(letters, start, end)| Event::Gossiped(hints(&letters, OutageIndexes { start, end }))),
+        1 => command().prop_map(Event::Replaced),
+    ]
+}
+
+fn instances(state: &State) -> Vec<Instance> {
+    state.all_instances().map(|instance| Instance::clone(instance)).collect()
+}
+
+proptest! {
+    #[test]
+    fn marks_follow_every_change_and_raise_the_index(events in prop::collection::vec(any_event(), 1..40)) {
+        let mut hinted = View::new();
+        let mut plain = View::new();
+        let mut current = Hints::default();
+        for event in events {
+            let before = hinted.reader.load_full();
+            for view in [&mut hinted, &mut plain] {
+                match &event {
+                    Event::Replicated(command) => _ = view.apply(command),
+                    Event::Pending(commands) => view.reader.set_pending(commands.clone(), Time(0)),
+                    Event::Gossiped(hints) => current = hints.clone(),
+                    Event::Replaced(command) => {
+                        let mut state = StateWithKeys::clone(&view.writer.state());
+                        state.apply(Index(view.writer.state().index().0 + 1), Time(0), command);
+                        view.writer.replace(state);
+                    }
+                }
+            }
+            hinted.reader.set_hints(current.clone());
+
+            let after = hinted.reader.load_full();
+            let expected = instances(&plain.reader.load()).into_iter().map(|row| current.mark(&row).unwrap_or(row));
+            prop_assert_eq!(instances(&after), expected.collect::<Vec<_>>());
+            prop_assert!(!hinted.served().is_empty() || plain.served().is_empty());
+
+            let [was, is] = [&before, &after].map(|state| state.index_of(&Topic::Service(Key::new("web"))));
+            prop_assert!(is > was || (is == was && instances(&before) == instances(&after)), "{event:?}: {was} to {is}");
+        }
+    }
+}
