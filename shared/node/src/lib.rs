@@ -9,6 +9,7 @@ mod checkups;
 mod debug_config;
 mod first_contact;
 mod handover;
+mod hints;
 mod leader_link;
 mod leaderless;
 pub mod logging;

@@ -6,6 +6,7 @@ mod bad_input;
 mod configuration_files;
 mod containers;
 mod docker;
+mod hints;
 mod lifecycle;
 mod memory;
 mod outage;

@@ -23,7 +23,7 @@ struct Arguments {
     /// Simulated minutes without any false failure
     #[arg(long, default_value_t = 60)]
     minutes: u32,
-    /// Run only these benchmarks: join, traffic, crash, starved, loss
+    /// Run only these benchmarks: join, traffic, crash, reports, starved, loss
     #[arg(long)]
     only: Vec<String>,
 }

@@ -216,6 +216,14 @@ impl Pool {
         self.shared.with(|protocol, now| protocol.set_tags(now, tags))
     }
 
+    /// Announces the value of [`tags::FAILURES`], which [`Pool::set_tags`] keeps. An empty one removes the tag.
+    ///
+    /// # Errors
+    /// As [`Pool::set_tags`].
+    pub fn report_failures(&self, report: String) -> Result<(), RecordError> {
+        self.shared.with(|protocol, now| protocol.report_failures(now, report))
+    }
+
     /// Sends an event to every node of the pool, including this one. Returns it with its Lamport time.
     ///
     /// # Errors

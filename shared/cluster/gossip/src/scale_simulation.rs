@@ -1,5 +1,5 @@
 //! Benchmarks of a pool in simulated time: false failures, detection time of a crash, many simultaneous joins,
-//! traffic, and a node without CPU time.
+//! traffic, reports of failed instances, and a node without CPU time.
 //!
 //! The tests here are small enough for every run. For 1,000 nodes and an hour of simulated time there is a program,
 //! which prints a table and fails if a result is out of bounds:
@@ -12,6 +12,7 @@ use std::{collections::HashMap, fmt, time::Duration};
 
 use super::{
     member::MemberStatus,
+    tags::{self, FAILURES},
     test_network::{Network, SECOND},
 };
 
@@ -21,6 +22,10 @@ const KNOWN_WITHIN: Duration = Duration::from_secs(15);
 const JOINED_WITHIN: Duration = Duration::from_secs(10);
 /// Limit on the traffic per node, relative to that in the smallest pool compared.
 const MORE_TRAFFIC: f64 = 1.3;
+/// Limit on the time until 99 % of many simultaneous reports have arrived.
+const REPORTED_WITHIN: Duration = Duration::from_secs(30);
+/// Limit on the bytes that a node sends per second meanwhile: 15 full packets of gossip, and 10 for probes.
+const MOST_BYTES: u64 = 25 * 1400;
 
 #[derive(Clone, Copy, Debug)]
 pub struct SimulationSize {
@@ -56,8 +61,14 @@ impl fmt::Display for Figure {
 pub type Measure = fn(&SimulationSize) -> Figure;
 
 /// All benchmarks by name, the slowest ones last.
-pub const MEASURES: [(&str, Measure); 5] =
-    [("join", join), ("traffic", traffic_of_sizes), ("crash", crash), ("starved", starved_node), ("loss", loss)];
+pub const MEASURES: [(&str, Measure); 6] = [
+    ("join", join),
+    ("traffic", traffic_of_sizes),
+    ("crash", crash),
+    ("reports", reports),
+    ("starved", starved_node),
+    ("loss", loss),
+];
 
 fn join(extent: &SimulationSize) -> Figure {
     let newcomers = extent.nodes / 5;
@@ -96,6 +107,40 @@ fn crash(extent: &SimulationSize) -> Figure {
         wanted: format!("all others know within {KNOWN_WITHIN:?} (95th percentile)"),
         measured: format!("{time:.1?}"),
         holds: time <= KNOWN_WITHIN,
+    }
+}
+
+fn reports(extent: &SimulationSize) -> Figure {
+    let mut network = lossy(extent.seed, extent.nodes);
+    let third = usize::from(extent.nodes / 3);
+    for node in 0..third {
+        network.call(node, |protocol, now| {
+            protocol.report_failures(now, "0123abcd".into()).expect("the report is short");
+            // A report travels with all tags of its member.
+            protocol.set_tags(now, tags::own("dc1", uuid::Uuid::max(), None)).expect("the usual tags fit");
+        });
+    }
+
+    let arrived = |network: &Network| {
+        let records = network.nodes.iter().flat_map(|node| node.protocol.table.all());
+        records.filter(|record| record.tags.contains_key(FAILURES)).count()
+    };
+    let mut time = Duration::ZERO;
+    while arrived(&network) * 100 < 99 * third * network.nodes.len() && time <= REPORTED_WITHIN {
+        network.pass(SECOND);
+        time += SECOND;
+    }
+    network.pass(REPORTED_WITHIN.saturating_sub(time));
+
+    let bytes = network.nodes.iter().map(|node| node.sent_bytes).max().unwrap_or_default() / network.now.as_secs();
+    let failed = failures(&network);
+    Figure {
+        what: format!("{third} of {} report a failed check simultaneously, 10 % loss", extent.nodes),
+        wanted: format!(
+            "99 % arrive within {REPORTED_WITHIN:?}; at most {MOST_BYTES} bytes/s of UDP; no false failures"
+        ),
+        measured: format!("{time:?}; {bytes} bytes/s at the busiest node; {failed} false failures"),
+        holds: time <= REPORTED_WITHIN && bytes <= MOST_BYTES && failed == 0,
     }
 }
 
@@ -250,6 +295,12 @@ mod tests {
     fn a_starved_node_is_seldom_failed_and_fails_nobody() {
         let (of_it, of_others) = starved(3, 60, 2);
         assert!(of_it <= 1 && of_others == 0, "{of_it} {of_others}");
+    }
+
+    #[test]
+    fn many_reports_spread_with_bounded_traffic() {
+        let figure = reports(&SimulationSize { seed: 6, nodes: 60, minutes: 0 });
+        assert!(figure.holds, "{figure}");
     }
 
     #[test]

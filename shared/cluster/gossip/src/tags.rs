@@ -27,6 +27,9 @@ pub const FORMED: &str = "_formed";
 /// The tag with a server's `upgrade.hold`, only for reports: a leader of 0.2.0 does not pass the setting on.
 pub const HOLD: &str = "_hold";
 
+/// The tag with the digests of the member's failed instances, during an outage of the servers. Older releases only pass it on.
+pub const FAILURES: &str = "_failures";
+
 /// The tag with a server's port in the WAN pool.
 pub const WAN_PORT: &str = "wan_join_port";
 

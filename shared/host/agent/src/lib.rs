@@ -10,7 +10,8 @@
 //! After a restart, the agent reads the configuration files again and restores HTTP registrations from the `journal`,
 //! which `saver` writes before the `acknowledgement` of a change. Without a whole journal, it restores them from the registry
 //! (or, until the servers respond, from the last state that this node received). A check from the registry runs only with a
-//! `proof` that it was registered here. While the registry cannot be written, this node's view includes the pending changes.
+//! `proof` that it was registered here. While the registry cannot be written, this node's view includes the pending changes,
+//! and other hosts learn of its `failures`.
 
 mod acknowledgement;
 pub mod check;
@@ -21,6 +22,7 @@ pub mod definition;
 mod difference;
 pub mod docker_api;
 pub mod events;
+mod failures;
 mod files;
 mod host_file;
 mod journal;

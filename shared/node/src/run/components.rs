@@ -23,6 +23,7 @@ use uuid::Uuid;
 use crate::{
     NodeContext, Role, RoleError, TakeProfile,
     checkups::Examiner,
+    hints::HintExchange,
     leader_link::LeaderLink,
     leaderless,
     membership::{
@@ -134,11 +135,16 @@ impl Components<'_> {
         Ok(Containers::start(agent.clone(), config.docker.clone(), self.notices.clone(), tasks))
     }
 
-    /// Starts the tasks that report unlisted servers, a missing leader, protected services and the network coordinate.
+    /// Starts the tasks that report unlisted servers, a missing leader, failed instances, protected services and the network coordinate.
     pub fn start_monitors(&self, flags: &AgentFlags, agent: &Agent, servers: &ServerAccess) {
         let lan = &self.pools.lan;
         unlisted_servers::watch(flags.clone(), self.config, lan.clone(), self.notices.clone(), self.tasks);
         leaderless::start(servers.backend.clone(), self.tasks);
+        if self.config.values.discovery_hints {
+            let backend = servers.backend.clone();
+            HintExchange { agent: agent.clone(), backend, pool: lan.clone(), reader: self.reader.clone() }
+                .start(self.tasks);
+        }
         if let Some(settings) = self.config.protection {
             protection::start(settings, self.reader.clone(), self.tasks);
         }

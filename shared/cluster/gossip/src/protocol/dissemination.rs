@@ -13,7 +13,7 @@ use crate::{
     limits::MAX_BACKLOG,
     member::{DepartureFacts, MemberStatus, Record, RecordError, check_tags},
     table::Merge,
-    tags::CLUSTER,
+    tags::{CLUSTER, FAILURES},
     user_event::{EventError, UserEvent},
 };
 
@@ -103,10 +103,27 @@ impl Protocol {
         }
     }
 
-    /// Replaces this node's tags, except that of its cluster, and announces them.
+    /// Replaces this node's tags, except those of its cluster and its failures, and announces them.
     pub fn set_tags(&mut self, now: Duration, mut tags: BTreeMap<String, String>) -> Result<(), RecordError> {
+        for kept in [CLUSTER, FAILURES] {
+            tags.extend(self.own().tags.get(kept).map(|value| (kept.to_owned(), value.clone())));
+        }
+        self.announce_tags(now, tags)
+    }
+
+    /// Sets the tag [`FAILURES`], or removes it if `report` is empty.
+    pub fn report_failures(&mut self, now: Duration, report: String) -> Result<(), RecordError> {
+        let mut tags = self.own().tags.clone();
+        if report.is_empty() {
+            tags.remove(FAILURES);
+        } else {
+            tags.insert(FAILURES.to_owned(), report);
+        }
+        self.announce_tags(now, tags)
+    }
+
+    fn announce_tags(&mut self, now: Duration, tags: BTreeMap<String, String>) -> Result<(), RecordError> {
         let own = self.own().clone();
-        tags.extend(own.tags.get(CLUSTER).map(|cluster| (CLUSTER.to_owned(), cluster.clone())));
         check_tags(&self.name, &tags)?;
         if own.tags == tags {
             return Ok(());

@@ -60,6 +60,12 @@ pub static UNSENT_GROUPS: Gauge =
 /// Instances that are still returned although their nodes disappeared.
 pub static PROTECTED_INSTANCES: Gauge =
     Gauge::new("lictor_protected_instances", "Instances that are still returned although their nodes disappeared.");
+pub static DOUBTED_INSTANCES: Gauge =
+    Gauge::new("lictor_doubted_instances", "Instances that have failed according to gossip, but not to the servers.");
+pub static REACHABLE_INSTANCES: Gauge = Gauge::new(
+    "lictor_reachable_instances",
+    "Instances that are kept after an outage, because gossip still reaches their hosts.",
+);
 /// Counted through `LeaderlessAnswer`.
 pub static LEADERLESS_ANSWERS: Counter<2> = Counter::labelled(
     "lictor_leaderless_answers_total",
@@ -455,7 +461,10 @@ pub fn read() -> Vec<Series> {
     all.extend([&DNS_SECONDS, &HTTP_SECONDS, &WRITE_SECONDS, &BARRIER_SECONDS].map(Histogram::read));
     all.extend(super::recursors::read());
     all.extend(super::proxy::read());
-    all.extend([&UNSENT_GROUPS, &PROTECTED_INSTANCES, &BLOCKED_READERS].map(Gauge::read));
+    all.extend(
+        [&UNSENT_GROUPS, &PROTECTED_INSTANCES, &DOUBTED_INSTANCES, &REACHABLE_INSTANCES, &BLOCKED_READERS]
+            .map(Gauge::read),
+    );
     all.extend(
         [&CONNECTED_SUSPECTS, &HELD_BACK_NODES, &UNREACHABLE_DATACENTERS, &STALE_COPIES, &UNREACHABLE_SINKS]
             .map(Gauge::read),

@@ -139,3 +139,28 @@ async fn the_first_state_shows_what_was_acknowledged_before_it() {
     registry.apply(&foreign(Some(Service { id: "gone".into(), name: "gone".into(), ..Service::default() }), vec![]));
     assert_eq!(shown(), ["new"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn failures_are_the_critical_moved_and_deregistered_services() {
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    let register = async |name: &str, port: u16, status: &str| {
+        let body = json!({"Name": name, "Port": port, "Check": {"CheckID": name, "TTL": "10h", "Status": status}});
+        agent.register_service(service(&body), false, &Credential::none()).await.unwrap();
+    };
+    register("always", 80, "critical").await;
+    for name in ["failed", "gone", "healthy", "moved"] {
+        register(name, 80, "warning").await;
+    }
+
+    registry.leads.store(false, Ordering::SeqCst);
+    agent.report(&"failed".into(), Status::Critical, "", &Credential::none()).await.unwrap();
+    agent.deregister_service(&"gone".into()).await.unwrap();
+    register("moved", 81, "passing").await;
+    let reported = ["failed", "gone", "moved", "always"].map(Key::new);
+    assert_eq!(agent.failures(&[].into()), reported);
+
+    registry.leads.store(true, Ordering::SeqCst);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(agent.failures(&reported.into()), ["always", "failed", "gone"].map(Key::new));
+}

@@ -520,6 +520,9 @@ settings! {
         /// How long after the last contact with a leader the agent still answers catalog, health and DNS requests from
         /// its copy. `0s`: never without a leader.
         discovery_max_stale: Option<Duration> = hours(72), "discovery_max_stale", TIME, RESTART;
+        /// Without a leader, the agent tells other hosts which of its instances have failed, and leaves theirs out of its lookups.
+        /// See [Health without servers](concepts.md#health-without-servers).
+        discovery_hints: Option<bool> = true, "discovery_hints", SWITCH.format_as("true or false", "false"), RESTART;
         /// What happens to a service that is registered at this agent while no server answers. `queue`: the agent
         /// serves it immediately and registers it with the servers later. `refuse`: the registration fails.
         local_registrations: Option<SmolStr>, "local_registrations_without_servers",

@@ -1,0 +1,147 @@
+//! Hosts tell each other of failures while the servers are gone, and lose no healthy instance when they return.
+
+use std::{thread, time::Duration};
+
+use lictor_tests::{
+    agent::{Agent, texts},
+    cluster::Cluster,
+    former,
+    namespaces::{self, Network},
+    wait,
+};
+use serde_json::{Value, json};
+
+const LIMIT: Duration = Duration::from_secs(30);
+
+/// Registers an instance of `web` at each sidecar. The sidecar's number is its ID, its port, and part of its tag.
+fn register_web(cluster: &Cluster) {
+    let mut all = Vec::new();
+    for (number, host) in (1..).zip(&cluster.sidecars) {
+        let check = json!({"CheckID": "web", "TTL": "1h", "Status": "passing"});
+        let tags = [format!("on-{number}")];
+        let web = json!({"ID": format!("{number}"), "Name": "web", "Port": number, "Tags": tags, "Check": check});
+        host.http().put("/v1/agent/service/register", &web).unwrap();
+        all.push(number);
+    }
+    for host in &cluster.sidecars {
+        wait::until("all instances are known", LIMIT, || finds(host, &all));
+    }
+}
+
+fn report(host: &Agent, verb: &str) {
+    host.http().put(&format!("/v1/agent/check/{verb}/web"), &Value::Null).unwrap();
+}
+
+/// Whether DNS and `?passing` return exactly these instances.
+fn finds(host: &Agent, expected: &[u16]) -> Result<(), String> {
+    let ports = host.dns().over_tcp().ports("web.service.consul")?;
+    let ids = texts(&host.http().json("/v1/health/service/web?passing&stale")?, "/Service/ID");
+    let is_right = ports == expected && ids == expected.iter().map(u16::to_string).collect::<Vec<_>>();
+    wait::ensure(is_right, || format!("{} has {ports:?} in DNS and {ids:?} in HTTP", host.name))
+}
+
+fn has_gauge(host: &Agent, name: &str, expected: u64) -> Result<(), String> {
+    let value = host.gauge(name)?;
+    wait::ensure(value == expected, || format!("{name} is {value}"))
+}
+
+fn why(host: &Agent) -> String {
+    String::from_utf8_lossy(&host.command(&["why", "web"]).stdout).into_owned()
+}
+
+#[test]
+fn failed_instances_leave_the_lookups_of_other_hosts() {
+    let mut cluster = Cluster::init(1, 4);
+    let query = json!({"Name": "web", "Service": {"Service": "web"}}).to_string();
+    cluster.servers[0].http().require("POST", "/v1/query", query.as_bytes()).unwrap();
+    register_web(&cluster);
+    cluster.kill_servers();
+    let [asking, failing, vanishing, late] = &mut cluster.sidecars[..] else { unreachable!() };
+    late.terminate();
+    wait::until("a host has left", LIMIT, || finds(asking, &[1, 2, 3]));
+
+    let http = asking.http().with_time_out(LIMIT);
+    let path = "/v1/health/service/web?passing&stale";
+    let index = http.get(path).unwrap().header("x-consul-index").unwrap().to_owned();
+    let blocked = thread::spawn(move || http.json(&format!("{path}&index={index}")).unwrap());
+    report(failing, "fail");
+    assert_eq!(texts(&blocked.join().unwrap(), "/Service/ID"), ["1", "3"]);
+    assert_eq!(asking.dns().ports("web.query.consul").unwrap(), [1, 3]);
+    assert!(why(asking).contains("Its agent reports it as critical"), "{}", why(asking));
+
+    // No answer becomes empty.
+    assert_eq!(asking.dns().ports("on-2.web.service.consul").unwrap(), [2]);
+    for only_failed in ["tag=on-2", "filter=Service.Port==2"] {
+        assert_eq!(texts(&http.json(&format!("{path}&{only_failed}")).unwrap(), "/Service/ID"), ["2"]);
+    }
+
+    vanishing.kill();
+    wait::until("a host has vanished", LIMIT, || finds(asking, &[1]));
+    late.start();
+    for host in [&*late, asking] {
+        wait::until("a host has started", LIMIT, || finds(host, &[1, 4]));
+    }
+    report(failing, "pass");
+    wait::until("a check has recovered", LIMIT, || finds(asking, &[1, 2, 4]));
+    failing.http().put("/v1/agent/service/deregister/2", &Value::Null).unwrap();
+    wait::until("a service is deregistered", LIMIT, || finds(asking, &[1, 4]));
+    wait::until("the metric shows both", LIMIT, || has_gauge(asking, "lictor_doubted_instances", 2));
+
+    cluster.servers[0].start();
+    wait::until("the server has caught up", LIMIT, || {
+        finds(asking, &[1, 4]).unwrap();
+        has_gauge(asking, "lictor_doubted_instances", 0)
+    });
+}
+
+#[test]
+fn a_server_that_was_cut_off_takes_no_instance_away() {
+    if !namespaces::enter_test() {
+        return;
+    }
+    let network = Network::of(3);
+    let cluster = Cluster::start_on(&network.hosts, 1, 2, |agent| agent);
+    register_web(&cluster);
+    let server = &cluster.servers[0];
+    let asking = &cluster.sidecars[0];
+    network.cut_off(0);
+    wait::until("the server has lost both hosts", LIMIT, || finds(server, &[]));
+    asking.wait_for_log("no leader is known: lookups use", LIMIT);
+
+    network.heal();
+    wait::until("the server has found them", LIMIT, || {
+        cluster.sidecars.iter().for_each(|host| finds(host, &[1, 2]).unwrap());
+        cluster.agents().try_for_each(|agent| agent.http().json("/v1/catalog/nodes?consistent").map(drop))?;
+        finds(server, &[1, 2])
+    });
+}
+
+/// Lets the first sidecar's check fail without servers. The second sidecar uses hints, and the third does not.
+fn a_host_without_hints_is_not_disturbed(configure_third: impl Fn(Agent) -> Agent) {
+    let configure = |agent: Agent| if agent.name == "sidecar-3" { configure_third(agent) } else { agent };
+    let mut cluster = Cluster::start_with(1, 3, configure);
+    register_web(&cluster);
+    cluster.kill_servers();
+    let [failing, with_hints, without] = &cluster.sidecars[..] else { unreachable!() };
+
+    report(without, "fail");
+    report(failing, "fail");
+    wait::until("the hint has arrived", LIMIT, || finds(with_hints, &[2, 3]));
+    wait::hold("the third host neither sends nor uses hints", Duration::from_secs(2), || {
+        finds(with_hints, &[2, 3])?;
+        finds(without, &[1, 2])
+    });
+    let members = without.http().json("/v1/agent/members").unwrap().to_string();
+    assert!(!members.contains("failures"), "{members}");
+}
+
+#[test]
+fn a_setting_turns_hints_off() {
+    a_host_without_hints_is_not_disturbed(|agent| agent.argument("-hcl=discovery_hints = false"));
+}
+
+#[test]
+fn the_previous_release_ignores_hints() {
+    let Some(previous) = former::find() else { return };
+    a_host_without_hints_is_not_disturbed(|agent| agent.of_program(&previous));
+}
