@@ -15,7 +15,7 @@ use lictor_tests::{agent::Agent, cluster::Cluster};
 
 use self::{
     changes::{churn, discovery, fanout, propagation, streams},
-    hosts::{agentless, checks, copies, fleet, memory, overload},
+    hosts::{agentless, checks, copies, fleet, memory, outage, overload},
     lookups::{acl, dns, encrypted_dns, health, keys, proxy, usage},
     servers::{failover, million, stalls, ten_million, writes, zookeeper},
 };
@@ -105,6 +105,12 @@ pub const SECTIONS: &[Section] = &[
             &[],
             overload::run,
         )
+    },
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(600),
+        method: "A time is the longest of three, until the DNS of every host is right. Signals stop the vanishing hosts.",
+        ..section("outage", "100 invited hosts whose three servers are killed, and return", &[], outage::run)
     },
     section("discovery", "one change to 100 proxies that follow 1,000 services at one sidecar", &[], discovery::run),
     section(MEMORY, "memory and size", &["strip"], memory::run),

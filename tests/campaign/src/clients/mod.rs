@@ -9,6 +9,7 @@ mod calls;
 mod containers;
 mod drains;
 mod health;
+mod hints;
 mod history;
 mod keys;
 mod locks;
@@ -81,6 +82,8 @@ pub enum Kind {
     Agentless,
     /// Requests with bodies through the service proxy, to instances on the other hosts (not with previous-release)
     Calls,
+    /// Instances that fail and recover, and the content of lookups while servers are away (not with previous-release)
+    Hints,
 }
 
 impl Kind {
@@ -88,7 +91,7 @@ impl Kind {
         match self {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
-            Self::Calls => !schedule.has(Feature::PreviousRelease),
+            Self::Calls | Self::Hints => !schedule.has(Feature::PreviousRelease),
             _ => true,
         }
     }
@@ -111,6 +114,7 @@ impl Kind {
             Self::Containers => Box::<containers::Containers>::default(),
             Self::Agentless => Box::new(agentless::Agentless::start()),
             Self::Calls => Box::new(calls::Calls::start()),
+            Self::Hints => Box::<hints::Hints>::default(),
         }
     }
 }

@@ -5,4 +5,5 @@ pub mod checks;
 pub mod copies;
 pub mod fleet;
 pub mod memory;
+pub mod outage;
 pub mod overload;
