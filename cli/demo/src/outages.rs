@@ -10,6 +10,7 @@ use super::{
     conditions::{QUESTION, all_alive, call_forwarded, common_leader, found_everywhere, get, has_node, passing, put},
     failure::{ConditionPending, Failure},
     lookups::Lookups,
+    plan::SERVICE,
     report::seconds,
 };
 
@@ -95,6 +96,27 @@ pub async fn all_servers_are_killed(demo: &mut Demo) -> Result<(), Failure> {
 
     let lookups = finish_lookups(demo, lookups).await?;
     demo.report.add_to_summary(format!("All servers were killed; {lookups}."));
+    Ok(())
+}
+
+pub async fn instance_stops_without_servers(demo: &mut Demo) -> Result<(), Failure> {
+    demo.report.step("hello-2 stops while no server runs: the other host learns it by gossip")?;
+    let name = demo.plan.instances[1].name.clone();
+    demo.processes.kill(&name).await?;
+    let killed = Instant::now();
+    demo.wait_until("the DNS of both sidecars returns only hello-1", async |plan| {
+        found_everywhere(plan, plan.instances[..1].iter()).await
+    })
+    .await?;
+    let delay = seconds(killed.elapsed());
+    demo.report.text(&demo.processes.command(&demo.plan.sidecars[0], &["why", SERVICE]).await?)?;
+
+    demo.processes.start(&name, &demo.plan.instances[1].arguments())?;
+    demo.wait_until("it restarts, and the DNS of both sidecars returns both instances", async |plan| {
+        found_everywhere(plan, plan.instances.iter()).await
+    })
+    .await?;
+    demo.report.done(&format!("out of the DNS of each host after {delay}, and back, without any server"))?;
     Ok(())
 }
 

@@ -31,6 +31,7 @@ pub async fn run(demo: &mut Demo) -> Result<(), Failure> {
     proxy_takes_turns(demo).await?;
     consumers_are_known(demo).await?;
     outages::all_servers_are_killed(demo).await?;
+    outages::instance_stops_without_servers(demo).await?;
     outages::all_servers_return(demo).await
 }
 
