@@ -46,7 +46,7 @@ fn has_gauge(host: &Agent, name: &str, expected: u64) -> Result<(), String> {
 }
 
 fn why(host: &Agent) -> String {
-    String::from_utf8_lossy(&host.command(&["why", "web"]).stdout).into_owned()
+    host.http().json("/v1/lictor/why/web").unwrap().to_string()
 }
 
 #[test]

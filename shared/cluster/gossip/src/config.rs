@@ -34,7 +34,8 @@ pub struct PoolConfig {
     /// Addresses of members from the previous run. While no other member is alive, they are tried in turn, about one
     /// per [`Timing::probe_period`]. Empty: wait until another node joins.
     pub rejoin: Vec<SocketAddr>,
-    /// Addresses of members from before this node has left. They are only asked whether its cluster still exists.
+    /// Addresses of members from before this node has left. They are asked whether its cluster still exists, and joined only
+    /// by [`super::Pool::join_former_members`].
     pub former_members: Vec<SocketAddr>,
     /// The encryption keys; empty: no encryption.
     pub keyring: Keyring,

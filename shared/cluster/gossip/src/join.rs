@@ -14,7 +14,7 @@ use super::{
     Pool,
     error::{ExchangeError, JoinError},
     limits::MAX_JOINS_AT_ONCE,
-    member::MemberStatus,
+    member::{MemberStatus, Record},
     protocol::Presence,
     runtime::Shared,
     tags, transport,
@@ -66,6 +66,24 @@ impl Pool {
             let serving = self.servers_known_at(addresses).await;
             self.join_some(&serving.into_iter().map(|pool| pool.address).collect::<Vec<_>>(), addresses).await
         })
+    }
+
+    /// Joins the first member from before this node has left that answers, if their cluster has no running server. Returns
+    /// whether it has joined.
+    pub async fn join_former_members(&self) -> bool {
+        let Some(cluster) = self.shared.cluster.as_ref().and_then(|own| own.get()) else { return false };
+        let former = self.shared.lock().former_members.clone();
+        let probe = |address| async move { Some((address, self.records_at(address).await?)) };
+        let mut tables = stream::iter(former).map(probe).buffer_unordered(MAX_JOINS_AT_ONCE);
+
+        while let Some(table) = tables.next().await {
+            if let Some((address, records)) = table
+                && records.first().is_some_and(|member| member.cluster() == Some(cluster))
+            {
+                return !records.iter().any(Record::is_serving) && self.join_one(address).await.is_ok();
+            }
+        }
+        false
     }
 
     /// Exchanges tables with a failed member if it is back. Another node at its address refuses that.
@@ -154,11 +172,16 @@ impl Pool {
         })
     }
 
-    /// The addresses that know a server of a running cluster. Nothing is merged at either end.
+    /// The table of the member at this address, with its own record first. Nothing is merged at either end.
+    async fn records_at(&self, address: SocketAddr) -> Option<Vec<Record>> {
+        let table = transport::ask(address, &self.shared.envelope, &Request::PushPull(PoolState::default())).await;
+        Some(table.ok()?.records)
+    }
+
+    /// The addresses that know a server of a running cluster.
     async fn servers_known_at(&self, addresses: &[SocketAddr]) -> Vec<ServingPool> {
         let probe = |address| async move {
-            let table = transport::ask(address, &self.shared.envelope, &Request::PushPull(PoolState::default())).await;
-            let records = table.ok()?.records;
+            let records = self.records_at(address).await?;
             let cluster = records.iter().find(|record| record.is_serving())?.cluster();
             Some(ServingPool {
                 address,

@@ -22,7 +22,7 @@ use lictor_registry::{
     view::Reader,
 };
 use lictor_telemetry::metrics::{DOUBTED_INSTANCES, REACHABLE_INSTANCES};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use self::{
     hosts::Hosts,
@@ -51,7 +51,10 @@ impl HintExchange {
             if self.observe(&mut outages).is_some() {
                 self.exchange(&mut outages).await;
             }
-            next_tick(TICK).await;
+            match outages.end_of_grace() {
+                Some(end) => sleep_until(end).await,
+                None => next_tick(TICK).await,
+            }
         }
     }
 

@@ -6,8 +6,9 @@ use lictor_base::backoff::slowdown;
 use lictor_registry::{model::Index, state::OutageIndexes, view::Contact};
 use tokio::time::Instant;
 
-/// A shorter time without a leader is an election, a change of the server, or the start of this process.
-const GRACE: Duration = Duration::from_millis(900);
+/// A shorter time without a leader is an election, a change of the server, or the start of this process. It ends
+/// before the first answers of a restarted node (`first_contact`).
+const GRACE: Duration = Duration::from_millis(800);
 /// A leader that has been silent for so long gets no [`GRACE`]: it is about to mark hosts as failed.
 const SILENCE: Duration = Duration::from_secs(3);
 /// The length of a recovery in a small pool. It grows with the [`slowdown`] of the hosts' return, up to ten times.
@@ -79,6 +80,11 @@ impl Outages {
         let start = self.recent.iter().map(|outage| outage.index).find(|index| *index > Index(0));
         let end = (self.phase == Phase::Recovery).then_some(self.last_index);
         Some((self.phase, OutageIndexes { start, end }))
+    }
+
+    /// When an outage begins unless a leader is found. `None` while there is a leader.
+    pub fn end_of_grace(&self) -> Option<Instant> {
+        self.lost_at.map(|lost_at| lost_at + GRACE)
     }
 
     fn is_outage(&mut self, contact: Contact, now: Instant) -> bool {

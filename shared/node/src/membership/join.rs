@@ -97,12 +97,21 @@ impl Joiner {
         Ok(())
     }
 
-    /// Starts to retry the other targets until one could be joined, and then runs `afterwards`. If the limit of attempts is
-    /// reached, the process ends.
-    pub fn retry(self, afterwards: impl Future<Output = ()> + Send + 'static, tasks: &Tasks) {
+    /// Starts to retry the other targets until one could be joined or `other_way` has returned, and then runs `afterwards`. If
+    /// the limit of attempts is reached, the process ends.
+    pub fn retry(
+        self,
+        other_way: impl Future<Output = ()> + Send + 'static,
+        afterwards: impl Future<Output = ()> + Send + 'static,
+        tasks: &Tasks,
+    ) {
         let group = tasks.clone();
         tasks.spawn_cancellable(async move {
-            match self.retry_all().await {
+            let joined = tokio::select! {
+                joined = self.retry_all() => joined,
+                () = other_way => Ok(()),
+            };
+            match joined {
                 Ok(()) => afterwards.await,
                 Err(error) => group.fail(error.to_string()),
             }

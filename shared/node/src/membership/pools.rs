@@ -69,10 +69,11 @@ pub struct RetryJoins {
 impl RetryJoins {
     /// After its first success, the task for the LAN pool joins again whenever the node has lost all servers.
     pub fn start(self, config: Arc<Config>, backend: Arc<dyn Backend>, tasks: &Tasks) {
+        let through_hosts = rejoin::through_former_members(config.clone(), self.lan.pool.clone());
         let rejoin = rejoin::run(config, self.lan.pool.clone(), backend);
-        self.lan.retry(rejoin, tasks);
+        self.lan.retry(through_hosts, rejoin, tasks);
         if let Some(wan) = self.wan {
-            wan.retry(async {}, tasks);
+            wan.retry(std::future::pending(), async {}, tasks);
         }
     }
 }

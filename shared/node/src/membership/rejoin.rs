@@ -16,6 +16,24 @@ use super::{discovery::Discovery, join::resolve_peers};
 /// The longest average time between two attempts to reach the configured hosts. Cloud providers limit their rate of
 /// requests, and are asked once per `retry_interval`.
 const HOSTS_INTERVAL: Duration = Duration::from_secs(2);
+/// The time that the join targets get before former members are asked.
+const TARGETS_FIRST: Duration = Duration::from_millis(250);
+const LONGEST_FORMER_PAUSE: Duration = Duration::from_secs(10);
+
+/// A sidecar leaves the pool at each reboot, and its join targets are servers. Without them, it joins the other hosts, to exchange
+/// hints. Returns only if it has done so.
+pub(crate) async fn through_former_members(config: Arc<Config>, pool: Pool) {
+    if config.is_server() || !config.values.discovery_hints {
+        return std::future::pending().await;
+    }
+    let mut backoff = Backoff::new(TARGETS_FIRST, LONGEST_FORMER_PAUSE);
+    loop {
+        sleep(backoff.pause()).await;
+        if pool.join_former_members().await {
+            return tracing::info!(members = 1, pool = "LAN", "joined");
+        }
+    }
+}
 
 /// Keeps a node that has joined the LAN pool in contact with servers. Never returns.
 pub(crate) async fn run(config: Arc<Config>, pool: Pool, backend: Arc<dyn Backend>) {

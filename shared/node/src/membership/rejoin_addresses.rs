@@ -2,8 +2,8 @@
 //! the configured join addresses are gone.
 //!
 //! The file is a JSON list that is always replaced as a whole. It is optional: a damaged file is treated like a missing
-//! one. A node that leaves deliberately renames its file, so that it does not rejoin automatically, but can still tell whether
-//! its cluster exists.
+//! one. A node that leaves deliberately renames its file, so that it does not rejoin without join targets, but can still tell
+//! whether its cluster exists.
 
 use std::{
     collections::BTreeSet,
