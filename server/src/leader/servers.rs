@@ -62,7 +62,7 @@ pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskEr
             if let Some(to) = to {
                 wait_until_safe(raft, |report, within| check_successor(to, report, within)).await?;
             }
-            raft.transfer_leadership(to.map(|to| to.raft_id)).await.map_err(|error| match error {
+            raft.transfer_and_await_election(to.map(|to| to.raft_id)).await.map_err(|error| match error {
                 TransferError::NotLeader => not_leader(raft),
                 TransferError::NoTarget => AskError::Rejected(error.to_string()),
                 TransferError::TimedOut(_) | TransferError::Stopped(_) => AskError::Unknown(error.to_string()),

@@ -31,6 +31,8 @@ pub(super) struct ElectionHold {
 struct State {
     is_storing: bool,
     until: Option<Instant>,
+    /// Unlike `until`, it outlasts the last heartbeats of the former leader.
+    transfer_until: Option<Instant>,
     term: u64,
     terms_without_leader: u32,
 }
@@ -65,6 +67,12 @@ impl ElectionHold {
         self.changed.notify_one();
     }
 
+    /// Lets the target of a transfer store its vote first. `sync` is the time that this server would need.
+    pub fn await_transfer(&self, sync: Duration) {
+        self.state.lock().transfer_until = Some(Instant::now() + (sync * SYNCS_OF_OTHERS).min(LONGEST_FOR_SYNCS));
+        self.changed.notify_one();
+    }
+
     /// Notes that a leader works, so that its failure is noticed in the usual time.
     pub fn release(&self) {
         let mut state = self.state.lock();
@@ -77,8 +85,8 @@ impl ElectionHold {
     /// Reports whether elections may start, whenever that may have changed. Never returns.
     pub async fn enforce(&self, allow_elections: impl Fn(bool)) {
         loop {
-            let State { is_storing, until, .. } = *self.state.lock();
-            let until = until.filter(|until| *until > Instant::now());
+            let State { is_storing, until, transfer_until, .. } = *self.state.lock();
+            let until = until.max(transfer_until).filter(|until| *until > Instant::now());
             allow_elections(!is_storing && until.is_none());
             match until {
                 Some(until) => timeout_at(until, self.changed.notified()).await.unwrap_or_default(),

@@ -12,12 +12,17 @@ use lictor_backend::upgrade::LevelSupport;
 use lictor_base::tasks::Tasks;
 use lictor_registry::{level::ClusterLevel, view::Reader};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
 
 use super::{RaftSettings, data_dir::LevelFile, environment, format::LevelClaim};
 
 /// How long the claim of a silent peer is kept.
 const RETENTION: Duration = Duration::from_secs(3600);
+/// How long a heartbeat waits for the level's file, so that on a sound disk its response already has the new level.
+const QUICK_STORE: Duration = Duration::from_millis(50);
 
 /// A server's program is below the cluster's level. The text reads the same at both servers.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,6 +90,20 @@ impl Levels {
     /// The support of a peer, if it has responded within this time.
     pub fn of_peer(&self, peer: u64, within: Duration) -> Option<LevelSupport> {
         self.peers.lock().get(&peer).filter(|(_, time)| time.elapsed() <= within).map(|(support, _)| *support)
+    }
+
+    /// As [`Self::raise_data`], but continues in the background if the disk is slow.
+    pub async fn begin_raising_data(self: &Arc<Self>, level: ClusterLevel) {
+        // If another level is being stored, a later heartbeat brings this one again.
+        if *self.data.lock() >= level.min(ClusterLevel::SUPPORTED) || self.file.try_lock().is_err() {
+            return;
+        }
+
+        let levels = self.clone();
+        let (sender, stored) = oneshot::channel();
+        self.tasks.spawn_short(async move { drop(sender.send(levels.raise_data(level).await)) });
+        // A failure ends the process.
+        drop(timeout(QUICK_STORE, stored).await);
     }
 
     /// Raises the level of the data directory, at most to that of this program. Durable on return.

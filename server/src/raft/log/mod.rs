@@ -139,6 +139,12 @@ impl LogReader {
         &self.shared.election_hold
     }
 
+    /// Keeps this server from competing with the target of a transfer, whose disk may be as slow as its own.
+    pub fn hold_elections_for_transfer(&self) {
+        let sync = self.shared.lock().sync_times.last;
+        self.shared.election_hold.await_transfer(sync);
+    }
+
     pub fn disk_fault(&self) -> Option<DiskFault> {
         self.shared.lock().sync_times.fault(Instant::now())
     }

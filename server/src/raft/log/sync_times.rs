@@ -22,6 +22,8 @@ pub(super) struct SyncTimes {
     began: Option<Instant>,
     is_syncing: bool,
     slow_in_a_row: u32,
+    /// The duration of the last complete commit.
+    pub last: Duration,
 }
 
 impl SyncTimes {
@@ -31,7 +33,8 @@ impl SyncTimes {
     }
 
     pub fn end(&mut self, now: Instant) {
-        let is_slow = self.began.is_some_and(|began| now - began >= SLOW);
+        self.last = self.began.map_or(Duration::ZERO, |began| now - began);
+        let is_slow = self.last >= SLOW;
         self.slow_in_a_row = if is_slow { self.slow_in_a_row.saturating_add(1) } else { 0 };
         self.is_syncing = false;
     }

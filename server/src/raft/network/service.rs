@@ -40,10 +40,10 @@ use super::{
 use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
     admission::Admission,
-    election_hold::ElectionHold,
     environment,
     format::{self, LevelClaim, Sender, Trailer},
     levels::Levels,
+    log::LogReader,
     machine::Machine,
     node::LatestConnection,
     snapshot::{Snapshot, SnapshotData, SnapshotError, SnapshotReceiver},
@@ -94,7 +94,7 @@ pub(in crate::raft) struct Server {
     pub id: u64,
     pub address: ServerAddress,
     pub raft: Raft<TypeConfig, Machine>,
-    pub election_hold: Arc<ElectionHold>,
+    pub log: LogReader,
     pub contact: Arc<Contact>,
     pub leader_connection: Arc<LatestConnection>,
     pub admission: Arc<Admission>,
@@ -140,7 +140,7 @@ impl Server {
     /// Notes that a further part of a leader's request has arrived.
     pub(super) fn note_part(&self) {
         self.contact.record_now();
-        self.election_hold.extend(PART_AS_HEARTBEAT);
+        self.log.election_hold().extend(PART_AS_HEARTBEAT);
     }
 
     /// Refuses a sender of another cluster, lineage or level. `entries` are IDs from its log, if it leads.
@@ -218,6 +218,9 @@ impl Server {
         let (request, trailer) = self.read::<format::TransferRequest>(request)?;
         let request = TransferLeaderRequest::from(request);
         self.admit(request.from_leader(), &trailer, []).await?;
+        if *request.to_node_id() != self.id {
+            self.log.hold_elections_for_transfer();
+        }
         let answer = self.raft.handle_transfer_leader(request).await.map_err(unavailable)?;
         self.reply(&format::TransferResponse::from(answer))
     }
@@ -231,7 +234,12 @@ impl Server {
         let leader = request.vote;
         let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         self.admit(&leader, &trailer, entries.collect::<Vec<_>>()).await?;
-        self.follow_level(&leader, trailer.levels).await?;
+        if !request.entries.is_empty() {
+            self.follow_level(&leader, trailer.levels).await?;
+        } else if !self.admission.is_deposed(&leader) {
+            // A heartbeat brings nothing of the new level. If it waited for a slow disk, the leader would lose its lease.
+            self.levels.begin_raising_data(trailer.levels.data).await;
+        }
 
         let committed = request.leader_commit;
         let began = Instant::now();
@@ -240,7 +248,7 @@ impl Server {
             self.contact.record_now();
             self.admission.note_committed(committed);
             if began.elapsed() < QUICK_APPEND {
-                self.election_hold.release();
+                self.log.election_hold().release();
             }
             if let Some(peer) = peer {
                 self.leader_connection.used(&leader, &peer.closed);

@@ -22,6 +22,9 @@ use super::{
 };
 use crate::raft::{ServerAddress, TypeConfig};
 
+/// The further time for the election after a transfer. With syncs of 2 s, it takes 8 s. The operator's request ends after 30 s.
+const SLOW_ELECTION_LIMIT: Duration = Duration::from_secs(20);
+
 impl RaftNode {
     /// The Raft ID and address of the current leader, if one was confirmed recently (see the module).
     pub fn leader(&self) -> Option<(u64, ServerAddress)> {
@@ -55,6 +58,7 @@ impl RaftNode {
         }
         let target = self.leadership_successor(to).ok_or(TransferError::NoTarget)?;
         let mut leadership = self.leadership();
+        self.inner.log.hold_elections_for_transfer();
         let trigger = self.inner.raft.trigger().transfer_leader(target).await;
         trigger.map_err(|error| TransferError::Stopped(stopped(error)))?;
 
@@ -65,6 +69,23 @@ impl RaftNode {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(TransferError::Stopped(stopped(error))),
             Err(_) => Err(TransferError::TimedOut(limit)),
+        }
+    }
+
+    /// As [`Self::transfer_leadership`], but also waits for an election on slow disks. A server that stops or is cut off
+    /// may never learn that result.
+    pub async fn transfer_and_await_election(&self, to: Option<u64>) -> Result<(), TransferError> {
+        let waited = match self.transfer_leadership(to).await {
+            Err(TransferError::TimedOut(waited)) => waited,
+            result => return result,
+        };
+
+        let mut leadership = self.leadership();
+        match timeout(SLOW_ELECTION_LIMIT, leadership.wait_for(Option::is_some)).await {
+            Ok(Ok(leader)) if *leader == Some(self.id()) => Err(TransferError::TimedOut(waited)),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(TransferError::Stopped(stopped(error))),
+            Err(_) => Err(TransferError::TimedOut(waited + SLOW_ELECTION_LIMIT)),
         }
     }
 

@@ -26,6 +26,8 @@ use crate::raft::{fail_point::FailPoint, network::CallError, proposal::Proposal}
 
 /// The time between two checks of the servers' responses.
 const PAUSE: Duration = Duration::from_millis(2);
+/// The time in which a responding server must store the level, which takes two syncs.
+const STORE_LIMIT: Duration = Duration::from_secs(10);
 
 /// The result of bringing the view up to date, which the commands of a batch share.
 pub(super) type CatchUp = OnceCell<Result<(), ReadError>>;
@@ -46,13 +48,15 @@ impl RaftNode {
     pub async fn raise_level(&self, rise: LevelRise, initiator: Initiator) -> Result<(), RaiseError> {
         let level = rise.level;
         let _membership = self.lock_membership().await?;
-        self.wait_for_servers(|support| support.program >= level).await.map_err(RaiseError::Unconfirmed)?;
+        self.wait_for_servers(Duration::ZERO, |support| support.program >= level)
+            .await
+            .map_err(RaiseError::Unconfirmed)?;
         if initiator == Initiator::Leader && matches!(self.local_report().progress(), Some(Progress::Held { .. })) {
             return Err(RaiseError::Held);
         }
 
         self.inner.levels.raise_data(level).await.map_err(|error| ProposeError::Stopped(stopped(error)))?;
-        self.wait_for_servers(|support| support.data >= level).await.map_err(RaiseError::Interrupted)?;
+        self.wait_for_servers(STORE_LIMIT, |support| support.data >= level).await.map_err(RaiseError::Interrupted)?;
         FailPoint::LevelStored.pass();
 
         self.propose(Command::RaiseLevel(rise.into())).await?;
@@ -60,14 +64,21 @@ impl RaftNode {
     }
 
     /// Waits until every server has sent this leader a new response that meets the condition.
-    /// After the time of an election, it returns the name of a server that has not.
-    async fn wait_for_servers(&self, is_ready: impl Fn(LevelSupport) -> bool) -> Result<(), NodeName> {
+    /// After the time of an election, it returns the name of a server that has not. A server that responds has at least `work_limit`.
+    async fn wait_for_servers(
+        &self,
+        work_limit: Duration,
+        is_ready: impl Fn(LevelSupport) -> bool,
+    ) -> Result<(), NodeName> {
         let begun = Instant::now();
+        let silence_limit = self.inner.settings.leader_limit();
         // If Raft has stopped, no server responds.
         drop(self.inner.raft.trigger().heartbeat().await);
         for server in self.servers() {
             while !self.support_of(server.raft_id, begun.elapsed()).is_some_and(&is_ready) {
-                if begun.elapsed() > self.inner.settings.leader_limit() {
+                let is_working =
+                    begun.elapsed() < work_limit && self.support_of(server.raft_id, silence_limit).is_some();
+                if begun.elapsed() > silence_limit && !is_working {
                     return Err(server.address.name);
                 }
                 sleep(PAUSE).await;

@@ -108,7 +108,7 @@ impl RaftNode {
             id: self.id(),
             address: inner.settings.server.clone(),
             raft: inner.raft.clone(),
-            election_hold: inner.log.election_hold().clone(),
+            log: inner.log.clone(),
             contact: inner.contact.clone(),
             leader_connection: inner.leader_connection.clone(),
             admission: inner.admission.clone(),

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use lictor_registry::command::{Command, KeyCommand, KeyEntry};
-use turmoil::Sim;
+use turmoil::{Sim, net::TcpStream};
 
 use super::{
     clients::ask,
     faults::LATENCY_MS,
-    server::{self, Ask},
+    server::{self, Answer, Ask},
     shared_state::{self, SLOW_SYNC},
 };
 
@@ -74,6 +74,46 @@ fn start_writes(sim: &mut Sim<'_>, leader: usize, count: u64) {
         }
         Ok(())
     });
+}
+
+/// Runs until an operator's request has succeeded.
+fn operate(sim: &mut Sim<'_>, leader: usize, request: Ask) {
+    sim.client(format!("operator-{}", sim.elapsed().as_millis()), async move {
+        let mut stream = TcpStream::connect(server::client_address(&server::name(leader))).await?;
+        server::send(&mut stream, &request).await?;
+        match server::receive(&mut stream).await? {
+            Answer::Changed(Ok(())) => Ok(()),
+            other => Err(format!("{other:?}").into()),
+        }
+    });
+    sim.run().unwrap();
+}
+
+#[test]
+fn a_transfer_succeeds_on_slow_disks() {
+    let _ended = shared_state::begin(1, 3);
+    shared_state::with(|world| world.slow_syncs.extend(0..3));
+    let mut sim = start(1, 3, 4);
+    // In a tie, the Raft IDs decide, so several servers take turns.
+    for _ in 0..4 {
+        let former = settled_leader(&mut sim);
+        run_until(&mut sim, |elapsed| elapsed > 2 * SLOW_SYNC);
+        operate(&mut sim, former, Ask::Transfer);
+        assert_ne!(settled_leader(&mut sim), former);
+    }
+}
+
+#[test]
+fn a_leader_stays_while_slow_disks_store_a_level() {
+    let _ended = shared_state::begin(1, 3);
+    let mut sim = start(1, 3, 4);
+    let elected = settled_leader(&mut sim);
+    let elections = shared_state::with(|world| world.elections);
+    shared_state::with(|world| world.work_delay = 2 * SLOW_SYNC);
+
+    operate(&mut sim, elected, Ask::RaiseLevel);
+    assert_eq!(settled_leader(&mut sim), elected);
+    assert_eq!(shared_state::with(|world| world.elections), elections);
 }
 
 #[test]

@@ -15,6 +15,7 @@ use std::{
 use lictor_base::tasks::Tasks;
 use lictor_registry::{
     command::{Command, Outcome},
+    level::{ClusterLevel, LevelRise},
     model::Index,
     state::{Change, StateWithKeys},
     view::{self, Reader},
@@ -29,7 +30,7 @@ use turmoil::net::{TcpListener, TcpStream};
 use uuid::Uuid;
 
 use super::{network, oracles, shared_state};
-use crate::raft::{ChangeSink, ProposeError, RaftNode, RaftSettings, ReadError, ServerAddress, Vote, log};
+use crate::raft::{ChangeSink, Initiator, ProposeError, RaftNode, RaftSettings, ReadError, ServerAddress, Vote, log};
 
 /// The port for Raft.
 const RAFT_PORT: u16 = 8300;
@@ -57,6 +58,10 @@ pub(super) enum Ask {
     Write(Vec<u8>),
     /// The server's applied index.
     Applied,
+    /// A transfer of the leadership.
+    Transfer,
+    /// A rise to the program's level.
+    RaiseLevel,
 }
 
 /// A server's answer.
@@ -72,6 +77,8 @@ pub(super) enum Answer {
     Elsewhere(Option<String>),
     /// The write may have been applied.
     Unknown,
+    /// The result of an operator's request.
+    Changed(Result<(), String>),
 }
 
 /// The server's host name.
@@ -234,6 +241,14 @@ async fn answer(mut stream: TcpStream, node: RaftNode, reader: Reader) -> io::Re
         },
         Ask::Write(command) => write(&node, &command).await,
         Ask::Applied => Answer::Index(reader.load().index().0),
+        Ask::Transfer => {
+            Answer::Changed(node.transfer_and_await_election(None).await.map_err(|error| error.to_string()))
+        }
+        Ask::RaiseLevel => {
+            let raised =
+                node.raise_level(LevelRise::without_archive(ClusterLevel::SUPPORTED), Initiator::Operator).await;
+            Answer::Changed(raised.map_err(|error| error.to_string()))
+        }
     };
     send(&mut stream, &answer).await
 }

@@ -39,6 +39,8 @@ pub(crate) struct World {
     pub slow_disks: bool,
     /// The servers whose commits each take [`SLOW_SYNC`].
     pub slow_syncs: BTreeSet<usize>,
+    /// The further time of all blocking work, such as the replacement of a file.
+    pub work_delay: Duration,
     /// The bytes per second that each connection to a server carries, if that is limited.
     pub link_rate: Option<u32>,
     /// Whether clients only read, so that partitioned servers miss no writes.
@@ -70,6 +72,7 @@ pub(super) fn begin(seed: u64, servers: usize) -> Ended {
         without_direct: (seed % 6 == 3).then_some(0),
         slow_disks: false,
         slow_syncs: BTreeSet::new(),
+        work_delay: Duration::ZERO,
         link_rate: None,
         read_only: false,
         readers: vec![None; servers],
@@ -168,7 +171,7 @@ pub(crate) fn short_delay() -> Duration {
 /// Runs blocking work with a simulated delay before and after it. A crash can therefore happen
 /// before the work, or after it but before the caller is notified.
 pub(crate) async fn blocking<T>(work: impl FnOnce() -> T) -> T {
-    tokio::time::sleep(short_delay()).await;
+    tokio::time::sleep(short_delay() + with(|world| world.work_delay)).await;
     let done = work();
     tokio::time::sleep(short_delay()).await;
     done
