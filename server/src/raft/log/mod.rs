@@ -30,7 +30,7 @@ use std::{
     collections::VecDeque,
     fmt::Debug,
     io,
-    ops::{Bound, RangeBounds},
+    ops::{Bound, Range, RangeBounds},
     path::PathBuf,
     sync::Arc,
     thread::JoinHandle,
@@ -339,15 +339,26 @@ impl Shared {
 
     /// The existing entries of `range`, in order: at most `limit` bytes, but at least one entry.
     async fn read(&self, range: impl RangeBounds<u64>, limit: usize) -> io::Result<Vec<Entry>> {
+        let range = first(&range)..end(&range);
+        loop {
+            // Each repetition begins at a later index.
+            if let Some(entries) = self.read_unless_purged(&range, limit).await? {
+                return Ok(entries);
+            }
+        }
+    }
+
+    /// `None` if entries were purged during the read, which may have left a gap.
+    async fn read_unless_purged(&self, range: &Range<u64>, limit: usize) -> io::Result<Option<Vec<Entry>>> {
         let (on_disk, cached) = {
             let log = self.lock();
-            let start = first(&range).max(log.purged.map_or(0, |id| id.index() + 1));
-            let end = end(&range).min(log.last.map_or(0, |id| id.index() + 1));
+            let start = range.start.max(log.purged.map_or(0, |id| id.index() + 1));
+            let end = range.end.min(log.last.map_or(0, |id| id.index() + 1));
             let on_disk = start..end.min(log.tail.first()).max(start);
             (on_disk.clone(), log.tail.range(on_disk.end..end, limit))
         };
         if on_disk.is_empty() {
-            return Ok(cached);
+            return Ok(Some(cached));
         }
 
         let journal = self.journal.clone();
@@ -355,8 +366,7 @@ impl Shared {
         let read = move || read_entries(&journal, range, limit);
         let (mut entries, mut left) = environment::blocking(read).await??;
         if self.lock().purged.is_some_and(|purged| purged.index() >= on_disk.start) {
-            // Entries were purged after the lock was released. An empty result is safer than one with a gap.
-            return Ok(Vec::new());
+            return Ok(None);
         }
 
         for entry in cached {
@@ -367,7 +377,7 @@ impl Shared {
             left -= bytes;
             entries.push(entry);
         }
-        Ok(entries)
+        Ok(Some(entries))
     }
 }
 
@@ -393,7 +403,7 @@ fn end(range: &impl RangeBounds<u64>) -> u64 {
 }
 
 /// Reads the entries of a range from the disk. Also returns the unused part of the limit.
-fn read_entries(journal: &JournalReader, range: std::ops::Range<u64>, limit: usize) -> io::Result<(Vec<Entry>, usize)> {
+fn read_entries(journal: &JournalReader, range: Range<u64>, limit: usize) -> io::Result<(Vec<Entry>, usize)> {
     let mut entries = Vec::new();
     let mut left = limit;
     for entry in journal.entries(range)? {

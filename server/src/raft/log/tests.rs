@@ -88,6 +88,28 @@ async fn concurrent_appends_share_a_commit() {
     assert!(commits < APPENDS / 4, "{commits} commits for {APPENDS} appends");
 }
 
+#[test]
+fn a_read_during_a_purge_returns_the_remaining_entries() {
+    let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+    runtime.block_on(async {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("log");
+        open(Some(&path)).blocking_append((0..8).map(|index| entry(1, index))).await.unwrap();
+        let mut log = open(Some(&path));
+
+        // The read waits for the only blocking thread.
+        let (release, released) = mpsc::channel::<()>();
+        runtime.spawn_blocking(move || released.recv());
+        let mut reader = log.reader();
+        let purge = async {
+            log.purge(log_id(1, 4)).await.unwrap();
+            drop(release);
+        };
+        let (entries, ()) = futures_util::future::join(reader.try_get_log_entries(..), purge).await;
+        assert_eq!(Vec::from_iter(entries.unwrap().iter().map(RaftEntry::index)), [5, 6, 7]);
+    });
+}
+
 #[tokio::test]
 async fn restart_preserves_vote_entries_and_truncation() {
     let dir = tempfile::tempdir().unwrap();
