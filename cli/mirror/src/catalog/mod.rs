@@ -98,6 +98,10 @@ impl Domain for Catalog {
         if is_agentless_check && seen[side.other()].contains_key(name) {
             return Ownership::Maintained;
         }
+        // Only Lictor decides which of these instances exist, and their copies replace nothing.
+        if side == Side::Lictor && node_of(name) == AGENTLESS_NODE && !seen.consul.contains_key(name) {
+            return Ownership::Maintained;
+        }
 
         let members = homes::members(seen, node_of(name));
         let check = member_check(node_of(name));
@@ -233,6 +237,22 @@ mod tests {
         ] {
             let row = json!({"Node": "a/b", "Address": "10.0.0.1", "Services": services, "Checks": checks});
             assert_eq!(names(row.clone()), expected, "{row}");
+        }
+    }
+
+    #[test]
+    fn a_restored_agentless_instance_is_current_if_consul_lacks_it() {
+        for (name, is_in_consul, expected) in [
+            ("_agentless", false, Ownership::Maintained),
+            ("_agentless/service/web", false, Ownership::Maintained),
+            ("_agentless/check/web", false, Ownership::Maintained),
+            ("_agentless/check/web", true, Ownership::Maintained),
+            ("_agentless/service/web", true, Ownership::Own),
+            ("external/service/web", false, Ownership::Own),
+        ] {
+            let items = |content: u32| Items::from([(name.into(), Item::new(&content.into()))]);
+            let seen = Pair { lictor: items(1), consul: if is_in_consul { items(2) } else { Items::new() } };
+            assert_eq!(Catalog::new(&Side::BOTH).ownership(&seen, Side::Lictor, name), expected, "{name}");
         }
     }
 }
