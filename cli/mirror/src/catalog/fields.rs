@@ -26,7 +26,7 @@ const NEVER: Release = (u32::MAX, 0);
 enum Support {
     /// Consul stores it since this release.
     Compared(Release),
-    /// The same, but Consul skips a write that changes nothing else, so a difference could last for ever.
+    /// The same, but Consul skips a write that changes nothing else, or omits it from its list of nodes. So a difference could last for ever.
     Accepted(Release),
     /// It is in the item's name, or the registry fills it in.
     Derived,
@@ -41,7 +41,7 @@ pub(super) struct Layout {
 }
 
 pub(super) const NODE: Layout = Layout {
-    fields: &[(Compared(ALWAYS), &["Address", "TaggedAddresses", "Meta"]), (Compared((1, 17)), &["Locality"])],
+    fields: &[(Compared(ALWAYS), &["Address", "TaggedAddresses", "Meta"]), (Accepted((1, 17)), &["Locality"])],
     is_lenient: false,
 };
 
@@ -51,10 +51,24 @@ pub(super) const SERVICE: Layout = Layout {
     fields: &[
         (Derived, &["ID", "RegisteredWeights", "CreateIndex", "ModifyIndex"]),
         (Compared(ALWAYS), &["Service", "Tags", "Address", "TaggedAddresses", "Meta", "Port", "Weights"]),
-        (Compared(ALWAYS), &["EnableTagOverride", "Kind", "Proxy", "Connect"]),
+        (Compared(ALWAYS), &["EnableTagOverride", "Kind", "Connect"]),
+        (Nested(&PROXY), &["Proxy"]),
         (Accepted((1, 10)), &["SocketPath"]),
-        (Compared((1, 17)), &["Locality"]),
+        (Accepted((1, 17)), &["Locality"]),
         (Compared(PORTS_SINCE), &["Ports"]),
+    ],
+    is_lenient: false,
+};
+
+const PROXY: Layout = Layout {
+    fields: &[
+        (Compared(ALWAYS), &["DestinationServiceName", "DestinationServiceID"]),
+        (Compared(ALWAYS), &["LocalServiceAddress", "LocalServicePort", "Config", "MeshGateway", "Expose"]),
+        // They stay whole: without its peer or partition, an upstream would name another service.
+        (Compared(ALWAYS), &["Upstreams"]),
+        (Compared((1, 10)), &["LocalServiceSocketPath", "Mode", "TransparentProxy"]),
+        (Compared((1, 15)), &["AccessLogs", "EnvoyExtensions"]),
+        (Compared((1, 16)), &["MutualTLSMode"]),
     ],
     is_lenient: false,
 };
@@ -206,8 +220,8 @@ mod tests {
         let service = json!({"ID": "a", "Port": 80, "Ports": [{"Name": "a", "Port": 80}], "Locality": {"Zone": "z"}});
         for (release, expected) in [
             ((1, 10), r#"{"Port":80}"#),
-            ((1, 21), r#"{"Locality":{"Zone":"z"},"Port":80}"#),
-            ((2, 0), r#"{"Locality":{"Zone":"z"},"Ports":[{"Name":"a","Port":80}]}"#),
+            ((1, 21), r#"{"Port":80}"#),
+            ((2, 0), r#"{"Ports":[{"Name":"a","Port":80}]}"#),
         ] {
             assert_eq!(service_item(row(service.clone()), release).content, expected);
         }
@@ -226,5 +240,37 @@ mod tests {
         assert_eq!(written, row(lictor));
         let written = CHECK.written(&lictor_item, Some(&consul), Target { side: Side::Consul, release });
         assert_eq!(written, row(json!({"Future": 1, "Definition": {"TTL": "1s", "UDP": "a:1", "Future": 2}})));
+    }
+
+    #[test]
+    fn a_locality_is_written_but_makes_no_difference() {
+        let release = (1, 21);
+        let placed = row(json!({"Address": "a", "Locality": {"Zone": "z"}}));
+        for layout in [NODE, SERVICE] {
+            let lictor = layout.item(placed.clone(), release);
+            let consul = layout.item(row(json!({"Address": "a"})), release);
+            assert_eq!(lictor.digest, consul.digest);
+            assert_eq!(layout.written(&lictor, None, Target { side: Side::Consul, release }), placed);
+            assert_eq!(layout.written(&consul, Some(&lictor), Target { side: Side::Lictor, release }), placed);
+        }
+    }
+
+    #[test]
+    fn consul_gets_only_the_fields_of_a_proxy_that_it_knows() {
+        let whole = json!({"Proxy": {"Config": {"a": ""}, "Mode": "direct", "MutualTLSMode": "strict"}});
+        for (release, expected) in [
+            ((1, 7), json!({"Proxy": {"Config": {"a": ""}}})),
+            ((1, 10), json!({"Proxy": {"Config": {"a": ""}, "Mode": "direct"}})),
+            ((1, 21), whole.clone()),
+        ] {
+            let lictor = service_item(row(whole.clone()), release);
+            let copy = SERVICE.written(&lictor, None, Target { side: Side::Consul, release });
+            assert_eq!(copy, row(expected));
+
+            let consul = service_item(copy, release);
+            assert_eq!(consul.digest, lictor.digest);
+            let written = SERVICE.written(&consul, Some(&lictor), Target { side: Side::Lictor, release });
+            assert_eq!(written, row(whole.clone()));
+        }
     }
 }

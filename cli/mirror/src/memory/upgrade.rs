@@ -1,8 +1,8 @@
-//! Updates the digests in a journal of 0.3.0 or earlier, which compared and copied less of some items.
+//! Updates the digests in a journal of 0.3.0 or earlier, which compared and copied less of some items, but compared `Locality`.
 //!
 //! Without that, such an item would look changed: it would outlast its deletion, or be copied although it is outdated.
 
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::{digest::Digest, journal::Journal};
 use crate::{
@@ -26,13 +26,18 @@ pub fn update_digests(journal: &mut Journal, seen: &Pair<Items>) {
 
 fn updated(memory: Memory, items: &Both<'_>) -> Option<Memory> {
     if let Memory::Outdated(outdated) = memory {
-        let item = items[outdated.side].filter(|item| outdated.content == Some(former_digest(item)))?;
+        let content = outdated.content?;
+        let item =
+            items[outdated.side].filter(|item| content == former_digest(item) || has_with_locality(item, content))?;
         return Some(Memory::Outdated(Outdated { content: Some(item.digest), ..outdated }));
     }
 
     let Memory::Agreed(Some(agreed)) = memory else { return None };
     // Lictor comes first: if both seem unchanged but differ, Consul wins.
     let mut existing = [Side::Lictor, Side::Consul].into_iter().filter_map(|side| items[side]);
+    if let Some(item) = existing.clone().find(|item| has_with_locality(item, agreed)) {
+        return Some(Memory::Agreed(Some(item.digest)));
+    }
     // A shortened copy must not replace its original, so that has to look changed.
     if existing.clone().any(|item| item.digest == agreed || item.digest == former_digest(item)) {
         return None;
@@ -40,8 +45,19 @@ fn updated(memory: Memory, items: &Both<'_>) -> Option<Memory> {
     existing.find(|item| former_digest(item) == agreed).map(|item| Memory::Agreed(Some(item.digest)))
 }
 
-fn former_digest(item: &Item) -> Digest {
+/// Whether the item had this digest beside Consul 1.17 or later.
+fn has_with_locality(item: &Item, digest: Digest) -> bool {
+    let Some(locality) = item.uncompared.as_ref().and_then(|others| others.get("Locality")) else { return false };
     let mut fields = item.fields();
+    fields.insert("Locality".into(), locality.clone());
+    former_digest_of(fields) == digest
+}
+
+fn former_digest(item: &Item) -> Digest {
+    former_digest_of(item.fields())
+}
+
+fn former_digest_of(mut fields: Map<String, Value>) -> Digest {
     if let Some(Value::Object(definition)) = fields.get_mut("Definition") {
         definition.retain(|name, _| DEFINITION_FIELDS.contains(&name.as_str()));
     }
@@ -83,7 +99,15 @@ mod tests {
         let whole = Item::new(&json!({"Definition": definition}));
         let changed = Item::new(&json!({"Definition": definition, "Status": "critical"}));
         let shortened = Item::new(&json!({"Definition": {"HTTP": "u"}, "Status": "critical"}));
+        let with_locality = Memory::Agreed(Some(Digest::of(r#"{"Locality":{"Zone":"z"},"Port":80}"#)));
+        let placed = Item { uncompared: Some(json!({"Locality": {"Zone": "z"}})), ..Item::new(&json!({"Port": 80})) };
+        let moved = Item::new(&json!({"Port": 81}));
+        let placed_whole =
+            Item { uncompared: placed.uncompared.clone(), ..Item::new(&json!({"Port": 80, "Meta": {"a": ""}})) };
         for (memory, consul, lictor, expected) in [
+            (with_locality, Some(&placed), None, Step::Copy(Side::Consul)),
+            (with_locality, Some(&placed), Some(&moved), Step::Copy(Side::Consul)),
+            (with_locality, Some(&placed_whole), Some(&placed), Step::Copy(Side::Lictor)),
             (agreed, Some(&whole), None, Step::Copy(Side::Consul)),
             (agreed, None, Some(&whole), Step::Copy(Side::Lictor)),
             (agreed, Some(&whole), Some(&changed), Step::Copy(Side::Consul)),
