@@ -44,6 +44,7 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
         writeln!(warnings, "No file was read: those in a directory must end in .json or .hcl")?;
     }
 
+    lictor_node::check_duplicate(&config).context(failed)?;
     Tls::open(&config.tls).context(failed)?;
     for problem in LoadedSettings::read(config.dns.clone()).problems() {
         // BIND accepts such a zone, too.
@@ -128,5 +129,21 @@ mod tests {
             let error = validate(text, name, format, false).unwrap_err();
             assert!(error.starts_with("Config validation failed: ") && error.contains(expected), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn the_data_directory_of_a_copy_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let id = "11111111-2222-3333-4444-555555555555";
+        let encounter = serde_json::json!({"node": "copy", "node_id": id, "duplicate": "127.0.0.2:8301"});
+        std::fs::write(dir.path().join("duplicate.json"), encounter.to_string()).unwrap();
+        let validate_as = |id: &str| {
+            let settings = serde_json::json!({"bind_addr": "127.0.0.1", "data_dir": dir.path(), "node_name": "copy", "node_id": id});
+            validate(&settings.to_string(), "a.json", None, true)
+        };
+
+        let error = validate_as(id).unwrap_err();
+        assert!(error.contains("duplicate.json"), "{error}");
+        assert_eq!(validate_as(&id.replace('1', "9")), Ok(String::new()));
     }
 }

@@ -48,6 +48,7 @@ pub use self::{
     handover::inherit_sockets,
     logging::file::LogFileError,
     membership::{
+        duplicates::{DuplicateError, check_before_enrollment as check_duplicate},
         join_targets::JoinTargets,
         keyring::file as keyring_file,
         rejoin::rejoin,

@@ -40,7 +40,7 @@ pub struct DuplicateError {
     path: PathBuf,
 }
 
-/// Like [`check_stored`], but accepts another name, with which the enrollment may give the agent another ID.
+/// Fails if an earlier process with the same name has met its duplicate. With another name, the enrollment may give the agent another ID.
 pub fn check_before_enrollment(config: &Config) -> Result<(), DuplicateError> {
     match check_stored(config) {
         Err(error) if Key::new(&error.encounter.node) == Key::new(&config.node_name) => Err(error),
