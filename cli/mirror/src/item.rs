@@ -2,6 +2,7 @@
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
+use lictor_registry::fields::is_unset;
 use serde_json::{Map, Value};
 
 use super::side::Pair;
@@ -109,17 +110,6 @@ pub fn without_unset(value: &Value) -> Option<Value> {
         _ => value.clone(),
     };
     (!is_unset(&kept)).then_some(kept)
-}
-
-pub fn is_unset(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Bool(flag) => !flag,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(list) => list.is_empty(),
-        Value::Object(fields) => fields.is_empty(),
-    }
 }
 
 #[cfg(test)]

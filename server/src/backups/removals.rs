@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use lictor_base::time::Time;
 use lictor_registry::{
-    model::{AGENTLESS_NODE, Drain, EXTERNAL_NODE, Key, Node, SERF_HEALTH, Selector, Service},
+    model::{Drain, Key, Node, SERF_HEALTH, Selector, Service},
     state::{Record, State},
 };
 
@@ -65,8 +65,7 @@ fn selector(service: &Service) -> Selector {
 }
 
 fn is_agentless(node: &Node, state: &State) -> bool {
-    let is_external = node.meta.get(EXTERNAL_NODE).is_some_and(|value| value == "true");
-    node.name.as_str() == AGENTLESS_NODE || (is_external && state.node_check(&node.name, SERF_HEALTH).is_none())
+    node.is_external() && state.node_check(&node.name, SERF_HEALTH).is_none()
 }
 
 fn warning(kind: &str, names: &[String], advice: &str) -> Option<String> {

@@ -33,10 +33,9 @@ use super::{
 };
 use crate::memory::lineage::{self, Lineages};
 
-/// The check by which a registry shows whether a node's agent is alive.
+/// The check by which a registry shows whether a node's agent is alive. Its copy is [`MIRRORED_SERF_HEALTH`], because the other
+/// registry would remove a node with a `serfHealth` that is no member there.
 const MEMBER_CHECK: &str = "serfHealth";
-/// Its copy in the other registry, which would remove a node with a `serfHealth` that is no member there.
-const MEMBER_COPY: &str = MIRRORED_SERF_HEALTH;
 
 pub struct Catalog {
     /// The sides that the mirror writes to.
@@ -142,7 +141,7 @@ impl Domain for Catalog {
 pub async fn mirrored_members(registry: &Registry) -> anyhow::Result<Vec<String>> {
     let rows: Vec<Row> = registry.rows(Query::new("/v1/internal/ui/nodes")).await?;
     let has = |row: &Row, id| row.checks.iter().flatten().any(|check| text(check, "CheckID") == id);
-    let rows = rows.into_iter().filter(|row| has(row, MEMBER_COPY) && !has(row, MEMBER_CHECK));
+    let rows = rows.into_iter().filter(|row| has(row, MIRRORED_SERF_HEALTH) && !has(row, MEMBER_CHECK));
     Ok(rows.map(|row| row.node).collect())
 }
 
@@ -157,7 +156,7 @@ fn items(row: Row, release: Release) -> Vec<(String, Item)> {
 
     let name = escaped(&row.node);
     let has_member_check = checks.iter().any(|check| text(check, "CheckID") == MEMBER_CHECK);
-    let has_agent = has_member_check || checks.iter().any(|check| text(check, "CheckID") == MEMBER_COPY);
+    let has_agent = has_member_check || checks.iter().any(|check| text(check, "CheckID") == MIRRORED_SERF_HEALTH);
     // The row has no index of the node itself.
     let index = services.iter().chain(&checks).map(index_of).max().unwrap_or_default();
 
@@ -173,8 +172,8 @@ fn items(row: Row, release: Release) -> Vec<(String, Item)> {
     let checks = checks.filter_map(|check| {
         let (id, handle) = match text(check, "CheckID") {
             // The agent here has replaced the mirrored node, and removes this check soon.
-            MEMBER_COPY if has_member_check => return None,
-            MEMBER_COPY => (MEMBER_CHECK, ""),
+            MIRRORED_SERF_HEALTH if has_member_check => return None,
+            MIRRORED_SERF_HEALTH => (MEMBER_CHECK, ""),
             MEMBER_CHECK => (MEMBER_CHECK, MEMBER_CHECK),
             id => (id, ""),
         };

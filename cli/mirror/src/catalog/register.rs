@@ -6,10 +6,11 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use lictor_api_client::query::Query;
 use lictor_base::path_names::fits_in_path;
+use lictor_registry::model::MIRRORED_SERF_HEALTH;
 use serde_json::{Map, Value, json};
 
 use super::{
-    MEMBER_CHECK, MEMBER_COPY,
+    MEMBER_CHECK,
     fields::{self, Layout, Target},
     node_of,
 };
@@ -163,7 +164,7 @@ fn deregistrations(batch: &Batch<'_>, node: &str, deleted: &[Change<'_>]) -> Vec
     let request = |change: &Change<'_>| {
         let body = match kind_and_id(change.name) {
             ("service", id) => json!({"Node": name, "ServiceID": id}),
-            ("check", MEMBER_CHECK) => json!({"Node": name, "CheckID": MEMBER_COPY}),
+            ("check", MEMBER_CHECK) => json!({"Node": name, "CheckID": MIRRORED_SERF_HEALTH}),
             ("check", id) => json!({"Node": name, "CheckID": id}),
             // Other items are still registered on the node.
             _ => return Request::new(Write::Postponed, [*change]),
@@ -230,7 +231,7 @@ fn check(change: &Change<'_>, target: Target) -> Value {
         // Consul has only a copy, so the host is a member that Lictor has lost with its data. The leader must watch it again:
         // otherwise a host that never returns would stay healthy in both registries.
         MEMBER_CHECK if is_copy && target.side == Side::Lictor => MEMBER_CHECK,
-        MEMBER_CHECK => MEMBER_COPY,
+        MEMBER_CHECK => MIRRORED_SERF_HEALTH,
         id => id,
     };
     fields.insert("CheckID".into(), id.into());

@@ -2,11 +2,12 @@
 //!
 //! Without that, such an item would look changed: it would outlast its deletion, or be copied although it is outdated.
 
+use lictor_registry::fields::is_unset;
 use serde_json::{Map, Value};
 
 use super::{digest::Digest, journal::Journal};
 use crate::{
-    item::{Both, Item, Items, is_unset, join},
+    item::{Both, Item, Items, join},
     merge::{Memory, Outdated},
     side::{Pair, Side},
 };

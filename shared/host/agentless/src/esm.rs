@@ -8,7 +8,7 @@ use lictor_registry::{
     state::State,
 };
 
-use crate::external::{definition, is_external};
+use crate::external::definition;
 
 /// The metadata with the value `true` on nodes that consul-esm pings.
 pub const PROBE_KEY: &str = "external-probe";
@@ -37,7 +37,7 @@ pub(crate) fn is_ping_check(check: &Check) -> bool {
 pub(crate) fn relies_on_pings(state: &State, node: &Node, counts: impl Fn(&str) -> bool) -> bool {
     if !asks_for_pings(node) || state.node_check(&node.name, SERF_HEALTH).is_some() {
         return false;
-    } else if !is_external(node) {
+    } else if !node.is_external() {
         // No agent runs its checks.
         return true;
     }

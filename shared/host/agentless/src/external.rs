@@ -8,7 +8,7 @@ use std::{
 
 use lictor_agent::check::{RemoteCheck, kind_name};
 use lictor_registry::{
-    model::{AGENTLESS_NODE, Check, CheckDefinition, EXTERNAL_NODE, Node, SERF_HEALTH},
+    model::{AGENTLESS_NODE, Check, CheckDefinition, Node, SERF_HEALTH},
     state::State,
 };
 use serde::{Deserialize, Serialize};
@@ -18,13 +18,13 @@ use crate::{
     protocol::{JobId, Owner},
 };
 
-/// Whether other hosts run the checks of this node, unless it has an agent.
+/// See [`Node::is_external`].
 pub fn is_external(node: &Node) -> bool {
-    node.name.as_str() == AGENTLESS_NODE || node.meta.get(EXTERNAL_NODE).is_some_and(|value| value == "true")
+    node.is_external()
 }
 
 pub(crate) fn has_no_agent(state: &State, node: &str) -> bool {
-    state.node(node).is_some_and(|node| is_external(node)) && state.node_check(node, SERF_HEALTH).is_none()
+    state.node(node).is_some_and(|node| node.is_external()) && state.node_check(node, SERF_HEALTH).is_none()
 }
 
 pub(crate) fn definition(check: &Check) -> &CheckDefinition {

@@ -12,7 +12,7 @@ use lictor_registry::{
 
 use crate::{
     Agentless, Caller, CheckState, Obstacle, Scope, esm,
-    external::{Method, is_external},
+    external::Method,
     protocol::{LeaderCall, List},
 };
 
@@ -109,7 +109,7 @@ fn nodes_in<'a>(state: &'a State, scope: &'a Scope) -> Vec<&'a Arc<Node>> {
         (None, Some(node)) => state.node(node).into_iter().collect(),
         (None, None) => state.nodes().collect(),
     };
-    nodes.retain(|node| has_node(scope, node) && (is_external(node) || esm::asks_for_pings(node)));
+    nodes.retain(|node| has_node(scope, node) && (node.is_external() || esm::asks_for_pings(node)));
     nodes.dedup_by_key(|node| node.name.key());
     nodes
 }

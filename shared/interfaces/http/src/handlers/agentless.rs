@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use lictor_acl::Rights;
-use lictor_agentless::{
-    Caller, CheckState, Obstacle, Scope, asks_for_pings, is_external, registrations::copies_at_agents,
-};
+use lictor_agentless::{Caller, CheckState, Obstacle, Scope, asks_for_pings, registrations::copies_at_agents};
 use lictor_backend::Fetch;
 use lictor_base::{query::encode, text::beginning};
 use lictor_doctor::{Symptom, SymptomKind};
@@ -105,7 +103,7 @@ async fn list(context: &Context, request: &Request, scope: Scope) -> Result<Vec<
 
 /// The checks of the explained service that nobody runs; none if its leader does not answer.
 pub(crate) async fn idle_checks(context: &Context, request: &Request, facts: &Explanation) -> Vec<AgentlessCheckRow> {
-    if !facts.instances.iter().any(|(instance, _)| is_external(&instance.node) || asks_for_pings(&instance.node)) {
+    if !facts.instances.iter().any(|(instance, _)| instance.node.is_external() || asks_for_pings(&instance.node)) {
         return Vec::new();
     }
     let ask = async {

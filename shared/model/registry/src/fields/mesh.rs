@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 use smol_str::{SmolStr, ToSmolStr};
 
-use super::{DefinitionError, Fields, fold};
+use super::{DefinitionError, Fields, fold, is_unset};
 use crate::model::{MeshFields, mesh::CONNECT_PROXY};
 
 /// The type of a member.
@@ -114,7 +114,7 @@ fn object(mut fields: Fields<'_>, members: &[Member]) -> Result<Map<String, Valu
             },
             MemberType::List(members) => list(&mut fields, name, members)?,
         };
-        if !is_empty(&value) {
+        if !is_unset(&value) {
             object.insert((*name).into(), value);
         }
     }
@@ -134,17 +134,6 @@ fn list(fields: &mut Fields<'_>, name: &str, members: &[Member]) -> Result<Value
         read.map(Value::Object).map_err(|error| error.within(format!("{name}[{number}]")))
     };
     items.iter().enumerate().map(read).collect()
-}
-
-fn is_empty(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Bool(flag) => !flag,
-        Value::Number(number) => number.as_i64() == Some(0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(list) => list.is_empty(),
-        Value::Object(map) => map.is_empty(),
-    }
 }
 
 /// The stored settings of a proxy.

@@ -106,6 +106,18 @@ pub fn fold(key: &str) -> String {
     key.chars().filter(|c| *c != '_').flat_map(char::to_lowercase).collect()
 }
 
+/// Whether a value is null, false, zero or empty. Consul treats such a field like an absent one.
+pub fn is_unset(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(list) => list.is_empty(),
+        Value::Object(fields) => fields.is_empty(),
+    }
+}
+
 fn wrong_type(key: &str, expected: &'static str, value: &Value) -> DefinitionError {
     let found = match value {
         Value::Null => "null".into(),

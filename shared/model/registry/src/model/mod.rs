@@ -187,6 +187,13 @@ pub struct Node {
     pub modify_index: Index,
 }
 
+impl Node {
+    /// Whether other hosts run the checks of this node, unless it has an agent.
+    pub fn is_external(&self) -> bool {
+        self.name.as_str() == AGENTLESS_NODE || self.meta.get(EXTERNAL_NODE).is_some_and(|value| value == "true")
+    }
+}
+
 /// The lists and maps of a row that the client sent as `[]` or
 /// `{}`. Responses show them as sent; omitted ones are null.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
