@@ -17,7 +17,7 @@ use lictor_base::tasks::Tasks;
 use lictor_proto::client::Client;
 use lictor_registry::{
     level::Feature,
-    view::{Contact, Reader},
+    view::{Age, Contact, Reader},
 };
 use tokio::time::Instant;
 
@@ -35,6 +35,8 @@ pub struct LocalServer {
     pub datacenters: Datacenters,
     /// How long its requests wait.
     pub timeouts: Timeouts,
+    /// The age of the state with which the server has started.
+    pub initial_age: Age,
 }
 
 /// Creates the backend from the server's own parts, its view (`reader`), and a client for the other servers.
@@ -96,7 +98,11 @@ impl Servers for ClusterServers {
 
     fn contact(&self) -> Contact {
         let (known_leader, last) = self.own.executor.consensus.contact();
-        Contact { known_leader, last: last.unwrap_or_else(|| self.started.elapsed()) }
+        if let Some(last) = last {
+            return Contact::new(known_leader, last);
+        }
+        let silence = self.started.elapsed();
+        Contact { known_leader, silence, age: self.own.initial_age.after(silence) }
     }
 
     async fn send_to(&self, server: &str, request: &mut Request, by: &Credential) -> Result<Response, AskError> {

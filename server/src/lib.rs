@@ -15,5 +15,6 @@ pub mod remote_client;
 mod request_limits;
 mod role;
 mod screening;
+mod state_age;
 
 pub use role::ServerRole;

@@ -7,7 +7,11 @@ use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
 use lictor_acl::Credential;
-use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError};
+use lictor_backend::{
+    Fetch, Fetched,
+    datacenters::{CLUSTER_HEADER, RemoteServers},
+    forward::AskError,
+};
 use lictor_base::cluster::{ClusterId, OwnCluster};
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_net::tls::Tls;
@@ -31,10 +35,11 @@ impl RemoteDatacenterClient {
         Self { tls, wan, clients: Mutex::default() }
     }
 
-    /// The client for a server, which expects certificates with the datacenter's server name.
-    fn client(&self, server: &str, datacenter: &str) -> Arc<Client> {
+    /// The client for a server, which expects certificates with the datacenter's server name, and the server's cluster.
+    fn client(&self, server: &str, datacenter: &str) -> (Arc<Client>, Option<ClusterId>) {
         let members = self.wan.as_ref().map(Pool::members).unwrap_or_default();
-        let destination = (datacenter.to_lowercase(), cluster_at(&members, server, datacenter));
+        let cluster = cluster_at(&members, server, datacenter);
+        let destination = (datacenter.to_lowercase(), cluster);
         let mut clients = self.clients.lock();
         if !clients.contains_key(&destination) {
             let is_known = |cluster: ClusterId| members.iter().any(|member| tags::cluster(member) == Some(cluster));
@@ -47,7 +52,7 @@ impl RemoteDatacenterClient {
             }
             Arc::new(Client::secured(self.tls.clone(), name).with_origin(Origin { cluster, view: None }))
         };
-        clients.entry(destination).or_insert_with_key(new_client).clone()
+        (clients.entry(destination).or_insert_with_key(new_client).clone(), cluster)
     }
 }
 
@@ -64,12 +69,17 @@ fn cluster_at(members: &[Member], server: &str, datacenter: &str) -> Option<Clus
 #[async_trait]
 impl RemoteServers for RemoteDatacenterClient {
     async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
-        self.client(server, &fetch.datacenter).fetch(server, fetch).await
+        let (client, cluster) = self.client(server, &fetch.datacenter);
+        let mut fetched = client.fetch(server, fetch).await?;
+        let cluster = cluster.map(|id| id.to_string()).unwrap_or_default();
+        fetched.headers.insert(CLUSTER_HEADER, cluster.try_into().expect("an ID has only digits, letters and hyphens"));
+        Ok(fetched)
     }
 
     async fn is_reachable(&self, server: &str, datacenter: &str) -> bool {
+        let (client, _) = self.client(server, datacenter);
         // Any response proves that the server is reachable, whether or not it is the leader.
-        match self.client(server, datacenter).servers(server, false, &Credential::none()).await {
+        match client.servers(server, false, &Credential::none()).await {
             Ok(_) | Err(AskError::NotLeader { .. } | AskError::Rejected(_) | AskError::Denied(..) | AskError::Shed) => {
                 true
             }

@@ -38,6 +38,7 @@ use crate::{
         data_dir::{DataDir, Owner, new_raft_id},
     },
     remote_client::RemoteDatacenterClient,
+    state_age,
 };
 
 /// How long a leaving server waits for another server to become the leader.
@@ -198,6 +199,7 @@ impl Role for ServerRole {
 
         // Background tasks.
         last_seen::start(server.config.data_dir.clone(), server.config.rejoin_age_max, &server.tasks);
+        state_age::start(server.config.data_dir.clone(), server.raft.clone(), &server.tasks);
         server.start_leader_tasks(timers, backend.clone());
         server.start_duties(expect, tags, stream_monitor, issues_certificates)?;
         Ok(backend)
@@ -294,7 +296,14 @@ impl ServerContext {
         let lookups = RemoteLookups { client, reader: reader.clone(), authority: authority.clone() };
         let datacenters = Datacenters::new(wan, lookups, tasks);
 
-        let local = LocalServer { executor, address: address.rpc.clone(), datacenters, timeouts: config.rpc_timeouts };
+        let initial_age = state_age::load(config.data_dir.as_deref(), &reader.base(), Time::now());
+        let local = LocalServer {
+            executor,
+            address: address.rpc.clone(),
+            datacenters,
+            timeouts: config.rpc_timeouts,
+            initial_age,
+        };
         Arc::new(server_backend(local, self.new_client(), reader.clone(), tasks))
     }
 

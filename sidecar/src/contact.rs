@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, time::Duration};
 
 use lictor_proto::internal::Heartbeat;
-use lictor_registry::{level::ClusterLevel, view::Contact};
+use lictor_registry::{
+    level::ClusterLevel,
+    view::{Age, Contact},
+};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
@@ -22,6 +25,8 @@ struct HeartbeatState {
     leader_at: Instant,
     /// How long before the start of this process that contact was.
     initial_age: Duration,
+    /// A moment, and the age of the view at that moment. `None` before the first state.
+    age: Option<(Instant, Age)>,
     /// The time of the last heartbeat, while a stream is open.
     heartbeat_at: Option<Instant>,
     /// The server of the current stream, once it has everything that the view has.
@@ -29,6 +34,12 @@ struct HeartbeatState {
     known_leader: bool,
     level: ClusterLevel,
     peers: Vec<String>,
+}
+
+impl HeartbeatState {
+    fn age(&self, now: Instant) -> Option<Age> {
+        self.age.map(|(at, age)| age.after(now - at))
+    }
 }
 
 /// The most server addresses accepted from one heartbeat.
@@ -40,6 +51,7 @@ impl ServerContact {
         let state = HeartbeatState {
             leader_at: Instant::now(),
             initial_age: Duration::ZERO,
+            age: None,
             heartbeat_at: None,
             server: None,
             known_leader: false,
@@ -53,6 +65,7 @@ impl ServerContact {
     #[must_use]
     pub fn with_initial_age(self, age: Duration) -> Self {
         self.state().initial_age = age;
+        self.state().age = Some((Instant::now(), Age::Known(age)));
         self
     }
 
@@ -85,7 +98,17 @@ impl ServerContact {
             let leader_at = now.checked_sub(Duration::from_millis(heartbeat.leader_contact_ms)).unwrap_or(now);
             state.leader_at = state.leader_at.max(leader_at);
             state.initial_age = Duration::ZERO;
+        } else if heartbeat.index == 0 {
+            return;
         }
+
+        let of_server = match heartbeat.leader_contact_ms {
+            // Servers up to 0.3.0 send this if they have had no leader since their start.
+            0 if !heartbeat.known_leader => Age::Unknown,
+            age_ms => Age::from_reported(Duration::from_millis(age_ms)),
+        };
+        // The view takes the server's state only if that is newer.
+        state.age = Some((now, state.age(now).map_or(of_server, |own| own.min(of_server))));
     }
 
     /// Records the end of the stream. No leader is known until another one is open.
@@ -98,10 +121,13 @@ impl ServerContact {
     /// Whether a leader is known, and the age of the view.
     pub fn contact(&self) -> Contact {
         let state = self.state();
-        let is_recent = state.heartbeat_at.is_some_and(|heartbeat_at| heartbeat_at.elapsed() < self.silence_limit);
+        let now = Instant::now();
+        let is_recent = state.heartbeat_at.is_some_and(|heartbeat_at| now - heartbeat_at < self.silence_limit);
+        let silence = (now - state.leader_at).saturating_add(state.initial_age);
         Contact {
             known_leader: is_recent && state.known_leader,
-            last: state.leader_at.elapsed().saturating_add(state.initial_age),
+            silence,
+            age: state.age(now).unwrap_or(Age::Known(silence)),
         }
     }
 
@@ -156,7 +182,7 @@ mod tests {
         let contact = ServerContact::new(Duration::from_secs(60));
         assert!(!contact.contact().known_leader);
         contact.record(heartbeat("a", 0));
-        assert!(contact.contact().known_leader && contact.contact().last < Duration::from_secs(30));
+        assert!(contact.contact().known_leader && contact.contact().silence < Duration::from_secs(30));
         assert_eq!((contact.leader(), contact.peers().len()), (Some("a".into()), 2));
         contact.record(heartbeat("", 0));
         assert_eq!((contact.leader(), contact.contact().known_leader), (None, false));
@@ -171,11 +197,33 @@ mod tests {
     fn stored_age_counts_until_the_first_leader_contact() {
         let hour = Duration::from_secs(3600);
         let contact = ServerContact::new(Duration::from_secs(60)).with_initial_age(hour);
-        assert!(contact.contact().last >= hour);
+        assert!(contact.contact().silence >= hour);
         contact.record(heartbeat("", 0));
-        assert!(contact.contact().last >= hour);
+        assert!(contact.contact().silence >= hour);
         contact.record(heartbeat("a", 0));
-        assert!(contact.contact().last < hour);
+        assert!(contact.contact().silence < hour);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_state_from_a_server_without_a_leader_has_the_age_of_that_server() {
+        let known = |seconds| Age::Known(Duration::from_secs(seconds));
+        for (stored_s, server_ms, expected) in [
+            (None, 500_000, known(500)),
+            (None, 0, Age::Unknown),
+            (None, Age::Unknown.reported_ms(), Age::Unknown),
+            (Some(7), 500_000, known(7)),
+            (Some(7), 0, known(7)),
+            (Some(900), 500_000, known(500)),
+        ] {
+            let mut contact = ServerContact::new(Duration::from_secs(60));
+            if let Some(stored_s) = stored_s {
+                contact = contact.with_initial_age(Duration::from_secs(stored_s));
+            }
+            contact.record(heartbeat("", server_ms));
+            assert_eq!(contact.contact().age, expected, "{stored_s:?} {server_ms}");
+            contact.record(heartbeat("a", 0));
+            assert_eq!(contact.contact().age, known(0));
+        }
     }
 
     #[test]

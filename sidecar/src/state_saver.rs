@@ -227,7 +227,7 @@ impl StateSaver {
             return false;
         }
 
-        let led_at = Time(Time::now().0.saturating_sub(u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX)));
+        let led_at = Time(Time::now().0.saturating_sub(contact.age.reported_ms()));
         let Position { epoch, index } = state.position();
         let header = Header {
             server_ids: self.sources.server_ids.ids(),

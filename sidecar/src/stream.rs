@@ -271,7 +271,7 @@ impl StreamTask {
             self.round.restrict_to(with_leader);
             // The others may have been recovered into a new lineage. Accept it without trying this server again, which
             // still has the view's lineage and would be preferred forever.
-            self.round.may_end_in_other_lineage = self.contact.contact().last >= LOST_QUORUM;
+            self.round.may_end_in_other_lineage = self.contact.contact().silence >= LOST_QUORUM;
         }
         sleep(self.limits.delay(MIN_BACKOFF)).await;
     }
@@ -572,7 +572,7 @@ pub(super) async fn next_message<T>(
 async fn recheck_when_silent(router: &Router, contact: &ServerContact, silence: Duration) -> Infallible {
     sleep(silence / 4).await;
     loop {
-        let remaining = silence.saturating_sub(contact.contact().last);
+        let remaining = silence.saturating_sub(contact.contact().silence);
         if remaining.is_zero() {
             router.recheck();
         }

@@ -297,8 +297,8 @@ async fn the_view_outlives_every_server_and_says_how_old_it_is() {
     let store = server.stop().await;
     until("no leader is known", || !host.backend.contact().known_leader).await;
     assert_eq!(host.backend.barrier().await, Err(BackendError::NoServers));
-    let age = host.backend.contact().last;
-    until("the contact grows older", || host.backend.contact().last > age + Duration::from_millis(500)).await;
+    let age = host.backend.contact().silence;
+    until("the contact grows older", || host.backend.contact().silence > age + Duration::from_millis(500)).await;
     assert_eq!(host.records(), records);
     let server = Server::restart(store).await;
     until("the leader is known again", || host.backend.contact().known_leader).await;

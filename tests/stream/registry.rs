@@ -130,6 +130,7 @@ impl Store {
             address: self.port.address.to_string(),
             datacenters,
             timeouts: Timeouts::default(),
+            initial_age: lictor_registry::view::Age::Unknown,
         };
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
         let cluster = OwnCluster::default();

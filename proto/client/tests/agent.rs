@@ -42,7 +42,7 @@ impl Backend for OfflineBackend {
     }
 
     fn contact(&self) -> Contact {
-        Contact { known_leader: false, last: Duration::ZERO }
+        Contact::new(false, Duration::ZERO)
     }
 
     fn leader(&self) -> Option<String> {

@@ -137,7 +137,7 @@ impl Client {
             Err(status) => Err(BackendError::Failed(status.message().to_owned())),
         });
         let last = Duration::from_millis(head.leader_contact_ms);
-        let contact = Contact { known_leader: head.known_leader, last };
+        let contact = Contact::new(head.known_leader, last);
         Ok(Archive { index: Index(head.index), contact, warnings: head.warnings, pieces: ByteStream::new(pieces) })
     }
 

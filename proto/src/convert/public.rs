@@ -74,7 +74,7 @@ impl v1::Node {
 
 impl From<Contact> for v1::Freshness {
     fn from(contact: Contact) -> Self {
-        let last_contact_ms = u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX);
+        let last_contact_ms = contact.age.reported_ms();
         Self { known_leader: contact.known_leader, last_contact_ms }
     }
 }

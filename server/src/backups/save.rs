@@ -39,7 +39,7 @@ impl ArchiveService {
         }
 
         let (known_leader, last) = self.consensus.contact();
-        let contact = Contact { known_leader, last: last.unwrap_or(Duration::MAX) };
+        let contact = Contact::new(known_leader, last.unwrap_or(Duration::MAX));
         let state = self.reader.base_with_keys();
         let manifest = self.manifest();
         let warnings = if options.for_consul { report_omissions(state.clone()).await? } else { Vec::new() };

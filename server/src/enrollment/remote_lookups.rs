@@ -38,7 +38,9 @@ impl RemoteLookups {
 
 /// Other routes must not get the servers' token: `acl/token/self` would return its secret.
 fn is_lookup(target: &str) -> bool {
-    ["/v1/health/", "/v1/catalog/", "/v1/query/", FAILOVER_PATH].iter().any(|route| target.starts_with(route))
+    ["/v1/health/", "/v1/catalog/", "/v1/query/", "/v1/status/cluster", FAILOVER_PATH]
+        .iter()
+        .any(|route| target.starts_with(route))
 }
 
 #[async_trait]

@@ -397,7 +397,6 @@ impl Inner {
 
     fn heartbeat(&self, resumption: internal::Resumption, is_first: bool) -> Heartbeat {
         let leader = self.executor.consensus.leader();
-        let contact = self.executor.consensus.last_contact().unwrap_or_default();
         Heartbeat {
             access: is_first.then(|| self.executor.authority.settings().for_sidecars().into()),
             index: self.fanout.newest().borrow().0,
@@ -405,7 +404,7 @@ impl Inner {
             leader: leader.unwrap_or_default(),
             servers: self.executor.consensus.servers(),
             server_ids: self.executor.consensus.server_ids(),
-            leader_contact_ms: u64::try_from(contact.as_millis()).unwrap_or(u64::MAX),
+            leader_contact_ms: self.backend.contact().age.reported_ms(),
             instances: Some(self.reader.load().instance_count() as u64),
             cluster: encode_cluster(self.cluster.get()),
             level: self.reader.load().level().0,

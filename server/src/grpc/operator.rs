@@ -82,7 +82,7 @@ fn pieces_of(archive: Archive) -> ArchiveStream {
     let head = ArchiveHead {
         index: archive.index.0,
         known_leader: archive.contact.known_leader,
-        leader_contact_ms: u64::try_from(archive.contact.last.as_millis()).unwrap_or(u64::MAX),
+        leader_contact_ms: archive.contact.age.reported_ms(),
         warnings: archive.warnings,
     };
     let head = SaveArchivePiece { piece: Some(Piece::Head(head)) };

@@ -43,7 +43,7 @@ const LOCK: &str = "lock";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys
 /// and registrations remain valid. (`server.new` is the former name of `server.json.new`.)
-const ALLOWED_ENTRIES: [&str; 10] = [
+const ALLOWED_ENTRIES: [&str; 11] = [
     LOCK,
     "server.json.new",
     "server.new",
@@ -54,6 +54,7 @@ const ALLOWED_ENTRIES: [&str; 10] = [
     "cluster-id",
     "last-good.state",
     "last-used.state",
+    crate::state_age::FILE,
 ];
 /// The default folders of archives. They may have any content.
 const ARCHIVE_FOLDERS: [&str; 3] = ["backups", "before-restore", "before-upgrade"];

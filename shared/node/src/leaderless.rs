@@ -34,7 +34,7 @@ async fn watch(backend: Arc<dyn Backend>) {
         let leaderless = lost_at.is_some_and(|since| since.elapsed() >= GRACE_PERIOD);
         if leaderless && !is_reported {
             tracing::warn!(
-                last_contact = ?contact.last,
+                last_contact = ?contact.age.reported(),
                 "no leader is known: lookups use this node's copy, registrations wait"
             );
         }

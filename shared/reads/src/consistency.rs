@@ -6,8 +6,12 @@
 
 use std::time::Duration;
 
+use http::HeaderMap;
 use lictor_backend::{BackendError, forward::RETRY_PAUSE};
-use lictor_registry::{model::Index, view::Contact};
+use lictor_registry::{
+    model::Index,
+    view::{Age, Contact},
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Reads;
@@ -40,7 +44,7 @@ impl Mode {
     pub fn accepts(self, contact: Contact) -> bool {
         match self {
             Self::Cached => true,
-            Self::Stale(limit) => limit.is_none_or(|limit| contact.last <= limit),
+            Self::Stale(limit) => limit.is_none_or(|limit| contact.age <= Age::Known(limit)),
             Self::Leader | Self::Consistent => false,
         }
     }
@@ -77,6 +81,13 @@ pub struct Freshness {
     pub consistency: Consistency,
 }
 
+/// A server's contact with its leader, according to its response.
+pub(crate) fn contact_of(headers: &HeaderMap) -> Contact {
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let last_ms = text("x-consul-lastcontact").and_then(|text| text.parse().ok()).unwrap_or_default();
+    Contact::new(text("x-consul-knownleader") != Some("false"), Duration::from_millis(last_ms))
+}
+
 impl Reads {
     /// Ensures the requested consistency or fails. Waits for an election, but not for servers that have long been without a leader.
     ///
@@ -93,7 +104,7 @@ impl Reads {
                 Ok(_) => BackendError::NoLeader,
                 Err(error) => error,
             };
-            let may_be_election = error == BackendError::NoLeader && self.backend.contact().last < limit;
+            let may_be_election = error == BackendError::NoLeader && self.backend.contact().silence < limit;
             if !may_be_election || started.elapsed() >= limit {
                 return Err(error);
             }
@@ -113,14 +124,14 @@ impl Reads {
         let consistency = if mode == Mode::Consistent { Consistency::Consistent } else { Consistency::Leader };
         let error = match timeout(LEADER_LIMIT, self.catch_up()).await {
             Ok(Ok(())) => {
-                return Ok(Freshness { contact: Contact { known_leader: true, last: Duration::ZERO }, consistency });
+                return Ok(Freshness { contact: Contact::new(true, Duration::ZERO), consistency });
             }
             Ok(Err(error)) => error,
             Err(_) => BackendError::NoLeader,
         };
 
         let contact = Contact { known_leader: false, ..self.backend.contact() };
-        if mode == Mode::Consistent || contact.is_lost_for(self.settings.max_stale) {
+        if mode == Mode::Consistent || contact.is_too_old(self.settings.max_stale) {
             return Err(error);
         }
         self.read_stale(contact)
@@ -136,7 +147,7 @@ impl Reads {
 
     /// Whether the view is too old for an answer that cannot state its age. Reads the clock.
     pub fn is_too_old(&self) -> bool {
-        self.backend.contact().is_lost_for(self.settings.max_stale)
+        self.backend.contact().is_too_old(self.settings.max_stale)
     }
 
     /// Returns when the view has every write acknowledged before the call.

@@ -72,6 +72,6 @@ pub enum ResolveError {
 impl ResolveError {
     /// Whether servers are needed and do not answer. An earlier result may then still be right.
     pub fn is_outage(&self) -> bool {
-        matches!(self, Self::Lookup(LookupError::Unavailable(_) | LookupError::Refused(429 | 500.., _)))
+        matches!(self, Self::Lookup(error) if error.is_outage())
     }
 }

@@ -4,7 +4,10 @@ use std::{net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
 use lictor_acl::{Credential, Denial, Rights};
-use lictor_registry::state::{Instance, Policies, Verdict};
+use lictor_registry::{
+    state::{Instance, Policies, Verdict},
+    view::Age,
+};
 use smol_str::SmolStr;
 
 /// Explains the DNS answers of this agent.
@@ -67,6 +70,8 @@ pub enum Finding {
     ForwardedPort(SocketAddr),
     /// The data is not here, and the servers that have it do not answer, with the error.
     Unavailable(String),
+    /// No leader of this other datacenter updates the agent's copy of the service, which has this age.
+    StaleCopy(SmolStr, Age),
     NoDatacenter(SmolStr),
     /// There is no `service`, `node` or `prepared query` with this name.
     Unknown(&'static str, SmolStr),

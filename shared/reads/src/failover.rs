@@ -3,19 +3,31 @@
 //!
 //! The query itself is sent along, because the other datacenters may not have it. A datacenter that receives such a
 //! request does not ask further ones.
+//!
+//! A datacenter that cannot be asked may have instances. This node's copy (`cache.remote`) answers for it. Without a copy, the
+//! query fails unless another datacenter has an instance.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use lictor_acl::Credential;
-use lictor_backend::Fetch;
+use lictor_backend::{
+    BackendError, Fetch,
+    coalesce::SharedRequest,
+    prepared::{ExecutionOptions, execute},
+};
+use lictor_base::error_phrases::NO_PATH;
+use lictor_consul_json::{
+    prepared::{ExecutionRow, FreshnessRow},
+    remote,
+};
 use lictor_net::limits::Claimant;
 use lictor_registry::model::{PreparedQuery, ServiceQuery};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use smol_str::SmolStr;
 
-use crate::{LookupError, Reads, lookup::MAX_BYTES};
+use crate::{Consistency, LookupError, Reads, shared_lookups::ServerLookup};
 
 /// The path of the request to a server of another datacenter. It is not a public endpoint.
 pub const FAILOVER_PATH: &str = "/internal/query";
@@ -39,6 +51,9 @@ pub struct FailoverRequest {
     pub limit: usize,
     /// Whether the datacenter may answer without its leader.
     pub stale: bool,
+    /// Whether no copy may answer. It concerns only the sender.
+    #[serde(skip)]
+    pub is_consistent: bool,
 }
 
 impl FailoverRequest {
@@ -46,35 +61,108 @@ impl FailoverRequest {
     pub fn stale(query: &PreparedQuery) -> Self {
         let service = query.service.clone();
         let dns_ttl = query.dns_ttl.clone();
-        Self { service, dns_ttl, passing: false, connect: false, limit: 0, stale: true }
+        Self { service, dns_ttl, passing: false, connect: false, limit: 0, stale: true, is_consistent: false }
+    }
+
+    /// The query to execute. The agent from which it measures distances is in another datacenter.
+    pub fn query(&self) -> PreparedQuery {
+        let service = ServiceQuery { near: SmolStr::default(), ..self.service.clone() };
+        PreparedQuery { service, dns_ttl: self.dns_ttl.clone(), ..PreparedQuery::default() }
     }
 }
 
 impl Reads {
-    /// Returns the first response with an instance, or else the last one. `None` if no datacenter has answered.
+    /// Returns the first response with an instance, or else the last one. `None` if no datacenter takes the query.
+    ///
+    /// # Errors
+    /// No instance was found, and a datacenter could not be asked.
     pub async fn fail_over(
         &self,
         query: &PreparedQuery,
         request: &FailoverRequest,
         token: &Credential,
         claimant: Claimant,
-    ) -> Option<Value> {
-        let body: Bytes = serde_json::to_vec(request).ok()?.into();
+    ) -> Result<Option<Value>, BackendError> {
+        let body: Bytes = serde_json::to_vec(request).expect("all keys are text").into();
         let mut last = None;
+        let mut outage = None;
         for (failovers, datacenter) in (1..).zip(self.candidates(query)) {
-            match self.ask_datacenter(&datacenter, body.clone(), token, claimant).await {
-                Ok(mut response) => {
-                    response["Failovers"] = failovers.into();
-                    let is_empty = response["Nodes"].as_array().is_none_or(Vec::is_empty);
-                    last = Some(response);
-                    if !is_empty {
-                        break;
-                    }
+            let response = match self.ask_datacenter(&datacenter, body.clone(), token, claimant).await {
+                Ok(response) => Some(response),
+                // As in Consul, a query may name datacenters that do not exist.
+                Err(LookupError::Unavailable(BackendError::NoPath)) if !self.expects(&datacenter) => None,
+                Err(error) if error.is_outage() => {
+                    let copied = self.execute_in_copy(&datacenter, request, token, true).await;
+                    outage = Some(match error {
+                        LookupError::Unavailable(error @ BackendError::DatacenterUnavailable { .. }) => error,
+                        error => BackendError::DatacenterUnavailable { datacenter, reason: error.to_string() },
+                    });
+                    copied
                 }
-                Err(error) => tracing::debug!(datacenter, %error, "datacenter failed to execute prepared query"),
+                Err(error) => {
+                    tracing::debug!(datacenter, %error, "datacenter failed to execute prepared query");
+                    None
+                }
+            };
+
+            let Some(mut response) = response else { continue };
+            response["Failovers"] = failovers.into();
+            if response["Nodes"].as_array().is_some_and(|nodes| !nodes.is_empty()) {
+                return Ok(Some(response));
+            }
+            last = Some(response);
+        }
+        outage.map_or(Ok(last), Err)
+    }
+
+    /// For a sidecar: the first response with an instance from its copies of the named datacenters that it cannot reach.
+    /// With `has_failed`, its servers have just failed to execute the query, so all copies count.
+    pub async fn fail_over_to_copies(
+        &self,
+        query: &PreparedQuery,
+        request: &FailoverRequest,
+        token: &Credential,
+        has_failed: bool,
+    ) -> Option<Value> {
+        for (failovers, datacenter) in (1..).zip(self.candidates(query)) {
+            if let Some(mut response) = self.execute_in_copy(&datacenter, request, token, has_failed).await {
+                response["Failovers"] = failovers.into();
+                return Some(response);
             }
         }
-        last
+        None
+    }
+
+    /// The response of an unreachable datacenter according to this node's copy, if that has a matching instance.
+    async fn execute_in_copy(
+        &self,
+        datacenter: &str,
+        request: &FailoverRequest,
+        token: &Credential,
+        has_failed: bool,
+    ) -> Option<Value> {
+        let copy = self.cached_service(datacenter, &request.service.service)?.read(token, has_failed).await?;
+        // A copy has no mesh proxies.
+        if copy.contact.known_leader || request.is_consistent || request.connect || request.service.connect {
+            return None;
+        }
+
+        let state = remote::instances(copy.body().as_bytes(), false).ok()?.state;
+        let query = request.query();
+        let options =
+            ExecutionOptions { passing: request.passing, limit: request.limit, ..ExecutionOptions::default() };
+        let selected = execute(&state, &query, &options, &mut rand::rng());
+        if selected.is_empty() {
+            return None;
+        }
+
+        // The state has only the fields that select an instance, so the response gets the original rows.
+        let rows: BTreeMap<_, _> = copy.visible().map(|row| (row.instance.node_and_id(), &row.value)).collect();
+        let freshness = FreshnessRow::new(copy.index, copy.contact, Consistency::Stale.name());
+        let mut response =
+            serde_json::to_value(ExecutionRow::new(&query, [].into_iter(), datacenter, freshness)).ok()?;
+        response["Nodes"] = selected.iter().filter_map(|own| rows.get(&own.node_and_id()).copied().cloned()).collect();
+        Some(response)
     }
 
     /// The datacenters to ask: a number of the nearest ones, then the named ones, or the targets that are datacenters.
@@ -111,9 +199,10 @@ impl Reads {
             claimant,
             ..Fetch::default()
         };
-        let fetched = self.backend.fetch(fetch).await?;
-        match (fetched.status, fetched.whole(MAX_BYTES).await?) {
+        let request = ServerLookup { backend: self.remote_backend(), fetch, max_stale: self.settings.max_stale };
+        match request.ask().await? {
             (200, body) => Ok(serde_json::from_slice::<Map<_, _>>(&body)?.into()),
+            (_, body) if body == NO_PATH.as_str() => Err(BackendError::NoPath.into()),
             (status, body) => Err(LookupError::Refused(status, String::from_utf8_lossy(&body).into_owned())),
         }
     }

@@ -9,6 +9,8 @@ use lictor_backend::{Backend, BackendError, Fetch};
 use lictor_base::backoff::Backoff;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::consistency::contact_of;
+
 /// A server adds up to this fraction to the duration of a blocking query: 1/16.
 pub const JITTER_PART: u32 = 16;
 /// The time allowed for a response, in addition to the duration of a blocking query.
@@ -70,6 +72,8 @@ pub struct Follower {
     pace: Pace,
     /// The index after which the next query waits for a change; 0: it returns immediately.
     index: u64,
+    /// The index of the last response from a server with a leader.
+    confirmed_index: u64,
     backoff: Backoff,
     not_before: Instant,
 }
@@ -79,7 +83,7 @@ impl Follower {
     /// blocking queries after it go to any server.
     pub fn new(backend: Arc<dyn Backend>, first: Fetch, pace: Pace) -> Self {
         let backoff = Backoff::new(pace.shortest_pause, pace.longest_pause);
-        Self { backend, first, pace, index: 0, backoff, not_before: Instant::now() }
+        Self { backend, first, pace, index: 0, confirmed_index: 0, backoff, not_before: Instant::now() }
     }
 
     /// The token of the queries.
@@ -120,7 +124,7 @@ impl Follower {
         Fetch { path_and_query, any_server: true, limit: wait + wait / JITTER_PART + ANSWER_LIMIT, ..first }
     }
 
-    async fn send(&self) -> Result<Followed, FollowError> {
+    async fn send(&mut self) -> Result<Followed, FollowError> {
         let mut fetched = self.backend.fetch(self.query()).await?;
         let max_bytes = self.pace.max_bytes;
         if fetched.body.len() as u64 + fetched.rest_bytes > max_bytes as u64 {
@@ -137,6 +141,12 @@ impl Follower {
 
         let index = headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
         let index = index.ok_or(FollowError::NoIndex)?;
+        if contact_of(&headers).known_leader {
+            self.confirmed_index = index;
+        } else if index < self.confirmed_index {
+            // Only a leader can begin another lineage. This server has missed changes.
+            return Err(BackendError::NoLeader.into());
+        }
         Ok(Followed { status, headers, body, index, is_older: index < self.index })
     }
 }

@@ -11,7 +11,7 @@
 //! [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other
 //! datacenters (`cache.remote`), and `subscribed_services` for those that streams ask for. [`explanation`] has the
 //! facts by which DNS explains an answer to the HTTP interface, and [`destination`] those that it gives the proxy.
-//! [`scans`] runs the reads of large tables.
+//! [`scans`] runs the reads of large tables. `successors` keeps an empty new cluster of another datacenter from emptying all of these.
 //!
 //! Nodes forward reads as requests of Consul's HTTP API, so a server needs no second implementation of them, and nodes
 //! of different releases work together. DNS and gRPC ask typed questions, and only this crate writes them as paths.
@@ -30,6 +30,7 @@ mod service_settings;
 mod shared_lookups;
 mod source;
 mod subscribed_services;
+mod successors;
 #[cfg(test)]
 mod tests;
 
@@ -54,8 +55,9 @@ pub use self::{
     service_settings::{Balance, InvalidSetting, ServiceSettings},
     source::Source,
     subscribed_services::{MAX_SUBSCRIBED_SERVICES, SubscribedInstances},
+    successors::has_no_rows,
 };
-use self::{shared_lookups::SharedLookups, subscribed_services::SubscribedServices};
+use self::{shared_lookups::SharedLookups, subscribed_services::SubscribedServices, successors::SuccessorGuard};
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -112,6 +114,7 @@ pub struct Reads {
     cached_services: Vec<CachedService>,
     subscribed_services: SubscribedServices,
     shared_lookups: SharedLookups,
+    successors: Arc<SuccessorGuard>,
     tasks: Tasks,
 }
 
@@ -126,7 +129,9 @@ impl Reads {
         usage: Arc<Usage>,
         tasks: &Tasks,
     ) -> Arc<Self> {
-        let cached_services = remote_services::start(&settings, &backend, &authority, tasks);
+        let successors = Arc::new(SuccessorGuard::new(backend.clone(), authority.clone(), settings.max_stale));
+        let remote: Arc<dyn Backend> = successors.clone();
+        let cached_services = remote_services::start(&settings, &remote, &authority, tasks);
         Arc::new(Self {
             settings,
             reader,
@@ -137,8 +142,21 @@ impl Reads {
             cached_services,
             subscribed_services: SubscribedServices::default(),
             shared_lookups: SharedLookups::default(),
+            successors,
             tasks: tasks.clone(),
         })
+    }
+
+    /// The backend for requests that may go to another datacenter.
+    pub fn remote_backend(&self) -> Arc<dyn Backend> {
+        self.successors.clone()
+    }
+
+    /// Whether this node has evidence that a datacenter exists. Servers that have started during its outage do not know it.
+    fn expects(&self, datacenter: &str) -> bool {
+        self.authority.settings().primary_datacenter.eq_ignore_ascii_case(datacenter)
+            || self.settings.cached_services.iter().any(|name| name.datacenter.eq_ignore_ascii_case(datacenter))
+            || self.successors.remembers(datacenter)
     }
 
     /// Whether a name refers to this node's datacenter, as an empty name does.

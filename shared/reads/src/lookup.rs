@@ -83,6 +83,13 @@ pub enum LookupError {
     Invalid(#[from] serde_json::Error),
 }
 
+impl LookupError {
+    /// Whether the servers cannot answer at the moment. An earlier result may then still be right.
+    pub fn is_outage(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::Refused(429 | 500.., _))
+    }
+}
+
 /// The rows of a lookup; `None` if its datacenter or its prepared query does not exist.
 pub(crate) type LookupResult = Result<Option<RemoteRows>, LookupError>;
 
@@ -142,6 +149,7 @@ impl Reads {
 
     async fn rows(&self, lookup: &Lookup, token: &Credential) -> LookupResult {
         match &lookup.subject {
+            LookupSubject::Datacenter if self.expects(&lookup.datacenter) => Ok(Some(RemoteRows::empty())),
             LookupSubject::Datacenter if self.settings.is_server => Ok(exists(&self.known_datacenters(), lookup)),
             LookupSubject::Query(name, requester) if self.is_local(&lookup.datacenter) => {
                 self.execute_query(lookup, name, *requester, token).await
@@ -158,8 +166,7 @@ impl Reads {
         if cached.comes_first(Mode::Stale(None))
             && let Some(instances) = cached.read(token, false).await
         {
-            let rows: Vec<&str> = instances.visible().map(|row| row.text.as_str()).collect();
-            return self.decode(lookup, format!("[{}]", rows.join(",")).as_bytes());
+            return self.decode(lookup, instances.body().as_bytes());
         }
         let found = self.ask_server(lookup, None, token).await;
         if matches!(found, Err(LookupError::Unavailable(_) | LookupError::Refused(500.., _))) {
@@ -181,11 +188,12 @@ impl Reads {
             ..Fetch::default()
         };
 
-        let request = ServerLookup { backend: self.backend.clone(), fetch };
+        let request = ServerLookup { backend: self.remote_backend(), fetch, max_stale: self.settings.max_stale };
         // A caller that shares a request may wait for two, which takes long between datacenters.
         let response = if is_remote { request.ask().await } else { self.share(request).await };
+        let no_path = || if self.expects(&lookup.datacenter) { Err(BackendError::NoPath.into()) } else { Ok(None) };
         let response = match response {
-            Err(BackendError::NoPath) => return Ok(None),
+            Err(BackendError::NoPath) => return no_path(),
             response => response?,
         };
 
@@ -194,7 +202,7 @@ impl Reads {
             (200, body) => self.decode(lookup, &self.with_wan_addresses_of_others(body)),
             (404, _) => Ok(None),
             // Consul's API has no separate status for an unknown datacenter.
-            (_, body) if body == NO_PATH.as_str() => Ok(None),
+            (_, body) if body == NO_PATH.as_str() => no_path(),
             (status, body) => Err(LookupError::Refused(status, String::from_utf8_lossy(&body).into_owned())),
         }
     }

@@ -1,7 +1,8 @@
 //! Executes a prepared query of this datacenter for a [`Lookup`], if the query needs other datacenters, coordinates,
 //! mesh proxies or its own token.
 //!
-//! A server has all of these. A sidecar asks one and, if none answers, returns the instances in its own view.
+//! A server has all of these. A sidecar asks one and, if none answers, returns the instances in its own view, or else those
+//! in its copies of other datacenters.
 
 use std::net::IpAddr;
 
@@ -35,17 +36,24 @@ impl Reads {
             let local = from_view().await?;
             if local.as_ref().is_some_and(RemoteRows::is_empty)
                 && let Some(body) =
-                    self.fail_over(&query, &FailoverRequest::stale(&query), token, Claimant::AGENT).await
+                    self.fail_over(&query, &FailoverRequest::stale(&query), token, Claimant::AGENT).await?
             {
                 return self.decode(lookup, &self.with_wan_addresses_of_others(serde_json::to_vec(&body)?.into()));
             }
             return Ok(local);
         }
 
+        // `None` if this node cannot tell the result: no local instance says nothing about other datacenters.
+        let without_servers = async |has_failed| {
+            let local = from_view().await.ok()??;
+            if !local.is_empty() || !query.service.failover.names_others() {
+                return Some(local);
+            }
+            self.execute_in_copies(lookup, &query, token, has_failed).await
+        };
         // The servers are probably unreachable, and the client does not wait long.
         if !self.backend.contact().known_leader
-            && let Ok(Some(rows)) = from_view().await
-            && !(rows.is_empty() && query.service.failover.names_others())
+            && let Some(rows) = without_servers(false).await
         {
             return Ok(Some(rows));
         }
@@ -61,9 +69,24 @@ impl Reads {
 
         let near = (query.service.near == OWN_NODE).then_some(self.settings.node_name.as_str());
         match self.ask_server(lookup, near, token).await {
-            Err(error) => from_view().await.ok().flatten().map(Some).ok_or(error),
+            Err(error) => without_servers(true).await.map(Some).ok_or(error),
+            // A server skips a datacenter that it has not met since its start.
+            Ok(Some(rows)) if rows.is_empty() => {
+                Ok(self.execute_in_copies(lookup, &query, token, false).await.or(Some(rows)))
+            }
             found => found,
         }
+    }
+
+    async fn execute_in_copies(
+        &self,
+        lookup: &Lookup,
+        query: &PreparedQuery,
+        token: &Credential,
+        has_failed: bool,
+    ) -> Option<RemoteRows> {
+        let response = self.fail_over_to_copies(query, &FailoverRequest::stale(query), token, has_failed).await?;
+        self.decode(lookup, response.to_string().as_bytes()).ok()?
     }
 
     /// The local instances of a query, possibly in another order than at a server. `None` if only a server can execute

@@ -12,7 +12,6 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use http::HeaderMap;
 use lictor_acl::{Authority, Credential, Rights};
 use lictor_backend::{Backend, Fetch};
 use lictor_base::{query::encode, tasks::Tasks};
@@ -27,6 +26,7 @@ use tokio::{
 
 use crate::{
     FollowError, Followed, Follower, Mode, Pace, Reads, Settings,
+    consistency::contact_of,
     copy_terms::{self, CopyTerms},
 };
 
@@ -86,6 +86,12 @@ pub struct CachedInstances {
 }
 
 impl CachedInstances {
+    /// The visible instances, as a response of the datacenter.
+    pub(crate) fn body(&self) -> String {
+        let rows: Vec<&str> = self.visible().map(|row| row.text.as_str()).collect();
+        format!("[{}]", rows.join(","))
+    }
+
     /// The instances that the caller may see.
     pub fn visible(&self) -> impl Iterator<Item = &CachedInstance> {
         self.rows.iter().filter(|row| self.rights.sees_instance(&row.instance.node.name, &row.instance.service.name))
@@ -121,11 +127,9 @@ struct Content {
 
 impl Content {
     fn contact(&self) -> Contact {
-        let Some((at, contact)) = self.confirmed else { return Contact { known_leader: false, last: Duration::MAX } };
-        Contact {
-            known_leader: self.is_reachable && contact.known_leader,
-            last: at.elapsed().saturating_add(contact.last),
-        }
+        let Some((at, contact)) = self.confirmed else { return Contact::new(false, Duration::MAX) };
+        let silence = at.elapsed();
+        Contact { known_leader: self.is_reachable && contact.known_leader, silence, age: contact.age.after(silence) }
     }
 }
 
@@ -194,7 +198,7 @@ impl CachedService {
         let index = Index(content.index.max(1));
         let mut contact = content.contact();
         contact.known_leader &= !is_lost;
-        let rows = content.rows.clone().filter(|_| !contact.is_lost_for(self.max_stale))?;
+        let rows = content.rows.clone().filter(|_| !contact.is_too_old(self.max_stale))?;
         Some(CachedInstances { rows, rights, index, contact })
     }
 
@@ -335,7 +339,10 @@ impl Updater {
         );
         // Anonymous callers are not told about omitted rows.
         let is_complete = sees_all || !(token.is_none() || headers.contains_key("x-consul-results-filtered-by-acls"));
-        let confirmed = Some((Instant::now(), contact(&headers)));
+        // The follower takes no rows that are older than the confirmed ones, so a server that was off does not age the copy.
+        let mut contact = contact_of(&headers);
+        contact.age = contact.age.min(self.content.borrow().contact().age);
+        let confirmed = Some((Instant::now(), contact));
         Ok(Content { rows, index, confirmed, is_reachable: true, token, is_complete, allows })
     }
 }
@@ -349,11 +356,4 @@ fn rows(body: &[u8]) -> serde_json::Result<Arc<[CachedInstance]>> {
         })
     };
     serde_json::from_slice::<Vec<&RawValue>>(body)?.into_iter().map(RawValue::get).map(row).collect()
-}
-
-/// The datacenter's own last contact with a leader, according to its response.
-fn contact(headers: &HeaderMap) -> Contact {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let last_ms = text("x-consul-lastcontact").and_then(|text| text.parse().ok()).unwrap_or_default();
-    Contact { known_leader: text("x-consul-knownleader") != Some("false"), last: Duration::from_millis(last_ms) }
 }

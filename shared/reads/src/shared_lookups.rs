@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -12,7 +13,7 @@ use lictor_backend::{
 };
 use parking_lot::Mutex;
 
-use crate::{Reads, lookup::MAX_BYTES};
+use crate::{Reads, consistency::contact_of, lookup::MAX_BYTES};
 
 /// The lookups in progress, by path and by the secret of the token.
 pub(crate) type SharedLookups = Mutex<HashMap<(String, String), Weak<Coalesce<ServerLookup>>>>;
@@ -20,6 +21,8 @@ pub(crate) type SharedLookups = Mutex<HashMap<(String, String), Weak<Coalesce<Se
 pub(crate) struct ServerLookup {
     pub backend: Arc<dyn Backend>,
     pub fetch: Fetch,
+    /// Older data of a server without a leader is an error.
+    pub max_stale: Duration,
 }
 
 impl SharedRequest for ServerLookup {
@@ -29,6 +32,9 @@ impl SharedRequest for ServerLookup {
 
     async fn ask(&self) -> Self::Output {
         let fetched = self.backend.fetch(self.fetch.clone()).await?;
+        if fetched.status == 200 && contact_of(&fetched.headers).is_too_old(self.max_stale) {
+            return Err(BackendError::NoLeader);
+        }
         Ok((fetched.status, fetched.whole(MAX_BYTES).await?))
     }
 }

@@ -8,10 +8,10 @@ use lictor_consul_json::remote;
 use lictor_registry::{model::Index, state::Instance};
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::sleep};
 use tracing::debug;
 
-use crate::{Follower, Pace, Reads, RemoteService};
+use crate::{Follower, Pace, Reads, RemoteService, consistency::contact_of};
 
 const PACE: Pace = Pace {
     wait: Duration::from_secs(60),
@@ -19,6 +19,8 @@ const PACE: Pace = Pace {
     longest_pause: Duration::from_secs(30),
     max_bytes: 16 << 20,
 };
+/// The pause after a response that is older than `discovery_max_stale`.
+const TOO_OLD_PAUSE: Duration = Duration::from_secs(2);
 /// The most services that all streams of a node follow.
 pub const MAX_SUBSCRIBED_SERVICES: usize = 8192;
 
@@ -49,7 +51,8 @@ impl Reads {
         let (sender, receiver) = watch::channel(SubscribedInstances::default());
         services.insert(key.clone(), sender.clone());
 
-        let follower = Follower::new(self.backend.clone(), name.fetch("", token.clone()), PACE);
+        let follower = Follower::new(self.remote_backend(), name.fetch("", token.clone()), PACE);
+        let max_stale = self.settings.max_stale;
         let stopping = self.tasks.stopping();
         let services = self.subscribed_services.clone();
         self.tasks.spawn_short(async move {
@@ -66,7 +69,7 @@ impl Reads {
             tokio::select! {
                 () = unused => {}
                 () = stopping.cancelled() => {}
-                never = follow(&name, follower, &sender) => match never {},
+                never = follow(&name, follower, max_stale, &sender) => match never {},
             }
         });
         Some(receiver)
@@ -76,11 +79,19 @@ impl Reads {
 async fn follow(
     name: &RemoteService,
     mut follower: Follower,
+    max_stale: Duration,
     sender: &watch::Sender<SubscribedInstances>,
 ) -> Infallible {
     let RemoteService { datacenter, service } = name;
     loop {
-        match follower.next().await.map(|followed| instances(&followed.body)) {
+        let followed = follower.next().await;
+        if followed.as_ref().is_ok_and(|followed| contact_of(&followed.headers).is_too_old(max_stale)) {
+            // The return of a leader wakes no blocking query.
+            sleep(TOO_OLD_PAUSE).await;
+            follower.restart();
+            continue;
+        }
+        match followed.map(|followed| instances(&followed.body)) {
             // Streams send only what differs.
             Ok(Ok(instances)) => {
                 sender.send_modify(|last| *last = SubscribedInstances { index: Index(last.index.0 + 1), instances })

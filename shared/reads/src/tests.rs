@@ -4,16 +4,20 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_acl::Credential;
-use lictor_backend::{Fetch, FetchHandler, Fetched, fake::Fake};
-use lictor_base::tasks::Tasks;
+use lictor_backend::{Fetch, FetchHandler, Fetched, datacenters::CLUSTER_HEADER, fake::Fake};
+use lictor_base::{cluster::ClusterId, error_phrases::NO_PATH, tasks::Tasks};
 use lictor_registry::{
     command::{Command, QueryCommand, Registration},
-    model::{Node, PreparedQuery, Service, ServiceQuery},
+    lineage::Lineage,
+    model::{Index, Node, PreparedQuery, Service, ServiceQuery},
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Follower, Lookup, LookupSubject, Mode, Pace, Reads, Settings};
+
+const MAX_STALE: Duration = Duration::from_secs(3600);
+const WEB: &str = r#"[{"Node": {"Node": "n"}, "Service": {"ID": "web", "Service": "web"}}]"#;
 
 /// Returns these statuses and indexes in turn, each with an empty list.
 struct Server(Mutex<std::vec::IntoIter<(u16, u64)>>);
@@ -36,7 +40,7 @@ fn backend(responses: Vec<(u16, u64)>) -> Arc<Fake> {
 
 fn sidecar(backend: &Arc<Fake>) -> Arc<Reads> {
     Reads::start(
-        Settings::new("n", "dc1"),
+        Settings { max_stale: MAX_STALE, ..Settings::new("n", "dc1") },
         backend.reader(),
         backend.clone(),
         backend.authority(),
@@ -122,4 +126,96 @@ async fn an_empty_view_does_not_answer_a_stale_read() {
     let registration = Registration { node, service: None, checks: Vec::new(), skip_node_update: false };
     backend.apply(&Command::Register(Box::new(registration)));
     assert!(matches!(reads.without_servers(Mode::Stale(None)), Some(Ok(_))));
+}
+
+/// How another datacenter responds.
+#[derive(Clone, Copy)]
+struct Remote {
+    cluster: ClusterId,
+    restored: Index,
+    status: u16,
+    body: &'static str,
+    index: u64,
+    /// `None` if it has a leader.
+    age_ms: Option<u64>,
+}
+
+struct RemoteServer(Arc<Mutex<Remote>>);
+
+#[async_trait]
+impl FetchHandler for RemoteServer {
+    async fn fetch(&self, fetch: Fetch) -> Option<Fetched> {
+        let Remote { cluster, restored, status, body, index, age_ms } = *self.0.lock();
+        let mut fetched = Fetched { status, body: body.into(), ..Fetched::default() };
+        if fetch.path_and_query.starts_with("/v1/status/cluster") {
+            fetched.body = serde_json::to_vec(&Lineage { restored, ..Lineage::default() }).unwrap().into();
+        }
+        fetched.headers.insert(CLUSTER_HEADER, cluster.to_string().parse().unwrap());
+        fetched.headers.insert("x-consul-index", index.into());
+        fetched.headers.insert("x-consul-knownleader", age_ms.is_none().to_string().parse().unwrap());
+        fetched.headers.insert("x-consul-lastcontact", age_ms.unwrap_or(0).into());
+        Some(fetched)
+    }
+}
+
+/// A sidecar, and a datacenter with an instance of `web`.
+fn with_remote() -> (Arc<Reads>, Arc<Mutex<Remote>>) {
+    let first =
+        Remote { cluster: ClusterId::random(), restored: Index(0), status: 200, body: WEB, index: 9, age_ms: None };
+    let remote = Arc::new(Mutex::new(first));
+    let backend = Fake::new();
+    backend.remote().open(RemoteServer(remote.clone()));
+    (sidecar(&backend), remote)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_remote_name_is_denied_only_by_servers_that_can_know() {
+    let (reads, remote) = with_remote();
+    let first = *remote.lock();
+    let successor = Remote { cluster: ClusterId::random(), body: "[]", ..first };
+    let no_path = Remote { status: 500, body: NO_PATH.as_str(), ..first };
+    let lookup = Lookup { datacenter: "dc2".into(), subject: LookupSubject::Service("web".into()) };
+    let outcome = async || match reads.look_up(&lookup, &Credential::none()).await {
+        Ok(Some(rows)) if !rows.is_empty() => "found",
+        Err(error) if error.is_outage() => "unknown",
+        _ => "denied",
+    };
+    for (what, response, expected) in [
+        ("a datacenter that was never met", no_path, "denied"),
+        ("the first cluster", first, "found"),
+        ("local servers that have forgotten it", no_path, "unknown"),
+        ("an outdated server", Remote { age_ms: Some(3_600_000), ..first }, "unknown"),
+        ("an empty successor", successor, "unknown"),
+        ("one that lacks the token", Remote { status: 403, ..successor }, "unknown"),
+        ("a backup without the service", Remote { restored: Index(5), ..successor }, "denied"),
+        ("the first cluster again", first, "found"),
+        ("a registration at the successor", Remote { body: WEB, ..successor }, "found"),
+        ("its removal", successor, "denied"),
+        ("another empty successor", Remote { body: "[]", ..first }, "unknown"),
+    ] {
+        *remote.lock() = response;
+        assert_eq!(outcome().await, expected, "{what}");
+    }
+    tokio::time::advance(MAX_STALE).await;
+    assert_eq!(outcome().await, "denied");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_outlasts_outdated_servers_and_an_empty_successor() {
+    let (reads, remote) = with_remote();
+    let first = *remote.lock();
+    let empty = Remote { body: "[]", ..first };
+    let name = crate::RemoteService { datacenter: "dc2".into(), service: "web".into() };
+    let subscription = reads.subscribe(name, &Credential::none()).unwrap();
+    for (what, response, instances) in [
+        ("the first response", first, 1),
+        ("a server that has missed changes", Remote { index: 8, age_ms: Some(1), ..empty }, 1),
+        ("one that is too old", Remote { age_ms: Some(3_600_000), ..empty }, 1),
+        ("a successor", Remote { cluster: ClusterId::random(), ..empty }, 1),
+        ("a recovered leader", Remote { index: 8, ..empty }, 0),
+    ] {
+        *remote.lock() = response;
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        assert_eq!(subscription.borrow().instances.len(), instances, "{what}");
+    }
 }

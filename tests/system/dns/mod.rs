@@ -6,6 +6,7 @@ mod host_files;
 mod recursors;
 mod reload;
 mod resolver;
+mod unknown;
 mod zones;
 
 use std::{fs, time::Duration};

@@ -59,7 +59,7 @@ impl Fake {
     /// Creates a backend with an empty registry, which is its own leader.
     pub fn new() -> Arc<Self> {
         let (writer, reader) = view::new();
-        let contact = Contact { known_leader: true, last: Duration::ZERO };
+        let contact = Contact::new(true, Duration::ZERO);
         let inner = Inner { writer, next: FIRST_INDEX, contact, barriers: 0 };
         Arc::new(Self {
             reader,
@@ -126,7 +126,7 @@ impl Fake {
 
     /// Simulates the loss of the leader; `last` is the time since the last contact.
     pub fn lose_leader(&self, last: Duration) {
-        self.inner.lock().unwrap().contact = Contact { known_leader: false, last };
+        self.inner.lock().unwrap().contact = Contact::new(false, last);
     }
 
     /// The number of requested barriers.

@@ -69,7 +69,7 @@ mod tests {
         }
 
         fn contact(&self) -> Contact {
-            Contact { known_leader: true, last: Duration::ZERO }
+            Contact::new(true, Duration::ZERO)
         }
 
         fn leader(&self) -> Option<String> {

@@ -27,7 +27,8 @@ pub struct ServerTokens {
 
 impl ServerTokens {
     fn limit(&self) -> Duration {
-        if self.backend.contact().is_lost_for(LIMIT) { LEADERLESS_LIMIT } else { LIMIT }
+        let contact = self.backend.contact();
+        if !contact.known_leader && contact.silence >= LIMIT { LEADERLESS_LIMIT } else { LIMIT }
     }
 }
 

@@ -151,12 +151,10 @@ impl Search<'_> {
 
     async fn query(&self, name: &SmolStr, datacenter: Option<SmolStr>) -> Result<Destination, LookupError> {
         let mut is_by_distance = false;
-        let mut fails_over = false;
         if let Some(state) = self.view(datacenter.as_ref()).await? {
             let Ok(Some(query)) = state.find_query(name) else { return Ok(Destination::default()) };
             // The client's address is that of this host, not of the user.
             is_by_distance = !query.service.near.is_empty() && !prepared::depends_on_requester(&query);
-            fails_over = query.service.failover.names_others();
             if let Some(found) = self.execute(&state, &query, is_by_distance) {
                 return Ok(found);
             }
@@ -168,10 +166,6 @@ impl Search<'_> {
         let service = rows.state.queries().next().map(|query| query.service.service.clone()).unwrap_or_default();
         let mut instances: Vec<_> = rows.state.all_instances().collect();
         instances.sort_by_key(|instance| instance.service.create_index);
-        if instances.is_empty() && fails_over && !self.reads.settings.is_server {
-            // Without servers, the lookup returns the local instances. That says nothing about other datacenters.
-            self.reads.backend.barrier().await?;
-        }
 
         let datacenter = self.other(&Some(rows.datacenter.clone()));
         if self.limits_queries {

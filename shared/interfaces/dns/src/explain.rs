@@ -22,11 +22,13 @@ use lictor_registry::{
     state::{Policies, State},
 };
 use smol_str::SmolStr;
+use tokio::time::timeout;
 
 use super::{
     answer::{is_other_datacenter, selection::Selection},
     client::Client,
     destinations::subject_of_host,
+    other_datacenters::TIMEOUT,
     question::{self, Subject},
     responder::Responder,
 };
@@ -124,10 +126,17 @@ impl Inquiry<'_> {
                 self.facts.service = subject_name.clone();
                 self.facts.tag = tag.clone();
                 self.facts.port = port.clone();
+                if let Some(datacenter) = self.facts.datacenter.clone() {
+                    self.examine_copy(datacenter, subject_name).await;
+                }
                 self.service().await
             }
             Subject::Node { .. } => self.node(subject_name).await,
-            Subject::Query { .. } => self.require_all_instances().map(|()| self.query(subject_name))?,
+            Subject::Query { .. } => {
+                self.require_all_instances()?;
+                self.examine_failover(subject_name).await;
+                self.query(subject_name)
+            }
             _ => self.require_all_instances().map(|()| Err(Finding::Mesh(subject_name.clone())))?,
         };
         let has_state = !self.facts.findings.contains(&Finding::NoState);
@@ -203,6 +212,36 @@ impl Inquiry<'_> {
                 findings.extend(is_denied.then(|| Finding::DnsTokenLacks(resource.as_str(), name.clone())));
             }
             _ => {}
+        }
+    }
+
+    /// Finds a copy of another datacenter's service that answers without being updated.
+    async fn examine_copy(&mut self, datacenter: SmolStr, service: &str) {
+        let reads = &self.responder.reads;
+        if let Some(cached) = reads.cached_service(&datacenter, service)
+            && let Some(copy) = cached.read(&reads.authority.dns_credential(), false).await
+            && !copy.contact.known_leader
+        {
+            self.facts.findings.push(Finding::StaleCopy(datacenter, copy.contact.age));
+        }
+    }
+
+    /// Finds out whether a prepared query needs servers that do not answer.
+    async fn examine_failover(&mut self, name: &SmolStr) {
+        let reads = &self.responder.reads;
+        let datacenter = self.facts.datacenter.clone().unwrap_or_default();
+        let lookup = Lookup { datacenter, subject: LookupSubject::Query(name.clone(), None) };
+        let error = match timeout(TIMEOUT, reads.look_up(&lookup, &reads.authority.dns_credential())).await {
+            Ok(Ok(None)) => return,
+            Ok(Ok(Some(rows))) => {
+                let service = rows.state.queries().next().map(|query| query.service.service.clone());
+                return self.examine_copy(rows.datacenter, &service.unwrap_or_default()).await;
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => format!("no response within {TIMEOUT:?}"),
+        };
+        if self.facts.code == "SERVFAIL" {
+            self.facts.findings.push(Finding::Unavailable(error));
         }
     }
 

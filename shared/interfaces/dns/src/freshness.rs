@@ -8,10 +8,20 @@
 
 use std::time::{Duration, Instant};
 
+use lictor_acl::Rights;
 use lictor_reads::Reads;
 
 /// How long a [`CachedFreshness`] is valid. DNS may answer this much longer than HTTP.
 const CACHE_TIME: Duration = Duration::from_millis(100);
+
+/// Whether DNS may read nothing, and no leader confirms that. The agent has then lost its tokens or its enrollment, or applies
+/// `down_policy`, and cannot tell whether a name exists.
+pub(super) fn is_locked_out(reads: &Reads) -> bool {
+    let sees_nothing = |rights: &Rights| !rights.sees_any_node() && !rights.sees_any_service();
+    reads.authority.is_enabled()
+        && !reads.backend.contact().known_leader
+        && reads.authority.dns_caller().is_some_and(|caller| sees_nothing(&caller.rights))
+}
 
 /// Caches the result for a caller that checks often and already knows the time.
 #[derive(Debug, Default)]
@@ -20,14 +30,14 @@ pub(super) struct CachedFreshness {
 }
 
 impl CachedFreshness {
-    /// Whether the view is too old, as determined at most [`CACHE_TIME`] ago.
-    pub fn is_too_old(&mut self, reads: &Reads, now: Instant) -> bool {
+    /// Whether the view is too old or DNS is locked out, as determined at most [`CACHE_TIME`] ago.
+    pub fn bypasses_cache(&mut self, reads: &Reads, now: Instant) -> bool {
         match self.last_check {
-            Some((at, is_too_old)) if now.saturating_duration_since(at) < CACHE_TIME => is_too_old,
+            Some((at, bypasses)) if now.saturating_duration_since(at) < CACHE_TIME => bypasses,
             _ => {
-                let is_too_old = reads.is_too_old();
-                self.last_check = Some((now, is_too_old));
-                is_too_old
+                let bypasses = reads.is_too_old() || is_locked_out(reads);
+                self.last_check = Some((now, bypasses));
+                bypasses
             }
         }
     }
@@ -70,10 +80,10 @@ mod tests {
         let now = Instant::now();
         let freshness = reads(&fake, Duration::ZERO);
         let mut cached = CachedFreshness::default();
-        assert!(!cached.is_too_old(&freshness, now));
+        assert!(!cached.bypasses_cache(&freshness, now));
         fake.lose_leader(Duration::ZERO);
         for (after, is_too_old) in [(Duration::ZERO, false), (CACHE_TIME / 2, false), (CACHE_TIME, true)] {
-            assert_eq!(cached.is_too_old(&freshness, now + after), is_too_old, "{after:?}");
+            assert_eq!(cached.bypasses_cache(&freshness, now + after), is_too_old, "{after:?}");
         }
     }
 }

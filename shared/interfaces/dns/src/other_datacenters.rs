@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::handler::{PendingRemoteQuery, Reply, Step};
 
 /// Timeout of one query.
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the next step, within the time limit.
 pub(super) async fn answer(query: PendingRemoteQuery, reads: &Reads, settings: &Settings) -> Option<Step> {

@@ -18,6 +18,7 @@ use crate::{
     DnsInterface,
     answer::QueryContext,
     client::Client,
+    freshness::is_locked_out,
     handler::{IncompleteAnswer, Step, Transport, Wait, evaluate_query},
     options, other_datacenters,
     partial_view::MissingData,
@@ -148,6 +149,7 @@ impl Responder {
             &self.empty_state
         } else {
             context.rights = self.rights();
+            context.is_locked_out = context.rights.is_some() && is_locked_out(&self.reads);
             &view
         };
 

@@ -388,10 +388,10 @@ pub(super) fn with_freshness(answer: Answer, mode: Mode, freshness: Freshness) -
 }
 
 pub(super) fn with_contact(answer: Answer, contact: Contact) -> Answer {
-    let last = match contact.last.as_millis() {
+    let last = match contact.age.reported_ms() {
         // A leader always returns 0.
         0 => HeaderValue::from_static("0"),
-        last_ms => u64::try_from(last_ms).unwrap_or(u64::MAX).into(),
+        last_ms => last_ms.into(),
     };
     let known = if contact.known_leader { "true" } else { "false" };
     let answer = answer.with_header(KNOWN_LEADER, HeaderValue::from_static(known)).with_header(LAST_CONTACT, last);

@@ -40,7 +40,7 @@ use super::{
 };
 use crate::{
     cache::remote_copies,
-    handlers::{acl::foreign_tokens, prepared::failover},
+    handlers::{acl::foreign_tokens, prepared::failover, reports::silent_agents},
 };
 
 /// Timeout of a response, in addition to the duration of a blocking query.
@@ -240,8 +240,9 @@ async fn send(context: &Context, request: &Request, fetch: Fetch) -> Result<Answ
     }
 
     let stopped = || Failure::Rejected("this node is stopping".into());
+    let backend = if fetch.datacenter.is_empty() { context.backend.clone() } else { context.reads.remote_backend() };
     let fetched = tokio::select! {
-        fetched = context.backend.fetch(fetch) => fetched?,
+        fetched = backend.fetch(fetch) => fetched?,
         () = grace_ended(&request.stopping) => return Err(stopped()),
         () = request.stopping.cancelled(), if !wait.is_zero() => return Err(stopped()),
     };
@@ -311,6 +312,9 @@ impl FetchHandler for HttpInterface {
         }
         if fetch.datacenter.is_empty() && fetch.path_and_query.starts_with(lictor_agentless::CALL_PATH) {
             return Answer::json(context.agentless.answer(fetch).await).into_fetched();
+        }
+        if is_local && fetch.path_and_query == silent_agents::PATH {
+            return silent_agents::answer(context, &fetch).await.unwrap_or_else(Answer::from).into_fetched();
         }
         if is_local && context.is_server() && fetch.path_and_query == tokens::PATH {
             let answer = foreign_tokens::answer(context, &fetch).await;

@@ -166,7 +166,7 @@ pub struct FreshnessRow {
 impl FreshnessRow {
     /// Creates the object for a response at `index`. `contact` is this node's last contact with a leader.
     pub fn new(index: Index, contact: Contact, consistency_level: &'static str) -> Self {
-        let last_contact = u64::try_from(contact.last.as_nanos()).unwrap_or(u64::MAX);
+        let last_contact = u64::try_from(contact.age.reported().as_nanos()).unwrap_or(u64::MAX);
         let known_leader = contact.known_leader;
         Self { backend: 0, consistency_level, index: index.0, known_leader, last_contact, not_modified: false }
     }

@@ -90,7 +90,7 @@ impl Outages {
     fn is_outage(&mut self, contact: Contact, now: Instant) -> bool {
         let lost_at = *self.lost_at.get_or_insert(now);
         let had_leader = !self.time_with_leader.is_zero();
-        now - lost_at >= GRACE || (had_leader && contact.is_lost_for(SILENCE))
+        now - lost_at >= GRACE || (had_leader && contact.silence >= SILENCE)
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
         let mut outages = Outages::new(start);
         let mut last = None;
         for (second, silence) in events {
-            let contact = Contact { known_leader: silence.is_none(), last: Duration::from_secs(silence.unwrap_or(0)) };
+            let contact = Contact::new(silence.is_none(), Duration::from_secs(silence.unwrap_or(0)));
             last = outages.observe(contact, Index(*second), members, start + Duration::from_secs(*second));
         }
         last.map(|(phase, indexes)| (phase, indexes.start.map(|index| index.0), indexes.end.map(|index| index.0)))

@@ -43,7 +43,7 @@ impl Backend for Servers {
     }
 
     fn contact(&self) -> Contact {
-        Contact { known_leader: true, last: Duration::ZERO }
+        Contact::new(true, Duration::ZERO)
     }
 
     fn leader(&self) -> Option<String> {

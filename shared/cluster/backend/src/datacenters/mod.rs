@@ -43,6 +43,8 @@ use self::{
 };
 use crate::{BackendError, Fetch, Fetched, forward::AskError};
 
+/// The header that a server adds to the response of another datacenter: the ID of that cluster, or nothing if it has none.
+pub const CLUSTER_HEADER: &str = "x-lictor-cluster";
 /// Time without a response after which the servers are probed.
 pub const SILENCE: Duration = Duration::from_millis(250);
 /// Timeout of a probe: an intercontinental round trip, including connection setup.

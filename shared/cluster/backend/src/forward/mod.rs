@@ -220,7 +220,7 @@ impl<S: Servers> Forward<S> {
             if self.route.knows_no_server() {
                 return Err(BackendError::NoServers);
             }
-            if contact.last >= LEADERLESS_LIMIT {
+            if contact.silence >= LEADERLESS_LIMIT {
                 return Err(BackendError::NoLeader);
             }
         }

@@ -86,7 +86,7 @@ impl Servers for Scripted {
     }
 
     fn contact(&self) -> Contact {
-        Contact { known_leader: self.leader.is_some(), last: self.leaderless_for }
+        Contact::new(self.leader.is_some(), self.leaderless_for)
     }
 
     async fn send_to(&self, server: &str, request: &mut Request, _: &Credential) -> Result<Response, AskError> {

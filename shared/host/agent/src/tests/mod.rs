@@ -129,7 +129,7 @@ impl Backend for Registry {
     }
 
     fn contact(&self) -> Contact {
-        Contact { known_leader: self.leads.load(Ordering::SeqCst), last: Duration::ZERO }
+        Contact::new(self.leads.load(Ordering::SeqCst), Duration::ZERO)
     }
 
     fn leader(&self) -> Option<String> {

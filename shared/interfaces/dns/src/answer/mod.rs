@@ -121,7 +121,13 @@ pub(super) fn answer_question(
     if matches!(record_type, RecordType::AXFR | RecordType::IXFR) {
         return DnsAnswer::with(ResponseCode::NotImp);
     }
-    find(state, settings, name, record_type, MAX_ALIASES, context)
+    let answer = find(state, settings, name, record_type, MAX_ALIASES, context);
+    // Recursors, and a query with its own token, do not depend on the permissions of DNS.
+    let is_final = answer.lookup.is_none() && !answer.is_elsewhere;
+    if context.is_locked_out && is_final && answer.code == ResponseCode::NXDomain {
+        return DnsAnswer::with(ResponseCode::ServFail);
+    }
+    answer
 }
 
 /// Answers with the result of a prepared query that a server has executed, whatever datacenter the question names.

@@ -268,7 +268,7 @@ impl Worker {
 
         let Self { socket, responder, cache, recent, freshness, batch, tally, settings, .. } = self;
         let is_limited = setup.limiter.limits(socket.address);
-        let is_too_old = freshness.is_too_old(&responder.reads, now) || !responder.can_use_view();
+        let bypasses_cache = freshness.bypasses_cache(&responder.reads, now) || !responder.can_use_view();
         let state = responder.reads.reader.load();
         cache.set_snapshot(&state, responder.rights());
         let usage = Some(&*responder.reads.usage).filter(|usage| usage.is_enabled());
@@ -289,7 +289,7 @@ impl Worker {
             let may_recurse = || setup.limiter.recurses_for(requester(exchange.peer));
             let lookup = if recent.answer(exchange.question, now.into(), may_recurse, exchange.answer) {
                 CacheResult::Hit
-            } else if is_too_old {
+            } else if bypasses_cache {
                 CacheResult::Miss(responder.first_step(exchange.question, &setup, client()))
             } else {
                 cache.evaluate_query(exchange.question, &state, settings, usage, exchange.answer)

@@ -27,7 +27,7 @@ impl Backend for Silent {
     }
 
     fn contact(&self) -> Contact {
-        Contact { known_leader: true, last: Duration::from_millis(7) }
+        Contact::new(true, Duration::from_millis(7))
     }
 
     fn leader(&self) -> Option<String> {

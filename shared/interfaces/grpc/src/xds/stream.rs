@@ -53,8 +53,8 @@ const NAME_BYTES: usize = 768;
 const REMOTE_BYTES: usize = 24 << 10;
 /// The shortest time between two reads of the catalog.
 const PACE: Duration = Duration::from_millis(5);
-/// While a stream waits for the whole catalog, it checks this often whether the servers are lost.
-const WHOLE_PAUSE: Duration = Duration::from_millis(500);
+/// While a stream waits for the whole catalog or for a leader, it checks its contact with the servers this often.
+const CONTACT_PAUSE: Duration = Duration::from_millis(500);
 /// The most characters of a client's text in the log.
 const MAX_LOGGED_CHARACTERS: usize = 1024;
 
@@ -151,8 +151,10 @@ impl<V: Variant> Session<V> {
             // A proxy would drop the services that a partial view lacks. Without servers, a part is better than nothing.
             let awaits_whole =
                 watched.whole.is_some() && state.is_partial() && self.service.registry.backend().contact().known_leader;
+            // Resources cannot state their age, and the client may have newer ones.
+            let must_wait = awaits_whole || self.service.reads.is_too_old();
             // An empty view has not been filled yet.
-            if state.index() > Index(0) && !awaits_whole {
+            if state.index() > Index(0) && !must_wait {
                 self.update(&state).await?;
             }
 
@@ -167,7 +169,7 @@ impl<V: Variant> Session<V> {
                 () = revoked => {}
                 // The change that fills the view need not touch the watched topics.
                 () = reader.reach(Index(1)), if state.index() == Index(0) => {}
-                () = sleep(WHOLE_PAUSE), if awaits_whole => {}
+                () = sleep(CONTACT_PAUSE), if must_wait => {}
             }
             sleep(PACE).await;
         }

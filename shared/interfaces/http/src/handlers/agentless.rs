@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// `why` must also answer without servers, and the service proxy waits only a second for it.
-const WHY_LIMIT: Duration = Duration::from_millis(700);
+pub(super) const WHY_LIMIT: Duration = Duration::from_millis(700);
 /// The checks that a finding names, and the length of each name in it.
 const NAMED_CHECKS: usize = 5;
 const NAME_BYTES: usize = 100;

@@ -5,7 +5,7 @@ use lictor_reads::explanation::Finding;
 use crate::{
     Context, Failure,
     answer::Answer,
-    handlers::agentless::idle_checks,
+    handlers::{agentless::idle_checks, reports::silent_agents},
     json::why::{AgentFacts, LocalInstance, WhyRow},
     route::Request,
 };
@@ -27,13 +27,18 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
         explanation.similar.clear();
     }
 
+    let (idle_checks, silent_nodes) = tokio::join!(
+        idle_checks(context, request, &explanation),
+        silent_agents::of_instances(context, request, &explanation)
+    );
     let agent = AgentFacts {
         node,
         instances: registered
             .into_iter()
             .map(|service| LocalInstance { rejection: context.agent.rejection(&service.id), service })
             .collect(),
-        idle_checks: idle_checks(context, request, &explanation).await,
+        idle_checks,
+        silent_nodes,
         contact: context.backend.contact(),
         has_dns_port: context.settings.dns.1 > 0,
         has_zone: context.reads.settings.requester.has_zone(),

@@ -8,7 +8,7 @@ use lictor_consul_json::coordinate::CoordinateRow;
 use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_registry::{
     model::{Check, Index, Node},
-    view::Contact,
+    view::{Age, Contact},
 };
 use serde_json::{Value, json};
 
@@ -198,10 +198,10 @@ impl AgentSelf<'_> {
         let own = self.report.servers.iter().find(|server| server.node_id == self.settings.identity.node_id);
         let leader = self.report.servers.iter().find(|server| server.leader);
         let last_index = own.map_or(self.applied, |own| own.last_index.max(self.applied)).to_string();
-        let last_contact = match self.contact.last {
+        let last_contact = match self.contact.age {
             _ if self.leads() => "0".into(),
-            Duration::MAX => "never".into(),
-            last => duration::show(last),
+            Age::Unknown => "never".into(),
+            Age::Known(age) => duration::show(age),
         };
         let state = if self.leads() { "Leader" } else { "Follower" };
         let servers = self.peers.iter().map(|address| format!("{{Suffrage:Voter Address:{address}}}"));

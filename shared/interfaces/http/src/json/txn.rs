@@ -350,7 +350,7 @@ impl<'a> ReadTransactionRow<'a> {
         Self {
             transaction,
             index: index.0.max(1),
-            last_contact: u64::try_from(contact.last.as_nanos()).unwrap_or(u64::MAX),
+            last_contact: u64::try_from(contact.age.reported().as_nanos()).unwrap_or(u64::MAX),
             known_leader: contact.known_leader,
             consistency_level: "",
             not_modified: false,

@@ -1,6 +1,10 @@
 //! The explanation of a DNS answer in words: each reason with its remedy.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use lictor_agentless::{PING_CHECK, PROBE_KEY, is_external};
 use lictor_base::{
@@ -15,7 +19,7 @@ use lictor_reads::{
 use lictor_registry::{
     model::{AGENTLESS_NODE, Check, Key, Node, SERF_HEALTH, Service, Status},
     state::{Hint, Instance, PREFER, Verdict, Vicinity, WHEN_UNHEALTHY},
-    view::Contact,
+    view::{Age, Contact},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,6 +32,8 @@ pub struct AgentFacts<'a> {
     pub instances: Vec<LocalInstance>,
     /// The checks that no agent runs.
     pub idle_checks: Vec<AgentlessCheckRow>,
+    /// The nodes whose agents do not report to the leader.
+    pub silent_nodes: BTreeSet<String>,
     pub contact: Contact,
     pub has_dns_port: bool,
     pub has_zone: bool,
@@ -114,6 +120,7 @@ impl WhyRow {
         });
         let mut instances: Vec<_> = rows.collect();
         add_idle_checks(&mut instances, &agent.idle_checks);
+        add_silent_agents(&mut instances, &agent.silent_nodes);
         let lacks_catalog = facts.findings.iter().any(|own| matches!(own, Finding::NoState | Finding::Unavailable(_)));
         for LocalInstance { service, rejection } in &agent.instances {
             add_local_instance(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
@@ -127,7 +134,7 @@ impl WhyRow {
             has_answer: facts.has_answer && agent.has_dns_port,
             code: facts.code.into(),
             known_leader: agent.contact.known_leader,
-            last_contact_ms: u64::try_from(agent.contact.last.as_millis()).unwrap_or(u64::MAX),
+            last_contact_ms: agent.contact.age.reported_ms(),
             findings,
             similar: facts.similar,
             instances,
@@ -169,6 +176,22 @@ fn add_idle_checks(instances: &mut [InstanceReasons], checks: &[AgentlessCheckRo
             };
             instance.reasons.push(reason("unchecked", summary, &check.remedy));
         }
+    }
+}
+
+fn add_silent_agents(instances: &mut [InstanceReasons], nodes: &BTreeSet<String>) {
+    for instance in instances.iter_mut().filter(|instance| nodes.contains(&instance.node)) {
+        let summary = "Its agent does not report to the leader, so its status may be outdated";
+        let remedy =
+            format!("Check that {} reaches the servers' RPC port, and has a token for its node", instance.node);
+        instance.reasons.push(reason("silent", summary, remedy));
+    }
+}
+
+fn describe_age(age: Age) -> String {
+    match age {
+        Age::Known(age) => format!("{} old", duration::show(Duration::from_secs(age.as_secs()))),
+        Age::Unknown => "of unknown age".into(),
     }
 }
 
@@ -405,6 +428,11 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
         Finding::Unavailable(error) => {
             reason("unavailable", format!("This agent lacks the data, and cannot get it: {error}"), servers)
         }
+        Finding::StaleCopy(datacenter, age) => {
+            let summary =
+                format!("No leader of {datacenter:?} updates this agent's copy, which is {}", describe_age(*age));
+            reason("stale", summary, format!("{SERVERS} -wan"))
+        }
         Finding::NoDatacenter(name) => {
             reason("datacenter", format!("No datacenter {name:?} is known"), "See: lictor catalog datacenters")
         }
@@ -435,9 +463,9 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
 fn remarks(facts: &Explanation, agent: &AgentFacts<'_>) -> impl Iterator<Item = Reason> {
     let is_stale = !agent.contact.known_leader && !facts.findings.contains(&Finding::NoState);
     let stale = is_stale.then(|| {
-        let age = duration::show(Duration::from_secs(agent.contact.last.as_secs()));
+        let age = describe_age(agent.contact.age);
         let remedy = format!("{SERVERS}. If they are alive, they may refuse this agent: run lictor doctor on a server");
-        reason("stale", format!("No leader is known: this agent's copy is {age} old"), remedy)
+        reason("stale", format!("No leader is known: this agent's copy is {age}"), remedy)
     });
     let no_port = (!agent.has_dns_port).then(|| reason("no-dns", "This agent has no DNS port", "Set ports.dns"));
     let invalid = facts.policies.invalid.as_ref().map(|(key, value)| {

@@ -223,3 +223,23 @@ async fn servers_report_the_datacenters() {
     let alone = TestServer::with(|settings| settings.http.identity.server_address = None).await;
     assert_eq!(alone.get("/v1/catalog/datacenters").await.json(), json!(["dc1"]));
 }
+
+#[tokio::test]
+async fn the_leader_names_silent_agents_also_to_another_datacenter() {
+    let (_server, sidecar, remote) = world().await;
+    remote.register_itself();
+    remote.register(SERVER_SERVICE, 1);
+    let fetch = lictor_backend::Fetch {
+        method: "POST".into(),
+        path_and_query: "/v1/lictor/doctor/silent".into(),
+        body: r#"{"Service":"consul"}"#.into(),
+        datacenter: "dc2".into(),
+        ..Default::default()
+    };
+    let silent = async || sidecar.context.backend.fetch(fetch.clone()).await.unwrap().body;
+    assert_eq!(silent().await, r#"{"Nodes":["node-a"]}"#, "the other node has no agent");
+
+    let checkup = lictor_doctor::Checkup { node: "node-a".into(), ..Default::default() };
+    remote.context.checkups.record(checkup, std::time::Instant::now());
+    assert_eq!(silent().await, r#"{"Nodes":[]}"#);
+}

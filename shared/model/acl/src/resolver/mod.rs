@@ -389,7 +389,7 @@ impl Authority {
     }
 
     fn is_down(&self, settings: &Settings) -> bool {
-        settings.is_sidecar && self.source.get().is_some_and(|source| source.contact().last > settings.policy_ttl)
+        settings.is_sidecar && self.source.get().is_some_and(|source| source.contact().silence > settings.policy_ttl)
     }
 }
 

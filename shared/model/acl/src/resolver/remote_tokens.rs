@@ -370,7 +370,7 @@ mod tests {
     #[async_trait]
     impl TokenSource for Leader {
         fn contact(&self) -> Contact {
-            Contact { known_leader: true, last: Duration::ZERO }
+            Contact::new(true, Duration::ZERO)
         }
 
         async fn catch_up(&self) -> Result<(), TokenSourceError> {

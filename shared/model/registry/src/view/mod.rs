@@ -22,6 +22,7 @@
 //! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
 
 mod change_tracker;
+mod contact;
 mod demand;
 
 use std::{
@@ -31,7 +32,6 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
-    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -39,30 +39,17 @@ use lictor_base::time::Time;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
 
-pub use self::{change_tracker::ChangeTracker, demand::Demand};
+pub use self::{
+    change_tracker::ChangeTracker,
+    contact::{Age, Contact},
+    demand::Demand,
+};
 use self::{change_tracker::Trackers, demand::PendingDemand};
 use crate::{
     command::Command,
     model::Index,
     state::{ChangedTopics, HintCounts, Hints, Marks, State, StateWithKeys, Topic, UseMarks, for_each_woken},
 };
-
-/// How current this node's knowledge of the servers is, for `X-Consul-Knownleader` and `X-Consul-Lastcontact`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Contact {
-    /// Whether this node knows a leader.
-    pub known_leader: bool,
-    /// Time since the last message from the leader (on a sidecar: from a server that has a leader).
-    pub last: Duration,
-}
-
-impl Contact {
-    /// Whether there is no leader and the last contact is at least `limit` ago. With `discovery_max_stale` as the
-    /// limit, the view is then too old to answer lookups.
-    pub fn is_lost_for(&self, limit: Duration) -> bool {
-        !self.known_leader && self.last >= limit
-    }
-}
 
 /// Creates an empty view.
 pub fn new() -> (Writer, Reader) {

@@ -294,7 +294,7 @@ impl MetricSources {
             Series::gauge(
                 metrics::LAST_CONTACT,
                 "Time since the last contact with a leader, in seconds.",
-                contact.last.as_secs_f64(),
+                contact.age.reported().as_secs_f64(),
             ),
         ];
         rows.into_iter().chain(others)

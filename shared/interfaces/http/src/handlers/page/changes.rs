@@ -197,7 +197,7 @@ impl ChangeFeed {
             index: indexes.values().copied().max().unwrap_or(1),
             known_leader: contact.known_leader,
             leader: self.leader.as_deref().unwrap_or_default(),
-            last_contact: u64::try_from(contact.last.as_millis()).unwrap_or(u64::MAX),
+            last_contact: contact.age.reported_ms(),
             partial: after.is_partial(),
             indexes: if is_first { indexes } else { BTreeMap::new() },
             touched,

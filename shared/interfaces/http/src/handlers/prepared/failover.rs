@@ -1,13 +1,13 @@
 //! Both ends of the failover of prepared queries ([`lictor_reads::Reads::fail_over`]). Only servers are connected to other
 //! datacenters, so a sidecar forwards the whole request to a server.
 
+use bytes::Bytes;
 use http::StatusCode;
 use lictor_acl::Credential;
 use lictor_backend::prepared::{ExecutionOptions, execute};
 use lictor_consul_json::prepared::{ExecutionRow, FreshnessRow};
-use lictor_reads::{FailoverRequest, Mode};
-use lictor_registry::model::{Index, PreparedQuery, ServiceQuery};
-use smol_str::SmolStr;
+use lictor_reads::{FailoverRequest, Mode, has_no_rows};
+use lictor_registry::model::{Index, PreparedQuery};
 
 use crate::{
     Context, Failure,
@@ -19,34 +19,63 @@ use crate::{
 };
 
 /// Asks other datacenters for a query without local instances. Returns `None` if the query has no
-/// failover, or if no datacenter has answered.
+/// failover, or if no datacenter takes it.
 pub(crate) async fn failover(
     context: &Context,
     request: &Request,
     query: &PreparedQuery,
     limit: usize,
-) -> Option<Answer> {
+) -> Result<Option<Answer>, Failure> {
     if !query.service.failover.names_others() || request.origin == Origin::OtherDatacenter {
-        return None;
+        return Ok(None);
     }
-    if !context.is_server() {
-        let answer = remote::fetch_from_any(context, request).await.ok();
-        let answer = answer.filter(|answer| answer.status() == StatusCode::OK)?;
-        return answer.map_body(|body| context.reads.with_wan_addresses_of_others(body)).await.ok();
-    }
-
+    let mode = Options::parse(&request.query)?.mode;
     let question = FailoverRequest {
-        passing: switch(&request.query, "passing").ok()?,
-        connect: switch(&request.query, "connect").ok()?,
+        passing: switch(&request.query, "passing")?,
+        connect: switch(&request.query, "connect")?,
         limit,
-        stale: Options::parse(&request.query).ok()?.mode.allows_stale(),
+        stale: mode.allows_stale(),
+        is_consistent: mode == Mode::Consistent,
         ..FailoverRequest::stale(query)
     };
-    let body = encode(
-        &context.reads.fail_over(query, &question, &request.token, request.claimant).await?,
-        request.query.has("pretty"),
-    );
-    Some(Answer::json(context.reads.with_wan_addresses_of_others(body)))
+    if !context.is_server() {
+        return at_sidecar(context, request, query, &question).await.map(Some);
+    }
+
+    let response = context.reads.fail_over(query, &question, &request.token, request.claimant).await?;
+    let body = response.map(|response| encode(&response, request.query.has("pretty")));
+    Ok(body.map(|body| Answer::json(context.reads.with_wan_addresses_of_others(body))))
+}
+
+/// Asks a server. This node's copies answer for the datacenters that cannot be reached.
+async fn at_sidecar(
+    context: &Context,
+    request: &Request,
+    query: &PreparedQuery,
+    question: &FailoverRequest,
+) -> Result<Answer, Failure> {
+    let from_copies = async |has_failed| {
+        let response = context.reads.fail_over_to_copies(query, question, &request.token, has_failed).await?;
+        Some(encode(&response, request.query.has("pretty")))
+    };
+    let copied = from_copies(false).await;
+    if !context.backend.contact().known_leader
+        && let Some(body) = copied
+    {
+        return Ok(Answer::json(body));
+    }
+
+    match remote::fetch_from_any(context, request).await {
+        Ok(answer) if answer.status() == StatusCode::OK => {
+            let choose = |body: Bytes| match copied {
+                // A server skips a datacenter that it has not met since its start.
+                Some(copied) if has_no_rows(&body) => copied,
+                _ => context.reads.with_wan_addresses_of_others(body),
+            };
+            answer.map_body(choose).await
+        }
+        failed => from_copies(true).await.map_or(failed, |body| Ok(Answer::json(body))),
+    }
 }
 
 /// Executes a query for a server of another datacenter.
@@ -66,9 +95,7 @@ pub(crate) async fn answer(context: &Context, body: &[u8], token: &Credential) -
         rights: Some(&caller.rights),
         ..ExecutionOptions::default()
     };
-    // The agent from which the query measures distances is in another datacenter.
-    let service = ServiceQuery { near: SmolStr::default(), ..question.service };
-    let query = PreparedQuery { service, dns_ttl: question.dns_ttl, ..PreparedQuery::default() };
+    let query = question.query();
 
     let state = context.reader.load_full();
     let instances = execute(&state, &query, &options, &mut rand::rng());

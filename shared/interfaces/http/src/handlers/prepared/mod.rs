@@ -148,7 +148,7 @@ async fn execute_query(context: &Context, request: &Request, name: &str) -> Resu
     let Some(query) = needs_failover else { return Ok(answer) };
     let mut lease = context.memory.call(request, false)?;
     memory::count_body(&mut lease, 2 * encode(&query.service, false).len())?;
-    Ok(failover(context, request, &query, limit.unwrap_or_default()).await.unwrap_or(answer))
+    Ok(failover(context, request, &query, limit.unwrap_or_default()).await?.unwrap_or(answer))
 }
 
 /// Lets a server execute a query that needs coordinates or a service's mesh proxies, if this node's view does not have them,
@@ -172,7 +172,8 @@ async fn answer_from_server(context: &Context, request: &Request, name: &str) ->
     if !state.covers(&service) {
         context.reader.request_copy_later(&service);
     }
-    partial_view::ask_server(context, request, near).await.ok().map(Ok)
+    let answer = partial_view::ask_server(context, request, near).await.ok()?;
+    (!answer.status().is_server_error()).then_some(Ok(answer))
 }
 
 /// Whether the view lacks the query's service, and the caller may not cause a copy of it.

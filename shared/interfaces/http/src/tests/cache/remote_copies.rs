@@ -1,5 +1,7 @@
 //! Copies of services of other datacenters: `dc1` has a copy of `payments` in `dc2`.
 
+use lictor_acl::Credential;
+use lictor_reads::{Lookup, LookupSubject};
 use serde_json::json;
 
 use super::*;
@@ -107,4 +109,34 @@ async fn consistent_reads_bypass_copies() {
     until("the copy comes", async || near.get(&format!("{PATH}&cached")).await.header("x-cache") == Some("HIT")).await;
     near.backend.cut(true);
     assert_eq!(near.get(PATH).await.status, StatusCode::SERVICE_UNAVAILABLE);
+}
+
+#[tokio::test]
+async fn a_failover_that_cannot_ask_uses_the_copy_or_fails() {
+    let as_sidecar = |settings: &mut Fixture| settings.http.identity.server_address = None;
+    for (near, _remote) in [world(|_| ()).await, world(as_sidecar).await] {
+        until("the copy comes", async || near.get(&format!("{PATH}&cached")).await.header("x-cache") == Some("HIT"))
+            .await;
+        for name in ["payments", "other"] {
+            let query = json!({"Name": name, "Service": {"Service": name, "Tags": ["y"], "Failover": {"Datacenters": ["dc2"]}}});
+            assert_eq!(near.send(Method::POST, "/v1/query", &query.to_string()).await.status, 200);
+        }
+        near.backend.cut(true);
+
+        let found = near.get("/v1/query/payments/execute").await.json();
+        assert_eq!(found["Nodes"][0]["Service"]["Port"], 3, "{found}");
+        assert_eq!((&found["Datacenter"], &found["KnownLeader"]), (&json!("dc2"), &json!(false)));
+        for path in ["/v1/query/other/execute", "/v1/query/payments/execute?consistent"] {
+            assert!(near.get(path).await.status.is_server_error(), "{path}");
+        }
+
+        for (name, expected) in [("payments", Ok(1)), ("other", Err(true))] {
+            let lookup = Lookup { datacenter: "".into(), subject: LookupSubject::Query(name.into(), None) };
+            let rows = near.context.reads.look_up(&lookup, &Credential::none()).await;
+            assert_eq!(
+                rows.map(|rows| rows.unwrap().state.instance_count()).map_err(|error| error.is_outage()),
+                expected
+            );
+        }
+    }
 }

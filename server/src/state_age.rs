@@ -1,0 +1,102 @@
+//! Stores the time of the last contact with a leader, so that a server that starts without one knows the age of its state.
+//!
+//! The stored time may be too early, never too late: by [`INTERVAL`] after a crash, and by more if a release without this file
+//! has run since.
+
+use std::{
+    convert::Infallible,
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use lictor_base::{durable_files, tasks::Tasks, time::Time};
+use lictor_registry::{model::Index, state::State, view::Age};
+use tokio::{task::spawn_blocking, time::sleep};
+
+use crate::raft::RaftNode;
+
+/// Contains milliseconds since 1970.
+pub const FILE: &str = "last-contact";
+/// The time between two writes while there is a leader.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// A smaller advance of the time is not written.
+const PRECISION_MS: u64 = 1000;
+/// A time that lies further in the future shows that the clock was set back.
+const CLOCK_TOLERANCE_MS: u64 = 60_000;
+
+/// The age of the state that a server has loaded at its start.
+pub fn load(directory: Option<&Path>, state: &State, now: Time) -> Age {
+    if state.index() == Index(0) {
+        // An empty state answers nothing, and only a leader fills it.
+        return Age::Known(Duration::ZERO);
+    }
+
+    let stored = directory.and_then(|directory| fs::read_to_string(directory.join(FILE)).ok()?.parse().ok());
+    // Without the file: there was a leader when a check last changed its status.
+    let last_change = || state.checks().map(|check| check.since.0).max();
+    match stored.or_else(last_change) {
+        Some(time @ 1..) if time <= now.0 + CLOCK_TOLERANCE_MS => {
+            Age::Known(Duration::from_millis(now.0.saturating_sub(time)))
+        }
+        _ => Age::Unknown,
+    }
+}
+
+/// Writes the file regularly, when the leader changes or is lost, and when the server stops.
+pub fn start(directory: Option<PathBuf>, raft: RaftNode, tasks: &Tasks) {
+    let Some(directory) = directory else { return };
+    let stopping = tasks.stopping();
+    tasks.spawn("age of the state", async move {
+        let mut leadership = raft.leadership();
+        let mut written = 0;
+        loop {
+            let is_last = stopping.is_cancelled();
+            if let Some(time) = last_contact_ms(&raft).filter(|time| time.abs_diff(written) >= PRECISION_MS) {
+                written = time;
+                let path = directory.join(FILE);
+                if let Ok(Err(error)) = spawn_blocking(move || durable_files::replace(&path, time.to_string())).await {
+                    tracing::warn!(%error, "cannot note the last contact with a leader");
+                }
+            }
+            if is_last {
+                return Ok::<_, Infallible>(());
+            }
+
+            tokio::select! {
+                () = stopping.cancelled() => {}
+                () = sleep(INTERVAL) => {}
+                Ok(()) = leadership.changed() => {}
+            }
+        }
+    });
+}
+
+/// `None` if this process has had no contact.
+fn last_contact_ms(raft: &RaftNode) -> Option<u64> {
+    Time::now().0.checked_sub(raft.last_contact().as_millis().try_into().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_registry::state::Loader;
+
+    use super::*;
+
+    #[test]
+    fn without_a_plausible_time_the_age_is_unknown() {
+        let directory = tempfile::tempdir().unwrap();
+        let state = Loader::default().finish(Index(5));
+        let age = || load(Some(directory.path()), &state, Time(100_000));
+        assert_eq!(age(), Age::Unknown);
+        for (stored, expected) in [
+            ("93000", Age::Known(Duration::from_secs(7))),
+            ("100500", Age::Known(Duration::ZERO)),
+            ("900000", Age::Unknown),
+            ("", Age::Unknown),
+        ] {
+            fs::write(directory.path().join(FILE), stored).unwrap();
+            assert_eq!(age(), expected, "{stored}");
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Keeps the empty successor of a lost datacenter from denying the names that its predecessor had.
+//!
+//! New servers are empty until an operator restores a backup, while the instances keep running. So this node remembers which
+//! cluster has last returned rows for a name. If another cluster returns none, the datacenter counts as unreachable for that
+//! name, and copies, routes and streams keep what they have. That ends when the successor has the name or has restored a snapshot,
+//! and after `discovery_max_stale`. Consistent reads always get the successor's response.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use lictor_acl::{Authority, Credential, Level, Resource};
+use lictor_backend::{Backend, BackendError, Fetch, Fetched, Request, Response, datacenters::CLUSTER_HEADER};
+use lictor_base::{
+    cluster::ClusterId,
+    query::{Query, decode_path},
+};
+use lictor_registry::{
+    lineage::Lineage,
+    model::{Index, Key},
+    view::Contact,
+};
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::Instant;
+
+use crate::{FAILOVER_PATH, FailoverRequest, MAX_SUBSCRIBED_SERVICES, lookup::MAX_BYTES};
+
+/// Limit on the remembered names. The one that was found longest ago makes room.
+const MAX_NAMES: usize = 2 * MAX_SUBSCRIBED_SERVICES;
+/// A longer name is not remembered. Callers can choose the names that match a template.
+const MAX_NAME_BYTES: usize = 256;
+/// A longer response has rows, and is not parsed.
+const MAX_EMPTY_BYTES: usize = 1024;
+
+/// A backend that turns these denials into errors.
+pub(crate) struct SuccessorGuard {
+    backend: Arc<dyn Backend>,
+    authority: Arc<Authority>,
+    max_stale: Duration,
+    /// The cluster that has last returned rows, and when.
+    found: Mutex<HashMap<RemoteName, (ClusterId, Instant)>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct RemoteName {
+    datacenter: Key,
+    resource: Resource,
+    name: Key,
+}
+
+impl SuccessorGuard {
+    pub fn new(backend: Arc<dyn Backend>, authority: Arc<Authority>, max_stale: Duration) -> Self {
+        Self { backend, authority, max_stale, found: Mutex::default() }
+    }
+
+    /// Whether the datacenter has returned rows within `discovery_max_stale`.
+    pub fn remembers(&self, datacenter: &str) -> bool {
+        let datacenter = Key::new(datacenter);
+        self.found.lock().iter().any(|(name, (_, at))| name.datacenter == datacenter && at.elapsed() < self.max_stale)
+    }
+
+    /// The name that a request looks up, if this guard applies to it.
+    fn name_of(&self, fetch: &Fetch) -> Option<RemoteName> {
+        let (path, query) = fetch.path_and_query.split_once('?').unwrap_or((&fetch.path_and_query, ""));
+        if fetch.datacenter.is_empty() || fetch.once || Query::parse(query).has("consistent") {
+            return None;
+        }
+        let (resource, name) = match path.splitn(5, '/').collect::<Vec<_>>()[..] {
+            ["", "v1", "health" | "catalog", "service", name] => (Resource::Service, decode_path(name)),
+            ["", "v1", "catalog", "node", name] => (Resource::Node, decode_path(name)),
+            ["", "v1", "query", name, "execute"] => (Resource::Query, decode_path(name)),
+            _ if path == FAILOVER_PATH => {
+                let request: FailoverRequest = serde_json::from_slice(&fetch.body).ok()?;
+                (Resource::Service, request.service.service.into())
+            }
+            _ => return None,
+        };
+
+        // An error would reveal that the name has existed. The execution of a query needs no permission for its name.
+        let caller = self.authority.identify_locally(&fetch.token)?;
+        let there = self.authority.identify_in(&fetch.datacenter, true, &fetch.token).unwrap_or(caller);
+        let may_know = resource == Resource::Query || there.rights.allow(resource, Level::Read, &name);
+        if !may_know || name.len() > MAX_NAME_BYTES {
+            return None;
+        }
+        Some(RemoteName { datacenter: Key::new(&fetch.datacenter), resource, name: Key::new(&name) })
+    }
+
+    async fn look_up(&self, name: RemoteName, fetch: Fetch) -> Result<Fetched, BackendError> {
+        let fetched = self.backend.fetch(fetch.clone()).await?;
+        // Local servers up to 0.3.0 name no cluster.
+        let Some(cluster) = fetched.headers.get(CLUSTER_HEADER) else { return Ok(fetched) };
+        let cluster = cluster.to_str().ok().and_then(|text| text.parse().ok());
+        if !is_denial(&fetched) {
+            if fetched.status == 200
+                && let Some(cluster) = cluster
+            {
+                self.remember(name, cluster);
+            }
+            return Ok(fetched);
+        }
+
+        let former = self.found.lock().get(&name).copied();
+        if former.is_none_or(|(former, at)| Some(former) == cluster || at.elapsed() >= self.max_stale) {
+            return Ok(fetched);
+        }
+        if self.lineage(&fetch).await.is_none_or(|lineage| lineage.restored == Index(0)) {
+            let reason = "its new cluster lacks this name, and reports no restore yet".into();
+            return Err(BackendError::DatacenterUnavailable { datacenter: fetch.datacenter, reason });
+        }
+
+        // The first response may be from before the restore.
+        self.found.lock().remove(&name);
+        self.backend.fetch(fetch).await
+    }
+
+    fn remember(&self, name: RemoteName, cluster: ClusterId) {
+        let mut found = self.found.lock();
+        found.insert(name, (cluster, Instant::now()));
+        if found.len() > MAX_NAMES {
+            let oldest = found.values().map(|(_, at)| *at).min();
+            found.retain(|_, (_, at)| Some(*at) != oldest);
+        }
+    }
+
+    async fn lineage(&self, lookup: &Fetch) -> Option<Lineage> {
+        let fetch = Fetch { method: "GET".into(), path_and_query: "/v1/status/cluster?stale".into(), ..lookup.clone() };
+        let body = self.backend.fetch(fetch).await.ok()?.whole(MAX_BYTES).await.ok()?;
+        serde_json::from_slice(&body).ok()
+    }
+}
+
+/// Whether a response has no rows. An empty cluster also lacks the caller's token, and prepared queries.
+fn is_denial(fetched: &Fetched) -> bool {
+    match fetched.status {
+        200 => has_no_rows(&fetched.body),
+        status => matches!(status, 403 | 404),
+    }
+}
+
+/// Whether a body is an empty list, a missing node, or the result of a query without instances.
+pub fn has_no_rows(body: &[u8]) -> bool {
+    let is_empty = |rows: &Value| rows.is_null() || rows.as_array().is_some_and(Vec::is_empty);
+    body.len() <= MAX_EMPTY_BYTES
+        && serde_json::from_slice::<Value>(body).is_ok_and(|body| is_empty(body.get("Nodes").unwrap_or(&body)))
+}
+
+#[async_trait]
+impl Backend for SuccessorGuard {
+    async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError> {
+        let Request::Fetch(fetch) = request else { return self.backend.send(request, by).await };
+        let mut fetched = match self.name_of(&fetch) {
+            Some(name) => Box::pin(self.look_up(name, fetch)).await?,
+            None => self.backend.fetch(fetch).await?,
+        };
+        fetched.headers.remove(CLUSTER_HEADER);
+        Ok(Response::Fetched(fetched))
+    }
+
+    fn contact(&self) -> Contact {
+        self.backend.contact()
+    }
+
+    fn leader(&self) -> Option<String> {
+        self.backend.leader()
+    }
+
+    fn peers(&self) -> Vec<String> {
+        self.backend.peers()
+    }
+}
