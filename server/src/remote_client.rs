@@ -66,13 +66,21 @@ fn cluster_at(members: &[Member], server: &str, datacenter: &str) -> Option<Clus
     tags::cluster(members.iter().filter(has_address).max_by_key(|member| member.status == MemberStatus::Alive)?)
 }
 
+/// Adds [`CLUSTER_HEADER`] to a response that lacks it.
+pub(crate) fn name_cluster(fetched: &mut Fetched, cluster: Option<ClusterId>) {
+    fetched.headers.entry(CLUSTER_HEADER).or_insert_with(|| {
+        let id = cluster.map(|id| id.to_string()).unwrap_or_default();
+        id.try_into().expect("an ID has only digits, letters and hyphens")
+    });
+}
+
 #[async_trait]
 impl RemoteServers for RemoteDatacenterClient {
     async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
         let (client, cluster) = self.client(server, &fetch.datacenter);
         let mut fetched = client.fetch(server, fetch).await?;
-        let cluster = cluster.map(|id| id.to_string()).unwrap_or_default();
-        fetched.headers.insert(CLUSTER_HEADER, cluster.try_into().expect("an ID has only digits, letters and hyphens"));
+        // Servers up to 0.3.0 do not name their cluster themselves.
+        name_cluster(&mut fetched, cluster);
         Ok(fetched)
     }
 

@@ -71,7 +71,10 @@ pub use self::{
     watch::WatchStream, watchers::Watchers,
 };
 use self::{direct::Dispatcher, pacer::Pacer, watchers::WatcherEntry};
-use crate::{backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
+use crate::{
+    backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout,
+    remote_client::name_cluster,
+};
 
 /// The memory of a command in progress without its content, in bytes.
 const COMMAND_BYTES: usize = 2048;
@@ -266,14 +269,18 @@ impl Registry for RegistryService {
         let fetch = backend::Fetch { claimant, ..request.into_inner().into() };
 
         let is_repeatable = !fetch.once;
+        let has_crossed = fetch.crossed;
         let fetched = match self.inner.executor.limiter.sheds_read(&fetch) {
             true => Some(backend::Fetched { status: 429, body: SHED.as_str().into(), ..backend::Fetched::default() }),
             false => self.inner.interface.answer(fetch).await,
         };
-        let fetched = fetched.ok_or_else(|| Status::resource_exhausted("this server is not ready"))?;
+        let mut fetched = fetched.ok_or_else(|| Status::resource_exhausted("this server is not ready"))?;
         // The stop may be the cause of the failure, so the caller asks another server.
         if fetched.status >= 500 && is_repeatable && self.inner.tasks.stopping().is_cancelled() {
             return Err(Status::unavailable("this server is stopping"));
+        }
+        if has_crossed {
+            name_cluster(&mut fetched, self.inner.cluster.get());
         }
         Ok(Response::new(FetchStream::new(fetched)))
     }

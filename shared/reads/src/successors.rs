@@ -88,7 +88,7 @@ impl SuccessorGuard {
 
     async fn look_up(&self, name: RemoteName, fetch: Fetch) -> Result<Fetched, BackendError> {
         let fetched = self.backend.fetch(fetch.clone()).await?;
-        // Local servers up to 0.3.0 name no cluster.
+        // The header is missing if both datacenters run 0.3.0 or earlier.
         let Some(cluster) = fetched.headers.get(CLUSTER_HEADER) else { return Ok(fetched) };
         let cluster = cluster.to_str().ok().and_then(|text| text.parse().ok());
         if !is_denial(&fetched) {

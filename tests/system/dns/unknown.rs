@@ -71,6 +71,7 @@ fn neither_an_empty_successor_nor_a_missing_primary_denies_names() {
     let mut first = Cluster::init(1, 0);
     let mut second = first.add_datacenter("dc2", 1, 0);
     let remote = &mut second.servers[0];
+    remote.wait_for_log("cluster ID stored", LIMIT);
     let backup = remote.http().get("/v1/snapshot").unwrap().body;
     remote.http().put("/v1/agent/service/register", &json!({"Name": "db"})).unwrap();
     expect(&first.servers[0], "db.service.dc2.consul", NoError);

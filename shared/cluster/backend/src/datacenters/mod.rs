@@ -43,7 +43,7 @@ use self::{
 };
 use crate::{BackendError, Fetch, Fetched, forward::AskError};
 
-/// The header that a server adds to the response of another datacenter: the ID of that cluster, or nothing if it has none.
+/// In a response from another datacenter: the ID of its cluster, or nothing if it has none.
 pub const CLUSTER_HEADER: &str = "x-lictor-cluster";
 /// Time without a response after which the servers are probed.
 pub const SILENCE: Duration = Duration::from_millis(250);
