@@ -8,7 +8,7 @@ use std::{
 
 use lictor_agent::check::{RemoteCheck, kind_name};
 use lictor_registry::{
-    model::{AGENTLESS_NODE, Check, CheckDefinition, Node, SERF_HEALTH},
+    model::{AGENTLESS_NODE, Check, CheckDefinition, SERF_HEALTH},
     state::State,
 };
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,6 @@ use crate::{
     esm,
     protocol::{JobId, Owner},
 };
-
-/// See [`Node::is_external`].
-pub fn is_external(node: &Node) -> bool {
-    node.is_external()
-}
 
 pub(crate) fn has_no_agent(state: &State, node: &str) -> bool {
     state.node(node).is_some_and(|node| node.is_external()) && state.node_check(node, SERF_HEALTH).is_none()

@@ -30,7 +30,7 @@ use tokio::sync::watch;
 
 pub use self::{
     esm::{PING_CHECK, PROBE_KEY, asks_for_pings},
-    external::{Obstacle, is_external},
+    external::Obstacle,
     protocol::{CALL_PATH, CheckState, Heartbeat, Receipt, Scope},
 };
 

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_agentless::{PING_CHECK, PROBE_KEY, is_external};
+use lictor_agentless::{PING_CHECK, PROBE_KEY};
 use lictor_base::{
     duration,
     text::shell_word,
@@ -365,7 +365,7 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
             );
             reason("check", format!("{of} check {name:?} is critical"), remedy)
         }
-        _ if check.output.is_empty() && !check.kind.is_empty() && is_external(&instance.node) => {
+        _ if check.output.is_empty() && !check.kind.is_empty() && instance.node.is_external() => {
             reason("check", format!("{of} check {name:?} is critical, and has no result yet"), "")
         }
         _ => reason(
