@@ -23,6 +23,7 @@
 //! | `member`, `table`, `identity` | records and their merge rules, pure |
 //! | `protocol`, `push_pull`, `dissemination`, `broadcast` | the behaviour of one node, without sockets or a clock |
 //! | `health_score`, `suspicion` | adapt timeouts to the node's own health and to other members' suspicions (Lifeguard) |
+//! | `isolation` | notices when this node gets no packets |
 //! | `pending_updates` | updates the table from the failure detector |
 //! | `conflicts`, `duplicates` | two nodes that claim the same name or node ID |
 //! | `clusters`, `join` | keep the pools of different clusters apart; join a pool, and change to another cluster |
@@ -251,6 +252,11 @@ impl Pool {
     /// This node's health score, which extends its probe timeouts; 0 is healthy.
     pub fn health_score(&self) -> u32 {
         self.shared.lock().health.points()
+    }
+
+    /// Whether this node has recently had no packet for seconds, so that the statuses of the members may be wrong.
+    pub fn was_isolated(&self) -> bool {
+        self.shared.with(|protocol, now| protocol.was_isolated(now))
     }
 
     /// Returns a counter that increases with every change of [`Pool::members`].

@@ -9,7 +9,7 @@ use lictor_registry::{
 
 use crate::{
     Agent,
-    local_table::{LocalTable, group_of, is_node_group},
+    local_table::{LocalCheck, LocalTable, group_of, is_node_group},
 };
 
 impl Agent {
@@ -21,8 +21,7 @@ impl Agent {
         let base = self.inner.reader.base();
         let local = self.inner.local();
 
-        let critical =
-            local.checks.values().filter(|check| check.status_is_known && check.row.status == Status::Critical);
+        let critical = local.checks.values().filter(|check| local.is_failing(check));
         let mut failed: BTreeSet<Key> = critical.map(|check| group_of(&check.row)).collect();
         failed.extend(base.node_services(&local.node.name).filter(|row| local.has_ended(row)).map(|row| row.id.key()));
         failed.extend(reported.iter().filter(|id| !is_node_group(id) && !local.services.contains_key(*id)).cloned());
@@ -42,6 +41,12 @@ fn is_excluded(state: &State, node: &Key, id: &Key) -> bool {
 }
 
 impl LocalTable {
+    /// A new check is critical until it passes. One of an earlier process may have a better status in the registry.
+    fn is_failing(&self, check: &LocalCheck) -> bool {
+        let is_new = self.adopted || (check.row.origin == Origin::Agent && check.registrant.is_some());
+        check.row.status == Status::Critical && (check.status_is_known || is_new)
+    }
+
     /// Whether an instance of the registry was deregistered here, or has moved.
     fn has_ended(&self, row: &Service) -> bool {
         match self.services.get(&row.id.key()) {

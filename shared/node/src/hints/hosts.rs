@@ -19,9 +19,29 @@ struct Host {
     /// `None` if only the servers judge it.
     hint: Option<HostHint>,
     incarnation: u64,
-    is_failed: bool,
+    status: MemberStatus,
     /// Set while it keeps its former condition.
     settles_at: Option<Instant>,
+}
+
+impl Host {
+    fn counts(&self, verdicts: Verdicts) -> bool {
+        match self.hint.as_ref().map(|hint| &hint.condition) {
+            Some(HostCondition::Gone) => verdicts == Verdicts::All || self.status == MemberStatus::Left,
+            Some(HostCondition::Alive(failed)) => verdicts != Verdicts::None || !failed.is_empty(),
+            None => false,
+        }
+    }
+}
+
+/// Which verdicts of the pool's failure detector count. A host's own report or departure always does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdicts {
+    All,
+    /// `discovery_protection` decides about vanished hosts, and needs the servers for that.
+    OnlyAlive,
+    /// This node was isolated itself.
+    None,
 }
 
 pub(super) struct Hosts {
@@ -41,7 +61,13 @@ impl Hosts {
         self.by_name.values().any(|host| host.settles_at.is_some())
     }
 
-    pub fn update(&mut self, members: &[Member], phase: Phase, now: Instant) -> HashMap<Key, HostHint> {
+    pub fn update(
+        &mut self,
+        members: &[Member],
+        phase: Phase,
+        verdicts: Verdicts,
+        now: Instant,
+    ) -> HashMap<Key, HostHint> {
         if phase == Phase::Outage {
             let count = |status| members.iter().filter(|own| own.status == status && !tags::is_server(own)).count();
             self.was_in_minority = count(MemberStatus::Failed) >= count(MemberStatus::Alive);
@@ -52,7 +78,9 @@ impl Hosts {
         let hosts =
             gone.into_iter().chain(running).map(|member| (Key::new(&member.name), self.next(member, phase, now)));
         self.by_name = hosts.collect();
-        self.by_name.iter().filter_map(|(name, host)| Some((name.clone(), host.hint.clone()?))).collect()
+
+        let trusted = self.by_name.iter().filter(|(name, host)| **name == self.own || host.counts(verdicts));
+        trusted.filter_map(|(name, host)| Some((name.clone(), host.hint.clone()?))).collect()
     }
 
     fn next(&self, member: &Member, phase: Phase, now: Instant) -> Host {
@@ -60,7 +88,9 @@ impl Hosts {
         let former_hint = former.and_then(|former| former.hint.as_ref());
         let is_failed = member.status == MemberStatus::Failed;
         let settles_at = match former {
-            Some(former) if former.incarnation != member.incarnation || former.is_failed != is_failed => {
+            Some(former)
+                if former.incarnation != member.incarnation || (former.status == MemberStatus::Failed) != is_failed =>
+            {
                 Some(now + SETTLING)
             }
             Some(former) => former.settles_at.filter(|at| *at > now),
@@ -75,7 +105,7 @@ impl Hosts {
         if phase == Phase::Recovery && is_gone && (self.was_in_minority || hint.as_ref() != former_hint) {
             hint = None;
         }
-        Host { hint, incarnation: member.incarnation, is_failed, settles_at }
+        Host { hint, incarnation: member.incarnation, status: member.status, settles_at }
     }
 
     fn condition(&self, member: &Member) -> HostCondition {
@@ -108,12 +138,12 @@ mod tests {
     }
 
     /// Each step has its second, the members, and their conditions: `-` is gone, and `?` is left to the servers.
-    fn check(steps: &[(u64, Phase, &str, &str)]) {
+    fn check_with(verdicts: Verdicts, steps: &[(u64, Phase, &str, &str)]) {
         let start = Instant::now();
         let mut hosts = Hosts::new(Key::new("host-0"));
         for (second, phase, members, expected) in steps {
             let members: Vec<_> = members.chars().enumerate().map(member).collect();
-            let hints = hosts.update(&members, *phase, start + Duration::from_secs(*second));
+            let hints = hosts.update(&members, *phase, verdicts, start + Duration::from_secs(*second));
             let letters =
                 members.iter().map(|member| match hints.get(&Key::new(&member.name)).map(|hint| &hint.condition) {
                     Some(HostCondition::Alive(failed)) if failed.is_empty() => '+',
@@ -123,6 +153,16 @@ mod tests {
                 });
             assert_eq!(letters.collect::<String>(), *expected, "at second {second}");
         }
+    }
+
+    fn check(steps: &[(u64, Phase, &str, &str)]) {
+        check_with(Verdicts::All, steps);
+    }
+
+    #[test]
+    fn without_verdicts_only_the_statements_of_hosts_count() {
+        check_with(Verdicts::None, &[(0, Phase::Outage, "++!fl", "+?!?-")]);
+        check_with(Verdicts::OnlyAlive, &[(0, Phase::Outage, "++!fl", "++!?-")]);
     }
 
     #[test]

@@ -25,7 +25,7 @@ use lictor_telemetry::metrics::{DOUBTED_INSTANCES, REACHABLE_INSTANCES};
 use tokio::time::{Instant, sleep_until};
 
 use self::{
-    hosts::Hosts,
+    hosts::{Hosts, Verdicts},
     outages::{Outages, Phase},
     report::Report,
 };
@@ -38,6 +38,8 @@ pub(super) struct HintExchange {
     pub backend: Arc<dyn Backend>,
     pub pool: Pool,
     pub reader: Reader,
+    /// Whether `discovery_protection` is set.
+    pub has_protection: bool,
 }
 
 impl HintExchange {
@@ -71,16 +73,18 @@ impl HintExchange {
         let mut hosts = Hosts::new(node);
         let mut shown = Hints::default();
         let mut pool_changes = self.pool.changes();
-        pool_changes.mark_changed();
+        let mut last_verdicts = None;
 
         while let Some((phase, outage)) = self.observe(outages) {
             if let Some(tag) = report.update(self.agent.failures(report.ids()), phase) {
                 self.announce(tag);
             }
 
-            let has_news = pool_changes.borrow_and_update().has_changed();
+            let verdicts = self.verdicts();
+            let has_news = pool_changes.borrow_and_update().has_changed() || last_verdicts != Some(verdicts);
+            last_verdicts = Some(verdicts);
             if has_news || hosts.is_settling() || outage != shown.outage {
-                let hints = Hints { hosts: hosts.update(&self.pool.known(), phase, Instant::now()), outage };
+                let hints = Hints { hosts: hosts.update(&self.pool.known(), phase, verdicts, Instant::now()), outage };
                 if hints != shown {
                     self.reader.set_hints(hints.clone());
                     shown = hints;
@@ -93,6 +97,16 @@ impl HintExchange {
         self.announce(String::new());
         self.reader.set_hints(Hints::default());
         self.update_metrics();
+    }
+
+    fn verdicts(&self) -> Verdicts {
+        if self.pool.was_isolated() {
+            Verdicts::None
+        } else if self.has_protection {
+            Verdicts::OnlyAlive
+        } else {
+            Verdicts::All
+        }
     }
 
     fn announce(&self, tag: String) {

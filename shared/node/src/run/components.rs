@@ -141,9 +141,14 @@ impl Components<'_> {
         unlisted_servers::watch(flags.clone(), self.config, lan.clone(), self.notices.clone(), self.tasks);
         leaderless::start(servers.backend.clone(), self.tasks);
         if self.config.values.discovery_hints {
-            let backend = servers.backend.clone();
-            HintExchange { agent: agent.clone(), backend, pool: lan.clone(), reader: self.reader.clone() }
-                .start(self.tasks);
+            let exchange = HintExchange {
+                agent: agent.clone(),
+                backend: servers.backend.clone(),
+                pool: lan.clone(),
+                reader: self.reader.clone(),
+                has_protection: self.config.protection.is_some(),
+            };
+            exchange.start(self.tasks);
         }
         if let Some(settings) = self.config.protection {
             protection::start(settings, self.reader.clone(), self.tasks);

@@ -16,6 +16,7 @@ use super::{TTL, Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
     oracles::{Oracle, Violation},
+    schedule::Feature,
     timeline::{Span, Time, Timeline, Trouble, now},
 };
 
@@ -88,10 +89,11 @@ impl Workload for Hints {
         locked(&self.lookups).push(Lookup { agent: caller.agent, span: reply.span, ids, failing });
     }
 
-    fn judge(&self, _: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
+    fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
         locked(&self.statuses).clear();
         let mut seen = HashSet::new();
         let mut judged = 0;
+        let is_protected = installation.schedule.has(Feature::Protection);
         for lookup in taken(&self.lookups) {
             for owner in (0..timeline.members.len()).filter(|owner| !timeline.members[*owner].is_server) {
                 let has_steady = lookup.ids.contains(&steady(owner));
@@ -103,7 +105,7 @@ impl Workload for Hints {
                 let wrong = match lookup.presence(owner, timeline) {
                     Presence::There if !has_steady && seen.contains(&(lookup.agent, owner)) => "lacks the healthy",
                     Presence::There if has_failed && has_own => "has the failed",
-                    Presence::Gone if has_steady && has_own => "has the vanished",
+                    Presence::Gone if has_steady && has_own && !is_protected => "has the vanished",
                     presence => {
                         judged += usize::from(presence != Presence::Uncertain);
                         continue;
@@ -133,21 +135,20 @@ impl Lookup {
             _ => None,
         };
         let window = self.span.starting_earlier(DETECTION);
-        let (of_servers, others): (Vec<_>, Vec<_>) = timeline
+        let others: Vec<_> = timeline
             .during(Span { to: self.span.to, ..Span::ALWAYS })
-            .partition(|(trouble, _)| absent(*trouble).is_some_and(|agent| timeline.members[agent].is_server));
-        // The last of two sidecars trusts returning servers more than its own verdict.
-        let has_returning_server = of_servers.iter().any(|(_, span)| (window.from..=window.to).contains(&span.to));
+            .filter(|(trouble, _)| !absent(*trouble).is_some_and(|agent| timeline.members[agent].is_server))
+            .collect();
+        // A host that is alone keeps what it knows.
+        let datacenter = timeline.members[owner].datacenter;
+        let neighbours = timeline.members.iter().filter(|member| member.datacenter == datacenter && !member.is_retired);
+        let has_third_sidecar = neighbours.filter(|member| !member.is_server && member.is_established).count() > 2;
 
         match others[..] {
             _ if !timeline.rollbacks.is_empty() => Presence::Uncertain,
             [] => Presence::There,
-            [(trouble, span)] if absent(trouble) == Some(owner) && owner != self.agent && !has_returning_server => {
-                if span.from <= window.from && span.to >= window.to {
-                    Presence::Gone
-                } else {
-                    Presence::Uncertain
-                }
+            [(trouble, span)] if absent(trouble) == Some(owner) && owner != self.agent && has_third_sidecar => {
+                if span.from <= window.from && span.to >= window.to { Presence::Gone } else { Presence::Uncertain }
             }
             _ => Presence::Uncertain,
         }

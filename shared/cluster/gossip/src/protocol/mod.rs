@@ -13,6 +13,7 @@ pub mod clusters;
 pub mod conflicts;
 pub mod dissemination;
 pub mod health_score;
+mod isolation;
 pub mod pending_updates;
 pub mod push_pull;
 pub mod round_trip;
@@ -41,6 +42,7 @@ use self::{
     clusters::Expelled,
     conflicts::Conflicts,
     health_score::Health,
+    isolation::Isolation,
     pending_updates::PendingUpdates,
     round_trip::RoundTrips,
     suspicion::Suspicions,
@@ -97,6 +99,7 @@ pub(super) struct Protocol {
     pub(super) presence: Presence,
     pub(super) envelope: Envelope,
     replay: ReplayGuard,
+    isolation: Isolation,
     pub(super) tcp_probe: TcpProbe,
     pub(super) health: Health,
     pub(super) suspicions: Suspicions,
@@ -166,6 +169,7 @@ impl Protocol {
             presence: Presence::Present,
             envelope: Envelope::new(&config.label, config.keyring.clone()),
             replay: ReplayGuard::default(),
+            isolation: Isolation::default(),
             tcp_probe: TcpProbe::default(),
             health: Health::with_gauge(config.exports_health.then_some(&GOSSIP_HEALTH)),
             suspicions: Suspicions::default(),
@@ -265,6 +269,7 @@ impl Protocol {
             return Err(GossipDrop::NoRoom);
         }
 
+        self.isolation.record_packet(now);
         self.tcp_probe.received(&opened.payload);
         self.acknowledge_request(&opened.payload);
         let handled = self.foca.handle_data(&opened.payload, &mut self.foca_output);

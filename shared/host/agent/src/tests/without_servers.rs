@@ -154,7 +154,9 @@ async fn failures_are_the_critical_moved_and_deregistered_services() {
     }
 
     registry.leads.store(false, Ordering::SeqCst);
-    agent.report(&"failed".into(), Status::Critical, "", &Credential::none()).await.unwrap();
+    agent.deregister_service(&"failed".into()).await.unwrap();
+    let without_result = json!({"Name": "failed", "Port": 80, "Check": {"TTL": "10h"}});
+    agent.register_service(service(&without_result), false, &Credential::none()).await.unwrap();
     agent.deregister_service(&"gone".into()).await.unwrap();
     register("moved", 81, "passing").await;
     let reported = ["failed", "gone", "moved", "always"].map(Key::new);
