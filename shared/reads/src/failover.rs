@@ -71,6 +71,14 @@ impl FailoverRequest {
     }
 }
 
+/// The result of a query at a sidecar's servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerResult {
+    NotAsked,
+    Empty,
+    Failed,
+}
+
 impl Reads {
     /// Returns the first response with an instance, or else the last one. `None` if no datacenter takes the query.
     ///
@@ -116,15 +124,21 @@ impl Reads {
     }
 
     /// For a sidecar: the first response with an instance from its copies of the named datacenters that it cannot reach.
-    /// With `has_failed`, its servers have just failed to execute the query, so all copies count.
     pub async fn fail_over_to_copies(
         &self,
         query: &PreparedQuery,
         request: &FailoverRequest,
         token: &Credential,
-        has_failed: bool,
+        servers: ServerResult,
     ) -> Option<Value> {
-        for (failovers, datacenter) in (1..).zip(self.candidates(query)) {
+        let mut candidates = self.candidates(query);
+        if servers == ServerResult::NotAsked {
+            // A server may still reach an earlier datacenter, and only servers know the nearest ones.
+            candidates.truncate(usize::from(query.service.failover.nearest == 0));
+        }
+
+        let has_failed = servers == ServerResult::Failed;
+        for (failovers, datacenter) in (1..).zip(candidates) {
             if let Some(mut response) = self.execute_in_copy(&datacenter, request, token, has_failed).await {
                 response["Failovers"] = failovers.into();
                 return Some(response);

@@ -48,7 +48,7 @@ pub use lictor_usage::Usage;
 
 pub use self::{
     consistency::{Consistency, Freshness, Mode},
-    failover::{FAILOVER_PATH, FailoverRequest},
+    failover::{FAILOVER_PATH, FailoverRequest, ServerResult},
     follower::{FollowError, Followed, Follower, JITTER_PART, Pace},
     lookup::{Lookup, LookupError, LookupSubject},
     remote_services::{CachedInstance, CachedInstances, CachedService, MAX_CACHED_SERVICES, RemoteService},
@@ -156,7 +156,8 @@ impl Reads {
     fn expects(&self, datacenter: &str) -> bool {
         self.authority.settings().primary_datacenter.eq_ignore_ascii_case(datacenter)
             || self.settings.cached_services.iter().any(|name| name.datacenter.eq_ignore_ascii_case(datacenter))
-            || self.successors.remembers(datacenter)
+            // A server has met such a datacenter itself, so it lacks it only after a departure.
+            || (!self.settings.is_server && self.successors.remembers(datacenter))
     }
 
     /// Whether a name refers to this node's datacenter, as an empty name does.

@@ -16,7 +16,7 @@ use lictor_registry::{
     state::Topic,
 };
 
-use crate::{FailoverRequest, Lookup, LookupError, Reads, Source, lookup::LookupResult};
+use crate::{FailoverRequest, Lookup, LookupError, Reads, ServerResult, Source, lookup::LookupResult};
 
 impl Reads {
     pub(crate) async fn execute_query(
@@ -44,16 +44,16 @@ impl Reads {
         }
 
         // `None` if this node cannot tell the result: no local instance says nothing about other datacenters.
-        let without_servers = async |has_failed| {
+        let without_servers = async |servers| {
             let local = from_view().await.ok()??;
             if !local.is_empty() || !query.service.failover.names_others() {
                 return Some(local);
             }
-            self.execute_in_copies(lookup, &query, token, has_failed).await
+            self.execute_in_copies(lookup, &query, token, servers).await
         };
         // The servers are probably unreachable, and the client does not wait long.
         if !self.backend.contact().known_leader
-            && let Some(rows) = without_servers(false).await
+            && let Some(rows) = without_servers(ServerResult::NotAsked).await
         {
             return Ok(Some(rows));
         }
@@ -69,10 +69,10 @@ impl Reads {
 
         let near = (query.service.near == OWN_NODE).then_some(self.settings.node_name.as_str());
         match self.ask_server(lookup, near, token).await {
-            Err(error) => without_servers(true).await.map(Some).ok_or(error),
+            Err(error) => without_servers(ServerResult::Failed).await.map(Some).ok_or(error),
             // A server skips a datacenter that it has not met since its start.
             Ok(Some(rows)) if rows.is_empty() => {
-                Ok(self.execute_in_copies(lookup, &query, token, false).await.or(Some(rows)))
+                Ok(self.execute_in_copies(lookup, &query, token, ServerResult::Empty).await.or(Some(rows)))
             }
             found => found,
         }
@@ -83,9 +83,9 @@ impl Reads {
         lookup: &Lookup,
         query: &PreparedQuery,
         token: &Credential,
-        has_failed: bool,
+        servers: ServerResult,
     ) -> Option<RemoteRows> {
-        let response = self.fail_over_to_copies(query, &FailoverRequest::stale(query), token, has_failed).await?;
+        let response = self.fail_over_to_copies(query, &FailoverRequest::stale(query), token, servers).await?;
         self.decode(lookup, response.to_string().as_bytes()).ok()?
     }
 

@@ -6,7 +6,7 @@ use http::StatusCode;
 use lictor_acl::Credential;
 use lictor_backend::prepared::{ExecutionOptions, execute};
 use lictor_consul_json::prepared::{ExecutionRow, FreshnessRow};
-use lictor_reads::{FailoverRequest, Mode, has_no_rows};
+use lictor_reads::{FailoverRequest, Mode, ServerResult, has_no_rows};
 use lictor_registry::model::{Index, PreparedQuery};
 
 use crate::{
@@ -54,19 +54,19 @@ async fn at_sidecar(
     query: &PreparedQuery,
     question: &FailoverRequest,
 ) -> Result<Answer, Failure> {
-    let from_copies = async |has_failed| {
-        let response = context.reads.fail_over_to_copies(query, question, &request.token, has_failed).await?;
+    let from_copies = async |servers| {
+        let response = context.reads.fail_over_to_copies(query, question, &request.token, servers).await?;
         Some(encode(&response, request.query.has("pretty")))
     };
-    let copied = from_copies(false).await;
     if !context.backend.contact().known_leader
-        && let Some(body) = copied
+        && let Some(body) = from_copies(ServerResult::NotAsked).await
     {
         return Ok(Answer::json(body));
     }
 
     match remote::fetch_from_any(context, request).await {
         Ok(answer) if answer.status() == StatusCode::OK => {
+            let copied = from_copies(ServerResult::Empty).await;
             let choose = |body: Bytes| match copied {
                 // A server skips a datacenter that it has not met since its start.
                 Some(copied) if has_no_rows(&body) => copied,
@@ -74,7 +74,7 @@ async fn at_sidecar(
             };
             answer.map_body(choose).await
         }
-        failed => from_copies(true).await.map_or(failed, |body| Ok(Answer::json(body))),
+        failed => from_copies(ServerResult::Failed).await.map_or(failed, |body| Ok(Answer::json(body))),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Copies of services of other datacenters: `dc1` has a copy of `payments` in `dc2`.
 
 use lictor_acl::Credential;
-use lictor_reads::{Lookup, LookupSubject};
+use lictor_reads::{FailoverRequest, Lookup, LookupSubject, ServerResult};
+use lictor_registry::model::PreparedQuery;
 use serde_json::json;
 
 use super::*;
@@ -109,6 +110,25 @@ async fn consistent_reads_bypass_copies() {
     until("the copy comes", async || near.get(&format!("{PATH}&cached")).await.header("x-cache") == Some("HIT")).await;
     near.backend.cut(true);
     assert_eq!(near.get(PATH).await.status, StatusCode::SERVICE_UNAVAILABLE);
+}
+
+#[tokio::test]
+async fn a_copy_overtakes_no_datacenter_that_a_server_may_reach() {
+    let (near, _remote) = world(|_| ()).await;
+    until("the copy comes", async || near.get(&format!("{PATH}&cached")).await.header("x-cache") == Some("HIT")).await;
+    near.backend.cut(true);
+    let uses_copy = async |datacenters: &[&str], servers| {
+        let mut query = PreparedQuery::default();
+        query.service.service = "payments".into();
+        query.service.failover.datacenters = datacenters.iter().map(|name| (*name).into()).collect();
+        let request = FailoverRequest::stale(&query);
+        near.context.reads.fail_over_to_copies(&query, &request, &Credential::none(), servers).await.is_some()
+    };
+
+    assert_eq!(near.get(PATH).await.header("x-consul-knownleader"), Some("false"));
+    until("the outage is noticed", async || uses_copy(&["dc2", "dc3"], ServerResult::NotAsked).await).await;
+    assert!(!uses_copy(&["dc3", "dc2"], ServerResult::NotAsked).await);
+    assert!(uses_copy(&["dc3", "dc2"], ServerResult::Failed).await);
 }
 
 #[tokio::test]
