@@ -85,7 +85,7 @@ fn failed_instances_leave_the_lookups_of_other_hosts() {
     wait::until("a check has recovered", LIMIT, || finds(asking, &[1, 2, 4]));
     failing.http().put("/v1/agent/service/deregister/2", &Value::Null).unwrap();
     wait::until("a service is deregistered", LIMIT, || finds(asking, &[1, 4]));
-    wait::until("the metric shows both", LIMIT, || has_gauge(asking, "lictor_doubted_instances", 2));
+    wait::until("the metric has both, and the server", LIMIT, || has_gauge(asking, "lictor_doubted_instances", 3));
 
     cluster.servers[0].start();
     wait::until("the server has caught up", LIMIT, || {
