@@ -140,6 +140,9 @@ impl Reads {
     /// Uses the current view if the mode allows that; `None` if the servers must be asked. An empty view is no answer: a
     /// node knows a leader shortly before it has the first state.
     pub fn without_servers(&self, mode: Mode) -> Option<Result<Freshness, BackendError>> {
+        if !mode.allows_stale() {
+            return None;
+        }
         let contact = self.backend.contact();
         let is_filling = contact.known_leader && self.reader.load().index() == Index(0);
         (mode.accepts(contact) && !is_filling).then(|| self.read_stale(contact))

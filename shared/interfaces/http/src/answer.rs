@@ -23,6 +23,7 @@ use crate::cache::{response_cache::CacheRef, shared_body::SharedBody};
 
 /// Size limit in bytes of a response from another node or interface that must be read completely.
 pub(super) const MAX_BUFFERED_BYTES: usize = 16 << 20;
+const USUAL_HEADERS: usize = 8;
 const WARNING: HeaderName = HeaderName::from_static("x-lictor-warning");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
@@ -160,7 +161,7 @@ impl Answer {
     }
 
     fn with_body(body: Content, content_type: HeaderValue) -> Self {
-        let mut headers = HeaderMap::with_capacity(8);
+        let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
         headers.insert(header::CONTENT_TYPE, content_type);
         Self { status: StatusCode::OK, headers, body, cache_ref: None }
     }
@@ -168,7 +169,12 @@ impl Answer {
     /// Copies the response, sharing its body; `None` if the body is streamed.
     pub(super) fn try_clone(&self) -> Option<Self> {
         let body = Content::Whole(self.shared_body()?.clone());
-        Some(Self { status: self.status, headers: self.headers.clone(), body, cache_ref: None })
+        // A clone would have no room for the headers that each response adds.
+        let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
+        for (name, value) in &self.headers {
+            headers.append(name, value.clone());
+        }
+        Some(Self { status: self.status, headers, body, cache_ref: None })
     }
 
     /// The memory that the body may use in bytes, including its compressed form.

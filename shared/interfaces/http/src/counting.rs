@@ -44,10 +44,12 @@ impl UsageSubject {
     }
 
     /// Counts a request that the response cache has answered before it was parsed.
-    pub fn count_cached(&self, context: &Context, token: Option<Uuid>, answer: &Answer) {
+    pub fn count_cached(&self, context: &Context, token: Option<Uuid>, consistency: Consistency, answer: &Answer) {
         context.reads.usage.count(&self.service, Interface::Http, token);
         if context.is_server() {
             context.reads.usage.spend_read(token, &self.key, answer.weight_bytes());
+        } else if consistency != Consistency::Stale {
+            context.reads.usage.spend_read(token, &self.key, 0);
         }
     }
 }

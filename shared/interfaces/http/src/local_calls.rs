@@ -80,6 +80,7 @@ impl HttpInterface {
                 sender: Some(sender.unwrap_or_default()),
                 token,
                 caller: self.context.authority.denied_caller(),
+                freshness: None,
                 body_stream: Mutex::new(body_stream),
                 stopping: self.stopping.clone(),
                 response_cache: self.context.response_cache.clone(),

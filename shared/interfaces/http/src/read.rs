@@ -277,9 +277,12 @@ async fn answer_locally(
             return Ok(answer);
         }
 
-        let mut freshness = match question.requires_leader || options.mode == Mode::Consistent {
-            true => context.reads.require(options.mode).await?,
-            false => context.reads.ensure(options.mode).await?,
+        let mut freshness = if question.requires_leader || options.mode == Mode::Consistent {
+            context.reads.require(options.mode).await?
+        } else if let Some(freshness) = request.freshness {
+            freshness
+        } else {
+            context.reads.ensure(options.mode).await?
         };
         if wait_for_change(context, request, question, options).await {
             if context.reader.is_withheld() {
@@ -359,9 +362,9 @@ async fn answer_from_view(
         false => request.response_cache.answer(&key, reader, all_topics, respond_from)?,
     };
 
-    // The listener may repeat the response only if the request needs neither the leader nor a wait.
-    let is_repeatable =
-        options.mode.allows_stale() && options.index == Index(0) && !request.query.has(copy_terms::PARAMETER);
+    // The listener may repeat the response only if the request waits neither for an election nor for a change.
+    let may_wait = question.requires_leader || options.mode == Mode::Consistent || options.index > Index(0);
+    let is_repeatable = !may_wait && !request.query.has(copy_terms::PARAMETER);
     let Some(slot) = slot.filter(|_| is_repeatable) else { return Some(answer) };
     let usage_subject = UsageSubject::of(context, request);
     Some(answer.with_cache_ref(CacheRef { slot, mode: options.mode, caller: rows.caller.clone(), usage_subject }))
@@ -369,7 +372,14 @@ async fn answer_from_view(
 
 /// Repeats the response to an identical request without waiting. Returns `None` if the request must be executed again.
 pub(super) fn cached_response(context: &Context, cache_ref: &CacheRef) -> Option<Answer> {
-    let freshness = context.reads.without_servers(cache_ref.mode).filter(|_| !context.reader.is_withheld())?.ok()?;
+    confirmed_response(context, cache_ref, context.reads.without_servers(cache_ref.mode)?.ok()?)
+}
+
+/// As [`cached_response`], after the view has become as current as the request asks.
+pub(super) fn confirmed_response(context: &Context, cache_ref: &CacheRef, freshness: Freshness) -> Option<Answer> {
+    if context.reader.is_withheld() {
+        return None;
+    }
     let answer = cache_ref.slot.upgrade()?.current(&context.reader)?;
     Some(with_freshness(answer, cache_ref.mode, freshness))
 }

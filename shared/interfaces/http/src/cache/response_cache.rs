@@ -81,7 +81,7 @@ impl Default for ResponseCache {
 pub(crate) struct CacheRef {
     /// The cache slot or key copy with the response, unless it has been evicted.
     pub slot: Weak<dyn CurrentAnswer>,
-    /// `Stale` or `Cached`; other modes must ask the leader first.
+    /// Never `Consistent`. With `Leader`, each repetition needs a barrier first.
     pub mode: Mode,
     /// The response is valid for all callers with the same [`AuthenticatedCaller::sharing_key`].
     pub caller: Arc<AuthenticatedCaller>,

@@ -48,10 +48,12 @@ use lictor_base::{
     tasks::{GRACE, Tasks},
 };
 use lictor_net::limits::Claimant;
+use lictor_reads::{Freshness, Mode};
 use lictor_telemetry::metrics::{ExceededLimit, HTTP_CONNECTIONS, HTTP_DENIED, HTTP_SECONDS};
 use parking_lot::Mutex;
 use tokio_util::{either::Either, sync::CancellationToken};
 use tracing::Instrument;
+use uuid::Uuid;
 
 use self::{
     caller::{AuditedRequest, Caller},
@@ -62,11 +64,11 @@ use super::{
     Context, Failure,
     answer::{Answer, Body},
     endpoints::ENDPOINTS,
-    read::cached_response,
+    read::confirmed_response,
     route::{self, Found, Origin, Request, Router},
 };
 use crate::{
-    cache::{shared_body::accepts_gzip, shared_reads::SharedRead},
+    cache::{response_cache::Target, shared_body::accepts_gzip, shared_reads::SharedRead},
     handlers::{agent::profile, page},
     memory,
 };
@@ -126,6 +128,14 @@ struct ParsedHead {
     target: Arc<str>,
     query: Query,
     caller: Caller,
+    freshness: Option<Freshness>,
+}
+
+/// A read whose response may be cached.
+struct KnownRead {
+    target: Target,
+    /// Of the caller's token.
+    accessor: Option<Uuid>,
 }
 
 /// The state that the connections of one listener share.
@@ -242,7 +252,16 @@ impl Server {
                 failure.into()
             }
             Ok(()) => {
-                if let Some(answer) = self.cached_response(&head, &body, arrival.time) {
+                let known = self.known_read(&head, &body);
+                let freshness = match known.as_ref().map(|known| known.target.cache_ref.mode) {
+                    Some(Mode::Leader) => span.around(Box::pin(self.context.reads.ensure(Mode::Leader))).await.ok(),
+                    Some(mode) => self.context.reads.without_servers(mode).and_then(Result::ok),
+                    None => None,
+                };
+
+                if let Some((known, freshness)) = known.zip(freshness)
+                    && let Some(answer) = self.cached_response(&known, freshness, arrival.time)
+                {
                     answer
                 } else if let Some(read) = self.shared_read(&head, &body, peer) {
                     // Releases the connection's buffer, which the next request can then use.
@@ -251,7 +270,7 @@ impl Server {
                     self.record_result(answered, read.endpoint(), read.target(), arrival)
                 } else {
                     // Boxed, so that the two cases above do not copy its large future.
-                    span.around(Box::pin(self.dispatch(head, body, arrival))).await
+                    span.around(Box::pin(self.dispatch(head, body, arrival, freshness))).await
                 }
             }
         };
@@ -295,8 +314,8 @@ impl Server {
         self.context.connection_limiter.check_limits(peer, head)
     }
 
-    /// Returns a cached response for the same request and the same permissions, if it can be repeated.
-    fn cached_response(&self, head: &Parts, body: &Incoming, began: Instant) -> Option<Answer> {
+    /// Recognizes a read that the view has answered before, for the same permissions.
+    fn known_read(&self, head: &Parts, body: &Incoming) -> Option<KnownRead> {
         let text = target_of_read(head, body)?;
         let authority = &self.context.authority;
         let (target, accessor) = if authority.is_enabled() {
@@ -309,9 +328,16 @@ impl Server {
             (self.context.response_cache.target(&[], text)?, None)
         };
 
-        let answer = cached_response(&self.context, &target.cache_ref)?;
-        route::metrics::count(target.endpoint, &answer, began);
-        target.cache_ref.usage_subject.count_cached(&self.context, accessor, &answer);
+        // A barrier would be wasted on a read that goes to a server.
+        let may_be_cached = target.cache_ref.slot.strong_count() > 0 && !self.context.reader.is_withheld();
+        may_be_cached.then_some(KnownRead { target, accessor })
+    }
+
+    fn cached_response(&self, known: &KnownRead, freshness: Freshness, began: Instant) -> Option<Answer> {
+        let Target { endpoint, cache_ref } = &known.target;
+        let answer = confirmed_response(&self.context, cache_ref, freshness)?;
+        route::metrics::count(*endpoint, &answer, began);
+        cache_ref.usage_subject.count_cached(&self.context, known.accessor, freshness.consistency, &answer);
         Some(answer)
     }
 
@@ -329,7 +355,7 @@ impl Server {
     }
 
     /// Applies the access restrictions, answers redirects and `OPTIONS`, and routes all other requests.
-    async fn dispatch(&self, head: Parts, body: Incoming, arrival: Arrival) -> Answer {
+    async fn dispatch(&self, head: Parts, body: Incoming, arrival: Arrival, freshness: Option<Freshness>) -> Answer {
         let path = head.uri.path();
         let access = &self.context.settings.access;
         let admitted = access::check(access, &head.method, path, arrival.peer);
@@ -351,7 +377,7 @@ impl Server {
 
         let span =
             tracing::debug_span!("request", method = %head.method, path = redaction::path(path, &self.context.reader));
-        self.route_request(head, body, arrival).instrument(span).await
+        self.route_request(head, body, arrival, freshness).instrument(span).await
     }
 
     /// Whether the web page interprets the path. Escaped slashes there belong to a name.
@@ -359,7 +385,13 @@ impl Server {
         path.starts_with(self.context.settings.page.path.as_str()) && path_redirect::clean(path) == path
     }
 
-    async fn route_request(&self, head: Parts, body: Incoming, arrival: Arrival) -> Answer {
+    async fn route_request(
+        &self,
+        head: Parts,
+        body: Incoming,
+        arrival: Arrival,
+        freshness: Option<Freshness>,
+    ) -> Answer {
         let path = page::table_path(&self.context.settings.page, head.uri.path());
         let found = match self.router.find(&head.method, &path) {
             Ok(found) => found,
@@ -380,7 +412,8 @@ impl Server {
         let target: Arc<str> = head.uri.path_and_query().map_or("", PathAndQuery::as_str).into();
         let caller = Caller::new(&head.headers, &query, arrival.peer, &self.context.authority);
         let endpoint = found.endpoint;
-        let parsed = ParsedHead { found, method: head.method.clone(), target: target.clone(), query, caller };
+        let parsed =
+            ParsedHead { found, method: head.method.clone(), target: target.clone(), query, caller, freshness };
         // Release the connection's buffer of 8 kB, because a request may wait for minutes.
         drop(head);
 
@@ -420,6 +453,7 @@ impl Server {
             sender: None,
             token: head.caller.token,
             caller: context.authority.denied_caller(),
+            freshness: head.freshness,
             stopping: self.stopping.clone(),
             response_cache: context.response_cache.clone(),
         };

@@ -11,6 +11,7 @@ use lictor_acl::{AuthenticatedCaller, Credential};
 use lictor_backend::ByteStream;
 use lictor_base::query::{Query, decode_path};
 use lictor_net::limits::Claimant;
+use lictor_reads::Freshness;
 use lictor_registry::model::timeline::Sender;
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -65,6 +66,8 @@ pub(super) struct Request {
     pub caller: Arc<AuthenticatedCaller>,
     /// The streamed body, for endpoints that accept any length ([`streams_body`]). Can be taken once.
     pub body_stream: Mutex<Option<ByteStream>>,
+    /// The result of a barrier that the listener has already awaited for this request.
+    pub freshness: Option<Freshness>,
     /// Cancelled when this node stops. Blocking queries then return.
     pub stopping: CancellationToken,
     pub response_cache: Arc<ResponseCache>,

@@ -144,3 +144,24 @@ async fn outdated_view_is_not_served() {
         assert_eq!(reply.header("x-consul-knownleader"), Some("false"));
     }
 }
+
+#[tokio::test]
+async fn a_repeated_default_read_has_one_barrier_and_the_current_rows() {
+    let server = TestServer::start().await;
+    for port in 1..=3 {
+        server.register("a", port);
+        // The first read finds no cached response, or an outdated one.
+        for _ in 0..3 {
+            let before = server.backend.barriers();
+            let reply = server.get("/v1/health/service/a").await;
+            assert_eq!(server.backend.barriers(), before + 1);
+            assert_eq!(reply.header("x-consul-effective-consistency"), Some("leader"));
+            assert!(reply.json().as_array().unwrap().iter().any(|row| row["Service"]["Port"] == port));
+        }
+    }
+
+    server.backend.lose_leader(Duration::from_secs(7));
+    let reply = server.get("/v1/health/service/a").await;
+    assert_eq!(reply.header("x-consul-effective-consistency"), Some("stale"));
+    assert_eq!(reply.header("x-consul-knownleader"), Some("false"));
+}

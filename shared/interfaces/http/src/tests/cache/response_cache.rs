@@ -103,6 +103,7 @@ impl Desk {
             sender: None,
             token: Credential::none(),
             caller: self.context.authority.denied_caller(),
+            freshness: None,
             body_stream: parking_lot::Mutex::default(),
             stopping: CancellationToken::new(),
             response_cache: self.response_cache.clone(),
