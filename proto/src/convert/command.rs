@@ -18,19 +18,30 @@ use crate::internal::{self, command, deregistration, outcome, refusal};
 
 impl From<&Command> for internal::Command {
     fn from(command: &Command) -> Self {
-        let mut identify = None;
-        let command = match command {
+        let mut message = Self::default();
+        message.fill_with(command);
+        message
+    }
+}
+
+impl internal::Command {
+    /// Works in place, because the message is large.
+    fn fill_with(&mut self, command: &Command) {
+        self.command = Some(match command {
             Command::Once(WriteId { writer, sequence, after }, command) => {
-                let id = internal::WriteId { writer: *writer, sequence: *sequence, after: after.0 };
-                return Self { id: Some(id), ..Self::from(&**command) };
+                self.id.get_or_insert(internal::WriteId { writer: *writer, sequence: *sequence, after: after.0 });
+                return self.fill_with(command);
             }
-            Command::By(author, command) => return Self { author: Some(author.into()), ..Self::from(&**command) },
+            Command::By(author, command) => {
+                self.author.get_or_insert(author.into());
+                return self.fill_with(command);
+            }
             Command::Timeline(what) => command::Command::Timeline(what.into()),
             Command::Drain(what) => command::Command::Drain(what.into()),
             Command::Host(what) => command::Command::Host(what.into()),
             Command::RaiseLevel(rise) => command::Command::RaiseLevel((&**rise).into()),
             Command::Identify(cluster) => {
-                identify = Some(*cluster);
+                self.identify = encode_cluster(Some(*cluster));
                 command::Command::UpdateCoordinates(internal::UpdateCoordinates::default())
             }
             Command::Register(registration) => command::Command::Register((&**registration).into()),
@@ -53,8 +64,7 @@ impl From<&Command> for internal::Command {
             }
             Command::Restore(what) => command::Command::Restore(what.into()),
             Command::Access(what) => command::Command::Access(what.into()),
-        };
-        Self { command: Some(command), identify: encode_cluster(identify), id: None, author: None }
+        });
     }
 }
 
@@ -65,14 +75,23 @@ impl TryFrom<internal::Command> for Command {
         if let Some(cluster) = decode_cluster(&command.identify)? {
             return Ok(Self::Identify(cluster));
         }
-        if let Some(internal::WriteId { writer, sequence, after }) = command.id {
-            let plain = internal::Command { id: None, ..command }.try_into()?;
-            return Ok(Self::Once(WriteId { writer, sequence, after: Index(after) }, Box::new(plain)));
-        }
+
+        let mut decoded = Self::try_from(required(command.command, "Command.command")?)?;
         if let Some(author) = command.author {
-            return Ok(Self::try_from(internal::Command { author: None, ..command })?.by(Author::try_from(author)?));
+            decoded = decoded.by(Author::try_from(author)?);
         }
-        Ok(match required(command.command, "Command.command")? {
+        if let Some(internal::WriteId { writer, sequence, after }) = command.id {
+            decoded = Self::Once(WriteId { writer, sequence, after: Index(after) }, Box::new(decoded));
+        }
+        Ok(decoded)
+    }
+}
+
+impl TryFrom<command::Command> for Command {
+    type Error = DecodeError;
+
+    fn try_from(command: command::Command) -> Result<Self, DecodeError> {
+        Ok(match command {
             command::Command::Timeline(what) => Self::Timeline(what.try_into()?),
             command::Command::RaiseLevel(rise) => Self::RaiseLevel(supported_rise(rise)?),
             command::Command::Host(what) => Self::Host(what.try_into()?),

@@ -6,7 +6,7 @@
 //!
 //! Nothing waits here: an excess is refused, counted and logged. Only claimants that hold something have an entry.
 
-use std::{collections::HashMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use lictor_telemetry::metrics::{ExceededLimit, Sizes};
 use parking_lot::Mutex;
@@ -31,7 +31,7 @@ struct Pool {
 
 #[derive(Debug, Default)]
 struct Ledger {
-    held: HashMap<Claimant, usize>,
+    held: BTreeMap<Claimant, usize>,
     /// The sum of all clients, followed by that of each duty.
     used: [usize; 1 + Duty::ALL.len()],
 }

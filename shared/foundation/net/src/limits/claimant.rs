@@ -10,7 +10,7 @@ use std::{
 const NO_DUTY: u64 = 1 << 63;
 
 /// Work that the cluster does for itself. Each kind has a reserve that clients cannot take. Nodes exchange these numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Duty {
     /// Copies access control from the primary datacenter.
     Replication = 1,
@@ -27,7 +27,7 @@ impl Duty {
 }
 
 /// A client, a client behind another node, or this agent, which is the default.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Claimant {
     pub(super) address: Option<IpAddr>,
     /// Separates the claimants with the same address.

@@ -35,6 +35,8 @@ thread_local! {
 /// Fields that any request body may have and that have no effect: those of Consul's
 /// Enterprise edition, and the indexes of a row that a client has read and sends back.
 const WITHOUT_EFFECT: [&str; 5] = ["namespace", "ns", "partition", "createindex", "modifyindex"];
+/// Room for the names of all fields of a usual object.
+const KNOWN_BYTES: usize = 256;
 
 /// The source of an object, which decides how strictly it is decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +105,10 @@ impl DefinitionError {
 
 /// Folds a key: converts it to lower case and removes underscores.
 pub fn fold(key: &str) -> String {
-    key.chars().filter(|c| *c != '_').flat_map(char::to_lowercase).collect()
+    let mut folded =
+        if key.is_ascii() { key.to_ascii_lowercase() } else { key.chars().flat_map(char::to_lowercase).collect() };
+    folded.retain(|c| c != '_');
+    folded
 }
 
 /// Whether a value is null, false, zero or empty. Consul treats such a field like an absent one.
@@ -133,9 +138,10 @@ fn wrong_type(key: &str, expected: &'static str, value: &Value) -> DefinitionErr
 /// the field, or a value in it, has another type.
 #[derive(Debug)]
 pub struct Fields<'a> {
-    remaining: BTreeMap<String, (&'a str, &'a Value)>,
-    /// All requested names, for suggestions in the message about an unknown key.
-    known: Vec<SmolStr>,
+    /// Sorted by their folded keys. A decoder asks for few names, so a search through all of them is cheapest.
+    remaining: Vec<(String, (&'a str, &'a Value))>,
+    /// All requested names, each after a space, for suggestions in the message about an unknown key.
+    known: String,
     strictness: Strictness,
 }
 
@@ -148,14 +154,25 @@ impl<'a> Fields<'a> {
     pub fn of(value: &'a Value, strictness: Strictness) -> Result<Self, DefinitionError> {
         match value {
             Value::Object(map) => Ok(Self::of_map(map, strictness)),
-            Value::Null => Ok(Self { remaining: BTreeMap::new(), known: Vec::new(), strictness }),
+            Value::Null => Ok(Self { remaining: Vec::new(), known: String::new(), strictness }),
             other => Err(wrong_type("the definition", "an object", other)),
         }
     }
 
     pub fn of_map(map: &'a Map<String, Value>, strictness: Strictness) -> Self {
-        let remaining = map.iter().map(|(key, value)| (fold(key), (key.as_str(), value))).collect();
-        Self { remaining, known: Vec::new(), strictness }
+        let mut remaining: Vec<_> = map.iter().rev().map(|(key, value)| (fold(key), (key.as_str(), value))).collect();
+        remaining.sort_by(|(one, _), (other, _)| one.cmp(other));
+        remaining.dedup_by(|(one, _), (other, _)| one == other);
+        Self { remaining, known: String::with_capacity(KNOWN_BYTES), strictness }
+    }
+
+    fn get(&self, name: &str) -> Option<&'a Value> {
+        self.remaining.iter().find(|(folded, _)| folded == name).map(|(_, (_, value))| *value)
+    }
+
+    fn remove(&mut self, name: &str) -> Option<(&'a str, &'a Value)> {
+        let position = self.remaining.iter().position(|(folded, _)| folded == name)?;
+        Some(self.remaining.remove(position).1)
     }
 
     pub fn strictness(&self) -> Strictness {
@@ -164,19 +181,19 @@ impl<'a> Fields<'a> {
 
     /// Whether a field is present and not null. Does not take it.
     pub fn has(&self, name: &str) -> bool {
-        self.remaining.get(name).is_some_and(|(_, value)| !value.is_null())
+        self.get(name).is_some_and(|value| !value.is_null())
     }
 
     /// Whether a field is present, even if it is null. Does not take it.
     pub fn is_written(&self, name: &str) -> bool {
-        self.remaining.contains_key(name)
+        self.get(name).is_some()
     }
 
     /// Which of these lists and maps are present but empty. Does not take them.
     pub fn sent_empty<const N: usize>(&self, fields: [(&str, SentEmpty); N]) -> SentEmpty {
-        let is_empty = |name: &str| match self.remaining.get(name) {
-            Some((_, Value::Array(list))) => list.is_empty(),
-            Some((_, Value::Object(map))) => map.is_empty(),
+        let is_empty = |name: &str| match self.get(name) {
+            Some(Value::Array(list)) => list.is_empty(),
+            Some(Value::Object(map)) => map.is_empty(),
             _ => false,
         };
         SentEmpty(fields.into_iter().filter(|(name, _)| is_empty(name)).map(|(_, field)| field.0).sum())
@@ -186,9 +203,9 @@ impl<'a> Fields<'a> {
     pub fn take(&mut self, name: &str) -> Option<(&'a str, &'a Value)> {
         DECODED_KEYS.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.taken.push(name.into())));
         if !self.remaining.is_empty() {
-            self.known.push(name.into());
+            self.known.extend([" ", name]);
         }
-        self.remaining.remove(name).filter(|(_, value)| !value.is_null())
+        self.remove(name).filter(|(_, value)| !value.is_null())
     }
 
     /// Takes a single value. In files it may be in a list of one
@@ -342,12 +359,12 @@ impl<'a> Fields<'a> {
     pub fn ignore(&mut self, names: &[&str]) -> Vec<&'a str> {
         let ignored = || names.iter().map(|name| String::from(*name));
         DECODED_KEYS.with_borrow_mut(|asked| asked.iter_mut().for_each(|asked| asked.ignored.extend(ignored())));
-        names.iter().filter_map(|name| self.remaining.remove(*name)).map(|(key, _)| key).collect()
+        names.iter().filter_map(|name| self.remove(name)).map(|(key, _)| key).collect()
     }
 
     /// Takes the keys of all fields that have not been taken.
     pub fn take_unknown(&mut self) -> Vec<&'a str> {
-        std::mem::take(&mut self.remaining).into_values().map(|(key, _)| key).collect()
+        std::mem::take(&mut self.remaining).into_iter().map(|(_, (key, _))| key).collect()
     }
 
     /// Checks that no unknown field is left.
@@ -367,7 +384,7 @@ impl<'a> Fields<'a> {
             .filter(|(folded, (_, value))| !is_body || !value.is_null() && !WITHOUT_EFFECT.contains(&folded.as_str()));
         let Some((folded, (written, _))) = unknown.next() else { return Ok(()) };
 
-        let advice = match nearest(folded, self.known.iter().map(SmolStr::as_str)) {
+        let advice = match nearest(folded, self.known.split_whitespace()) {
             Some(name) => format!("did you mean {name:?}?"),
             None => "remove it".into(),
         };

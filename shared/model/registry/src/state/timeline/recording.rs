@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use lictor_base::{duration, text::beginning, time::Time};
-use smol_str::SmolStr;
+use smol_str::{SmolStr, format_smolstr};
 
 use super::logs::TreeSnapshot;
 use crate::{
@@ -310,12 +310,15 @@ fn about_service(service: &Service) -> Event {
 }
 
 fn service_event(old: Option<&Arc<Service>>, new: &Service) -> Event {
-    let endpoint = |service: &Service| format!("{} port {}", service.address, service.port).trim_start().to_owned();
+    let endpoint = |service: &Service| match service.address.trim_start() {
+        "" => format_smolstr!("port {}", service.port),
+        address => format_smolstr!("{address} port {}", service.port),
+    };
     let detail = old.map_or_else(
-        || endpoint(new).into(),
+        || endpoint(new),
         |old| {
             let has_moved = (&old.address, old.port) != (&new.address, new.port);
-            let moved = if has_moved { format!("{} to {}", endpoint(old), endpoint(new)) } else { String::new() };
+            let moved = if has_moved { [endpoint(old), endpoint(new)].join(" to ") } else { String::new() };
             let drained = new.drain_weight.map(|weight| format!("weight {weight} by a drain"));
             differences([
                 (&moved, has_moved),
