@@ -7,7 +7,11 @@ use std::{
 };
 
 use lictor_base::cluster::{ClusterId, OwnCluster};
-use lictor_registry::{lineage::Position, model::Index, view::Reader};
+use lictor_registry::{
+    lineage::{EpochId, Position},
+    model::Index,
+    view::Reader,
+};
 use lictor_telemetry::refusals::{self, Protocol};
 use tonic::{
     Code, Status,
@@ -75,6 +79,13 @@ pub(crate) struct OriginChannel<S> {
     pub wants_relay: bool,
     /// The server's address, `ip:port`.
     pub server: Arc<str>,
+}
+
+impl<S> OriginChannel<S> {
+    /// The epoch of the position that the next request has.
+    pub fn epoch(&self) -> Option<EpochId> {
+        self.origin.as_ref()?.view.as_ref()?.load().position().epoch
+    }
 }
 
 impl<S, Q, A> Service<Request<Q>> for OriginChannel<S>

@@ -14,21 +14,23 @@ use lictor_registry::{
 };
 use tokio_stream::wrappers::WatchStream;
 
-use crate::raft::{Initiator, MembershipError, ProposeError, RaftNode, RaiseError, ReadError, ServerAddress};
+use crate::raft::{
+    AwaitedAt, Initiator, MembershipError, ProposeError, RaftNode, RaiseError, ReadError, ServerAddress,
+};
 
 /// A member of the Raft cluster.
 #[async_trait]
 pub trait Consensus: Send + Sync + 'static {
     /// Proposes commands. Returns one outcome for each once they are applied here, or
     /// [`AskError::NotLeader`] if this server is not the leader.
-    async fn propose_all(&self, commands: Vec<Command>) -> Vec<Result<Written, AskError>>;
+    async fn propose_all(&self, commands: Vec<Command>, awaited_at: AwaitedAt) -> Vec<Result<Written, AskError>>;
 
     /// Proposes a command. Returns once it is applied here.
     ///
     /// # Errors
     /// [`AskError`]: `NotLeader` if this server is not the leader.
     async fn propose(&self, command: Command) -> Result<Written, AskError> {
-        let outcome = self.propose_all(vec![command]).await.pop();
+        let outcome = self.propose_all(vec![command], AwaitedAt::AnyServer).await.pop();
         outcome.unwrap_or_else(|| Err(AskError::Unknown("a command without an outcome".into())))
     }
 
@@ -87,8 +89,8 @@ pub trait Consensus: Send + Sync + 'static {
 
 #[async_trait]
 impl Consensus for RaftNode {
-    async fn propose_all(&self, commands: Vec<Command>) -> Vec<Result<Written, AskError>> {
-        let outcomes = RaftNode::propose_all(self, commands).await;
+    async fn propose_all(&self, commands: Vec<Command>, awaited_at: AwaitedAt) -> Vec<Result<Written, AskError>> {
+        let outcomes = RaftNode::propose_all(self, commands, awaited_at).await;
         outcomes.into_iter().map(|outcome| outcome.map_err(AskError::from)).collect()
     }
 

@@ -28,7 +28,7 @@ use crate::{
     backups::ArchiveService,
     consensus::Consensus,
     leader::{sessions::SessionTimers, upgrade::Upgrades},
-    raft::Initiator,
+    raft::{AwaitedAt, Initiator},
     request_limits::RequestLimiter,
     screening,
 };
@@ -53,8 +53,11 @@ pub struct Executor {
     reader: Reader,
 }
 
-/// The confirmation by a quorum that the writes of one batch share.
-pub(crate) type BatchBarrier = OnceCell<Result<Index, AskError>>;
+/// What the writes of one batch share during their admission.
+pub(crate) struct Batch {
+    has_leader: bool,
+    barrier: OnceCell<Result<Index, AskError>>,
+}
 
 /// Asks a quorum whether this server leads.
 struct Confirmation(Arc<dyn Consensus>);
@@ -90,7 +93,7 @@ impl Recipient for Proposals {
     }
 
     async fn execute(&self, writes: Vec<Command>) -> Result<Vec<WriteResult>, AskError> {
-        Ok(self.0.propose_all(writes).await)
+        Ok(self.0.propose_all(writes, AwaitedAt::Leader).await)
     }
 }
 
@@ -119,7 +122,7 @@ impl Executor {
     pub async fn execute(&self, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
         self.authorize(request, by).await?;
         match request {
-            Request::Write(command) => match self.admit(command, by, &BatchBarrier::new()).await? {
+            Request::Write(command) => match self.admit(command, by, &self.begin_batch()).await? {
                 Some(written) => Ok(Response::Written(written)),
                 None => self.writes.write(command.clone()).await.map(Response::Written),
             },
@@ -141,9 +144,13 @@ impl Executor {
         }
     }
 
-    async fn barrier(&self) -> Result<Index, AskError> {
+    pub(crate) async fn barrier(&self) -> Result<Index, AskError> {
         let stopping = || Err(AskError::Unsent("this server is stopping".into()));
         self.confirmations.ask().await.unwrap_or_else(stopping)
+    }
+
+    pub(crate) fn begin_batch(&self) -> Batch {
+        Batch { has_leader: self.consensus.leader().is_some(), barrier: OnceCell::new() }
     }
 
     /// Checks that a write may be proposed now, and names its token. If it needs no permission and changes nothing, it must not be
@@ -155,15 +162,15 @@ impl Executor {
         &self,
         command: &mut Command,
         by: &Credential,
-        barrier: &BatchBarrier,
+        batch: &Batch,
     ) -> Result<Option<Written>, AskError> {
         // A leader without a majority would hold the write with an unknown outcome.
-        if self.consensus.leader().is_none() {
+        if !batch.has_leader {
             return Err(AskError::NotLeader { leader: None });
         }
         self.authority.authorize(by, command).await?;
         if self.authority.is_unguarded(by, command) {
-            self.reader.reach(barrier.get_or_init(|| self.barrier()).await.clone()?).await;
+            self.reader.reach(batch.barrier.get_or_init(|| self.barrier()).await.clone()?).await;
             if let Some(written) = screening::without_effect(&self.reader.base_with_keys(), command) {
                 return Ok(Some(written));
             }

@@ -2,8 +2,11 @@
 //!
 //! The thread that applies log entries appends changes and never waits. Each watcher keeps a cursor, the last index it
 //! has, and reads the changes after it in limited batches, so a slow watcher affects no other. If the changes after
-//! its cursor have been evicted, or a snapshot replaced the state, the watcher starts again with the whole state. Log
-//! indexes are consecutive, and so are those in the ring: an entry that changed no row is a change without rows.
+//! its cursor have been evicted, or a snapshot replaced the state, the watcher starts again with the whole state.
+//!
+//! The ring has only the *relevant* changes: those with rows, and the first one of an epoch. All others, such as writes
+//! of keys, only move the index. They wake no watcher with a *sparse* view, and its node never waits for them
+//! ([`Fanout::sufficient_index`]). Other watchers get an empty change for each index.
 //!
 //! A change with the definition of a check is encoded a second time, for that check's host.
 //!
@@ -14,6 +17,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use lictor_proto::encode_change;
 use lictor_registry::{
+    lineage::{EpochId, Position},
     model::{Index, Key},
     state::Change,
 };
@@ -36,6 +40,8 @@ pub const MAX_BATCH_BYTES: usize = 1 << 20;
 pub struct Fanout {
     ring: Mutex<Ring>,
     newest: watch::Sender<Index>,
+    /// Updated before `newest`.
+    newest_relevant: watch::Sender<Index>,
     max_changes: usize,
     max_bytes: usize,
 }
@@ -44,26 +50,28 @@ pub struct Fanout {
 struct Ring {
     changes: VecDeque<EncodedChange>,
     bytes: usize,
-    /// The ring contains every change after this index.
+    /// The ring contains every relevant change after this index.
     floor: Index,
-    newest: Index,
+    newest: Position,
 }
 
 #[derive(Debug)]
 struct EncodedChange {
     index: Index,
+    /// The epoch of the indexes between the previous change in the ring and this one.
+    former_epoch: Option<EpochId>,
     encoded: Bytes,
     /// The encodings with the definitions of checks, for the nodes of those checks.
     private: Box<[(Key, Bytes)]>,
 }
 
 impl EncodedChange {
-    fn new(change: &Change) -> Self {
+    fn new(change: &Change, former_epoch: Option<EpochId>) -> Self {
         let encode = |node: &Key| encode_change(&change.for_host(node));
         let nodes: BTreeSet<Key> = change.private_nodes().collect();
         let encoded = if nodes.is_empty() { encode_change(change) } else { encode(&Key::default()) };
         let private = nodes.iter().map(|node| (node.clone(), encode(node))).collect();
-        Self { index: change.position.index, encoded, private }
+        Self { index: change.position.index, former_epoch, encoded, private }
     }
 
     fn for_host(&self, node: &Key) -> &Bytes {
@@ -73,6 +81,15 @@ impl EncodedChange {
     fn bytes(&self) -> usize {
         self.encoded.len() + self.private.iter().map(|(_, encoded)| encoded.len()).sum::<usize>()
     }
+}
+
+/// Which changes a watcher gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Density {
+    /// One for each index.
+    Dense,
+    /// The relevant ones, and the newest.
+    Sparse,
 }
 
 /// The result of reading the changes after a cursor.
@@ -108,32 +125,70 @@ impl Fanout {
 
     /// An empty ring with other limits.
     pub fn with_limits(max_changes: usize, max_bytes: usize) -> Self {
-        Self { ring: Mutex::default(), newest: watch::Sender::new(Index(0)), max_changes, max_bytes }
+        Self {
+            ring: Mutex::default(),
+            newest: watch::Sender::default(),
+            newest_relevant: watch::Sender::default(),
+            max_changes,
+            max_bytes,
+        }
     }
 
-    /// Encodes and appends a batch of changes in log order. Does not wait for watchers.
+    /// Encodes and appends a batch of consecutive changes, for one caller at a time. Does not wait for watchers.
     pub fn push(&self, changes: &[Change]) {
-        let encoded: Vec<_> = changes.iter().map(EncodedChange::new).collect();
-        let newest = {
-            let mut ring = self.ring();
-            for entry in encoded {
-                ring.push(entry);
+        let Some(first) = changes.first() else { return };
+        let mut newest = self.ring().newest;
+        let has_gap = first.position.index.0 != newest.index.0 + 1;
+        let mut relevant = Vec::new();
+        for change in changes {
+            if !change.rows.is_empty() || change.position.epoch != newest.epoch {
+                relevant.push(EncodedChange::new(change, newest.epoch));
             }
-            ring.trim(self.max_changes, self.max_bytes);
-            ring.newest
-        };
-        self.newest.send_replace(newest);
+            newest = change.position;
+        }
+
+        let mut ring = self.ring();
+        if has_gap {
+            ring.restart(Index(first.position.index.0.saturating_sub(1)));
+        }
+        ring.bytes += relevant.iter().map(EncodedChange::bytes).sum::<usize>();
+        ring.changes.extend(relevant);
+        ring.newest = newest;
+        ring.trim(self.max_changes, self.max_bytes);
+        self.notify(ring);
     }
 
     /// The whole state was replaced and now has this index. Watchers with a lower cursor start over.
     pub fn restart(&self, index: Index) {
-        self.ring().restart(index);
-        self.newest.send_replace(index);
+        let mut ring = self.ring();
+        ring.restart(index);
+        self.notify(ring);
+    }
+
+    fn notify(&self, ring: MutexGuard<'_, Ring>) {
+        let newest = ring.newest.index;
+        let relevant = ring.changes.back().map_or(ring.floor, |change| change.index);
+        drop(ring);
+        self.newest_relevant.send_if_modified(|known| std::mem::replace(known, relevant) != relevant);
+        self.newest.send_replace(newest);
     }
 
     /// The next batch of changes after `cursor`, for the host of `node`.
-    pub fn after(&self, cursor: Index, node: &Key) -> ChangesAfter {
-        self.ring().after(cursor, node)
+    pub fn after(&self, cursor: Index, node: &Key, density: Density) -> ChangesAfter {
+        let ring = self.ring();
+        let floor = match density {
+            // The whole state is cheaper than any number of empty changes.
+            Density::Dense => ring.floor.max(Index(ring.newest.index.0.saturating_sub(self.max_changes as u64))),
+            Density::Sparse => ring.floor,
+        };
+        if cursor < floor { ChangesAfter::TooOld { floor } } else { ring.after(cursor, node, density) }
+    }
+
+    /// An index at which a sparse view has all rows of `index`, and which it reaches without a heartbeat. `None` if
+    /// this server has not applied `index` yet.
+    pub fn sufficient_index(&self, index: Index) -> Option<Index> {
+        let is_applied = *self.newest.borrow() >= index;
+        is_applied.then(|| index.min(*self.newest_relevant.borrow()))
     }
 
     /// The lowest cursor from which a watcher can continue.
@@ -141,9 +196,12 @@ impl Fanout {
         self.ring().floor
     }
 
-    /// Watches the index of the newest change.
-    pub fn newest(&self) -> watch::Receiver<Index> {
-        self.newest.subscribe()
+    /// Watches the index of the newest change that such a watcher must get at once.
+    pub fn newest(&self, density: Density) -> watch::Receiver<Index> {
+        match density {
+            Density::Dense => self.newest.subscribe(),
+            Density::Sparse => self.newest_relevant.subscribe(),
+        }
     }
 
     fn ring(&self) -> MutexGuard<'_, Ring> {
@@ -162,16 +220,6 @@ impl ChangeSink for Fanout {
 }
 
 impl Ring {
-    fn push(&mut self, entry: EncodedChange) {
-        if entry.index.0 != self.newest.0 + 1 {
-            // A gap: watchers cannot continue from the earlier changes.
-            self.restart(Index(entry.index.0.saturating_sub(1)));
-        }
-        self.newest = entry.index;
-        self.bytes += entry.bytes();
-        self.changes.push_back(entry);
-    }
-
     fn trim(&mut self, max_changes: usize, max_bytes: usize) {
         while self.changes.len() > 1 && (self.changes.len() > max_changes || self.bytes > max_bytes) {
             if let Some(oldest) = self.changes.pop_front() {
@@ -185,25 +233,33 @@ impl Ring {
         self.changes.clear();
         self.bytes = 0;
         self.floor = index;
-        self.newest = index;
+        self.newest = Position { epoch: None, index };
     }
 
-    fn after(&self, cursor: Index, node: &Key) -> ChangesAfter {
-        if cursor < self.floor {
-            return ChangesAfter::TooOld { floor: self.floor };
-        }
+    fn after(&self, cursor: Index, node: &Key, density: Density) -> ChangesAfter {
         let from = self.changes.partition_point(|entry| entry.index <= cursor);
+        let mut relevant = self.changes.range(from..).peekable();
         let mut encoded = Vec::new();
         let mut bytes = 0;
         let mut last = cursor;
-        for entry in self.changes.range(from..).take(MAX_BATCH_CHANGES) {
-            let change = entry.for_host(node);
+        while last < self.newest.index && encoded.len() < MAX_BATCH_CHANGES {
+            let index = match density {
+                Density::Dense => Index(last.0 + 1),
+                Density::Sparse => relevant.peek().map_or(self.newest.index, |entry| entry.index),
+            };
+            let change = if let Some(entry) = relevant.next_if(|entry| entry.index == index) {
+                entry.for_host(node).clone()
+            } else {
+                let epoch = relevant.peek().map_or(self.newest.epoch, |entry| entry.former_epoch);
+                encode_change(&Change { position: Position { epoch, index }, rows: Vec::new() })
+            };
+
             bytes += change.len();
             if bytes > MAX_BATCH_BYTES && !encoded.is_empty() {
                 break;
             }
-            encoded.push(change.clone());
-            last = entry.index;
+            encoded.push(change);
+            last = index;
         }
         if encoded.is_empty() { ChangesAfter::Nothing } else { ChangesAfter::Changes { encoded, last } }
     }
@@ -211,7 +267,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::{lineage::Position, state::Row};
+    use lictor_registry::state::Row;
 
     use super::*;
 
@@ -235,16 +291,16 @@ mod tests {
     fn a_cursor_is_given_what_comes_after_it() {
         let fanout = Fanout::new();
         push(&fanout, 1..=5);
-        assert_eq!(indexes(fanout.after(Index(2), &Key::default())), [3, 4, 5]);
-        assert_eq!(indexes(fanout.after(Index(0), &Key::default())), [1, 2, 3, 4, 5]);
-        assert_eq!(fanout.after(Index(5), &Key::default()), ChangesAfter::Nothing);
+        assert_eq!(indexes(fanout.after(Index(2), &Key::default(), Density::Dense)), [3, 4, 5]);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default(), Density::Dense)), [1, 2, 3, 4, 5]);
+        assert_eq!(fanout.after(Index(5), &Key::default(), Density::Dense), ChangesAfter::Nothing);
         assert_eq!(
-            fanout.after(Index(50), &Key::default()),
+            fanout.after(Index(50), &Key::default(), Density::Dense),
             ChangesAfter::Nothing,
             "a watcher may be ahead of a server that lags"
         );
         push(&fanout, 6..=51);
-        assert_eq!(indexes(fanout.after(Index(50), &Key::default())), [51]);
+        assert_eq!(indexes(fanout.after(Index(50), &Key::default(), Density::Dense)), [51]);
     }
 
     #[test]
@@ -254,9 +310,9 @@ mod tests {
         let slow = Index(0);
         let fast = Index(3);
         push(&fanout, 4..=6);
-        assert_eq!(fanout.after(slow, &Key::default()), ChangesAfter::TooOld { floor: Index(2) });
-        assert_eq!(indexes(fanout.after(fast, &Key::default())), [4, 5, 6]);
-        assert_eq!(indexes(fanout.after(Index(2), &Key::default())), [3, 4, 5, 6]);
+        assert_eq!(fanout.after(slow, &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(2) });
+        assert_eq!(indexes(fanout.after(fast, &Key::default(), Density::Dense)), [4, 5, 6]);
+        assert_eq!(indexes(fanout.after(Index(2), &Key::default(), Density::Dense)), [3, 4, 5, 6]);
     }
 
     #[test]
@@ -269,17 +325,20 @@ mod tests {
             assert_eq!(ring.bytes, ring.changes.iter().map(|entry| entry.encoded.len()).sum::<usize>());
         }
         fanout.push(&[change(101, 5000)]);
-        assert_eq!(indexes(fanout.after(Index(100), &Key::default())), [101]);
-        assert_eq!(fanout.after(Index(99), &Key::default()), ChangesAfter::TooOld { floor: Index(100) });
+        assert_eq!(indexes(fanout.after(Index(100), &Key::default(), Density::Dense)), [101]);
+        assert_eq!(
+            fanout.after(Index(99), &Key::default(), Density::Dense),
+            ChangesAfter::TooOld { floor: Index(100) }
+        );
     }
 
     #[test]
     fn a_batch_is_bounded() {
         let fanout = Fanout::new();
         push(&fanout, 1..=3000);
-        assert_eq!(indexes(fanout.after(Index(0), &Key::default())).len(), MAX_BATCH_CHANGES);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default(), Density::Dense)).len(), MAX_BATCH_CHANGES);
         fanout.push(&[change(3001, MAX_BATCH_BYTES), change(3002, MAX_BATCH_BYTES), change(3003, 1)]);
-        assert_eq!(indexes(fanout.after(Index(3000), &Key::default())), [3001]);
+        assert_eq!(indexes(fanout.after(Index(3000), &Key::default(), Density::Dense)), [3001]);
     }
 
     #[test]
@@ -287,17 +346,51 @@ mod tests {
         let fanout = Fanout::new();
         push(&fanout, 1..=5);
         fanout.restart(Index(40));
-        assert_eq!(fanout.after(Index(5), &Key::default()), ChangesAfter::TooOld { floor: Index(40) });
-        assert_eq!(fanout.after(Index(40), &Key::default()), ChangesAfter::Nothing);
+        assert_eq!(fanout.after(Index(5), &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(40) });
+        assert_eq!(fanout.after(Index(40), &Key::default(), Density::Dense), ChangesAfter::Nothing);
         push(&fanout, 50..=51);
-        assert_eq!(fanout.after(Index(40), &Key::default()), ChangesAfter::TooOld { floor: Index(49) });
-        assert_eq!(indexes(fanout.after(Index(49), &Key::default())), [50, 51]);
+        assert_eq!(fanout.after(Index(40), &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(49) });
+        assert_eq!(indexes(fanout.after(Index(49), &Key::default(), Density::Dense)), [50, 51]);
+    }
+
+    #[test]
+    fn changes_without_rows_reach_only_dense_watchers() {
+        let changes =
+            [(1, 1, true), (2, 1, false), (3, 1, false), (4, 2, false), (5, 2, true), (6, 2, false), (7, 2, false)];
+        let changes = changes.map(|(index, epoch, has_rows)| Change {
+            position: Position { epoch: Some(EpochId::derive(&[epoch])), index: Index(index) },
+            rows: if has_rows { change(index, 1).rows } else { Vec::new() },
+        });
+        let fanout = Fanout::new();
+        fanout.push(&changes[..5]);
+        let watchers = [Density::Dense, Density::Sparse].map(|density| fanout.newest(density));
+        fanout.push(&changes[5..]);
+        assert_eq!(watchers.map(|watcher| watcher.has_changed().unwrap()), [true, false]);
+
+        let all = ChangesAfter::Changes { encoded: changes.iter().map(encode_change).collect(), last: Index(7) };
+        assert_eq!(fanout.after(Index(0), &Key::default(), Density::Dense), all);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default(), Density::Sparse)), [1, 4, 5, 7]);
+        for (index, sufficient) in [(3, Some(3)), (5, Some(5)), (7, Some(5)), (8, None)] {
+            assert_eq!(fanout.sufficient_index(Index(index)), sufficient.map(Index), "{index}");
+        }
+
+        fanout.restart(Index(40));
+        assert_eq!(fanout.sufficient_index(Index(40)), Some(Index(40)), "a restore may have changed any row");
+    }
+
+    #[test]
+    fn changes_without_rows_evict_nothing() {
+        let fanout = Fanout::with_limits(4, usize::MAX);
+        push(&fanout, 1..=2);
+        fanout.push(&(3..=100).map(|index| Change { rows: Vec::new(), ..change(index, 1) }).collect::<Vec<_>>());
+        assert_eq!(indexes(fanout.after(Index(1), &Key::default(), Density::Sparse)), [2, 100]);
+        assert_eq!(fanout.after(Index(1), &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(96) });
     }
 
     #[tokio::test]
     async fn news_wake_every_watcher() {
         let fanout = Fanout::new();
-        let mut watchers: Vec<_> = (0..10).map(|_| fanout.newest()).collect();
+        let mut watchers: Vec<_> = (0..10).map(|_| fanout.newest(Density::Sparse)).collect();
         push(&fanout, 1..=7);
         for watcher in &mut watchers {
             watcher.changed().await.unwrap();

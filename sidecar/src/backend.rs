@@ -12,7 +12,7 @@ use lictor_backend::{
     PoolSize, Request, Response,
     forward::{AskError, Servers},
 };
-use lictor_proto::client::Client;
+use lictor_proto::client::{Client, SparseView};
 use lictor_registry::{level::Feature, view::Contact};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
@@ -37,7 +37,9 @@ impl KnownServers {
         pool_size: PoolSize,
         connect: &Connect,
     ) -> Self {
-        Self { alive, contact, pool_size, client: connect().relayed(), long_requests: connect().relayed() }
+        let view = SparseView::default();
+        let connect = || connect().relayed().with_sparse_view(view.clone());
+        Self { alive, contact, pool_size, client: connect(), long_requests: connect() }
     }
 }
 

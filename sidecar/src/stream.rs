@@ -381,6 +381,7 @@ impl StreamTask {
             server_ids: self.server_ids.ids(),
             node_id: self.settings.node_id.map(|id| id.as_bytes().to_vec().into()).unwrap_or_default(),
             position: Some(self.decoder.writer.state().position().into()),
+            has_sparse_view: true,
         }
     }
 

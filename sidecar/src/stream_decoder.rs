@@ -171,14 +171,15 @@ impl StreamDecoder {
         }
         let had = self.index();
         let mut state = State::clone(&self.writer.state());
-        let mut touched = ChangedTopics::new();
+        let mut touched = ChangedTopics::default();
         for encoded in &changes.changes {
             let change = decode_change(encoded)?;
             let index = change.position.index;
             if index <= state.index() {
                 continue;
             }
-            if index.0 != state.index().0 + 1 {
+            let needed = changes.sparse_after.unwrap_or(index.0 - 1);
+            if state.index().0 < needed {
                 return Err(AbsorbError::Gap { had: state.index(), found: index });
             }
             touched.extend(state.absorb(&change));

@@ -40,7 +40,7 @@ impl Server {
         let encoded = encode_change(&applied.change);
         self.ring.push_back((index, encoded.clone()));
         if let Some(stream) = &mut self.stream {
-            stream.push_back(Event::Changes(Changes { changes: vec![encoded] }));
+            stream.push_back(Event::Changes(Changes { changes: vec![encoded], sparse_after: None }));
         }
     }
 
@@ -58,7 +58,7 @@ impl Server {
         let mut stream = VecDeque::new();
         if index >= self.floor && index > Index(0) {
             let missing = self.ring.iter().filter(|(change, _)| *change > from).map(|(_, encoded)| encoded.clone());
-            stream.push_back(Event::Changes(Changes { changes: missing.collect() }));
+            stream.push_back(Event::Changes(Changes { changes: missing.collect(), sparse_after: None }));
         } else {
             let records: Vec<Bytes> = self.state.records().map(|record| encode_record(&record)).collect();
             stream.push_back(Event::InitBegin(InitBegin {}));

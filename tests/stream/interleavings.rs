@@ -44,6 +44,7 @@ impl Watcher {
     async fn open(&mut self, service: &RegistryService) {
         self.loading = None;
         let request = WatchRequest {
+            has_sparse_view: false,
             node_id: Default::default(),
             node: "n".into(),
             datacenter: "dc1".into(),

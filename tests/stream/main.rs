@@ -7,6 +7,7 @@
 
 mod copies;
 mod interleavings;
+mod key_writes;
 mod registry;
 mod stopping;
 

@@ -23,7 +23,7 @@ use lictor_proto::client::Client;
 use lictor_registry::{
     command::{Command, Outcome, Written},
     model::Index,
-    state::{Change, Record, StateWithKeys},
+    state::{Change, ChangedTopics, Record, StateWithKeys},
     view::{self, Reader, Writer},
 };
 use lictor_server::{
@@ -34,6 +34,7 @@ use lictor_server::{
     fanout::Fanout,
     grpc::{self, RegistryService, ServerParts, Watchers},
     leader::sessions::SessionTimers,
+    raft::AwaitedAt,
     remote_client::RemoteDatacenterClient,
 };
 use lictor_test_support::ReservedPort;
@@ -150,7 +151,7 @@ impl Store {
     pub fn show_to(&self, index: Index) -> Option<Outcome> {
         let mut applied = self.applied();
         let commands = self.log.commands.lock().unwrap();
-        let mut touched = std::collections::HashSet::new();
+        let mut touched = ChangedTopics::default();
         let mut outcome = None;
         while applied.state.index() < index {
             let at = applied.state.index().0;
@@ -189,7 +190,7 @@ impl Store {
 
 #[async_trait]
 impl Consensus for Store {
-    async fn propose_all(&self, commands: Vec<Command>) -> Vec<Result<Written, AskError>> {
+    async fn propose_all(&self, commands: Vec<Command>, _: AwaitedAt) -> Vec<Result<Written, AskError>> {
         let propose = |command| {
             if *self.log.leader.lock().unwrap() != Some(self.port.address) {
                 return Err(AskError::NotLeader { leader: self.leader() });

@@ -4,16 +4,19 @@
 //! It does not know the leader and does not retry:
 //! `lictor_backend::forward` does both. `requests` sends the requests of a node's backend, `writes` sends its batched
 //! writes, `fetch` reads long responses, and `connect` establishes connections with and
-//! without TLS. `progress` keeps them open on a narrow link.
+//! without TLS. `progress` keeps them open on a narrow link. `series` puts frequent calls on a stream, and `sparse_view`
+//! remembers the write that stale reads must show.
 
 mod connect;
 mod fetch;
 pub mod probe;
 mod progress;
 mod requests;
+mod series;
+mod sparse_view;
 mod writes;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::Stream;
 use lictor_acl::Credential;
@@ -27,13 +30,14 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use self::writes::Server;
-pub use self::{connect::Connector, progress::Progress};
+pub use self::{connect::Connector, progress::Progress, sparse_view::SparseView};
+use self::{series::Series, writes::Server};
 use crate::{
     errors::{from_status, missing},
     internal::{
-        DescribeRequest, EnrollRequest, Heartbeat, ProveAuthoritiesReply, ProveAuthoritiesRequest, SubscribeEvent,
-        SubscribeRequest, WatchEvent, WatchRequest, WatchingRequest, enroll_reply, registry_client::RegistryClient,
+        BarrierRequest, DescribeRequest, EnrollRequest, Heartbeat, ProveAuthoritiesReply, ProveAuthoritiesRequest,
+        SubscribeEvent, SubscribeRequest, WatchEvent, WatchRequest, WatchingRequest, enroll_reply,
+        registry_client::RegistryClient,
     },
     origin::{Origin, OriginChannel},
     trace_spans::TracedChannel,
@@ -67,11 +71,12 @@ type TokenProvider = Arc<dyn Fn() -> Credential + Send + Sync>;
 /// A client with one connection per server.
 #[derive(Default)]
 pub struct Client {
-    connections: Mutex<HashMap<String, Vec<Connection>>>,
+    connections: Mutex<BTreeMap<String, Vec<Arc<Connection>>>>,
     /// The name of this node, and its token.
     own: Option<(NodeName, TokenProvider)>,
     origin: Option<Origin>,
     wants_relay: bool,
+    sparse_view: Option<SparseView>,
     backoff: Option<Arc<HandshakeBackoff>>,
     tls: Arc<Tls>,
     /// The datacenter of the servers.
@@ -81,16 +86,16 @@ pub struct Client {
 /// The channel to a server.
 type ServerChannel = OriginChannel<TracedChannel<Channel>>;
 
-#[derive(Clone)]
 struct Connection {
     channel: ServerChannel,
     writes: Arc<WriteBatches<Server>>,
+    barriers: Series<BarrierRequest>,
     /// [`Tls::renewals`] before it was opened. A server knows a peer only by the certificate of the handshake.
     renewals: u64,
     /// Has a clone for each open HTTP request.
     users: Arc<()>,
     progress: Arc<Progress>,
-    _reports: Arc<AbortOnDropHandle<()>>,
+    _reports: AbortOnDropHandle<()>,
 }
 
 impl Client {
@@ -132,6 +137,12 @@ impl Client {
     #[must_use]
     pub fn relayed(self) -> Self {
         Self { wants_relay: true, ..self }
+    }
+
+    /// Lets writes and barriers return the lower index that is sufficient for a view without keys.
+    #[must_use]
+    pub fn with_sparse_view(self, view: SparseView) -> Self {
+        Self { sparse_view: Some(view), ..self }
     }
 
     /// A request on this node's own behalf.
@@ -206,7 +217,7 @@ impl Client {
 
     /// What arrives on the connection that streams at `server` use.
     pub fn progress(&self, server: &str) -> Arc<Progress> {
-        self.connection(server).map(|connection| connection.progress).unwrap_or_default()
+        self.connection(server).map(|connection| connection.progress.clone()).unwrap_or_default()
     }
 
     /// Closes the connections to all other servers, after their open calls.
@@ -215,15 +226,15 @@ impl Client {
     }
 
     fn registry(&self, server: &str) -> Result<RegistryClient<ServerChannel>, AskError> {
-        Ok(registry(self.connection(server)?.channel))
+        Ok(registry(self.connection(server)?.channel.clone()))
     }
 
-    fn connection(&self, server: &str) -> Result<Connection, AskError> {
+    fn connection(&self, server: &str) -> Result<Arc<Connection>, AskError> {
         self.connection_with_fewer(usize::MAX, server)
     }
 
     /// The first connection with fewer than this many users.
-    fn connection_with_fewer(&self, users: usize, server: &str) -> Result<Connection, AskError> {
+    fn connection_with_fewer(&self, users: usize, server: &str) -> Result<Arc<Connection>, AskError> {
         let mut connections = self.connections.lock();
         let renewals = self.tls.renewals();
         if let Some(open) = connections.get_mut(server) {
@@ -237,7 +248,7 @@ impl Client {
             // Requests in progress keep their connections. Current servers are connected again.
             connections.clear();
         }
-        let connection = self.connect(server, renewals)?;
+        let connection = Arc::new(self.connect(server, renewals)?);
         connections.entry(server.to_owned()).or_default().push(connection.clone());
         Ok(connection)
     }
@@ -255,8 +266,12 @@ impl Client {
         let origin = self.origin.clone();
         let channel = OriginChannel { service, origin, wants_relay: self.wants_relay, server: server.into() };
         Ok(Connection {
-            writes: WriteBatches::new(Server(channel.clone())),
-            _reports: Arc::new(AbortOnDropHandle::new(tokio::spawn(progress.clone().report(channel.clone())))),
+            writes: WriteBatches::new(Server {
+                calls: Series::new(channel.clone()),
+                sparse_view: self.sparse_view.clone(),
+            }),
+            barriers: Series::new(channel.clone()),
+            _reports: AbortOnDropHandle::new(tokio::spawn(progress.clone().report(channel.clone()))),
             channel,
             renewals,
             users: Arc::default(),

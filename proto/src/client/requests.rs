@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt, future::BoxFuture, ready};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, future::BoxFuture, ready};
 use lictor_acl::Credential;
 use lictor_backend::{
     Archive, BackendError, ByteStream, Fetch, Fetched, PreviousArchive, Request, Response, Restored, SaveOptions,
@@ -22,8 +22,9 @@ use lictor_registry::{
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::{Client, Connection, FETCHES_PER_CONNECTION, fetch, registry, request_with_token};
+use super::{Client, FETCHES_PER_CONNECTION, fetch, registry, request_with_token};
 use crate::{
+    encode_command,
     errors::{from_status, missing, unreadable},
     internal::{
         self, BarrierRequest, ChangeServersReply, ChangeServersRequest, FetchRequest, FinishUpgradeRequest,
@@ -43,21 +44,20 @@ impl Client {
         request: &'a mut Request,
         by: &'a Credential,
     ) -> BoxFuture<'a, Result<Response, AskError>> {
-        Box::pin(async move {
-            match request {
-                Request::Write(command) => self.write(server, command, by).await.map(Response::Written),
-                Request::Barrier => self.barrier(server).await.map(Response::Index),
-                Request::Servers { any_server } => self.servers(server, *any_server, by).await.map(Response::Servers),
-                Request::Fetch(fetch) => self.fetch(server, fetch).await.map(Response::Fetched),
-                Request::Renew(session) => self.renew(server, *session, by).await.map(Response::Renewed),
-                Request::SaveArchive(options) => self.save_archive(server, *options, by).await.map(Response::Archive),
-                Request::RestoreArchive(archive) => {
-                    self.restore_archive(server, mem::take(archive), by).await.map(Response::Restored)
-                }
-                Request::ChangeServers(change) => self.change_servers(server, change, by).await.map(Response::Changed),
-                Request::FinishUpgrade => self.finish_upgrade(server, by).await.map(Response::Changed),
+        // Each has its own box, so that a write does not copy the large futures of the others.
+        match request {
+            Request::Write(command) => self.write(server, command, by).map_ok(Response::Written).boxed(),
+            Request::Barrier => self.barrier(server).map_ok(Response::Index).boxed(),
+            Request::Servers { any_server } => self.servers(server, *any_server, by).map_ok(Response::Servers).boxed(),
+            Request::Fetch(fetch) => self.fetch(server, fetch).map_ok(Response::Fetched).boxed(),
+            Request::Renew(session) => self.renew(server, *session, by).map_ok(Response::Renewed).boxed(),
+            Request::SaveArchive(options) => self.save_archive(server, *options, by).map_ok(Response::Archive).boxed(),
+            Request::RestoreArchive(archive) => {
+                self.restore_archive(server, mem::take(archive), by).map_ok(Response::Restored).boxed()
             }
-        })
+            Request::ChangeServers(change) => self.change_servers(server, change, by).map_ok(Response::Changed).boxed(),
+            Request::FinishUpgrade => self.finish_upgrade(server, by).map_ok(Response::Changed).boxed(),
+        }
     }
 
     /// Proposes a command at `server` (`ip:port`), in one request with other concurrent commands.
@@ -65,14 +65,17 @@ impl Client {
     /// # Errors
     /// [`AskError`]. Only `Unknown` means that the command may have been applied.
     pub async fn write(&self, server: &str, command: &Command, by: &Credential) -> Result<Written, AskError> {
-        self.connection(server)?.writes.write((command.into(), by.clone())).await
+        self.connection(server)?.writes.write((encode_command(command), by.clone())).await
     }
 
     /// Returns the index that a view must have reached for a current read.
     pub async fn barrier(&self, server: &str) -> Result<Index, AskError> {
-        let request = BarrierRequest { consistency: internal::Consistency::Quorum.into() };
-        let reply = self.registry(server)?.barrier(self.own_request(request)).await.map_err(from_status)?;
-        match reply.into_inner().reply {
+        let request = BarrierRequest {
+            consistency: internal::Consistency::Quorum.into(),
+            has_sparse_view: self.sparse_view.is_some(),
+        };
+        let reply = self.connection(server)?.barriers.call(request, || self.own_request(())).await;
+        match reply.map_err(from_status)?.reply {
             Some(barrier_reply::Reply::Index(index)) => Ok(Index(index)),
             Some(barrier_reply::Reply::NotLeader(hint)) => Err(hint.into()),
             Some(barrier_reply::Reply::Unknown(unknown)) => Err(unknown.into()),
@@ -96,8 +99,11 @@ impl Client {
     /// # Errors
     /// [`AskError`]. `Unsent` if the server is not ready.
     pub async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
-        let Connection { channel, users, .. } = self.connection_with_fewer(FETCHES_PER_CONNECTION, server)?;
-        let reply = registry(channel).fetch(FetchRequest::from(fetch)).await.map_err(from_status)?;
+        let connection = self.connection_with_fewer(FETCHES_PER_CONNECTION, server)?;
+        let users = connection.users.clone();
+        let awaited_write = self.sparse_view.as_ref().and_then(|view| view.awaited_by(fetch));
+        let request = FetchRequest { awaited_write, ..fetch.into() };
+        let reply = registry(connection.channel.clone()).fetch(request).await.map_err(from_status)?;
         let replies = reply.into_inner().inspect(move |_| {
             let _until_the_end = &users;
         });

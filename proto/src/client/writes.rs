@@ -6,46 +6,56 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use lictor_acl::Credential;
 use lictor_backend::{
     forward::AskError,
     write_batches::{Recipient, WriteResult},
 };
-use prost::Message;
 use tokio::time::timeout;
+use tonic::Request;
 
-use super::{ServerChannel, missing, registry};
+use super::{SparseView, missing, series::Series};
 use crate::{
     errors::{from_status, unreadable},
-    internal::{Command, WriteOutcome, WriteRequest, write_outcome},
+    internal::{WriteOutcome, WriteRequest, write_outcome},
 };
 
 /// Time limit for a batch, which delays the next one. It is longer than the time limit of a proposal.
 const BATCH_LIMIT: Duration = Duration::from_secs(15);
 
 /// The server at the other end of a connection.
-pub(super) struct Server(pub ServerChannel);
+pub(super) struct Server {
+    pub calls: Series<WriteRequest>,
+    pub sparse_view: Option<SparseView>,
+}
 
 impl Recipient for Server {
-    type Write = (Command, Credential);
+    /// An encoded command.
+    type Write = (Bytes, Credential);
 
     fn bytes((command, _): &Self::Write) -> usize {
-        command.encoded_len()
+        command.len()
     }
 
     async fn execute(&self, writes: Vec<Self::Write>) -> Result<Vec<WriteResult>, AskError> {
-        let request = request(writes);
-        let mut registry = registry(self.0.clone());
-        let reply = timeout(BATCH_LIMIT, registry.write(request)).await;
+        let request = WriteRequest { has_sparse_view: self.sparse_view.is_some(), ..request(writes) };
+        let reply = timeout(BATCH_LIMIT, self.calls.call(request, || Request::new(()))).await;
         let reply = reply.map_err(|_| AskError::Unknown("no response in time".into()))?.map_err(from_status)?;
-        Ok(reply.into_inner().outcomes.into_iter().map(result).collect())
+
+        if let Some(view) = &self.sparse_view
+            && reply.skipped_index > 0
+        {
+            view.note_skipped(reply.skipped_index);
+        }
+        Ok(reply.outcomes.into_iter().map(result).collect())
     }
 }
 
-fn request(writes: Vec<(Command, Credential)>) -> WriteRequest {
+fn request(writes: Vec<(Bytes, Credential)>) -> WriteRequest {
     let is_anonymous = writes.iter().all(|(_, by)| by.is_none());
     let (commands, tokens) = writes.into_iter().map(|(command, by)| (command, by.expose().to_owned())).unzip();
-    WriteRequest { commands, tokens: if is_anonymous { Vec::new() } else { tokens } }
+    WriteRequest { commands, tokens: if is_anonymous { Vec::new() } else { tokens }, has_sparse_view: false }
 }
 
 fn result(outcome: WriteOutcome) -> WriteResult {
@@ -91,7 +101,7 @@ mod tests {
 
     #[test]
     fn tokens_are_sent_if_a_write_has_one() {
-        let command = || Command::default();
+        let command = Bytes::new;
         let anonymous = request(vec![(command(), Credential::none()), (command(), Credential::none())]);
         assert_eq!((anonymous.commands.len(), anonymous.tokens), (2, Vec::new()));
         let mixed = request(vec![(command(), Credential::none()), (command(), Credential::new("secret"))]);

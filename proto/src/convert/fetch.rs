@@ -27,6 +27,7 @@ impl From<&Fetch> for FetchRequest {
             crossed: fetch.crossed,
             sender: fetch.sender.as_ref().map(Into::into),
             claimant: fetch.claimant.number(),
+            awaited_write: None,
         }
     }
 }

@@ -2247,20 +2247,29 @@ pub struct NodeSettings {
     pub consul_version: ::prost::alloc::string::String,
 }
 /// Commands to propose, in this order. Each succeeds or fails independently.
-#[derive(Clone, PartialEq, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteRequest {
-    #[prost(message, repeated, tag = "1")]
-    pub commands: ::prost::alloc::vec::Vec<Command>,
+    /// Encoded Command messages.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub commands: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// The token secret of each command's caller, in the same order. Empty if there is no token;
     /// the list is empty if no caller has one.
     #[prost(string, repeated, tag = "2")]
     pub tokens: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The caller's view is sparse. The outcomes may then have the lower index that is sufficient for such a view.
+    #[prost(bool, tag = "3")]
+    pub has_sparse_view: bool,
 }
 /// The outcome of each command, in the same order.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteReply {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<WriteOutcome>,
+    #[prost(bool, tag = "2")]
+    pub accepts_series: bool,
+    /// The real index of the last outcome that has a lower one. 0 if there is none.
+    #[prost(uint64, tag = "3")]
+    pub skipped_index: u64,
 }
 /// The outcome of a command.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2341,10 +2350,15 @@ pub struct Unsent {
 pub struct BarrierRequest {
     #[prost(enumeration = "Consistency", tag = "1")]
     pub consistency: i32,
+    /// As in WriteRequest.
+    #[prost(bool, tag = "2")]
+    pub has_sparse_view: bool,
 }
 /// The index for a read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierReply {
+    #[prost(bool, tag = "4")]
+    pub accepts_series: bool,
     #[prost(oneof = "barrier_reply::Reply", tags = "1, 2, 3")]
     pub reply: ::core::option::Option<barrier_reply::Reply>,
 }
@@ -2467,6 +2481,18 @@ pub struct FetchRequest {
     /// Separates the clients of the sending node, so that each has its own share. 1 to 4 are duties of the cluster.
     #[prost(fixed64, tag = "9")]
     pub claimant: u64,
+    /// A write of the sending node that even a stale response must show.
+    #[prost(message, optional, tag = "10")]
+    pub awaited_write: ::core::option::Option<AwaitedWrite>,
+}
+/// A write that a server may not have applied yet.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitedWrite {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// After this time, the server answers without it.
+    #[prost(uint32, tag = "2")]
+    pub limit_ms: u32,
 }
 /// The response. The first message has all fields, the following ones only the next part of the body.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2689,6 +2715,9 @@ pub struct WatchRequest {
     /// The node's ID, 16 bytes. If the catalog has it under another name, the server renames that node first.
     #[prost(bytes = "bytes", tag = "7")]
     pub node_id: ::prost::bytes::Bytes,
+    /// The watcher does not wait for changes without rows, such as writes of keys. Its index may lag until the next heartbeat.
+    #[prost(bool, tag = "8")]
+    pub has_sparse_view: bool,
 }
 /// Asks a server about itself.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2733,12 +2762,15 @@ pub struct InitDone {
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
-/// Changes in log order, without gaps.
+/// Changes in log order.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Changes {
     /// Encoded Change messages, shared by all streams.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// If it is present, they follow this index, and changes without rows may be left out. Otherwise there are no gaps.
+    #[prost(uint64, optional, tag = "2")]
+    pub sparse_after: ::core::option::Option<u64>,
 }
 /// Shows that the stream is alive.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3155,6 +3187,56 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.internal.v1.Registry", "Barrier"));
             self.inner.unary(req, path, codec).await
         }
+        /// Calls of Write, one at a time. Only after a reply with `accepts_series`.
+        pub async fn write_series(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WriteRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WriteReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lictor.internal.v1.Registry/WriteSeries",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lictor.internal.v1.Registry", "WriteSeries"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Calls of Barrier, one at a time. Only after a reply with `accepts_series`.
+        pub async fn barrier_series(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::BarrierRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::BarrierReply>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lictor.internal.v1.Registry/BarrierSeries",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lictor.internal.v1.Registry", "BarrierSeries"));
+            self.inner.streaming(req, path, codec).await
+        }
         /// Returns the leader's report on all servers.
         pub async fn servers(
             &mut self,
@@ -3497,6 +3579,34 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::BarrierRequest>,
         ) -> std::result::Result<tonic::Response<super::BarrierReply>, tonic::Status>;
+        /// Server streaming response type for the WriteSeries method.
+        type WriteSeriesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WriteReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Calls of Write, one at a time. Only after a reply with `accepts_series`.
+        async fn write_series(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::WriteRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::WriteSeriesStream>,
+            tonic::Status,
+        >;
+        /// Server streaming response type for the BarrierSeries method.
+        type BarrierSeriesStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::BarrierReply, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Calls of Barrier, one at a time. Only after a reply with `accepts_series`.
+        async fn barrier_series(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::BarrierRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<Self::BarrierSeriesStream>,
+            tonic::Status,
+        >;
         /// Returns the leader's report on all servers.
         async fn servers(
             &self,
@@ -3762,6 +3872,102 @@ pub mod registry_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lictor.internal.v1.Registry/WriteSeries" => {
+                    #[allow(non_camel_case_types)]
+                    struct WriteSeriesSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::StreamingService<super::WriteRequest>
+                    for WriteSeriesSvc<T> {
+                        type Response = super::WriteReply;
+                        type ResponseStream = T::WriteSeriesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::WriteRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::write_series(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WriteSeriesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lictor.internal.v1.Registry/BarrierSeries" => {
+                    #[allow(non_camel_case_types)]
+                    struct BarrierSeriesSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::StreamingService<super::BarrierRequest>
+                    for BarrierSeriesSvc<T> {
+                        type Response = super::BarrierReply;
+                        type ResponseStream = T::BarrierSeriesStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::BarrierRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::barrier_series(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BarrierSeriesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -4,7 +4,8 @@
 //! Only the leader executes writes and barriers. A follower relays them if the caller asks for that, and otherwise returns the
 //! leader's address. Any server provides watch streams, from its own view and the changes in the [`Fanout`].
 //!
-//! - `requests` executes or relays, `operator` contains the operators' requests, `enroll` issues certificates, and `fetch` splits responses.
+//! - `requests` and `writes` execute or relay, also in a `series`.
+//! - `operator` contains the operators' requests, `enroll` issues certificates, and `fetch` splits responses.
 //! - `watch` is a stream with everything, `encoded_state` its initial state, and `subscribe` a stream of some services
 //!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one, and `pacer` spaces new ones.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
@@ -25,15 +26,20 @@ mod renaming;
 mod requests;
 mod resumption;
 mod same_lineage;
+mod series;
 mod subscribe;
 mod watch;
 mod watchers;
+mod writes;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::Stream;
 use lictor_acl::Credential;
-use lictor_backend::{self as backend, Backend, LocalInterface, forward::AskError};
+use lictor_backend::{
+    self as backend, Backend, LocalInterface,
+    forward::{AskError, REACH_LIMIT},
+};
 use lictor_base::{cluster::OwnCluster, error_phrases::SHED, tasks::Tasks};
 use lictor_gossip::Pool;
 use lictor_net::{
@@ -50,13 +56,16 @@ use lictor_proto::{
         self, BarrierReply, BarrierRequest, ChangeServersReply, ChangeServersRequest, DescribeRequest, EnrollReply,
         EnrollRequest, FetchRequest, FinishUpgradeRequest, Heartbeat, NotLeader, RenewReply, RenewRequest,
         RestoreArchivePiece, RestoreArchiveReply, SaveArchiveRequest, ServersReply, ServersRequest, SubscribeRequest,
-        Unknown, WatchRequest, WatchingReply, WatchingRequest, WriteReply, WriteRequest, barrier_reply,
+        WatchRequest, WatchingReply, WatchingRequest, WriteReply, WriteRequest,
         registry_server::{Registry, RegistryServer},
         renew_reply, servers_reply,
     },
     metering::{self, Meter},
 };
-use lictor_registry::{model::NodeName, view::Reader};
+use lictor_registry::{
+    model::{Index, NodeName},
+    view::Reader,
+};
 use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{
@@ -70,14 +79,15 @@ pub use self::{
     peer_authorization::PeerAuthorization, same_lineage::SameLineage, subscribe::SubscribeStream, watch::HEARTBEAT,
     watch::WatchStream, watchers::Watchers,
 };
-use self::{direct::Dispatcher, pacer::Pacer, watchers::WatcherEntry};
+use self::{direct::Dispatcher, pacer::Pacer, requests::split_head, series::Replies, watchers::WatcherEntry};
 use crate::{
-    backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout,
+    backend::ServerBackend,
+    enrollment::EnrollmentService,
+    execute::Executor,
+    fanout::{Density, Fanout},
     remote_client::name_cluster,
 };
 
-/// The memory of a command in progress without its content, in bytes.
-const COMMAND_BYTES: usize = 2048;
 /// The most watch streams.
 pub const MAX_STREAMS: usize = 10_000;
 /// The most connections. Further ones are closed immediately. A sidecar has two.
@@ -229,27 +239,41 @@ pub async fn serve(
 
 #[tonic::async_trait]
 impl Registry for RegistryService {
+    type BarrierSeriesStream = Replies<BarrierReply>;
     type FetchStream = FetchStream;
     type SaveArchiveStream = ArchiveStream;
     type SubscribeStream = SubscribeStream;
     type WatchStream = WatchStream;
+    type WriteSeriesStream = Replies<WriteReply>;
 
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
-        Meter::of(request.extensions()).hold(request.get_ref().commands.len() * COMMAND_BYTES)?;
-        let relays = self.inner.relays(&request);
-        let WriteRequest { commands, tokens } = request.into_inner();
-        Ok(Response::new(WriteReply { outcomes: self.inner.propose(commands, &tokens, relays).await }))
+        let (head, batch) = split_head(request);
+        self.inner.clone().write(head, batch).await.map(Response::new)
+    }
+
+    async fn write_series(
+        &self,
+        request: Request<Streaming<WriteRequest>>,
+    ) -> Result<Response<Replies<WriteReply>>, Status> {
+        let (head, batches) = split_head(request);
+        let inner = self.inner.clone();
+        let write = move |batch| inner.clone().write(head.clone(), batch);
+        Ok(Response::new(series::answer("Write", batches, self.inner.tasks.stopping(), write)))
     }
 
     async fn barrier(&self, request: Request<BarrierRequest>) -> Result<Response<BarrierReply>, Status> {
-        self.inner.authorize_node(&request).await?;
-        let reply = match self.inner.execute(backend::Request::Barrier, &self.inner.caller(&request)).await {
-            Ok(backend::Response::Index(index)) => barrier_reply::Reply::Index(index.0),
-            Err(AskError::NotLeader { leader }) => barrier_reply::Reply::NotLeader(not_leader(leader)),
-            Err(AskError::Unknown(reason)) => barrier_reply::Reply::Unknown(Unknown { reason }),
-            other => return Err(status(other)),
-        };
-        Ok(Response::new(BarrierReply { reply: Some(reply) }))
+        let (head, request) = split_head(request);
+        self.inner.clone().barrier(head, request).await.map(Response::new)
+    }
+
+    async fn barrier_series(
+        &self,
+        request: Request<Streaming<BarrierRequest>>,
+    ) -> Result<Response<Replies<BarrierReply>>, Status> {
+        let (head, requests) = split_head(request);
+        let inner = self.inner.clone();
+        let barrier = move |request| inner.clone().barrier(head.clone(), request);
+        Ok(Response::new(series::answer("Barrier", requests, self.inner.tasks.stopping(), barrier)))
     }
 
     async fn servers(&self, request: Request<ServersRequest>) -> Result<Response<ServersReply>, Status> {
@@ -263,6 +287,12 @@ impl Registry for RegistryService {
     }
 
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchStream>, Status> {
+        if let Some(write) = request.get_ref().awaited_write {
+            let limit = Duration::from_millis(write.limit_ms.into()).min(REACH_LIMIT);
+            // A stale answer is better than none.
+            let _ = timeout(limit, self.inner.reader.reach(Index(write.index))).await;
+        }
+
         // The HTTP interface counts the request, for the client behind the calling node.
         Meter::of(request.extensions()).release();
         let claimant = ConnectInfo::claimant(request.extensions()).behind(request.get_ref().claimant);
@@ -406,7 +436,7 @@ impl Inner {
         let leader = self.executor.consensus.leader();
         Heartbeat {
             access: is_first.then(|| self.executor.authority.settings().for_sidecars().into()),
-            index: self.fanout.newest().borrow().0,
+            index: self.fanout.newest(Density::Dense).borrow().0,
             known_leader: leader.is_some(),
             leader: leader.unwrap_or_default(),
             servers: self.executor.consensus.servers(),

@@ -40,9 +40,11 @@ enum Callers {
 }
 
 /// The methods that are not restricted to servers of this datacenter.
-const OPEN: [(&str, Callers); 14] = [
+const OPEN: [(&str, Callers); 16] = [
     ("/lictor.internal.v1.Registry/Write", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Barrier", Callers::Nodes),
+    ("/lictor.internal.v1.Registry/WriteSeries", Callers::Nodes),
+    ("/lictor.internal.v1.Registry/BarrierSeries", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Describe", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Servers", Callers::NodesAndRemoteServers),
     ("/lictor.internal.v1.Registry/Fetch", Callers::NodesAndRemoteServers),
@@ -79,9 +81,8 @@ impl Callers {
     }
 }
 
-/// Counts a call to the Registry service for Consul's metrics. Raft's messages are not requests.
-fn count(method: &str) {
-    let Some(name) = method.strip_prefix("/lictor.internal.v1.Registry/") else { return };
+/// Counts a call to the Registry service for Consul's metrics.
+pub(super) fn count_call(name: &str) {
     RPC_REQUEST.increment();
     RPC_QUERY.increase(u64::from(["Barrier", "Servers", "Fetch", "Watch", "Subscribe"].contains(&name)));
 }
@@ -158,7 +159,12 @@ where
             }
             request.extensions_mut().insert(peer);
         }
-        count(request.uri().path());
+        // Raft's messages are not requests, and a series counts each of its own.
+        if let Some(name) = request.uri().path().strip_prefix("/lictor.internal.v1.Registry/")
+            && !name.ends_with("Series")
+        {
+            count_call(name);
+        }
         self.service.call(request)
     }
 }

@@ -1,17 +1,30 @@
 //! Executes the requests of other nodes. A follower passes them on to the leader for a sidecar that cannot reach it.
 
-use futures_util::future::join_all;
+use std::{sync::Arc, time::Duration};
+
 use lictor_acl::Credential;
 use lictor_backend::{self as backend, forward::AskError};
 use lictor_proto::{
-    internal::{self, WriteOutcome, write_outcome::Outcome},
+    internal::{BarrierReply, BarrierRequest, Unknown, barrier_reply::Reply},
     origin,
 };
-use lictor_registry::command::{Command, TimelineCommand, Written};
-use tonic::Request;
+use lictor_registry::{level::Feature, model::Index};
+use tokio::time::timeout;
+use tonic::{Request, Status};
 
-use super::{Inner, access};
-use crate::execute::BatchBarrier;
+use super::{Inner, access, not_leader, status};
+use crate::fanout::Density;
+
+/// How long a relaying follower waits until it has applied the leader's index. Afterwards, the caller may need a heartbeat to reach it.
+const APPLY_LIMIT: Duration = Duration::from_millis(200);
+
+/// A call without its messages.
+pub(super) type Head = Arc<Request<()>>;
+
+pub(super) fn split_head<T>(request: Request<T>) -> (Head, T) {
+    let (metadata, extensions, body) = request.into_parts();
+    (Arc::new(Request::from_parts(metadata, extensions, ())), body)
+}
 
 /// The sender of a request.
 pub(super) struct Caller {
@@ -40,82 +53,39 @@ impl Inner {
         self.executor.execute(&mut request, &by.token).await
     }
 
-    /// Executes a batch of writes in their order.
-    pub(super) async fn propose(
-        &self,
-        commands: Vec<internal::Command>,
-        tokens: &[String],
-        relays: bool,
-    ) -> Vec<WriteOutcome> {
-        let by = |position: usize| Credential::new(tokens.get(position).map_or("", String::as_str));
-        let commands = commands.into_iter().map(decode).enumerate();
-        if relays {
-            let relayed = commands.map(|(position, command)| self.relay_write(command, by(position)));
-            return join_all(relayed).await.into_iter().map(outcome).collect();
-        }
+    pub(super) async fn barrier(self: Arc<Self>, head: Head, request: BarrierRequest) -> Result<BarrierReply, Status> {
+        self.authorize_node(&head).await?;
+        let level = self.reader.load().level();
+        let confirmed = if self.relays(&head) {
+            Box::pin(self.relay.relay(&mut backend::Request::Barrier, &Credential::none())).await
+        } else {
+            self.executor.barrier().await.map(backend::Response::Index)
+        };
 
-        let barrier = BatchBarrier::new();
-        let mut admitted = Vec::with_capacity(commands.len());
-        // The results of the commands that are not proposed.
-        let mut decided = Vec::with_capacity(commands.len());
-        for (position, mut command) in commands {
-            let result = match &mut command {
-                Ok(command) => self.executor.admit(command, &by(position), &barrier).await.transpose(),
-                Err(error) => Some(Err(error.clone())),
-            };
-            admitted.extend(command.ok().filter(|_| result.is_none()));
-            decided.push(result);
-        }
-
-        let mut proposed = self.executor.consensus.propose_all(admitted).await.into_iter();
-        decided.into_iter().filter_map(|result| result.or_else(|| proposed.next())).map(outcome).collect()
+        let reply = match confirmed {
+            Ok(backend::Response::Index(index)) if request.has_sparse_view => {
+                Reply::Index(self.sufficient_index(index).await.0)
+            }
+            Ok(backend::Response::Index(index)) => Reply::Index(index.0),
+            Err(AskError::NotLeader { leader }) => Reply::NotLeader(not_leader(leader)),
+            Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),
+            other => return Err(status(other)),
+        };
+        Ok(BarrierReply { reply: Some(reply), accepts_series: level.has(Feature::CallSeries) })
     }
 
-    async fn relay_write(&self, command: Result<Command, AskError>, by: Credential) -> Result<Written, AskError> {
-        match self.relay.relay(&mut backend::Request::Write(command?), &by).await? {
-            backend::Response::Written(written) => Ok(written),
-            _ => Err(AskError::Unknown("the response does not match the request".into())),
+    /// The index that a sparse view must reach to have all rows of a committed `index`.
+    pub(super) async fn sufficient_index(&self, index: Index) -> Index {
+        // Below this level, a server may ignore the write that a stale read names.
+        if !self.reader.load().level().has(Feature::SparseViews) {
+            return index;
         }
-    }
-}
-
-fn decode(command: internal::Command) -> Result<Command, AskError> {
-    let decoded = Command::try_from(command);
-    let command = decoded.map_err(|error| AskError::Rejected(format!("WriteRequest.commands: {error}")))?;
-    match command.plain() {
-        Command::Identify(_) => Err(AskError::Rejected("only a leader creates the cluster's ID".into())),
-        Command::RaiseLevel(_) => Err(AskError::Rejected("only a leader raises the cluster's level".into())),
-        Command::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => {
-            Err(AskError::Rejected("only a leader configures the history".into()))
+        if let Some(sufficient) = self.fanout.sufficient_index(index) {
+            return sufficient;
         }
-        _ => Ok(command),
-    }
-}
 
-fn outcome(proposed: Result<Written, AskError>) -> WriteOutcome {
-    let outcome = match proposed {
-        Ok(written) => Outcome::Written((&written.for_any_host()).into()),
-        Err(error) => error.into(),
-    };
-    WriteOutcome { outcome: Some(outcome) }
-}
-
-#[cfg(test)]
-mod tests {
-    use lictor_registry::{
-        command::{self, OperationResult},
-        model::{Check, CheckDefinition, Index},
-    };
-
-    use super::*;
-
-    #[test]
-    fn a_transaction_sends_no_definition_of_a_check() {
-        let runs = CheckDefinition { http: "http://secret@host/".into(), ..CheckDefinition::default() };
-        let check = Check { id: "alive".into(), runs: Some(runs.into()), ..Check::default() };
-        let results = vec![OperationResult::Check(check.into())];
-        let sent =
-            format!("{:?}", outcome(Ok(Written { index: Index(1), outcome: command::Outcome::Committed(results) })));
-        assert!(sent.contains("alive") && !sent.contains("secret"), "{sent}");
+        let mut newest = self.fanout.newest(Density::Dense);
+        let _ = timeout(APPLY_LIMIT, newest.wait_for(|newest| *newest >= index)).await;
+        self.fanout.sufficient_index(index).unwrap_or(index)
     }
 }

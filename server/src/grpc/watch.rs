@@ -9,6 +9,8 @@
 //! been evicted when it reads again, it receives the whole state. A stream that accepts nothing for [`STALL_LIMIT`]
 //! ends. Heartbeats are sent every [`HEARTBEAT`], also between other messages, so a silent stream is a dead one.
 //!
+//! A sparse view gets the index of changes without rows with the next relevant change or heartbeat.
+//!
 //! A stream never sends older data than the watcher has, unless that belongs to another lineage (`resumption`).
 
 use std::{
@@ -22,9 +24,12 @@ use futures_util::{Stream, StreamExt};
 use lictor_acl::{Credential, Denial};
 use lictor_base::ticks::aligned;
 use lictor_proto::internal::{
-    Changes, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
+    Changes, Heartbeat, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
 };
-use lictor_registry::model::{Index, Key};
+use lictor_registry::{
+    level::Feature,
+    model::{Index, Key},
+};
 use lictor_telemetry::metrics::WATCH_STREAMS;
 use tokio::{
     sync::mpsc,
@@ -35,7 +40,7 @@ use tonic::Status;
 use tracing::{Instrument, debug, debug_span};
 
 use super::{Inner, resumption::StreamStart, watchers::WatcherEntry};
-use crate::fanout::ChangesAfter;
+use crate::fanout::{ChangesAfter, Density};
 
 /// The time between two heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -64,6 +69,10 @@ pub struct WatchStream {
     init_requests: mpsc::Sender<Index>,
     /// Notifications of new changes.
     newest_index: wrappers::WatchStream<Index>,
+    /// The index that the watcher must get without delay.
+    due_index: Index,
+    has_sparse_view: bool,
+    density: Density,
     /// The index up to which the watcher has everything. `None` while a whole state is being sent.
     cursor: Option<Index>,
     /// Whether the first heartbeat, which reports how the stream begins, has been sent.
@@ -82,14 +91,26 @@ impl Stream for WatchStream {
             },
         };
         self.has_begun = true;
-        if let Some(Event::InitDone(done)) = &event {
-            self.cursor = Some(Index(done.index));
+        match &event {
+            Some(Event::InitDone(done)) => self.cursor = Some(Index(done.index)),
+            Some(Event::Heartbeat(heartbeat)) => self.note_heartbeat(heartbeat),
+            _ => {}
         }
         Poll::Ready(event.map(|event| Ok(WatchEvent { event: Some(event) })))
     }
 }
 
 impl WatchStream {
+    fn note_heartbeat(&mut self, heartbeat: &Heartbeat) {
+        self.due_index = self.due_index.max(Index(heartbeat.index));
+        // Below this level, a leader may make the watcher wait for any index.
+        if self.has_sparse_view && self.density == Density::Dense && heartbeat.cluster_level().has(Feature::SparseViews)
+        {
+            self.density = Density::Sparse;
+            self.newest_index = wrappers::WatchStream::new(self.inner.fanout.newest(self.density));
+        }
+    }
+
     fn poll_changes(&mut self, context: &mut Context<'_>) -> Poll<Event> {
         if !self.has_begun {
             return Poll::Pending;
@@ -97,11 +118,18 @@ impl WatchStream {
         loop {
             let Some(cursor) = self.cursor else { return Poll::Pending };
             // Read the notifications before the ring, so that a later change wakes this task again.
-            while let Poll::Ready(Some(_)) = self.newest_index.poll_next_unpin(context) {}
-            match self.inner.fanout.after(cursor, &self.node) {
+            while let Poll::Ready(Some(index)) = self.newest_index.poll_next_unpin(context) {
+                self.due_index = self.due_index.max(index);
+            }
+            if cursor >= self.due_index {
+                return Poll::Pending;
+            }
+
+            match self.inner.fanout.after(cursor, &self.node, self.density) {
                 ChangesAfter::Changes { encoded, last } => {
                     self.cursor = Some(last);
-                    return Poll::Ready(Event::Changes(Changes { changes: encoded }));
+                    let sparse_after = (self.density == Density::Sparse).then_some(cursor.0);
+                    return Poll::Ready(Event::Changes(Changes { changes: encoded, sparse_after }));
                 }
                 ChangesAfter::TooOld { floor } => {
                     self.cursor = None;
@@ -154,8 +182,19 @@ pub(super) fn start(
     };
     inner.tasks.spawn_short(task.instrument(span));
 
-    let newest_index = wrappers::WatchStream::new(inner.fanout.newest());
-    WatchStream { inner, node: key, messages, init_requests, newest_index, cursor, has_begun: false }
+    let newest_index = wrappers::WatchStream::new(inner.fanout.newest(Density::Dense));
+    WatchStream {
+        inner,
+        node: key,
+        messages,
+        init_requests,
+        newest_index,
+        due_index: Index(0),
+        has_sparse_view: request.has_sparse_view,
+        density: Density::Dense,
+        cursor,
+        has_begun: false,
+    }
 }
 
 /// Why a watch stream ended.

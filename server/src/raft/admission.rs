@@ -127,7 +127,7 @@ impl Admission {
         let is_member = members.get_node(&id).is_some();
         // A new server receives the log from its beginning, where the leader may not be a member yet.
         let is_joining = self.began_empty && members.get_node(&self.id).is_none();
-        let is_voter = members.voter_ids().any(|voter| voter == id);
+        let is_voter = members.membership().get_joint_config().iter().any(|voters| voters.contains(&id));
         let is_known = is_voter || is_joining || own_vote.is_some_and(|own| own.leader_id.node_id == id);
         if !is_known && self.cluster.get().zip(theirs).is_none() {
             return Err(AdmissionError::UnknownSender(self.address.clone()));

@@ -63,7 +63,7 @@ pub use self::{
         BootstrapError, Initiator, MembershipError, MembershipLock, ProposeError, RaftNode, RaftSettings, RaiseError,
         ReadError, ServerInfo, StartError, TransferError,
     },
-    proposal::MAX_PROPOSAL_BYTES,
+    proposal::{AwaitedAt, MAX_PROPOSAL_BYTES},
     recovery::{RecoveryError, check_peers_file},
     store::StoreError,
 };

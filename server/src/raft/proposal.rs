@@ -16,6 +16,13 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 /// The largest encoded proposal, in bytes. Well above the largest registration that a handler accepts.
 pub const MAX_PROPOSAL_BYTES: usize = 8 << 20;
 
+/// Where the caller of a write of a key waits until it is applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AwaitedAt {
+    Leader,
+    AnyServer,
+}
+
 /// The payload of a log entry. A clone shares its contents.
 #[derive(Clone)]
 pub struct Proposal {
@@ -23,6 +30,8 @@ pub struct Proposal {
     /// `None` once the command has been taken.
     command: Arc<Mutex<Option<Command>>>,
     encoded: Bytes,
+    /// Whether followers must learn of its commit at once. It is not stored or sent.
+    pub is_urgent: bool,
 }
 
 impl PartialEq for Proposal {
@@ -51,13 +60,13 @@ impl Proposal {
         let mut encoded = Vec::with_capacity(size_of::<u64>() + body.len());
         encoded.extend_from_slice(&time.0.to_le_bytes());
         encoded.extend_from_slice(&body);
-        Self { time, command: cached(command), encoded: encoded.into() }
+        Self { time, command: cached(command), encoded: encoded.into(), is_urgent: true }
     }
 
     /// Decodes the bytes from [`Proposal::encoded`].
     pub fn decode(encoded: Bytes) -> Result<Self, ProposalError> {
         let (time, command) = decode_parts(&encoded)?;
-        Ok(Self { time, command: cached(command), encoded })
+        Ok(Self { time, command: cached(command), encoded, is_urgent: true })
     }
 
     /// The time at which the leader proposed it.

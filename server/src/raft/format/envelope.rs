@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::LogId;
 
+/// Room for a message with one small entry.
+const USUAL_BYTES: usize = 512;
+
 /// The sender's description of its log (see `admission`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Sender {
@@ -58,7 +61,7 @@ pub(crate) fn encode_request(
     sender: &Sender,
     levels: LevelClaim,
 ) -> postcard::Result<Bytes> {
-    postcard::to_stdvec(&(target, body, sender, levels)).map(Bytes::from)
+    encode(&(target, body, sender, levels))
 }
 
 pub(crate) fn encode_response(
@@ -66,7 +69,11 @@ pub(crate) fn encode_response(
     committed: Option<LogId>,
     levels: LevelClaim,
 ) -> postcard::Result<Bytes> {
-    postcard::to_stdvec(&(body, committed, levels)).map(Bytes::from)
+    encode(&(body, committed, levels))
+}
+
+fn encode(message: &impl Serialize) -> postcard::Result<Bytes> {
+    postcard::to_io(message, Vec::with_capacity(USUAL_BYTES)).map(Bytes::from)
 }
 
 /// The target of a request. It can be decoded even if the rest has another format.

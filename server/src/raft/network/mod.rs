@@ -6,9 +6,12 @@
 //! restarted with an empty directory has a new ID and must not answer for the old one.
 //!
 //! `peer` is the client, which logs with `peer_log`, and `service` is the server. Most requests use `direct` connections without gRPC.
+//! `commit_notices` saves requests at the leader, and `last_append` work at the followers.
 
+mod commit_notices;
 mod direct;
 mod frame;
+mod last_append;
 mod peer;
 mod peer_log;
 mod service;
@@ -18,6 +21,7 @@ pub use self::{
     service::RaftService,
 };
 pub(super) use self::{
+    last_append::LastAppend,
     peer::{CallError, Peers},
     service::{Contact, Server},
 };

@@ -10,7 +10,7 @@
 //! reachable immediately, even while no leader can write that address to the log.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     future::Future,
     io::Read,
     sync::{Arc, Weak},
@@ -18,6 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
 use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_net::tls::Tls;
 use lictor_proto::client::Connector;
@@ -28,7 +29,7 @@ use lictor_telemetry::{
 };
 use openraft::{
     errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
-    network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
+    network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential},
     raft::{
         AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
         VoteRequest, VoteResponse,
@@ -50,7 +51,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD, commit_notices,
     direct::{self, ConnectError, DirectConnection},
     frame::RawCodec,
     peer_log::PeerLog,
@@ -90,8 +91,8 @@ pub(in crate::raft) struct Peers {
     admission: Arc<Admission>,
     levels: Arc<Levels>,
     log: Arc<PeerLog>,
-    channels: Arc<Mutex<HashMap<String, Channel>>>,
-    direct: Arc<Mutex<HashMap<String, Arc<tokio::sync::Mutex<DirectState>>>>>,
+    channels: Arc<Mutex<BTreeMap<String, Channel>>>,
+    direct: Arc<Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<DirectState>>>>>,
     /// The connection of the last request to each Raft ID.
     in_use: Arc<Mutex<BTreeMap<u64, Weak<DirectConnection>>>>,
     /// The last discovered RPC address of each Raft ID.
@@ -323,7 +324,8 @@ impl Peer {
             timeout(limit, self.peers.direct(&address)).await.map_err(timed_out)?.map_err(CallError::Failed)?;
         let Some(connection) = connection else {
             let grpc = grpc(&address, self.peers.channel(&address)).map_err(CallError::Failed)?;
-            return self.response(timeout_at(began + limit, unary(grpc, method, body)).await.map_err(timed_out)?);
+            return self
+                .response(timeout_at(began + limit, Box::pin(unary(grpc, method, body))).await.map_err(timed_out)?);
         };
 
         self.peers.in_use.lock().insert(self.target, Arc::downgrade(&connection));
@@ -467,6 +469,8 @@ fn internal(error: impl std::fmt::Display) -> CallError {
     CallError::Failed(Status::internal(error.to_string()))
 }
 
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+
 impl RaftNetworkV2<TypeConfig> for Peer {
     type SnapshotData = SnapshotData;
 
@@ -487,6 +491,14 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         histogram.observe(began.elapsed());
         RAFT_APPENDED_ENTRIES.increase(entries as u64);
         Ok(answer)
+    }
+
+    fn stream_append<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<TypeConfig>>> {
+        stream_append_sequential(self, commit_notices::merged(requests), option)
     }
 
     async fn vote(

@@ -20,7 +20,7 @@ use lictor_telemetry::refusals::{self, Protocol};
 use openraft::{
     Raft, RaftState,
     async_runtime::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteResponse},
 };
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
@@ -35,7 +35,10 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD, direct::DirectService, frame::RawCodec,
+    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD,
+    direct::DirectService,
+    frame::RawCodec,
+    last_append::{Append, LastAppend},
 };
 use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
@@ -101,6 +104,7 @@ pub(in crate::raft) struct Server {
     pub levels: Arc<Levels>,
     pub store: Arc<StateStore>,
     pub tasks: Tasks,
+    pub last_append: LastAppend,
     /// Limits incoming snapshots to one at a time.
     pub receiving: Semaphore,
 }
@@ -243,7 +247,7 @@ impl Server {
 
         let committed = request.leader_commit;
         let began = Instant::now();
-        let answer = self.raft.append_entries(request).await.map_err(unavailable)?;
+        let answer = self.append_unless_repeated(request, began).await?;
         if !matches!(answer, Err(AppendError::HigherVote(_))) {
             self.contact.record_now();
             self.admission.note_committed(committed);
@@ -255,6 +259,23 @@ impl Server {
             }
         }
         self.reply(&format::AppendResponse::from(answer))
+    }
+
+    async fn append_unless_repeated(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+        arrival: Instant,
+    ) -> Result<AppendResult<TypeConfig>, Status> {
+        let append = Append { leader: request.vote, last: request.last_log_id(), committed: request.leader_commit };
+        if request.entries.is_empty() && self.last_append.covers(append, arrival, self.log.vote_and_committed().0) {
+            return Ok(Ok(append.last));
+        }
+
+        let answer = self.raft.append_entries(request).await.map_err(unavailable)?;
+        if answer.is_ok() {
+            self.last_append.set(append, arrival);
+        }
+        Ok(answer)
     }
 
     async fn receive_snapshot(&self, mut pieces: Streaming<Bytes>) -> Result<Bytes, Status> {

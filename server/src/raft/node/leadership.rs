@@ -148,7 +148,8 @@ impl RaftNode {
         let (leader, alone) = {
             let metrics = self.inner.raft.server_metrics();
             let metrics = metrics.borrow_watched();
-            (metrics.current_leader, metrics.membership_config.voter_ids().eq([self.id()]))
+            let voters = metrics.membership_config.membership().get_joint_config();
+            (metrics.current_leader, voters.iter().flatten().all(|voter| *voter == self.id()))
         };
         let age = match leader {
             Some(leader) if leader == self.id() && alone => Some(Duration::ZERO),

@@ -52,7 +52,7 @@ use super::{
     levels::Levels,
     log::{DiskFault, LogReader},
     machine::Machine,
-    network::{Contact, Peers, Server},
+    network::{Contact, LastAppend, Peers, Server},
     store::StateStore,
 };
 
@@ -115,6 +115,7 @@ impl RaftNode {
             levels: inner.levels.clone(),
             store: inner.store.clone(),
             tasks: inner.tasks.clone(),
+            last_append: LastAppend::default(),
             receiving: Semaphore::new(1),
         })
     }

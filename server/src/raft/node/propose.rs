@@ -16,7 +16,9 @@ use openraft::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{ProposeError, RaftNode, errors, level::CatchUp};
-use crate::raft::{MAX_PROPOSAL_BYTES, TypeConfig, command_metrics::CommandMetrics, environment, proposal::Proposal};
+use crate::raft::{
+    AwaitedAt, MAX_PROPOSAL_BYTES, TypeConfig, command_metrics::CommandMetrics, environment, proposal::Proposal,
+};
 
 /// The most KiB of commands in flight. Further callers wait, within their time limit.
 pub(super) const IN_FLIGHT_KIB: usize = 64 << 10;
@@ -31,14 +33,18 @@ impl RaftNode {
     /// # Errors
     /// [`ProposeError`]. Its variant shows whether the command may have been applied.
     pub async fn propose(&self, command: Command) -> Result<Written, ProposeError> {
-        let outcome = self.propose_all(vec![command]).await.pop();
+        let outcome = self.propose_all(vec![command], AwaitedAt::AnyServer).await.pop();
         outcome.unwrap_or_else(|| Err(ProposeError::Stopped("a command without an outcome".into())))
     }
 
     /// Writes several commands in order; other callers' commands may come between them. Returns
     /// once each has either failed or is committed, applied, and visible in this node's view. The
     /// outcomes are in the same order, and an error of one command does not affect the others.
-    pub async fn propose_all(&self, commands: Vec<Command>) -> Vec<Result<Written, ProposeError>> {
+    pub async fn propose_all(
+        &self,
+        commands: Vec<Command>,
+        awaited_at: AwaitedAt,
+    ) -> Vec<Result<Written, ProposeError>> {
         let now = environment::now();
         let began = Instant::now();
         let metrics = commands.iter().map(CommandMetrics::of).collect();
@@ -49,7 +55,9 @@ impl RaftNode {
         let mut kib = 0;
         let catch_up = CatchUp::new();
         for command in commands {
-            let proposal = match self.fit_to_level(now, command, &catch_up).await {
+            // Other commands may change rows, which followers pass on to their sidecars.
+            let is_urgent = awaited_at == AwaitedAt::AnyServer || !matches!(command.plain(), Command::Key(_));
+            let mut proposal = match self.fit_to_level(now, command, &catch_up).await {
                 Ok(proposal) => proposal,
                 Err(error) => {
                     outcomes.push(Some(Err(error)));
@@ -62,6 +70,7 @@ impl RaftNode {
                 continue;
             }
             kib += (bytes >> 10).max(MIN_WEIGHT_KIB);
+            proposal.is_urgent = is_urgent;
             outcomes.push(None);
             proposals.push(proposal);
         }

@@ -58,7 +58,7 @@ impl Backend for CountedBackend {
             Request::Fetch(fetch)
                 if fetch.datacenter.is_empty() && !fetch.path_and_query.starts_with("/v1/lictor/usage/") =>
             {
-                return self.fetch(fetch, by).await;
+                return Box::pin(self.fetch(fetch, by)).await;
             }
             Request::Write(ref command) => self.count_write(command, by),
             Request::Fetch(_) | Request::Barrier => {}

@@ -183,7 +183,8 @@ mod tests {
     #[test]
     fn least_request_spares_a_busy_instance() {
         let balancer = balancer(Balance::LeastRequest, [(1, 0), (1, 0), (1, 1)]);
-        let _open = balancer.all[0].endpoint.clone().begin_use(Arc::default());
+        let route = crate::routes::Route::new(String::new(), crate::headers::Pseudonym::new(0));
+        let _open = balancer.all[0].endpoint.clone().begin_use(route.into());
         assert_eq!(shares(&balancer, &[]), [0, 100, 0]);
     }
 

@@ -161,7 +161,8 @@ impl Client {
         // After a failure, a body or data for the tunnel may be unread.
         let has_more_input = is_connect || !request.body().is_end_stream();
 
-        let request = ClientBody::wrap(request);
+        // Boxed, because each future below would have its own copy.
+        let request = Box::new(ClientBody::wrap(request));
         let lingering = request.body().lingering.clone();
         let result = self.handle(request, number, permit).await;
         let has_failed = result.is_err();
@@ -190,7 +191,7 @@ impl Client {
 
     async fn handle(
         self: &Arc<Self>,
-        mut request: Request<ClientBody>,
+        mut request: Box<Request<ClientBody>>,
         number: u64,
         permit: Arc<ConnectionPermit>,
     ) -> Result<Response<ResponseBody>, Failure> {
@@ -218,7 +219,7 @@ impl Client {
 
         let call = Call::begin(&self.shared, route).await;
         match *request.method() {
-            Method::CONNECT => Box::pin(tunnel::connect(call, request, open)).await,
+            Method::CONNECT => Box::pin(tunnel::connect(call, *request, open)).await,
             _ => exchange::run(call, request, authority, open).await,
         }
     }

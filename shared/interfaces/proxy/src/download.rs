@@ -28,7 +28,7 @@ pub(crate) const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status"
 const GRPC_SERVER_ERRORS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 
 /// The proxy's own text, or the body from an instance.
-pub(crate) type ResponseBody = Either<Full<Bytes>, Download>;
+pub(crate) type ResponseBody = Either<Full<Bytes>, Box<Download>>;
 
 pub(crate) fn text(text: String) -> ResponseBody {
     Either::Left(text.into())
@@ -61,7 +61,9 @@ impl Download {
         let deadline = call.deadline().map(|deadline| Box::pin(sleep_until(deadline)));
         let is_grpc = is_grpc_call && headers::has_grpc_type(response.headers());
         let connection = Some(connection);
-        response.map(|body| Either::Right(Self { body, is_grpc, error: None, call, connection, deadline, _open: open }))
+        response.map(|body| {
+            Either::Right(Box::new(Self { body, is_grpc, error: None, call, connection, deadline, _open: open }))
+        })
     }
 
     fn poll_instance(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {

@@ -43,15 +43,15 @@ const RECORDED_BYTES_OF_HTTP2: usize = 512 << 10;
 
 pub(crate) async fn run(
     mut call: Call,
-    request: Request<ClientBody>,
+    request: Box<Request<ClientBody>>,
     authority: Authority,
     open: OpenRequest,
 ) -> Result<Response<ResponseBody>, Failure> {
     let is_grpc = headers::is_grpc(&request);
-    let mut exchange = Exchange::new(&call, request, authority, &open.client)?;
+    let mut exchange = Exchange::new(&call, *request, authority, &open.client)?;
     let sent = match call.deadline() {
         None => Ok(exchange.send(&mut call).await),
-        Some(deadline) => timeout_at(deadline, exchange.send(&mut call)).await,
+        Some(deadline) => Box::pin(timeout_at(deadline, exchange.send(&mut call))).await,
     };
     let Ok(sent) = sent else {
         call.count_error(ErrorSource::Proxy);

@@ -67,8 +67,8 @@ pub(crate) fn has_grpc_type(headers: &HeaderMap) -> bool {
 }
 
 /// Whether `Via` names this hop.
-pub(crate) fn has_passed(headers: &HeaderMap, pseudonym: &str) -> bool {
-    items(headers, &VIA).any(|hop| hop.ends_with(pseudonym.as_bytes()))
+pub(crate) fn has_passed(headers: &HeaderMap, pseudonym: &Pseudonym) -> bool {
+    items(headers, &VIA).any(|hop| hop.ends_with(pseudonym.name.as_bytes()))
 }
 
 /// Counts `Max-Forwards` down. Returns whether the proxy itself must answer.
@@ -99,29 +99,46 @@ pub(crate) fn set_close(headers: &mut HeaderMap) {
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
+/// Names the proxy in `Via`.
+pub(crate) struct Pseudonym {
+    name: String,
+    after_http10: HeaderValue,
+    after_http11: HeaderValue,
+    after_http2: HeaderValue,
+}
+
+impl Pseudonym {
+    pub fn new(number: u64) -> Self {
+        let name = format!("lictor-{number:016x}");
+        let hop = |version| HeaderValue::try_from(format!("{version} {name}")).expect("the text is ASCII");
+        Self { after_http10: hop("1.0"), after_http11: hop("1.1"), after_http2: hop("2"), name }
+    }
+}
+
 /// Removes the headers of the last hop, and adds this one to `Via`.
-pub(crate) fn pass_on(headers: &mut HeaderMap, received: Version, pseudonym: &str) {
-    let named = items(headers, &CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
-    let fixed = headers.keys().filter(|name| OF_ONE_HOP.contains(name)).cloned();
-    for name in named.filter(|name| name != HOST).chain(fixed).collect::<Vec<_>>() {
+pub(crate) fn pass_on(headers: &mut HeaderMap, received: Version, pseudonym: &Pseudonym) {
+    let mut removed: Vec<_> = headers.keys().filter(|name| OF_ONE_HOP.contains(name)).cloned().collect();
+    if removed.contains(&CONNECTION) {
+        let named = items(headers, &CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
+        removed.extend(named.filter(|name| name != HOST));
+    }
+    for name in removed {
         headers.remove(name);
     }
 
-    let version = match received {
-        Version::HTTP_10 => "1.0 ",
-        Version::HTTP_2 => "2 ",
-        _ => "1.1 ",
+    let hop = match received {
+        Version::HTTP_10 => &pseudonym.after_http10,
+        Version::HTTP_2 => &pseudonym.after_http2,
+        _ => &pseudonym.after_http11,
     };
-    if let Ok(hop) = HeaderValue::try_from([version, pseudonym].concat()) {
-        headers.append(VIA, hop);
-    }
+    headers.append(VIA, hop.clone());
 }
 
 /// How a request goes to its instance.
 pub(crate) struct NextHop<'a> {
     pub protocol: Protocol,
     pub authority: Authority,
-    pub pseudonym: &'a str,
+    pub pseudonym: &'a Pseudonym,
     pub has_body: bool,
 }
 

@@ -26,6 +26,7 @@ use crate::{
     Shared,
     balancer::{Balancer, RetryBudget, Turns},
     failure::Failure,
+    headers::Pseudonym,
     why,
 };
 
@@ -54,8 +55,8 @@ impl Routes {
         let name = shared.node.resolver.dns_name(&host).ok_or_else(|| Failure::NoService(host.clone()))?;
         let mut routes = self.0.write();
         // The hasher is random for each process.
-        let pseudonym = format!("lictor-{:016x}", routes.hasher().hash_one(&name));
-        let route = Arc::new(Route { name, pseudonym, ..Route::default() });
+        let pseudonym = Pseudonym::new(routes.hasher().hash_one(&name));
+        let route = Arc::new(Route::new(name, pseudonym));
         Ok(if routes.len() < MAX_ROUTES { routes.entry(host).or_insert(route).clone() } else { route })
     }
 
@@ -71,12 +72,11 @@ impl Routes {
     }
 }
 
-#[derive(Default)]
 pub(crate) struct Route {
     /// The DNS name.
     pub name: String,
-    /// Names the proxy in `Via`. It differs between routes, because a service may pass that header on to another one.
-    pub pseudonym: String,
+    /// It differs between routes, because a service may pass `Via` on to another one.
+    pub pseudonym: Pseudonym,
     pub turns: Turns,
     pub budget: RetryBudget,
     plan: ArcSwapOption<Plan>,
@@ -84,6 +84,17 @@ pub(crate) struct Route {
 }
 
 impl Route {
+    pub fn new(name: String, pseudonym: Pseudonym) -> Self {
+        Self {
+            name,
+            pseudonym,
+            turns: Turns::default(),
+            budget: RetryBudget::default(),
+            plan: ArcSwapOption::default(),
+            refreshing: Arc::default(),
+        }
+    }
+
     pub async fn plan(self: &Arc<Self>, shared: &Arc<Shared>) -> Arc<Plan> {
         let now = Instant::now();
         if let Some(plan) = self.valid_plan(shared, now) {

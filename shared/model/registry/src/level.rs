@@ -84,6 +84,10 @@ pub enum Feature {
     AgentlessRegistrations,
     /// Hosts and invitations are typed state, and the descriptions of their tokens have no effect.
     Hosts,
+    /// Sidecars neither receive nor wait for changes without rows.
+    SparseViews,
+    /// Consecutive writes and barriers of a node share a stream.
+    CallSeries,
 }
 
 impl Feature {
@@ -100,7 +104,7 @@ impl Feature {
             Self::PolicySpellings | Self::AccessorCapitals | Self::ExcludedDeletions | Self::AgentlessRegistrations => {
                 ClusterLevel::V3
             }
-            Self::Hosts => ClusterLevel::V4,
+            Self::Hosts | Self::SparseViews | Self::CallSeries => ClusterLevel::V4,
         }
     }
 }

@@ -145,6 +145,7 @@ pub(super) fn runtime() -> Runtime {
 /// The request of the host with this number, which has nothing yet.
 fn request(number: usize) -> WatchRequest {
     WatchRequest {
+        has_sparse_view: true,
         node_id: Default::default(),
         node: format!("host-{number}"),
         datacenter: "dc1".into(),

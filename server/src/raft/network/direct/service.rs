@@ -1,6 +1,6 @@
 //! The server's end of a connection.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, SinkExt, StreamExt, stream::FuturesUnordered};
@@ -58,10 +58,10 @@ impl DirectService {
         let mut frames = Framed::new(connection, codec());
         let mut responses = FuturesUnordered::new();
         let mut last_sent = Instant::now();
-        let mut next_sign = last_sent + SIGN_INTERVAL;
+        let mut next_sign = pin!(sleep_until(last_sent + SIGN_INTERVAL));
         let mut partial_bytes = 0;
         let mut is_of_leader = false;
-        while last_sent.elapsed() < IDLE_LIMIT || !responses.is_empty() {
+        while !responses.is_empty() || last_sent.elapsed() < IDLE_LIMIT {
             let outgoing = tokio::select! {
                 // A fixed order lets a simulation repeat its run.
                 biased;
@@ -78,8 +78,8 @@ impl DirectService {
                     partial_bytes = 0;
                     continue;
                 }
-                () = sleep_until(next_sign) => {
-                    next_sign = Instant::now() + SIGN_INTERVAL;
+                () = &mut next_sign => {
+                    next_sign.as_mut().reset(Instant::now() + SIGN_INTERVAL);
                     let is_receiving = frames.read_buffer().len() > partial_bytes;
                     partial_bytes = frames.read_buffer().len();
                     let is_following = is_receiving && is_of_leader;
@@ -95,7 +95,7 @@ impl DirectService {
             };
             frames.send(outgoing).await?;
             last_sent = Instant::now();
-            next_sign = last_sent + SIGN_INTERVAL;
+            next_sign.as_mut().reset(last_sent + SIGN_INTERVAL);
         }
         Ok(())
     }

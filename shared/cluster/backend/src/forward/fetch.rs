@@ -1,6 +1,6 @@
 //! Forwards HTTP requests to a server. Any server can answer, since each one ensures the requested consistency itself.
 //! The leader is the fastest choice. If stale data is allowed, the server that this node follows comes first: it has
-//! everything that the view has, including this node's writes.
+//! everything that the view has, and waits for this node's other writes.
 //!
 //! If a server does not answer, the request is sent to another one. Because it may be a long blocking query, its own
 //! timeout applies, not that of a write. A request that must be executed at

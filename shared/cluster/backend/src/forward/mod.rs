@@ -237,9 +237,9 @@ impl<S: Servers> Backend for Forward<S> {
                 let seen = self.reader.base().index();
                 self.route.write(command, by, seen).await?
             }
-            // Boxed, because its size would otherwise be part of the future of every write.
+            // Boxed, because their size would otherwise be part of the future of every write.
             Request::Fetch(fetch) => Box::pin(self.forward_fetch(fetch)).await?,
-            _ => self.route.send(&mut request, by).await?,
+            _ => Box::pin(self.route.send(&mut request, by)).await?,
         };
 
         // After a change, wait until this node's view shows it.
@@ -248,7 +248,8 @@ impl<S: Servers> Backend for Forward<S> {
             Response::Restored(restored) => (restored.index, RESTORE_REACH_LIMIT),
             _ => return Ok(response),
         };
-        if !self.reader.is_withheld() && timeout(limit, self.reader.reach(index)).await.is_err() {
+        let must_wait = self.reader.load().index() < index && !self.reader.is_withheld();
+        if must_wait && timeout(limit, self.reader.reach(index)).await.is_err() {
             debug!(index = index.0, "change committed, but not yet visible in this node's view");
         }
         Ok(response)

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use http::{Request, Response, StatusCode};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
@@ -69,7 +70,10 @@ impl Sender {
         Ok(Self { socket: socket.downgrade(), requests, is_rewritten })
     }
 
-    pub async fn send(&mut self, mut request: Request<UploadBody>) -> Result<Response<Incoming>, Unanswered> {
+    pub fn send(
+        &mut self,
+        mut request: Request<UploadBody>,
+    ) -> impl Future<Output = Result<Response<Incoming>, Unanswered>> {
         if let Some(approval) = request.body().approval() {
             hyper::ext::on_informational(&mut request, move |interim| {
                 if interim.status() == StatusCode::CONTINUE {
@@ -78,7 +82,7 @@ impl Sender {
             });
         }
 
-        self.requests.try_send_request(request).await.map_err(|mut error| match error.take_message() {
+        self.requests.try_send_request(request).map_err(|mut error| match error.take_message() {
             Some(_) => Unanswered::NotProcessed(error.into_error().into()),
             None => Unanswered::MayBeProcessed(error.into_error().into()),
         })

@@ -97,14 +97,16 @@ impl Connection {
 
     /// Reserves a stream on a connection that no other client uses.
     pub async fn http2(endpoint: UsedEndpoint, client: ClientId, dialer: Dialer<'_>) -> Result<Self, ConnectError> {
-        let slot = http2::Slot::reserve(&endpoint, client, dialer).await?;
+        let slot = Box::pin(http2::Slot::reserve(&endpoint, client, dialer)).await?;
         Ok(Self { sender: Sender::Http2(Arc::new(slot)), endpoint })
     }
 
     pub async fn send(&mut self, request: Request<UploadBody>) -> Result<Response<InstanceBody>, SendError> {
         let sent = match &mut self.sender {
             Sender::Http1(sender) => sender.send(request).await.map(|response| response.map(Either::Left)),
-            Sender::Http2(slot) => stream::send(slot, request).await.map(|response| response.map(Either::Right)),
+            Sender::Http2(slot) => {
+                Box::pin(stream::send(slot, request)).await.map(|response| response.map(Either::Right))
+            }
         };
         let (cause, may_be_processed) = match sent {
             Ok(response) => return Ok(response),

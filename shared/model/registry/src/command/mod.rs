@@ -274,7 +274,7 @@ pub enum Refusal {
 /// The result of a committed and applied command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Written {
-    /// The registry's index after this command.
+    /// The registry's index after this command. A sidecar may get a lower one, if no row of its view has changed in between.
     pub index: Index,
     pub outcome: Outcome,
 }

@@ -317,7 +317,7 @@ pub(super) struct Changes {
 impl Changes {
     /// Creates an empty set of changes for a command with this timestamp.
     pub fn at(time: Time) -> Self {
-        Self { time, author: Author::default(), rows: Vec::new(), touched: ChangedTopics::new(), replaced: false }
+        Self { time, author: Author::default(), rows: Vec::new(), touched: ChangedTopics::default(), replaced: false }
     }
 
     /// Creates an empty set of changes for a part of the command.

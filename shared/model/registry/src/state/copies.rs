@@ -171,7 +171,7 @@ impl State {
     /// server can be reached: a host then still knows its own services.
     pub fn stand_alone(&mut self) -> ChangedTopics {
         let own = self.services.iter().filter(|own| self.lacks(&Topic::Service(own.name.key())));
-        let mut touched = ChangedTopics::new();
+        let mut touched = ChangedTopics::default();
         for service in own.cloned().collect::<Vec<_>>() {
             let key = service.name.key();
             let node = service.node.key();
@@ -195,7 +195,7 @@ impl State {
     /// Ends [`State::stand_alone`]. Returns the services that the state lacks again.
     pub fn rejoin(&mut self) -> ChangedTopics {
         if !std::mem::take(&mut self.is_alone) {
-            return ChangedTopics::new();
+            return ChangedTopics::default();
         }
         let lacking: ChangedTopics =
             self.names.keys().cloned().map(Topic::Service).filter(|topic| self.lacks(topic)).collect();

@@ -115,7 +115,7 @@ impl StateWithKeys {
 impl State {
     /// Applies a change from a server.
     pub fn absorb(&mut self, change: &Change) -> ChangedTopics {
-        let mut touched = ChangedTopics::new();
+        let mut touched = ChangedTopics::default();
         self.move_to(change.position);
         for row in &change.rows {
             self.put(row, &mut touched);

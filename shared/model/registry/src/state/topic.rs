@@ -1,9 +1,6 @@
 //! The topics that a reader can wait for, with their indexes. A blocking query wakes only for changes of its topic.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    ops::Bound,
-};
+use std::{collections::BTreeMap, ops::Bound};
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -52,7 +49,7 @@ pub enum Topic {
 }
 
 /// The topics that a change has touched.
-pub type ChangedTopics = HashSet<Topic>;
+pub type ChangedTopics = foldhash::HashSet<Topic>;
 
 /// The indexes that do not belong to a row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -332,7 +332,7 @@ impl Reader {
         layers.pending = commands;
         layers.pending_time = time;
         if layers.base.index() > Index(0) {
-            self.shared.refresh_visible(&mut layers, &Update::ChangedTopics(&ChangedTopics::new()));
+            self.shared.refresh_visible(&mut layers, &Update::ChangedTopics(&ChangedTopics::default()));
         }
     }
 

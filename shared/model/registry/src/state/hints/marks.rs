@@ -65,7 +65,7 @@ impl Marks {
             former.hosts.keys().chain(self.hints.hosts.keys()).filter(is_changed).cloned().collect();
 
         // A partial state has no index by node.
-        let mut touched = ChangedTopics::new();
+        let mut touched = ChangedTopics::default();
         for (key, plain) in self.plain.clone().iter().filter(|((_, node, _), _)| nodes.contains(node)) {
             let instance = self.mark(plain);
             if self.marked.get(key).is_some_and(|shown| shown.hint != instance.hint) {

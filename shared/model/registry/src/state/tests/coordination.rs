@@ -106,7 +106,7 @@ fn a_key_has_its_own_index_and_wakes_alone() {
     let mut log = Log::new();
     assert_eq!((log.index_of("a/x"), log.index_below("a/")), (1, 1));
     let applied = log.apply(&set("a/x", "1"));
-    assert_eq!(applied.touched, [Topic::Key("a/x".into())].into());
+    assert_eq!(applied.touched, [Topic::Key("a/x".into())].into_iter().collect());
     assert!(applied.change.rows.is_empty(), "no sidecar is sent a key");
     log.apply(&set("a/y", "1"));
     assert_eq!(
@@ -124,7 +124,7 @@ fn a_deletion_is_a_change_and_its_index_outlives_it() {
         log.apply(&set(key, "1"));
     }
     let gone = log.apply(&Command::Key(KeyCommand::DeleteTree("a/".into())));
-    assert_eq!(gone.touched, [Topic::Key("a/x".into()), Topic::Key("a/y".into())].into());
+    assert_eq!(gone.touched, [Topic::Key("a/x".into()), Topic::Key("a/y".into())].into_iter().collect());
     assert_eq!((log.index_of("a/x"), log.index_below("a/"), log.index_below("b")), (15, 15, 14));
     log.apply(&set("a/y", "2"));
     log.now.0 += 15 * 60_000;
@@ -452,7 +452,7 @@ fn observe(state: &StateWithKeys, topic: &Topic) -> (Vec<Arc<KeyValue>>, Index) 
 
 fn woken(topics: &[Topic], touched: &ChangedTopics) -> ChangedTopics {
     let waiting = topics.iter().map(|topic| (topic.clone(), ())).collect();
-    let mut woken = ChangedTopics::new();
+    let mut woken = ChangedTopics::default();
     for topic in touched {
         for_each_woken(&waiting, topic, |topic, ()| _ = woken.insert(topic.clone()));
     }

@@ -176,7 +176,7 @@ fn without_servers_a_node_knows_its_own_services() {
     let [web, api] = ["web", "api"].map(|name| Topic::Service(Key::new(name)));
     let mut copy = whole.restricted_to([web.clone(), Topic::Node(Key::new("n1"))]);
     assert!(!copy.covers(&api));
-    assert_eq!(copy.stand_alone(), [api.clone()].into());
+    assert_eq!(copy.stand_alone(), [api.clone()].into_iter().collect());
     assert!(copy.covers(&api) && !copy.covers(&Topic::Service(Key::new("absent"))));
     assert_eq!((copy.instances("api").count(), copy.instances("web").count()), (1, 2));
     assert!(copy.index_of(&api) > Index(0) && copy.index_of(&api) <= whole.index_of(&api));
@@ -201,7 +201,7 @@ fn own_instances_have_a_lower_index_than_the_whole_service() {
     assert!(copy.stand_alone().is_empty(), "each failed attempt to reach a server repeats it");
     assert_eq!(copy.service("web").unwrap().instances, 2);
     assert!(copy.index_of(&web) < whole.index_of(&web));
-    assert_eq!(copy.rejoin(), [web].into());
+    assert_eq!(copy.rejoin(), [web].into_iter().collect());
 }
 
 #[test]

@@ -168,7 +168,7 @@ fn coordinate_is_removed_with_its_node() {
     log.apply(&register(node("N1"), None, vec![]));
     let put = Command::UpdateCoordinates(vec![coordinate("n1", 1.0), coordinate("absent", 1.0)]);
     let applied = log.apply(&put);
-    assert_eq!(applied.touched, [Topic::Coordinates].into());
+    assert_eq!(applied.touched, [Topic::Coordinates].into_iter().collect());
     assert_eq!(log.state.coordinates().map(|c| c.node.to_string()).collect::<Vec<_>>(), ["N1"]);
     assert!(log.apply(&put).change.rows.is_empty(), "unchanged");
     assert!(log.apply(&Command::UpdateCoordinates(vec![coordinate("n1", f64::NAN)])).change.rows.is_empty());

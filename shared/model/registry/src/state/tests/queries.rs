@@ -65,7 +65,7 @@ impl Log {
 fn a_query_is_found_by_its_id_and_by_its_name_in_any_case() {
     let mut log = Log::default();
     let applied = log.apply(&create(query(1, "My-Db")));
-    assert_eq!(applied.touched, [Topic::Queries, Topic::Query(id(1))].into());
+    assert_eq!(applied.touched, [Topic::Queries, Topic::Query(id(1))].into_iter().collect());
     for name in ["my-db", "MY-DB", &id(1).to_string()] {
         assert_eq!(log.found(name).as_deref(), Some("service-1"), "{name}");
     }

@@ -1,0 +1,132 @@
+//! Executes the batches of writes that other nodes send, or passes them on to the leader.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use lictor_acl::Credential;
+use lictor_backend::{self as backend, forward::AskError, write_batches::WriteResult};
+use lictor_proto::{
+    decode_command,
+    internal::{WriteOutcome, WriteReply, WriteRequest, write_outcome::Outcome},
+    metering::Meter,
+};
+use lictor_registry::{
+    command::{self, Command, Refusal, TimelineCommand, Written},
+    level::Feature,
+    model::Index,
+};
+use tonic::Status;
+
+use super::{Inner, requests::Head};
+use crate::raft::AwaitedAt;
+
+/// The memory of a command in progress without its content, in bytes.
+const COMMAND_BYTES: usize = 2048;
+
+impl Inner {
+    /// Executes a batch of writes in their order.
+    pub(super) async fn write(self: Arc<Self>, head: Head, batch: WriteRequest) -> Result<WriteReply, Status> {
+        let WriteRequest { commands, tokens, has_sparse_view } = batch;
+        Meter::of(head.extensions()).hold(commands.len() * COMMAND_BYTES)?;
+        let level = self.reader.load().level();
+        let is_sparse = has_sparse_view && level.has(Feature::SparseViews);
+
+        let by = |position: usize| Credential::new(tokens.get(position).map_or("", String::as_str));
+        let writes = commands.into_iter().enumerate().map(|(position, command)| (decode(&command), by(position)));
+        let mut results = if self.relays(&head) {
+            join_all(writes.map(|(command, by)| self.relay_write(command, by))).await
+        } else {
+            self.propose(writes, if is_sparse { AwaitedAt::Leader } else { AwaitedAt::AnyServer }).await
+        };
+
+        let skipped = if is_sparse { self.lower_indexes(&mut results).await } else { None };
+        Ok(WriteReply {
+            outcomes: results.into_iter().map(outcome).collect(),
+            accepts_series: level.has(Feature::CallSeries),
+            skipped_index: skipped.unwrap_or_default().0,
+        })
+    }
+
+    async fn propose(
+        &self,
+        writes: impl ExactSizeIterator<Item = (Result<Command, AskError>, Credential)>,
+        awaited_at: AwaitedAt,
+    ) -> Vec<WriteResult> {
+        let batch = self.executor.begin_batch();
+        let mut admitted = Vec::with_capacity(writes.len());
+        // The results of the commands that are not proposed.
+        let mut decided = Vec::with_capacity(writes.len());
+        for (mut command, by) in writes {
+            let result = match &mut command {
+                Ok(command) => self.executor.admit(command, &by, &batch).await.transpose(),
+                Err(error) => Some(Err(error.clone())),
+            };
+            admitted.extend(command.ok().filter(|_| result.is_none()));
+            decided.push(result);
+        }
+
+        let mut proposed = self.executor.consensus.propose_all(admitted, awaited_at).await.into_iter();
+        decided.into_iter().filter_map(|result| result.or_else(|| proposed.next())).collect()
+    }
+
+    /// Gives each result the index that is sufficient for a sparse view. Returns the highest index that this has replaced.
+    async fn lower_indexes(&self, results: &mut [WriteResult]) -> Option<Index> {
+        let last = results.iter().flatten().map(|written| written.index).max()?;
+        let sufficient = self.sufficient_index(last).await;
+        for written in results.iter_mut().flatten() {
+            // The caller repeats such a write with this index in its ID.
+            if written.outcome != command::Outcome::Refused(Refusal::Forgotten) {
+                written.index = written.index.min(sufficient);
+            }
+        }
+        (sufficient < last).then_some(last)
+    }
+
+    async fn relay_write(&self, command: Result<Command, AskError>, by: Credential) -> Result<Written, AskError> {
+        match self.relay.relay(&mut backend::Request::Write(command?), &by).await? {
+            backend::Response::Written(written) => Ok(written),
+            _ => Err(AskError::Unknown("the response does not match the request".into())),
+        }
+    }
+}
+
+fn decode(encoded: &[u8]) -> Result<Command, AskError> {
+    let decoded = decode_command(encoded);
+    let command = decoded.map_err(|error| AskError::Rejected(format!("WriteRequest.commands: {error}")))?;
+    match command.plain() {
+        Command::Identify(_) => Err(AskError::Rejected("only a leader creates the cluster's ID".into())),
+        Command::RaiseLevel(_) => Err(AskError::Rejected("only a leader raises the cluster's level".into())),
+        Command::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => {
+            Err(AskError::Rejected("only a leader configures the history".into()))
+        }
+        _ => Ok(command),
+    }
+}
+
+fn outcome(proposed: Result<Written, AskError>) -> WriteOutcome {
+    let outcome = match proposed {
+        Ok(written) => Outcome::Written((&written.for_any_host()).into()),
+        Err(error) => error.into(),
+    };
+    WriteOutcome { outcome: Some(outcome) }
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_registry::{
+        command::OperationResult,
+        model::{Check, CheckDefinition},
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_transaction_sends_no_definition_of_a_check() {
+        let runs = CheckDefinition { http: "http://secret@host/".into(), ..CheckDefinition::default() };
+        let check = Check { id: "alive".into(), runs: Some(runs.into()), ..Check::default() };
+        let results = vec![OperationResult::Check(check.into())];
+        let sent =
+            format!("{:?}", outcome(Ok(Written { index: Index(1), outcome: command::Outcome::Committed(results) })));
+        assert!(sent.contains("alive") && !sent.contains("secret"), "{sent}");
+    }
+}

@@ -1,0 +1,160 @@
+//! Writes of keys, which no sidecar receives or waits for, and the streams that carry consecutive calls.
+
+use std::pin::pin;
+
+use async_trait::async_trait;
+use lictor_backend::{Fetch, FetchHandler, Fetched, forward::AskError};
+use lictor_base::cluster::ClusterId;
+use lictor_proto::{
+    client::{Client, SparseView},
+    decode_change,
+    internal::{WatchRequest, watch_event::Event},
+};
+use lictor_registry::{
+    command::{KeyCommand, KeyEntry},
+    level::{ClusterLevel, LevelRise},
+};
+use tokio::time::timeout;
+
+use super::*;
+
+/// The index of the last row in a new [`leader`].
+const REGISTERED: Index = Index(3);
+
+async fn leader(log: &Arc<Log>, level: ClusterLevel) -> Server {
+    let server = Server::start(log, RING).await;
+    log.lead(Some(&server));
+    server.write(Command::Identify(ClusterId::random()));
+    server.write(Command::RaiseLevel(LevelRise::without_archive(level).into()));
+    assert_eq!(server.write(register("n1", "web", Status::Passing)), REGISTERED);
+    server
+}
+
+fn put(key: &str) -> Command {
+    Command::Key(KeyCommand::Set(KeyEntry { key: key.into(), ..KeyEntry::default() }))
+}
+
+fn sparse_client() -> Client {
+    Client::new().with_sparse_view(SparseView::default())
+}
+
+/// Answers whether the key `a` exists.
+struct KeyReader(Reader);
+
+#[async_trait]
+impl FetchHandler for KeyReader {
+    async fn fetch(&self, _: Fetch) -> Option<Fetched> {
+        let exists = self.0.read_keys(|state| state.key("a").is_some());
+        Some(Fetched { status: if exists { 200 } else { 404 }, ..Fetched::default() })
+    }
+}
+
+#[tokio::test]
+async fn they_are_skipped_only_if_the_node_and_all_servers_support_it() {
+    for (level, has_sparse_view, skips) in
+        [(ClusterLevel::V4, true, true), (ClusterLevel::V4, false, false), (ClusterLevel::V3, true, false)]
+    {
+        let server = leader(&Log::new(&[1]), level).await;
+        let address = server.address.to_string();
+        let client = if has_sparse_view { sparse_client() } else { Client::new() };
+        let request = WatchRequest {
+            node: "n".into(),
+            datacenter: "dc1".into(),
+            protocol_version: 1,
+            resume_index: REGISTERED.0,
+            position: Some(server.store.reader.load().position().into()),
+            has_sparse_view,
+            ..WatchRequest::default()
+        };
+        let mut stream = client.watch(&address, request).await.unwrap();
+
+        let last = REGISTERED.0 + 50;
+        for index in REGISTERED.0 + 1..=last {
+            let expected = if skips { REGISTERED } else { Index(index) };
+            assert_eq!(client.write(&address, &put("a"), &Credential::none()).await.unwrap().index, expected);
+            assert_eq!(client.barrier(&address).await, Ok(expected));
+        }
+
+        let mut heartbeats = 0;
+        let mut indexes = Vec::new();
+        while indexes.last() != Some(&last) {
+            match stream.message().await.unwrap().unwrap().event.unwrap() {
+                Event::Heartbeat(_) if heartbeats < 60 => heartbeats += 1,
+                Event::Changes(batch) => {
+                    indexes.extend(batch.changes.iter().map(|change| decode_change(change).unwrap().position.index.0));
+                }
+                other => panic!("{other:?} after {indexes:?}"),
+            }
+        }
+        assert!(if skips { indexes.len() <= heartbeats } else { indexes.len() == 50 }, "{level}: {indexes:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_view_has_the_rows_between_them() {
+    let server = leader(&Log::new(&[1]), ClusterLevel::V4).await;
+    let host = Host::start(&[&server]);
+    host.reach(REGISTERED).await;
+    for count in 2..20 {
+        server.write(put("a"));
+        server.write(register(&format!("n{count}"), "web", Status::Passing));
+        server.write(put("b"));
+        host.reader.reach(host.backend.barrier().await.unwrap()).await;
+        assert_eq!(host.reader.load().instance_count(), count);
+    }
+    host.reach(server.write(put("c"))).await;
+    host.stop().await;
+}
+
+#[tokio::test]
+async fn a_stale_read_at_a_lagging_server_shows_the_own_write() {
+    let log = Log::new(&[1, 2]);
+    let leader = leader(&log, ClusterLevel::V4).await;
+    let follower = Server::start(&log, RING).await;
+    follower.store.apply_to(REGISTERED);
+    follower.store.interface.open(KeyReader(follower.store.reader.clone()));
+    let address = follower.address.to_string();
+    let stale = Fetch { any_server: true, ..Fetch::default() };
+
+    let writer = sparse_client();
+    writer.write(&leader.address.to_string(), &put("a"), &Credential::none()).await.unwrap();
+    let mut read = pin!(writer.fetch(&address, &stale));
+    assert!(timeout(Duration::from_millis(200), &mut read).await.is_err());
+    assert_eq!(sparse_client().fetch(&address, &stale).await.unwrap().status, 404, "other nodes do not wait");
+    follower.store.apply_to(Index(u64::MAX));
+    assert_eq!(read.await.unwrap().status, 200);
+}
+
+#[tokio::test]
+async fn the_reply_to_an_abandoned_barrier_answers_no_later_one() {
+    let log = Log::new(&[1]);
+    let server = leader(&log, ClusterLevel::V4).await;
+    let address = server.address.to_string();
+    let client = Client::new();
+    for _ in 0..5 {
+        assert_eq!(client.barrier(&address).await, Ok(REGISTERED));
+    }
+
+    assert_eq!(futures_util::FutureExt::now_or_never(client.barrier(&address)), None);
+    for _ in 0..5 {
+        let index = server.write(put("a"));
+        assert_eq!(client.barrier(&address).await, Ok(index));
+    }
+}
+
+#[tokio::test]
+async fn a_write_after_the_end_of_a_series_is_known_to_be_unsent() {
+    let server = leader(&Log::new(&[1]), ClusterLevel::V4).await;
+    let address = server.address.to_string();
+    let client = Client::new();
+    let write = async || client.write(&address, &put("a"), &Credential::none()).await;
+    for _ in 0..5 {
+        write().await.unwrap();
+    }
+
+    let store = server.stop().await;
+    let refused = write().await;
+    assert!(matches!(refused, Err(AskError::Unsent(_))), "{refused:?}");
+    let _restarted = Server::restart(store).await;
+    assert_eq!(write().await.unwrap().index, Index(REGISTERED.0 + 6));
+}
