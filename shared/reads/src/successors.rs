@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::{FAILOVER_PATH, FailoverRequest, MAX_SUBSCRIBED_SERVICES, lookup::MAX_BYTES};
+use crate::{FAILOVER_PATH, FailoverRequest, MAX_SUBSCRIBED_SERVICES, RemoteService, lookup::MAX_BYTES};
 
 /// Limit on the remembered names. The one that was found longest ago makes room.
 const MAX_NAMES: usize = 2 * MAX_SUBSCRIBED_SERVICES;
@@ -104,14 +104,31 @@ impl SuccessorGuard {
         if former.is_none_or(|(former, at)| Some(former) == cluster || at.elapsed() >= self.max_stale) {
             return Ok(fetched);
         }
-        if self.lineage(&fetch).await.is_none_or(|lineage| lineage.restored == Index(0)) {
+        if let Some(cluster) = cluster
+            && let Some(service) = service_of(&name, &fetched)
+            && self.has_unfiltered_rows(service, &fetch).await
+        {
+            self.remember(name, cluster);
+        } else if self.lineage(&fetch).await.is_some_and(|lineage| lineage.restored > Index(0)) {
+            self.found.lock().remove(&name);
+        } else {
             let reason = "its new cluster lacks this name, and reports no restore yet".into();
             return Err(BackendError::DatacenterUnavailable { datacenter: fetch.datacenter, reason });
         }
 
-        // The first response may be from before the restore.
-        self.found.lock().remove(&name);
+        // The first response may be from before the registration or the restore.
         self.backend.fetch(fetch).await
+    }
+
+    /// Whether the service has instances that the lookup has left out, for example by their status or tags.
+    async fn has_unfiltered_rows(&self, service: String, lookup: &Fetch) -> bool {
+        let all = RemoteService { datacenter: lookup.datacenter.clone(), service }.fetch("", lookup.token.clone());
+        if all.path_and_query == lookup.path_and_query {
+            return false;
+        }
+
+        let fetched = self.backend.fetch(Fetch { claimant: lookup.claimant, ..all }).await;
+        fetched.is_ok_and(|fetched| fetched.status == 200 && !has_no_rows(&fetched.body))
     }
 
     fn remember(&self, name: RemoteName, cluster: ClusterId) {
@@ -127,6 +144,15 @@ impl SuccessorGuard {
         let fetch = Fetch { method: "GET".into(), path_and_query: "/v1/status/cluster?stale".into(), ..lookup.clone() };
         let body = self.backend.fetch(fetch).await.ok()?.whole(MAX_BYTES).await.ok()?;
         serde_json::from_slice(&body).ok()
+    }
+}
+
+/// The service from which an empty result was selected.
+fn service_of(name: &RemoteName, denial: &Fetched) -> Option<String> {
+    match (name.resource, denial.status) {
+        (Resource::Service, 200) => Some(name.name.to_string()),
+        (Resource::Query, 200) => Some(serde_json::from_slice::<Value>(&denial.body).ok()?["Service"].as_str()?.into()),
+        _ => None,
     }
 }
 

@@ -135,6 +135,8 @@ struct Remote {
     restored: Index,
     status: u16,
     body: &'static str,
+    /// The body for `?passing` and for prepared queries.
+    filtered: &'static str,
     index: u64,
     /// `None` if it has a leader.
     age_ms: Option<u64>,
@@ -145,10 +147,12 @@ struct RemoteServer(Arc<Mutex<Remote>>);
 #[async_trait]
 impl FetchHandler for RemoteServer {
     async fn fetch(&self, fetch: Fetch) -> Option<Fetched> {
-        let Remote { cluster, restored, status, body, index, age_ms } = *self.0.lock();
+        let Remote { cluster, restored, status, body, filtered, index, age_ms } = *self.0.lock();
         let mut fetched = Fetched { status, body: body.into(), ..Fetched::default() };
         if fetch.path_and_query.starts_with("/v1/status/cluster") {
             fetched.body = serde_json::to_vec(&Lineage { restored, ..Lineage::default() }).unwrap().into();
+        } else if fetch.path_and_query.ends_with("?passing") || fetch.path_and_query.starts_with("/v1/query/") {
+            fetched.body = filtered.into();
         }
         fetched.headers.insert(CLUSTER_HEADER, cluster.to_string().parse().unwrap());
         fetched.headers.insert("x-consul-index", index.into());
@@ -160,8 +164,15 @@ impl FetchHandler for RemoteServer {
 
 /// A sidecar, and a datacenter with an instance of `web`.
 fn with_remote() -> (Arc<Reads>, Arc<Mutex<Remote>>) {
-    let first =
-        Remote { cluster: ClusterId::random(), restored: Index(0), status: 200, body: WEB, index: 9, age_ms: None };
+    let first = Remote {
+        cluster: ClusterId::random(),
+        restored: Index(0),
+        status: 200,
+        body: WEB,
+        filtered: WEB,
+        index: 9,
+        age_ms: None,
+    };
     let remote = Arc::new(Mutex::new(first));
     let backend = Fake::new();
     backend.remote().open(RemoteServer(remote.clone()));
@@ -198,6 +209,27 @@ async fn a_remote_name_is_denied_only_by_servers_that_can_know() {
     }
     tokio::time::advance(MAX_STALE).await;
     assert_eq!(outcome().await, "denied");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_has_a_service_may_select_none_of_its_instances() {
+    for (path, filtered) in
+        [("/v1/health/service/web?passing", "[]"), ("/v1/query/near/execute", r#"{"Service": "web", "Nodes": []}"#)]
+    {
+        let (reads, remote) = with_remote();
+        let first = *remote.lock();
+        let successor = Remote { cluster: ClusterId::random(), filtered, ..first };
+        let fetch = Fetch { path_and_query: path.into(), datacenter: "dc2".into(), ..Fetch::default() };
+        for (what, response, is_answered) in [
+            ("the first cluster", first, true),
+            ("an empty successor", Remote { body: "[]", ..successor }, false),
+            ("a critical instance at the successor", successor, true),
+            ("its removal", Remote { body: "[]", ..successor }, true),
+        ] {
+            *remote.lock() = response;
+            assert_eq!(reads.remote_backend().fetch(fetch.clone()).await.is_ok(), is_answered, "{path}: {what}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
