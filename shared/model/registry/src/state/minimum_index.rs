@@ -96,6 +96,23 @@ impl State {
         self.index_of(topic) > self.index_of_rows(topic)
     }
 
+    /// Whether the log's changes of the `touched` topics leave the floors of `previous` as they are. The floor of a quiet
+    /// service lasts for any time, so this is the usual case long after an outage.
+    pub(crate) fn can_keep_floors_of(&self, previous: &Self, touched: &ChangedTopics) -> bool {
+        let Some(floors) = &previous.floors else { return false };
+        // A new copy in a partial state has older rows.
+        let has_only_new_rows = self.index > previous.index && !self.is_partial() && !previous.is_partial();
+        has_only_new_rows
+            && floors.highest <= previous.index
+            && !touched.iter().any(|topic| floors.topics.contains_key(topic))
+    }
+
+    /// Replaces [`State::raise_indexes_over`] where [`State::can_keep_floors_of`] holds. Reads no index of a topic, which for a
+    /// key may need the database.
+    pub(crate) fn keep_floors_of(&mut self, previous: &Self) {
+        self.floors = previous.floors.clone().filter(|floors| !floors.are_obsolete(self));
+    }
+
     /// Prepares this state to follow `previous` in a view. They differ only in the `touched` topics.
     pub fn raise_indexes_over(&mut self, previous: &Self, touched: &ChangedTopics) {
         let mut floors = previous.floors.as_deref().cloned().unwrap_or_default();

@@ -237,14 +237,22 @@ impl Shared {
             layers.marks.follow(&layers.base);
         }
 
-        let equals_base = !has_pending && layers.marks.is_empty() && !previous.has_floors();
-        if equals_base && matches!(update, Update::ChangedTopics(_) | Update::Whole) {
+        let has_base_rows = !has_pending && layers.marks.is_empty();
+        if has_base_rows && !previous.has_floors() && matches!(update, Update::ChangedTopics(_) | Update::Whole) {
             self.visible_with_keys.store(layers.base_with_keys.clone());
             self.visible.store(layers.base.clone());
             return self.wake(update);
         }
 
         let mut state = StateWithKeys::clone(&layers.base_with_keys);
+        if has_base_rows
+            && let Update::ChangedTopics(changed) = update
+            && state.can_keep_floors_of(&previous, changed)
+        {
+            state.keep_floors_of(&previous);
+            return self.show(state, update);
+        }
+
         let mut touched = layers.apply_pending(&mut state);
         layers.marks.follow(&state);
         layers.marks.show_in(&mut state);
@@ -252,18 +260,22 @@ impl Shared {
             Update::ChangedTopics(changed) | Update::Hints(changed) => {
                 touched.extend(changed.iter().cloned());
                 state.raise_indexes_over(&previous, &touched);
+                self.show(state, &Update::ChangedTopics(&touched));
             }
             // The differences are unknown, so raise the index of every topic.
-            Update::Whole | Update::Reset { .. } => state.raise_all_indexes_over(&previous),
+            Update::Whole | Update::Reset { .. } => {
+                state.raise_all_indexes_over(&previous);
+                self.show(state, update);
+            }
         }
+    }
 
-        let state = Arc::new(state);
-        self.visible_with_keys.store(state.clone());
-        self.visible.store(Arc::new(state.without_keys()));
-        match update {
-            Update::ChangedTopics(_) | Update::Hints(_) => self.wake(&Update::ChangedTopics(&touched)),
-            whole => self.wake(whole),
-        }
+    /// Stores a visible state that differs from the base, and wakes its readers.
+    fn show(&self, state: StateWithKeys, update: &Update<'_>) {
+        let without_keys = state.without_keys();
+        self.visible_with_keys.store(Arc::new(state));
+        self.visible.store(Arc::new(without_keys));
+        self.wake(update);
     }
 
     /// Wakes the subscribers of the topics that an update may have changed.

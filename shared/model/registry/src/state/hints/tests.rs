@@ -133,6 +133,25 @@ fn a_key_keeps_its_index_at_a_server_that_had_hints() {
     assert_eq!(view.reader.read_keys(|state| state.index_of(&Topic::Key("k".into()))), written);
 }
 
+#[test]
+fn other_writes_do_not_recompute_the_floors_of_former_hints() {
+    let set = |flags| Command::Key(KeyCommand::Set(KeyEntry { key: "k".into(), value: "v".into(), flags }));
+    let web = Topic::Service(Key::new("web"));
+    let mut view = View::new();
+    view.reader.set_hints(hints("-++", OutageIndexes::default()));
+    view.reader.set_hints(Hints::default());
+    let raised = view.reader.load().index_of(&web);
+    (0..2).for_each(|flags| _ = view.apply(&set(flags)));
+
+    let floors = view.reader.load().floors.clone().unwrap();
+    view.apply(&set(2));
+    assert!(Arc::ptr_eq(&floors, view.reader.load().floors.as_ref().unwrap()));
+    assert_eq!(view.reader.load().index_of(&web), raised);
+
+    view.apply(&check(0, OWN, Status::Passing));
+    assert!(!view.reader.load().has_floors());
+}
+
 #[derive(Clone, Debug)]
 enum Event {
     Replicated(Command),
