@@ -97,30 +97,34 @@ impl Hints {
             return None;
         }
 
-        let is_lost = liveness.status == Status::Critical;
-        let failure = self.failure(instance, &host.condition, liveness);
-        if !is_lost {
-            return failure.map(|hint| Instance { hint: Some(hint), ..instance.clone() });
-        }
-
         let was_lost_in_outage = self.outage.start.is_some_and(|start| liveness.modify_index > start);
-        let is_reachable = was_lost_in_outage && host.condition != HostCondition::Gone && failure.is_none();
-        is_reachable.then(|| as_reachable(instance))
+        let is_lost = liveness.status == Status::Critical;
+        match host.condition.failure_of(instance) {
+            Some(hint) if !is_lost && !self.is_outdated(hint, instance) => {
+                Some(Instance { hint: Some(hint), ..instance.clone() })
+            }
+            // Even a report that may be outdated lets the servers' verdict stand.
+            None if is_lost && was_lost_in_outage => Some(as_reachable(instance)),
+            _ => None,
+        }
     }
 
-    /// The hint against an instance, unless the servers have newer rows.
-    fn failure(&self, instance: &Instance, host: &HostCondition, liveness: &Check) -> Option<Hint> {
+    /// Whether the servers have newer rows than a hint against the instance.
+    fn is_outdated(&self, hint: Hint, instance: &Instance) -> bool {
         let is_newer = |index: Index| self.outage.end.is_some_and(|end| index > end);
-        let mut own_checks = instance.checks.iter().filter(|check| !is_liveness(check));
-        if is_newer(instance.service.modify_index) || own_checks.any(|check| is_newer(check.modify_index)) {
-            return None;
-        }
+        // The return of a host says nothing about its report.
+        let mut checks = instance.checks.iter().filter(|check| hint == Hint::HostGone || !is_liveness(check));
+        is_newer(instance.service.modify_index) || checks.any(|check| is_newer(check.modify_index))
+    }
+}
 
-        match host {
-            HostCondition::Gone if is_newer(liveness.modify_index) => None,
-            HostCondition::Gone => Some(Hint::HostGone),
-            HostCondition::Alive(failed) if failed.is_empty() => None,
-            HostCondition::Alive(failed) => {
+impl HostCondition {
+    /// The hint against an instance of this host.
+    fn failure_of(&self, instance: &Instance) -> Option<Hint> {
+        match self {
+            Self::Gone => Some(Hint::HostGone),
+            Self::Alive(failed) if failed.is_empty() => None,
+            Self::Alive(failed) => {
                 let (node, id) = instance.node_and_id();
                 let is_reported = [id, Key::default()].iter().any(|id| failed.contains(&InstanceDigest::of(&node, id)));
                 is_reported.then_some(Hint::Reported)

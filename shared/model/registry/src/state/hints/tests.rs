@@ -125,6 +125,18 @@ fn a_hint_ends_when_the_servers_have_newer_rows() {
 }
 
 #[test]
+fn newer_rows_do_not_revive_a_reported_instance_of_a_lost_host() {
+    let mut view = View::new();
+    let index = Some(view.reader.load().index());
+    view.reader.set_hints(hints("!*+", OutageIndexes { start: index, end: index }));
+    for node in 0..3 {
+        view.apply(&check(node, OWN, Status::Passing));
+        view.apply(&check(node, SERF_HEALTH, Status::Critical));
+    }
+    assert_eq!(view.served(), "2");
+}
+
+#[test]
 fn a_key_keeps_its_index_at_a_server_that_had_hints() {
     let mut view = View::new();
     let written = view.apply(&Command::Key(KeyCommand::Set(KeyEntry { key: "k".into(), value: "v".into(), flags: 0 })));
