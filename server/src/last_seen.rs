@@ -4,13 +4,13 @@
 //! applies, the server notes the time in its data directory.
 
 use std::{
-    convert::Infallible,
-    fs, io,
+    fs,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use lictor_base::{durable_files, duration, tasks::Tasks, time::Time};
+use lictor_base::{duration, tasks::Tasks, time::Time};
+use lictor_node::NoteFile;
 use serde::{Deserialize, Serialize};
 
 /// Consul's name, which its instructions for this case mention.
@@ -55,25 +55,17 @@ pub fn check(directory: &Path, limit: Option<Duration>, now: Time) -> Result<(),
 /// Notes the time now and then, and when the server stops. Does nothing without a directory or a limit.
 pub fn start(directory: Option<PathBuf>, limit: Option<Duration>, tasks: &Tasks) {
     let (Some(directory), Some(limit)) = (directory, limit) else { return };
-    let stopping = tasks.stopping();
-    let interval = (limit / 4).clamp(Duration::from_secs(1), INTERVAL_MAX);
-    tasks.spawn("last seen", async move {
-        loop {
-            let directory = directory.clone();
-            let is_last = stopping.is_cancelled();
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || note(&directory, Time::now())).await {
-                tracing::warn!(%error, "cannot note that this server runs");
-            }
-            if is_last {
-                return Ok::<_, Infallible>(());
-            }
-            stopping.run_until_cancelled(tokio::time::sleep(interval)).await;
-        }
-    });
+    let file: NoteFile = NoteFile {
+        path: directory.join(FILE),
+        interval: (limit / 4).clamp(Duration::from_secs(1), INTERVAL_MAX),
+        changes: None,
+        warn: |error| tracing::warn!(%error, "cannot note that this server runs"),
+    };
+    file.start("last seen", tasks, || Some(note(Time::now())));
 }
 
-fn note(directory: &Path, now: Time) -> io::Result<()> {
-    durable_files::replace(&directory.join(FILE), serde_json::to_vec(&Note { last_seen_unix: now.0 / 1000 })?)
+fn note(now: Time) -> String {
+    serde_json::to_string(&Note { last_seen_unix: now.0 / 1000 }).expect("it has only a number")
 }
 
 #[cfg(test)]
@@ -87,7 +79,7 @@ mod tests {
         let limit = Some(INTERVAL_MAX);
         let hours = |count: u64| Time(count * 3_600_000);
         assert!(check(path, limit, hours(100)).is_ok());
-        note(path, hours(100)).unwrap();
+        fs::write(path.join(FILE), note(hours(100))).unwrap();
         assert!(check(path, limit, hours(101)).is_ok() && check(path, limit, hours(50)).is_ok());
         let refusal = check(path, limit, hours(102)).unwrap_err().to_string();
         assert!(refusal.starts_with("this server last ran 2h0m0s ago") && refusal.contains(FILE), "{refusal}");

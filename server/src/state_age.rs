@@ -4,15 +4,14 @@
 //! has run since.
 
 use std::{
-    convert::Infallible,
     fs,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use lictor_base::{durable_files, tasks::Tasks, time::Time};
+use lictor_base::{tasks::Tasks, time::Time};
+use lictor_node::NoteFile;
 use lictor_registry::{model::Index, state::State, view::Age};
-use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::raft::RaftNode;
 
@@ -46,29 +45,20 @@ pub fn load(directory: Option<&Path>, state: &State, now: Time) -> Age {
 /// Writes the file regularly, when the leader changes or is lost, and when the server stops.
 pub fn start(directory: Option<PathBuf>, raft: RaftNode, tasks: &Tasks) {
     let Some(directory) = directory else { return };
-    let stopping = tasks.stopping();
-    tasks.spawn("age of the state", async move {
-        let mut leadership = raft.leadership();
-        let mut written = 0;
-        loop {
-            let is_last = stopping.is_cancelled();
-            if let Some(time) = last_contact_ms(&raft).filter(|time| time.abs_diff(written) >= PRECISION_MS) {
-                written = time;
-                let path = directory.join(FILE);
-                if let Ok(Err(error)) = spawn_blocking(move || durable_files::replace(&path, time.to_string())).await {
-                    tracing::warn!(%error, "cannot note the last contact with a leader");
-                }
-            }
-            if is_last {
-                return Ok::<_, Infallible>(());
-            }
+    let file = NoteFile {
+        path: directory.join(FILE),
+        interval: INTERVAL,
+        changes: Some(raft.leadership()),
+        warn: |error| tracing::warn!(%error, "cannot note the last contact with a leader"),
+    };
 
-            tokio::select! {
-                () = stopping.cancelled() => {}
-                () = sleep(INTERVAL) => {}
-                Ok(()) = leadership.changed() => {}
-            }
+    let mut noted = 0;
+    file.start("age of the state", tasks, move || {
+        let time = last_contact_ms(&raft)?;
+        if time.abs_diff(noted) >= PRECISION_MS {
+            noted = time;
         }
+        Some(noted.to_string())
     });
 }
 

@@ -16,6 +16,7 @@ pub mod logging;
 mod membership;
 mod metric_sinks;
 pub mod node_id;
+mod note_file;
 mod notify;
 mod parts;
 mod pid_file;
@@ -54,6 +55,7 @@ pub use self::{
         rejoin::rejoin,
         server_addresses::{NoServerAddress, server_addresses},
     },
+    note_file::NoteFile,
     run::run,
 };
 pub use lictor_http::TakeProfile;
