@@ -90,3 +90,36 @@ fn neither_an_empty_successor_nor_a_missing_primary_denies_names() {
     expect(remote, "consul.service.dc3.consul", NXDomain);
     expect(remote, "consul.service.dc1.consul", ServFail);
 }
+
+#[test]
+fn a_restarted_server_tells_an_unreachable_datacenter_from_one_that_has_left() {
+    let mut cluster = Cluster::start(1, 1);
+    let server = &mut cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
+    let join = format!("-retry-join-wan={}", server.address(server.ports.serf_wan));
+    let mut remote = Agent::server("remote", 1).argument("-datacenter=dc2").argument(join).started();
+    remote.http().put("/v1/agent/service/register", &json!({"Name": "db"})).unwrap();
+    for (name, failover) in [("named", json!({"Datacenters": ["dc2"]})), ("nearest", json!({"NearestN": 1}))] {
+        let query = json!({"Name": name, "Service": {"Service": "db", "Failover": failover}});
+        server.http().require("POST", "/v1/query", query.to_string().as_bytes()).unwrap();
+    }
+    let expect_all = |server: &Agent, expected| {
+        for agent in [server, sidecar] {
+            wait::until("it has a leader", LIMIT, || agent.http().json("/v1/query?consistent"));
+            for name in ["db.service.dc2.consul", "named.query.consul", "nearest.query.consul"] {
+                expect(agent, name, expected);
+            }
+        }
+    };
+    expect_all(server, NoError);
+
+    remote.kill();
+    // The second process has never met the datacenter.
+    for _ in 0..2 {
+        server.terminate();
+        server.start();
+        expect_all(server, ServFail);
+    }
+    remote.start();
+    expect_all(server, NoError);
+}

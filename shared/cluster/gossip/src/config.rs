@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_base::cluster::OwnCluster;
+use lictor_base::{cluster::OwnCluster, time::Time};
 
 use super::{envelope::SEAL_BYTES, keyring::Keyring, limits::MAX_PACKET_BYTES};
 
@@ -37,6 +37,8 @@ pub struct PoolConfig {
     /// Addresses of members from before this node has left. They are asked whether its cluster still exists, and joined only
     /// by [`super::Pool::join_former_members`].
     pub former_members: Vec<SocketAddr>,
+    /// The other datacenters of the previous run, and since when each is missing.
+    pub former_datacenters: BTreeMap<String, Time>,
     /// The encryption keys; empty: no encryption.
     pub keyring: Keyring,
     /// The node's cluster, which the pool publishes and keeps apart from others. `None`: any member is accepted.
@@ -56,6 +58,7 @@ impl PoolConfig {
             timing: Timing::lan(),
             rejoin: Vec::new(),
             former_members: Vec::new(),
+            former_datacenters: BTreeMap::new(),
             keyring: Keyring::default(),
             cluster: None,
         }

@@ -27,6 +27,7 @@
 //! | `pending_updates` | updates the table from the failure detector |
 //! | `conflicts`, `duplicates` | two nodes that claim the same name or node ID |
 //! | `clusters`, `join` | keep the pools of different clusters apart; join a pool, and change to another cluster |
+//! | `missing_datacenters` | the datacenters that a restarted server has not found again |
 //! | `tcp_probe` | probes over TCP, for networks that block UDP |
 //! | `user_event` | messages to all nodes and which of them are kept, pure |
 //! | `coordinate`, `round_trip` | this node's network coordinate, pure; the measurements for it |
@@ -46,6 +47,7 @@ mod key_rounds;
 mod keyring;
 mod limits;
 mod member;
+mod missing_datacenters;
 mod protocol;
 mod replay;
 mod runtime;
@@ -169,12 +171,15 @@ impl Pool {
     }
 
     /// Marks a failed member as left. With `prune`, a failed or left member is also hidden. A member that answers is
-    /// not changed, because it would refute the claim.
+    /// not changed, because it would refute the claim. Any server of a missing datacenter stands for all of them.
     ///
     /// # Errors
     /// No member has this name.
     pub fn force_leave(&self, name: &str, prune: bool) -> Result<(), UnknownMember> {
-        self.shared.with(|protocol, now| protocol.force_leave(now, name, prune))
+        match self.shared.with(|protocol, now| protocol.force_leave(now, name, prune)) {
+            Err(_) if self.forget_datacenter_of(name) => Ok(()),
+            result => result,
+        }
     }
 
     /// A snapshot of all known members, including this one, sorted by name.

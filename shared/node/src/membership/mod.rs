@@ -6,6 +6,7 @@ pub mod duplicates;
 pub mod join;
 pub mod join_targets;
 pub mod keyring;
+mod known_datacenters;
 pub mod pools;
 pub mod rejoin;
 pub mod rejoin_addresses;

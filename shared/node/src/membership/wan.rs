@@ -6,7 +6,7 @@ use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{KeyringError, Pool, PoolConfig, Timing};
 
-use super::{keyring, rejoin_addresses};
+use super::{keyring, known_datacenters, rejoin_addresses};
 use crate::RoleError;
 
 /// Starts the pool. Returns `None` on a sidecar, and if the port is disabled.
@@ -19,7 +19,9 @@ pub(crate) async fn start(
     if !config.is_server() || config.listen.serf_wan == 0 {
         return Ok(None);
     }
-    Ok(Some(Pool::start(pool_config(config, tags, cluster)?, tasks).await?))
+    let pool = Pool::start(pool_config(config, tags, cluster)?, tasks).await?;
+    known_datacenters::start_saving(config, pool.clone(), tasks);
+    Ok(Some(pool))
 }
 
 fn pool_config(
@@ -43,6 +45,7 @@ fn pool_config(
         },
         keyring: keyring::open(config, "wan")?,
         rejoin: rejoin_addresses::load(rejoin_addresses::file(config, "wan").as_deref()),
+        former_datacenters: known_datacenters::load(config),
         ..PoolConfig::new(format!("{}.{}", config.node_name, config.datacenter), bind)
     })
 }

@@ -9,17 +9,24 @@ const MAX_SERVERS: usize = 7;
 /// Provides the current members of the pool.
 pub(super) struct Directory {
     members: Box<dyn Fn() -> Vec<Member> + Send + Sync>,
+    pool: Option<Pool>,
 }
 
 impl Directory {
     /// Creates a directory of the servers in this pool.
     pub fn of_pool(pool: Option<Pool>) -> Self {
-        Self::new(move || pool.as_ref().map(Pool::members).unwrap_or_default())
+        Self { pool: pool.clone(), ..Self::new(move || pool.as_ref().map(Pool::members).unwrap_or_default()) }
     }
 
     /// Creates a directory of the servers among these members.
     pub fn new(members: impl Fn() -> Vec<Member> + Send + Sync + 'static) -> Self {
-        Self { members: Box::new(members) }
+        Self { members: Box::new(members), pool: None }
+    }
+
+    /// Whether this server knows the datacenter only from before its start.
+    pub fn is_missing(&self, datacenter: &str) -> bool {
+        let missing = self.pool.as_ref().map(Pool::missing_datacenters).unwrap_or_default();
+        missing.keys().any(|name| name.eq_ignore_ascii_case(datacenter))
     }
 
     /// The RPC addresses of a datacenter's servers in random order, alive ones first. Failed ones are included because

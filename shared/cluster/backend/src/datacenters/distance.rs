@@ -7,9 +7,14 @@ use lictor_gossip::{Member, MemberStatus, Pool, tags};
 
 /// The names of all datacenters with at least one server that has not left, nearest first. The distance is the
 /// median of the estimated round trips to servers with a known coordinate. Datacenters without one come last;
-/// equal distances are sorted by name.
+/// equal distances are sorted by name. The missing datacenters follow.
 pub fn by_distance(pool: &Pool) -> Vec<String> {
-    sorted(&pool.members(), &pool.coordinates(), pool.coordinate(), pool.own().tags.get("dc"))
+    // Read first, so that a datacenter that returns meanwhile is in one of the lists.
+    let mut missing = pool.missing_datacenters();
+    let mut all = sorted(&pool.members(), &pool.coordinates(), pool.coordinate(), pool.own().tags.get("dc"));
+    missing.retain(|name, _| !all.contains(name));
+    all.extend(missing.into_keys());
+    all
 }
 
 fn sorted(

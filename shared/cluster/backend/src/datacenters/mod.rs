@@ -93,9 +93,14 @@ impl Datacenters {
     /// Sends a request to a server of `fetch.datacenter`. Dropping the future cancels the request there, too.
     ///
     /// # Errors
-    /// [`BackendError::NoPath`] if no server of the datacenter is known, [`BackendError::DatacenterUnavailable`] if
-    /// none answers.
+    /// [`BackendError::NoPath`] if the datacenter is unknown or has left, [`BackendError::DatacenterUnavailable`] if
+    /// none of its servers answers.
     pub async fn fetch(&self, fetch: Fetch) -> Result<Fetched, BackendError> {
+        if self.inner.directory.is_missing(&fetch.datacenter) {
+            DatacenterRequest::Refused.count();
+            let reason = "none of its servers was found since this server's start".into();
+            return Err(BackendError::DatacenterUnavailable { datacenter: fetch.datacenter, reason });
+        }
         let servers = self.inner.directory.servers(&fetch.datacenter);
         if servers.is_empty() {
             return Err(BackendError::NoPath);

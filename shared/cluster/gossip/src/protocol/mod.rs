@@ -31,7 +31,7 @@ use std::{
 
 use foca::{AccumulatingRuntime, Codec, Foca, OwnedNotification, State, Timer};
 use foca_rand::{RngExt, SeedableRng, rngs::SmallRng};
-use lictor_base::coordinate::Coordinate;
+use lictor_base::{coordinate::Coordinate, time::Time};
 use lictor_telemetry::metrics::{
     GOSSIP_DROPPED, GOSSIP_HEALTH, GossipDrop,
     consul::{MEMBER_FAILED, MEMBER_JOIN, MEMBER_LEFT, MEMBER_UPDATE},
@@ -118,6 +118,7 @@ pub(super) struct Protocol {
     pub(super) expelled: Expelled,
     pub(super) rejoin: Vec<SocketAddr>,
     pub(super) former_members: Vec<SocketAddr>,
+    pub(super) missing_datacenters: BTreeMap<String, Time>,
     rejoin_turn: usize,
     push_pull_at: Duration,
     reconnect_at: Duration,
@@ -184,6 +185,7 @@ impl Protocol {
             expelled: Expelled::default(),
             rejoin: config.rejoin.clone(),
             former_members: config.former_members.clone(),
+            missing_datacenters: config.former_datacenters.clone(),
             rejoin_turn: 0,
             push_pull_at: Duration::ZERO,
             reconnect_at: if config.rejoin.is_empty() { timing.reconnect } else { Duration::ZERO },

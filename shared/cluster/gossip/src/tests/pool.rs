@@ -1,5 +1,6 @@
 //! Tests with real sockets on the loopback interface.
 
+use lictor_base::time::Time;
 use lictor_telemetry::metrics::{
     Reading,
     consul::{GOSSIP_TCP_ACCEPT, GOSSIP_TCP_SENT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT, MEMBER_UPDATE},
@@ -42,6 +43,27 @@ async fn until(pool: &Pool, what: &str, holds: impl Fn(&[Member]) -> bool) {
 async fn until_status(pool: &Pool, name: &str, status: MemberStatus) {
     let is = |members: &[Member]| members.iter().any(|member| member.name == name && member.status == status);
     until(pool, &format!("{name} {status}"), is).await;
+}
+
+#[tokio::test]
+async fn a_former_datacenter_is_missing_until_it_is_met_removed_or_too_old() {
+    let tasks = Tasks::new();
+    let former = [("met", Time::now()), ("removed", Time::now()), ("old", Time(1))];
+    let former_datacenters = former.map(|(name, since)| (name.to_owned(), since)).into();
+    let pool = Pool::start(PoolConfig { former_datacenters, ..config("a.here", anywhere()) }, &tasks).await.unwrap();
+    let missing = || pool.missing_datacenters().into_keys().collect::<Vec<_>>();
+    assert_eq!(missing(), ["met", "removed"]);
+
+    let changes = pool.changes();
+    assert!(pool.force_leave("b.unknown", false).is_err());
+    pool.force_leave("b.removed", false).unwrap();
+    assert!(changes.has_changed().unwrap());
+    assert_eq!(missing(), ["met"]);
+
+    let tags = [(tags::DATACENTER.to_owned(), "met".to_owned())].into();
+    let other = Pool::start(PoolConfig { tags, ..config("c.met", anywhere()) }, &tasks).await.unwrap();
+    pool.join(&[other.local_address()]).await.unwrap();
+    assert!(missing().is_empty());
 }
 
 #[tokio::test]
