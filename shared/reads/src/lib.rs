@@ -152,12 +152,10 @@ impl Reads {
         self.successors.clone()
     }
 
-    /// Whether this node has evidence that a datacenter exists. Servers that have started during its outage do not know it.
+    /// Whether this node's configuration names a datacenter. It exists even if the servers have never met it.
     fn expects(&self, datacenter: &str) -> bool {
         self.authority.settings().primary_datacenter.eq_ignore_ascii_case(datacenter)
             || self.settings.cached_services.iter().any(|name| name.datacenter.eq_ignore_ascii_case(datacenter))
-            // A server has met such a datacenter itself, so it lacks it only after a departure.
-            || (!self.settings.is_server && self.successors.remembers(datacenter))
     }
 
     /// Whether a name refers to this node's datacenter, as an empty name does.

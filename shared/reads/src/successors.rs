@@ -53,12 +53,6 @@ impl SuccessorGuard {
         Self { backend, authority, max_stale, found: Mutex::default() }
     }
 
-    /// Whether the datacenter has returned rows within `discovery_max_stale`.
-    pub fn remembers(&self, datacenter: &str) -> bool {
-        let datacenter = Key::new(datacenter);
-        self.found.lock().iter().any(|(name, (_, at))| name.datacenter == datacenter && at.elapsed() < self.max_stale)
-    }
-
     /// The name that a request looks up, if this guard applies to it.
     fn name_of(&self, fetch: &Fetch) -> Option<RemoteName> {
         let (path, query) = fetch.path_and_query.split_once('?').unwrap_or((&fetch.path_and_query, ""));

@@ -194,7 +194,7 @@ async fn a_remote_name_is_denied_only_by_servers_that_can_know() {
     for (what, response, expected) in [
         ("a datacenter that was never met", no_path, "denied"),
         ("the first cluster", first, "found"),
-        ("local servers that have forgotten it", no_path, "unknown"),
+        ("its departure", no_path, "denied"),
         ("an outdated server", Remote { age_ms: Some(3_600_000), ..first }, "unknown"),
         ("an empty successor", successor, "unknown"),
         ("one that lacks the token", Remote { status: 403, ..successor }, "unknown"),

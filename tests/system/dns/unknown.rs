@@ -122,4 +122,10 @@ fn a_restarted_server_tells_an_unreachable_datacenter_from_one_that_has_left() {
     }
     remote.start();
     expect_all(server, NoError);
+
+    assert!(remote.command(&["leave"]).status.success());
+    expect_all(server, NXDomain);
+    server.terminate();
+    server.start();
+    expect_all(server, NXDomain);
 }
