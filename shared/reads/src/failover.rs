@@ -75,6 +75,9 @@ impl FailoverRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerResult {
     NotAsked,
+    /// An answer that no copy may replace.
+    Final,
+    /// No instance. Servers skip a datacenter that they do not know, and up to 0.3.0 also an unreachable one.
     Empty,
     Failed,
 }
@@ -121,6 +124,25 @@ impl Reads {
             last = Some(response);
         }
         outage.map_or(Ok(last), Err)
+    }
+
+    /// For a sidecar: the servers' answer to a query, unless they have no instance and `fallback` has an answer.
+    pub async fn ask_or_fall_back<T, F: Future<Output = Option<T>>>(
+        &self,
+        ask_server: impl Future<Output = (T, ServerResult)>,
+        fallback: impl Fn(ServerResult) -> F,
+    ) -> T {
+        // The servers are probably unreachable, and the client does not wait long.
+        if !self.backend.contact().known_leader
+            && let Some(answer) = fallback(ServerResult::NotAsked).await
+        {
+            return answer;
+        }
+
+        match ask_server.await {
+            (answer, ServerResult::Final) => answer,
+            (answer, servers) => fallback(servers).await.unwrap_or(answer),
+        }
     }
 
     /// For a sidecar: the first response with an instance from its copies of the named datacenters that it cannot reach.

@@ -44,20 +44,25 @@ impl Reads {
         }
 
         // `None` if this node cannot tell the result: no local instance says nothing about other datacenters.
-        let without_servers = async |servers| {
-            let local = from_view().await.ok()??;
-            if !local.is_empty() || !query.service.failover.names_others() {
-                return Some(local);
+        let fallback = async |servers| {
+            if servers != ServerResult::Empty {
+                let local = from_view().await.ok()??;
+                if !local.is_empty() || !query.service.failover.names_others() {
+                    return Some(Ok(Some(local)));
+                }
             }
-            self.execute_in_copies(lookup, &query, token, servers).await
+            let copied = self.execute_in_copies(lookup, &query, token, servers).await?;
+            Some(Ok(Some(copied)))
         };
-        // The servers are probably unreachable, and the client does not wait long.
-        if !self.backend.contact().known_leader
-            && let Some(rows) = without_servers(ServerResult::NotAsked).await
-        {
-            return Ok(Some(rows));
-        }
+        self.ask_or_fall_back(self.execute_at_server(lookup, &query, token), fallback).await
+    }
 
+    async fn execute_at_server(
+        &self,
+        lookup: &Lookup,
+        query: &PreparedQuery,
+        token: &Credential,
+    ) -> (LookupResult, ServerResult) {
         let service = Topic::Service(Key::new(&query.service.service));
         let rights = self.authority.identify_locally(token).map(|caller| caller.rights.clone());
         if rights.is_some()
@@ -69,12 +74,9 @@ impl Reads {
 
         let near = (query.service.near == OWN_NODE).then_some(self.settings.node_name.as_str());
         match self.ask_server(lookup, near, token).await {
-            Err(error) => without_servers(ServerResult::Failed).await.map(Some).ok_or(error),
-            // A server skips a datacenter that it has not met since its start.
-            Ok(Some(rows)) if rows.is_empty() => {
-                Ok(self.execute_in_copies(lookup, &query, token, ServerResult::Empty).await.or(Some(rows)))
-            }
-            found => found,
+            Err(error) => (Err(error), ServerResult::Failed),
+            Ok(Some(rows)) if rows.is_empty() => (Ok(Some(rows)), ServerResult::Empty),
+            found => (found, ServerResult::Final),
         }
     }
 

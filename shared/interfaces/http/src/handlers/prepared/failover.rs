@@ -56,26 +56,22 @@ async fn at_sidecar(
 ) -> Result<Answer, Failure> {
     let from_copies = async |servers| {
         let response = context.reads.fail_over_to_copies(query, question, &request.token, servers).await?;
-        Some(encode(&response, request.query.has("pretty")))
+        Some(Ok(Answer::json(encode(&response, request.query.has("pretty")))))
     };
-    if !context.backend.contact().known_leader
-        && let Some(body) = from_copies(ServerResult::NotAsked).await
-    {
-        return Ok(Answer::json(body));
-    }
+    context.reads.ask_or_fall_back(ask_server(context, request), from_copies).await
+}
 
-    match remote::fetch_from_any(context, request).await {
-        Ok(answer) if answer.status() == StatusCode::OK => {
-            let copied = from_copies(ServerResult::Empty).await;
-            let choose = |body: Bytes| match copied {
-                // A server skips a datacenter that it has not met since its start.
-                Some(copied) if has_no_rows(&body) => copied,
-                _ => context.reads.with_wan_addresses_of_others(body),
-            };
-            answer.map_body(choose).await
-        }
-        failed => from_copies(ServerResult::Failed).await.map_or(failed, |body| Ok(Answer::json(body))),
-    }
+async fn ask_server(context: &Context, request: &Request) -> (Result<Answer, Failure>, ServerResult) {
+    let mut result = ServerResult::Failed;
+    let inspect = |body: Bytes| {
+        result = if has_no_rows(&body) { ServerResult::Empty } else { ServerResult::Final };
+        context.reads.with_wan_addresses_of_others(body)
+    };
+    let answer = match remote::fetch_from_any(context, request).await {
+        Ok(answer) if answer.status() == StatusCode::OK => answer.map_body(inspect).await,
+        failed => failed,
+    };
+    (answer, result)
 }
 
 /// Executes a query for a server of another datacenter.
