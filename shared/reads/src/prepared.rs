@@ -7,11 +7,15 @@
 use std::net::IpAddr;
 
 use lictor_acl::Credential;
-use lictor_backend::prepared::{ExecutionOptions, OWN_NODE, execute};
+use lictor_backend::{
+    BackendError,
+    prepared::{ExecutionOptions, OWN_NODE, execute},
+};
 use lictor_consul_json::remote::RemoteRows;
 use lictor_net::limits::Claimant;
 use lictor_registry::{
     command::Registration,
+    level::Feature,
     model::{Key, Node, PreparedQuery, Service},
     state::Topic,
 };
@@ -75,9 +79,19 @@ impl Reads {
         let near = (query.service.near == OWN_NODE).then_some(self.settings.node_name.as_str());
         match self.ask_server(lookup, near, token).await {
             Err(error) => (Err(error), ServerResult::Failed),
+            Ok(Some(rows)) if rows.is_empty() && self.may_hide_outage(query) => {
+                (Err(BackendError::NoLeader.into()), ServerResult::Empty)
+            }
             Ok(Some(rows)) if rows.is_empty() => (Ok(Some(rows)), ServerResult::Empty),
             found => (found, ServerResult::Final),
         }
+    }
+
+    /// Whether an empty result may come from a server that is cut off, and whose release skips unreachable datacenters.
+    fn may_hide_outage(&self, query: &PreparedQuery) -> bool {
+        query.service.failover.names_others()
+            && !self.backend.contact().known_leader
+            && !self.reader.load().level().has(Feature::FailoverErrors)
     }
 
     async fn execute_in_copies(

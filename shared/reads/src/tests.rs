@@ -8,6 +8,7 @@ use lictor_backend::{Fetch, FetchHandler, Fetched, datacenters::CLUSTER_HEADER, 
 use lictor_base::{cluster::ClusterId, error_phrases::NO_PATH, tasks::Tasks};
 use lictor_registry::{
     command::{Command, QueryCommand, Registration},
+    level::{ClusterLevel, LevelRise},
     lineage::Lineage,
     model::{Index, Node, PreparedQuery, Service, ServiceQuery},
 };
@@ -250,4 +251,25 @@ async fn a_subscription_outlasts_outdated_servers_and_an_empty_successor() {
         tokio::time::sleep(Duration::from_secs(40)).await;
         assert_eq!(subscription.borrow().instances.len(), instances, "{what}");
     }
+}
+
+#[tokio::test]
+async fn an_empty_failover_of_older_servers_counts_only_with_a_leader() {
+    let (_, server) = with_remote();
+    server.lock().filtered = r#"{"Service": "web", "Nodes": [], "DNS": {"TTL": ""}, "Datacenter": "dc1"}"#;
+    let backend = Fake::new();
+    backend.server().open(RemoteServer(server));
+    let mut query = PreparedQuery { name: "web".into(), ..PreparedQuery::default() };
+    query.service.service = "web".into();
+    query.service.failover.nearest = 1;
+    backend.apply(&Command::Query(QueryCommand::Create(Box::new(query))));
+
+    let reads = sidecar(&backend);
+    let lookup = Lookup { datacenter: "".into(), subject: LookupSubject::Query("web".into(), None) };
+    let look_up = async || reads.look_up(&lookup, &Credential::none()).await;
+    assert!(look_up().await.unwrap().unwrap().is_empty());
+    backend.lose_leader(Duration::ZERO);
+    assert!(look_up().await.is_err_and(|error| error.is_outage()));
+    backend.apply(&Command::RaiseLevel(Arc::new(LevelRise::without_archive(ClusterLevel::V4))));
+    assert!(look_up().await.unwrap().unwrap().is_empty());
 }

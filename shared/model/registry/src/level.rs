@@ -88,6 +88,8 @@ pub enum Feature {
     SparseViews,
     /// Consecutive writes and barriers of a node share a stream.
     CallSeries,
+    /// A prepared query without instances fails if it cannot ask a datacenter.
+    FailoverErrors,
 }
 
 impl Feature {
@@ -104,7 +106,7 @@ impl Feature {
             Self::PolicySpellings | Self::AccessorCapitals | Self::ExcludedDeletions | Self::AgentlessRegistrations => {
                 ClusterLevel::V3
             }
-            Self::Hosts | Self::SparseViews | Self::CallSeries => ClusterLevel::V4,
+            Self::Hosts | Self::SparseViews | Self::CallSeries | Self::FailoverErrors => ClusterLevel::V4,
         }
     }
 }
