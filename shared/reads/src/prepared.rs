@@ -47,11 +47,13 @@ impl Reads {
             return Ok(local);
         }
 
-        // `None` if this node cannot tell the result: no local instance says nothing about other datacenters.
+        // `None` if this node cannot tell the result: no local instance says nothing about other datacenters, or
+        // about the hosts that a partial view lacks.
         let fallback = async |servers| {
             if servers != ServerResult::Empty {
                 let local = from_view().await.ok()??;
-                if !local.is_empty() || !query.service.failover.names_others() {
+                let has_own_only = self.reader.load().has_own_only(&Topic::Service(Key::new(&query.service.service)));
+                if !local.is_empty() || !(has_own_only || query.service.failover.names_others()) {
                     return Some(Ok(Some(local)));
                 }
             }

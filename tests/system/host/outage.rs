@@ -59,6 +59,13 @@ fn passes(agent: &Agent, service: &str, expected: &[&str]) -> Result<(), String>
     wait::ensure(passing == expected && ports.len() == expected.len(), || format!("{service}: {passing:?} {ports:?}"))
 }
 
+/// DNS denies the name, or fails if the agent knows only its own instance.
+fn is_left_out(agent: &Agent, service: &str) -> Result<(), String> {
+    let passing = agent.passing(service)?;
+    let answers = agent.dns().ask(Transport::Udp, &format!("{service}.service.consul"), RecordType::SRV)?.answers;
+    wait::ensure(passing.is_empty() && answers.is_empty(), || format!("{service}: {passing:?} {answers:?}"))
+}
+
 fn says(agent: &Agent, line: &str) -> Result<(), String> {
     let log = agent.log();
     wait::ensure(log.contains(line), || log)
@@ -83,7 +90,7 @@ fn live_on(agent: &Agent) {
     let watch = agent.http().with_time_out(LIMIT);
     let watcher = thread::spawn(move || watch.get(&format!("/v1/health/service/web?index={index}&wait=15s")));
     report(agent, "fail", "web-ttl");
-    let ((), time) = wait::timed("the failed check shows", LOCAL_LIMIT, || passes(agent, "web", &[]));
+    let ((), time) = wait::timed("the failed check shows", LOCAL_LIMIT, || is_left_out(agent, "web"));
     eprintln!("without servers: a check that failed showed after {time:?}");
     let woken = watcher.join().unwrap().unwrap();
     assert!(woken.text().contains("critical"), "a blocking query wakes for it: {}", woken.text());
@@ -98,7 +105,7 @@ fn live_on(agent: &Agent) {
     let refused = agent.http().send("PUT", "/v1/catalog/register", &[], body.as_bytes()).unwrap();
     assert_eq!(refused.status, 500, "the catalog itself cannot be written: {}", refused.text());
     report(agent, "fail", "api-ttl");
-    wait::until("the second failed check shows", LOCAL_LIMIT, || passes(agent, "api", &[]));
+    wait::until("the second failed check shows", LOCAL_LIMIT, || is_left_out(agent, "api"));
 }
 
 fn ttl(id: &str, name: &str, port: u16) -> Value {

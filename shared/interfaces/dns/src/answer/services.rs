@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use hickory_proto::op::ResponseCode;
 use lictor_backend::prepared::{self, ExecutionOptions};
 use lictor_config::dns::seconds;
 use lictor_reads::{Lookup, LookupSubject, explanation::Standing};
-use lictor_registry::state::{Instance, Topic, leave_out_doubted};
+use lictor_registry::{
+    model::Key,
+    state::{Instance, Topic, leave_out_doubted},
+};
 use rand::Rng;
 use smol_str::SmolStr;
 
@@ -22,6 +26,9 @@ impl<'a, R: Rng> Search<'a, R> {
             if tag.is_none() && service.starts_with('_') && !self.state.covers(&Topic::Services) {
                 return DnsAnswer::incomplete(MissingData::Rows(LookupSubject::Services));
             }
+            if self.may_lack_instances(service) {
+                return DnsAnswer::with(ResponseCode::ServFail);
+            }
             return self.without_records(self.is_above_service(service, tag));
         }
 
@@ -30,6 +37,12 @@ impl<'a, R: Rng> Search<'a, R> {
         let shuffled_records = instances.len().max(found.shuffled_records);
         let source = self.source_of(&found, AnswerSource::Service(service.into()));
         DnsAnswer { shuffled_records, source, ..found }
+    }
+
+    /// Whether the state has only this host's instances of a service that the caller may see.
+    fn may_lack_instances(&self, service: &str) -> bool {
+        let topic = Topic::Service(Key::new(service));
+        self.state.has_own_only(&topic) && self.context.rights.as_ref().is_none_or(|rights| rights.sees_topic(&topic))
     }
 
     /// The instances of a service that the answer may have.
@@ -83,6 +96,9 @@ impl<'a, R: Rng> Search<'a, R> {
             // Another datacenter may have instances, or the query's own token, which only servers know, may see some.
             let may_see_more = self.context.rights.is_some() && !query.token.0.is_empty();
             let lookup = (query.service.failover.names_others() || may_see_more).then_some(by_server);
+            if lookup.is_none() && self.may_lack_instances(&query.service.service) {
+                return DnsAnswer::with(ResponseCode::ServFail);
+            }
             return DnsAnswer { is_for_requester, lookup, ..self.without_records(self.is_above_query(name)) };
         }
 

@@ -9,7 +9,8 @@ use hickory_proto::{
 use lictor_base::coordinate::Coordinate;
 use lictor_registry::{
     command::QueryCommand,
-    model::{NodeCoordinate, PreparedQuery, ServiceQuery, Template},
+    model::{Key, NodeCoordinate, PreparedQuery, ServiceQuery, Template},
+    state::Topic,
 };
 use uuid::Uuid;
 
@@ -153,4 +154,25 @@ fn cached_dns_responses_are_never_stale() {
     assert_eq!(seen(&catalog.state), ([1, 3, 4].into(), Some(0)));
     catalog.apply(&Command::Query(QueryCommand::Delete(Uuid::from_u128(1))));
     assert_eq!(seen(&catalog.state), (BTreeSet::new(), None));
+}
+
+#[test]
+fn a_host_that_knows_only_its_own_instance_denies_no_other() {
+    use ResponseCode::{NXDomain, NoError, ServFail};
+    for (status, is_copied, expected) in [
+        (Status::Passing, false, [NoError, NoError, ServFail]),
+        (Status::Critical, false, [ServFail; 3]),
+        (Status::Critical, true, [NXDomain; 3]),
+    ] {
+        let mut catalog = Catalog::default();
+        catalog.instance("own", "10.0.0.1", "web", status);
+        catalog.query(1, named("web", "web"));
+        let service = is_copied.then(|| Topic::Service(Key::new("web")));
+        let mut state = catalog.state.restricted_to(service.into_iter().chain([Topic::Node(Key::new("own"))]));
+        state.stand_alone();
+
+        let code = |name| lookup(&state, &Settings::default(), name, RecordType::A).metadata.response_code;
+        let codes = ["web.service.consul", "web.query.consul", "blue.web.service.consul"].map(code);
+        assert_eq!(codes, expected, "{status:?} {is_copied}");
+    }
 }

@@ -208,9 +208,11 @@ impl State {
         Self { copied: None, use_marks: None, ..self.clone() }
     }
 
-    /// Whether instances on the copied nodes stand for this service.
-    fn has_own_only(&self, topic: &Topic) -> bool {
-        self.is_alone && matches!(topic, Topic::Service(key) if self.names.contains_key(key))
+    /// Whether instances on the copied nodes stand for this service. Other nodes may then have more.
+    pub fn has_own_only(&self, topic: &Topic) -> bool {
+        self.is_alone
+            && matches!(topic, Topic::Service(key) if self.names.contains_key(key))
+            && self.copied.as_ref().is_some_and(|copied| !copied.contains_key(topic))
     }
 }
 
