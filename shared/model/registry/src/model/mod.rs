@@ -480,6 +480,13 @@ pub struct Check {
     pub modify_index: Index,
 }
 
+impl Check {
+    /// Whether it is the servers' verdict on the node's agent.
+    pub fn is_liveness(&self) -> bool {
+        self.service_id.is_empty() && self.id.as_str() == SERF_HEALTH
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeCoordinate {
     pub node: NodeName,

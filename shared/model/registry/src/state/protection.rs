@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 use lictor_base::time::Time;
 
 use super::{Instance, State};
-use crate::model::{SERF_HEALTH, Status};
+use crate::model::Status;
 
 /// The conditions for serving the instances of vanished nodes.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -39,7 +39,7 @@ impl Instance {
     fn vanished(&self, worst: Status) -> Option<Time> {
         let mut since = None;
         for check in self.checks.iter() {
-            if check.service_id.is_empty() && &*check.id == SERF_HEALTH && check.status == Status::Critical {
+            if check.is_liveness() && check.status == Status::Critical {
                 since = Some(check.since);
             } else if check.status > worst {
                 return None;
@@ -110,7 +110,7 @@ mod tests {
     use crate::state::StateWithKeys;
     use crate::{
         command::{Command, Registration},
-        model::{Check, Index, Node, Service},
+        model::{Check, Index, Node, SERF_HEALTH, Service},
     };
 
     const HALF: Protection = Protection { threshold: 0.5, window: Duration::from_secs(60) };

@@ -10,7 +10,7 @@ use lictor_backend::{
 use lictor_base::time::Time;
 use lictor_reads::explanation::Explanation;
 use lictor_registry::{
-    model::{Check, SERF_HEALTH, Status},
+    model::{Check, Status},
     state::Instance,
 };
 use serde::{Deserialize, Serialize};
@@ -91,6 +91,6 @@ async fn ask(
 
 /// Whether its node has had a live agent for some time.
 fn should_report(instance: &Instance) -> bool {
-    let is_alive = |check: &Check| check.id.as_str() == SERF_HEALTH && check.status == Status::Passing;
+    let is_alive = |check: &Check| check.is_liveness() && check.status == Status::Passing;
     instance.checks.iter().any(|check| is_alive(check) && Time::now().0.saturating_sub(check.since.0) >= GRACE_MS)
 }

@@ -24,7 +24,7 @@ use ring::digest::{SHA256, digest};
 pub use self::marks::HintCounts;
 pub(crate) use self::marks::Marks;
 use super::Instance;
-use crate::model::{Check, Index, Key, SERF_HEALTH, Status};
+use crate::model::{Check, Index, Key, Status};
 
 /// The output of a suspended `serfHealth`.
 const REACHABLE_OUTPUT: &str = "The servers have lost this agent, but the answering agent still reaches it";
@@ -89,11 +89,11 @@ impl Hints {
     fn mark(&self, instance: &Instance) -> Option<Instance> {
         let host = self.hosts.get(&instance.node.name.key())?;
         // A node without this check is no member, even if a member has its name.
-        let liveness = instance.checks.iter().find(|check| is_liveness(check))?;
+        let liveness = instance.checks.iter().find(|check| check.is_liveness())?;
         if instance.node.address.parse() != Ok(host.address) {
             return None;
         }
-        if instance.checks.iter().any(|check| check.status == Status::Critical && !is_liveness(check)) {
+        if instance.checks.iter().any(|check| check.status == Status::Critical && !check.is_liveness()) {
             return None;
         }
 
@@ -113,7 +113,7 @@ impl Hints {
     fn is_outdated(&self, hint: Hint, instance: &Instance) -> bool {
         let is_newer = |index: Index| self.outage.end.is_some_and(|end| index > end);
         // The return of a host says nothing about its report.
-        let mut checks = instance.checks.iter().filter(|check| hint == Hint::HostGone || !is_liveness(check));
+        let mut checks = instance.checks.iter().filter(|check| hint == Hint::HostGone || !check.is_liveness());
         is_newer(instance.service.modify_index) || checks.any(|check| is_newer(check.modify_index))
     }
 }
@@ -133,13 +133,9 @@ impl HostCondition {
     }
 }
 
-fn is_liveness(check: &Check) -> bool {
-    check.service_id.is_empty() && check.id.as_str() == SERF_HEALTH
-}
-
 fn as_reachable(instance: &Instance) -> Instance {
     let mut checks = instance.checks.to_vec();
-    for check in checks.iter_mut().filter(|check| is_liveness(check)) {
+    for check in checks.iter_mut().filter(|check| check.is_liveness()) {
         *check = Arc::new(Check { status: Status::Passing, output: REACHABLE_OUTPUT.into(), ..Check::clone(check) });
     }
     Instance { checks: checks.into(), hint: Some(Hint::Reachable), ..instance.clone() }

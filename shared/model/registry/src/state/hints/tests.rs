@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     command::{Command, Deregistration, KeyCommand, KeyEntry, Registration},
-    model::{Node, Service},
+    model::{Node, SERF_HEALTH, Service},
     state::{State, StateWithKeys, Steering, Topic},
     view::{self, Reader, Writer},
 };
