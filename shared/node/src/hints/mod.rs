@@ -71,9 +71,8 @@ impl HintExchange {
         let node = self.agent.node().name.key();
         let mut report = Report::new(node.clone());
         let mut hosts = Hosts::new(node);
-        let mut shown = Hints::default();
         let mut pool_changes = self.pool.changes();
-        let mut last_verdicts = None;
+        let mut last_inputs = None;
 
         while let Some((phase, outage)) = self.observe(outages) {
             if let Some(tag) = report.update(self.agent.failures(report.ids()), phase) {
@@ -81,14 +80,12 @@ impl HintExchange {
             }
 
             let verdicts = self.verdicts();
-            let has_news = pool_changes.borrow_and_update().has_changed() || last_verdicts != Some(verdicts);
-            last_verdicts = Some(verdicts);
-            if has_news || hosts.is_settling() || outage != shown.outage {
-                let hints = Hints { hosts: hosts.update(&self.pool.known(), phase, verdicts, Instant::now()), outage };
-                if hints != shown {
-                    self.reader.set_hints(hints.clone());
-                    shown = hints;
-                }
+            let inputs = Some((verdicts, outage));
+            let has_news = pool_changes.borrow_and_update().has_changed() || last_inputs != inputs;
+            last_inputs = inputs;
+            if has_news || hosts.is_settling() {
+                let hosts = hosts.update(&self.pool.known(), phase, verdicts, Instant::now());
+                self.reader.set_hints(Hints { hosts, outage });
             }
             self.update_metrics();
             next_tick(TICK).await;

@@ -348,7 +348,7 @@ impl Reader {
         }
     }
 
-    /// Replaces the hints of gossip. They also apply to later states. Takes a pass over the keys of all instances.
+    /// Replaces the hints of gossip. They also apply to later states. A change takes a pass over the keys of all instances.
     pub fn set_hints(&self, hints: Hints) {
         let mut layers = self.shared.layers.lock();
         let touched = layers.marks.set_hints(hints, &self.load());

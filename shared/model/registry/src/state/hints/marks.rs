@@ -53,6 +53,9 @@ impl Marks {
 
     /// Replaces the hints, and returns the topics that change. `visible` is the view's current state.
     pub fn set_hints(&mut self, hints: Hints, visible: &State) -> ChangedTopics {
+        if hints == self.hints {
+            return ChangedTopics::default();
+        }
         if self.hints.hosts.is_empty() {
             self.plain = visible.instances.clone();
             self.marked = visible.instances.clone();
