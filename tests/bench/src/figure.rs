@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The limit for a figure.
+/// The limit for a figure: a count, or a multiple of another figure of the same run. Absolute times, speeds and
+/// resident memory have none, because they depend on the machine.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Budget {
     /// A lower limit, for throughputs.

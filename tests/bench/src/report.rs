@@ -89,7 +89,7 @@ impl Report {
             "An instance has one check. `/CPU-s` is per second of CPU time of all Lictor processes together; the \
              percentage of a process is its share. The reference for DNS, health and keys is a baseline: a process that sends a \
              constant response of the same length, with the same system calls or the same HTTP library. Budgets of \
-             throughput there are parts of it, because machines differ.\n",
+             throughput there are parts of it, because machines differ. Every budget is a count, or a ratio within one run.\n",
         );
         for Found { section, figures, failure } in &self.sections {
             let _ = writeln!(text, "\n## {}: {}\n", section.name, section.about);

@@ -48,7 +48,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let note =
         format!("{rate:.0} changes/s made, {:.0} answers/s to watchers", f64::from(answers) / f64::from(seconds));
     let share = |prefix: &str| work.share_of(prefix) * 100.0;
-    give(Figure::new("the sidecar asked", share(&sidecar.name), "% of a core").at_most(15.0).noted(note));
+    give(Figure::new("the sidecar asked", share(&sidecar.name), "% of a core").noted(note));
     give(Figure::new("a sidecar without watchers", share(&cluster.sidecars[0].name), "% of a core"));
     give(Figure::new("three servers together", share("server-"), "% of a core"));
 }

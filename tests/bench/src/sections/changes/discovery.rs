@@ -26,9 +26,9 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let each_kib = (resident() - before) * 1024.0 / PROXIES as f64;
     let times: Vec<f64> = (0..effort.choose(5, 50)).map(|number| time_of_change(&cluster, &streams, number)).collect();
     let figure = Figure::new(format!("until {PROXIES} proxies have a change"), quantile(&times, 0.5), "ms");
-    give(figure.at_most(100.0).noted(format!("longest {:.1} ms", quantile(&times, 1.0))));
+    give(figure.noted(format!("longest {:.1} ms", quantile(&times, 1.0))));
     let what = format!("memory of a proxy that follows {SERVICES} services");
-    give(Figure::new(what, each_kib, "KiB").noted("100 KiB and 1 KiB for each service".to_owned()).at_most(1100.0));
+    give(Figure::new(what, each_kib, "KiB"));
 }
 
 /// The time from a change until the last proxy has it, in milliseconds.

@@ -16,8 +16,8 @@ use crate::{
 const LIMITS: &str = "-hcl=limits { http_max_conns_per_client = 16000 }";
 /// The port gets half of the descriptors, and one client three quarters of that.
 const DESCRIPTORS_EACH: u64 = 3;
-/// The number of clients, and the budget until the last one has the change, in milliseconds.
-const SIZES: [(usize, Option<f64>); 2] = [(1000, Some(50.0)), (10_000, None)];
+/// The numbers of clients.
+const SIZES: [usize; 2] = [1000, 10_000];
 
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
@@ -25,7 +25,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     registry::fill(&cluster, &[("web".into(), 1)]);
     let processes = Processes::of(&cluster);
     let port = asked(&cluster).ports.http;
-    for (count, budget) in SIZES {
+    for count in SIZES {
         let count = possible_connections(count, DESCRIPTORS_EACH);
         let mut callers = Callers::connect(port, (0..count).map(|_| "/v1/health/service/web?passing&stale".into()));
         callers.ask_all();
@@ -46,7 +46,6 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
             .collect();
         let middle = |share: f64| quantile(&rounds.iter().map(|times| quantile(times, share)).collect::<Vec<_>>(), 0.5);
         let figure = Figure::new(format!("last of {count} callers"), middle(1.0), "ms");
-        let figure = budget.map_or(figure.clone(), |most| figure.at_most(most));
         give(figure.noted(format!(
             "first {:.1} ms, median {:.1} ms, from the PUT at a server",
             middle(0.0),

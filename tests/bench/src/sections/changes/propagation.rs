@@ -42,10 +42,10 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         .unzip();
     let at = if cluster.leader() == 0 { "the leader" } else { "a follower" };
     let note = format!("{count} registrations at {at}, asked every {ASK_EVERY:?}");
-    give(Figure::new("p50", quantile(&times, 0.5), "ms").at_most(3.0).noted(note));
+    give(Figure::new("p50", quantile(&times, 0.5), "ms").noted(note));
     give(Figure::new("p99", quantile(&times, 0.99), "ms"));
-    give(Figure::new("max", quantile(&times, 1.0), "ms").at_most(20.0));
-    let drain = Figure::new("p50 of a drain", quantile(&drains, 0.5), "ms").at_most(3.0);
+    give(Figure::new("max", quantile(&times, 1.0), "ms"));
+    let drain = Figure::new("p50 of a drain", quantile(&drains, 0.5), "ms");
     give(Figure { reference: Some(quantile(&times, 0.5)), ..drain.noted("alternates with the registrations") });
 }
 

@@ -47,7 +47,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         })
         .collect();
     let middle = |share: f64| quantile(&rounds.iter().map(|times| quantile(times, share)).collect::<Vec<_>>(), 0.5);
-    let figure = Figure::new("last of 1,000 streams", middle(1.0), "ms").at_most(50.0);
+    let figure = Figure::new("last of 1,000 streams", middle(1.0), "ms");
     give(figure.noted(format!(
         "first {:.1} ms, median {:.1} ms, from the PUT at that server",
         middle(0.0),

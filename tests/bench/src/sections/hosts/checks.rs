@@ -49,7 +49,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         thread::sleep(INTERVAL * effort.choose(1, 3));
         0.0
     });
-    give(Figure::new("the sidecar", work.share() * 100.0, "% of a core").at_most(5.0));
+    give(Figure::new("the sidecar", work.share() * 100.0, "% of a core"));
     let off = off_schedule(&locked(&runs));
     let figure = Figure::new("off its schedule, p99", quantile(&off, 0.99), "ms");
     give(figure.noted(format!("p50 {:.2} ms, max {:.2} ms", quantile(&off, 0.5), quantile(&off, 1.0))));

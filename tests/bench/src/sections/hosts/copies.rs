@@ -57,14 +57,14 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     Processes::of(&cluster).rest();
     let first_question = |number| read(sidecar.http(), &format!("/v1/health/service/service-{}?stale", number * 7));
     let times: Vec<f64> = (0..USED - 1).map(first_question).collect();
-    let figure = Figure::new("first question about a service", quantile(&times, 0.5), "ms").at_most(1.5);
+    let figure = Figure::new("first question about a service", quantile(&times, 0.5), "ms");
     give(figure.noted(format!("p99 {:.2} ms", quantile(&times, 0.99))));
     thread::sleep(SETTLE);
     let resident = |agent: &Agent| memory(agent.pid()).resident_mib;
     let instances = hosts * INSTANCES_OF_HOST;
     let what = format!("slim sidecar, {USED} services used of {instances} instances");
-    give(Figure::new(what, resident(sidecar), "MiB").at_most(25.0));
-    give(Figure::new(format!("server, {instances} instances"), resident(server), "MiB").at_most(1200.0));
+    give(Figure::new(what, resident(sidecar), "MiB"));
+    give(Figure::new(format!("server, {instances} instances"), resident(server), "MiB"));
     searches(server, sidecar, give);
     start_together(server, give);
     fan_out(effort, server, hosts, give);
@@ -80,13 +80,13 @@ fn searches(server: &Agent, sidecar: &Agent, give: &mut dyn FnMut(Figure)) {
         milliseconds(|| dns.ask(Transport::Udp, &name, RecordType::PTR).unwrap_or_else(|error| panic!("{error}")))
     };
     let times: Vec<f64> = (1..=REVERSE_LOOKUPS).map(reverse).collect();
-    give(Figure::new("reverse lookup of an unknown address", quantile(&times, 0.5), "ms").at_most(10.0));
-    give(Figure::new("list of all services", read(http, "/v1/catalog/services") / 1000.0, "s").at_most(2.0));
+    give(Figure::new("reverse lookup of an unknown address", quantile(&times, 0.5), "ms"));
+    give(Figure::new("list of all services", read(http, "/v1/catalog/services") / 1000.0, "s"));
     let search = |port| read(http, &format!("/v1/catalog/services?filter=ServicePort!={port}"));
     let ((), longest_ms) = longest_write(server, || {
         thread::scope(|scope| (0..SEARCHES).for_each(|port| _ = scope.spawn(move || search(port))))
     });
-    give(Figure::new(format!("longest write during {SEARCHES} searches"), longest_ms, "ms").at_most(500.0));
+    give(Figure::new(format!("longest write during {SEARCHES} searches"), longest_ms, "ms"));
 }
 
 /// Several clients get the largest list, compressed as Consul's Go client asks for it.
@@ -99,7 +99,7 @@ fn download(server: &Agent, give: &mut dyn FnMut(Figure)) {
         milliseconds(|| thread::scope(|scope| (0..SEARCHES).for_each(|_| _ = scope.spawn(get))))
     });
     let figure = Figure::new(format!("longest write while {SEARCHES} clients get all checks"), longest_ms, "ms");
-    give(figure.at_most(500.0).noted(format!("all have them after {:.1} s", took_ms / 1000.0)));
+    give(figure.noted(format!("all have them after {:.1} s", took_ms / 1000.0)));
 }
 
 /// Writes to a server during `work`. Returns the result of `work`, and the longest write in milliseconds.
@@ -122,7 +122,7 @@ fn start_together(server: &Agent, give: &mut dyn FnMut(Figure)) {
     let start = Instant::now();
     let (_streams, longest_ms) = longest_write(server, || Streams::subscribe(port, STREAMS, used_services));
     let figure = Figure::new("longest write while 1,000 sidecars get their copies", longest_ms, "ms");
-    give(figure.at_most(500.0).noted(format!("all have them after {:.0} s", start.elapsed().as_secs_f64())));
+    give(figure.noted(format!("all have them after {:.0} s", start.elapsed().as_secs_f64())));
     thread::sleep(SETTLE);
     give(Figure::new("that server, with these sidecars", memory(server.pid()).resident_mib, "MiB"));
 }

@@ -26,24 +26,24 @@ pub fn run(_: Effort, give: &mut dyn FnMut(Figure)) {
         thread::sleep(SETTLE);
     };
     rest();
-    sidecars("idle", &cluster.sidecars, 10.0, give);
+    sidecars("idle", &cluster.sidecars, give);
     let services: Vec<(String, usize)> = (0..SERVICES).map(|number| (format!("service-{number}"), INSTANCES)).collect();
     registry::fill(&cluster, &services);
     rest();
-    sidecars("10,000 instances", &cluster.sidecars, 25.0, give);
+    sidecars("10,000 instances", &cluster.sidecars, give);
     let servers: Vec<Memory> = cluster.servers.iter().map(|server| memory(server.pid())).collect();
     let largest = servers.iter().map(|memory| memory.resident_mib).fold(0.0, f64::max);
     let each: Vec<String> = servers.iter().map(note).collect();
-    give(Figure::new("largest server, 10,000 instances", largest, "MiB").at_most(60.0).noted(each.join("; ")));
+    give(Figure::new("largest server, 10,000 instances", largest, "MiB").noted(each.join("; ")));
     let size = stripped_mb(&binary::optimized("slim", "lictor-sidecar"));
     give(Figure::new("slim sidecar binary, stripped", size, "MB"));
 }
 
-fn sidecars(state: &str, sidecars: &[Agent], most_mib: f64, give: &mut dyn FnMut(Figure)) {
+fn sidecars(state: &str, sidecars: &[Agent], give: &mut dyn FnMut(Figure)) {
     for (sidecar, binary) in sidecars.iter().zip(["lictor agent", "slim sidecar"]) {
         let memory = memory(sidecar.pid());
         let figure = Figure::new(format!("{binary}, {state}"), memory.resident_mib, "MiB");
-        give(figure.at_most(most_mib).noted(note(&memory)));
+        give(figure.noted(note(&memory)));
     }
 }
 

@@ -57,7 +57,7 @@ pub fn run(_: Effort, give: &mut dyn FnMut(Figure)) {
     give(Figure::new("most instances missing from DNS", missing as f64, "").at_most(0.0));
     let late = Figure::new("new connections, last 20 s", parts[2].connections_per_second, "/s");
     give(late.at_most(parts[0].connections_per_second).noted("the budget is the rate of the first 20 s"));
-    give(Figure::new("until all hosts have written", recovery.as_secs_f64(), "s").at_most(30.0));
+    give(Figure::new("until all hosts have written", recovery.as_secs_f64(), "s"));
 }
 
 fn term(cluster: &Cluster) -> f64 {

@@ -73,7 +73,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let growth = memory(sidecar.pid()).resident_mib - before;
     drop(first);
     let figure = growth * CONNECTIONS as f64 / others.len() as f64;
-    let figure = Figure::new(format!("{CONNECTIONS} idle connections over TLS"), figure, "MiB").at_most(100.0);
+    let figure = Figure::new(format!("{CONNECTIONS} idle connections over TLS"), figure, "MiB");
     give(figure.noted(format!("measured with {count}")));
 }
 

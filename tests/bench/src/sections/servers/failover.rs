@@ -25,7 +25,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let mut cluster = cluster();
     let times: Vec<f64> = (1..=effort.choose(2, 5)).map(|round| fail_over(&mut cluster, round)).collect();
     let all: Vec<String> = times.iter().map(|time| format!("{time:.2}")).collect();
-    let figure = Figure::new("killed until writes work", quantile(&times, 0.5), "s").at_most(2.0);
+    let figure = Figure::new("killed until writes work", quantile(&times, 0.5), "s");
     give(figure.noted(format!("all: {} s", all.join(", "))));
 }
 

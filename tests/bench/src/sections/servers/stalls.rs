@@ -39,7 +39,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let addresses: Vec<SocketAddr> = cluster.servers.iter().map(|server| server.address(server.ports.http)).collect();
     keys::fill(&addresses, effort.choose(KEYS / 10, KEYS)).unwrap_or_else(|reason| panic!("{reason}"));
 
-    let mut measure = |what: &str, runs: usize, budget: f64, event: fn(&mut Cluster, usize) -> f64| {
+    let mut measure = |what: &str, runs: usize, event: fn(&mut Cluster, usize) -> f64| {
         let times = (0..runs).map(|_| {
             thread::sleep(SETTLE);
             let leader = cluster.leader();
@@ -47,11 +47,11 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         });
         let times: Vec<f64> = times.collect();
         let all: Vec<String> = times.iter().map(|time| format!("{time:.3}")).collect();
-        give(Figure::new(what, quantile(&times, 0.5), "s").at_most(budget).noted(format!("all: {} s", all.join(", "))));
+        give(Figure::new(what, quantile(&times, 0.5), "s").noted(format!("all: {} s", all.join(", "))));
     };
-    measure("four listings with a separator", effort.runs(), 0.1, list);
-    measure("the leader is stopped with SIGSTOP", effort.runs(), 2.5, freeze);
-    measure("all keys are deleted", 1, 0.3, delete);
+    measure("four listings with a separator", effort.runs(), list);
+    measure("the leader is stopped with SIGSTOP", effort.runs(), freeze);
+    measure("all keys are deleted", 1, delete);
 }
 
 fn list(cluster: &mut Cluster, leader: usize) -> f64 {

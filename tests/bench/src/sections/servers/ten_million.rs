@@ -22,7 +22,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let count = effort.choose(KEYS / 10, KEYS);
     let mut cluster = cluster_with_keys(count);
     thread::sleep(SETTLE);
-    give(Figure::new("largest server", largest_mib(&cluster), "MiB").at_most(700.0));
+    give(Figure::new("largest server", largest_mib(&cluster), "MiB"));
 
     let leader = cluster.leader();
     let mut joining = Agent::server("server-4", 3).joining(cluster.servers.iter().map(|server| &server.ports));
@@ -32,15 +32,12 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         wait::timed("the new server has the last key", LIMIT, || has_key(&joining, count - 1));
         began.elapsed()
     });
-    give(
-        Figure::new("longest write while a new server gets all keys", longest.as_secs_f64() * 1000.0, "ms")
-            .at_most(200.0),
-    );
+    give(Figure::new("longest write while a new server gets all keys", longest.as_secs_f64() * 1000.0, "ms"));
     give(Figure::new("the new server has all keys", time.as_secs_f64(), "s"));
 
     let follower = (leader + 1) % cluster.servers.len();
     let time = restart(&mut cluster.servers[follower], count);
-    give(Figure::new("a killed server has all keys again", time.as_secs_f64(), "s").at_most(3.0));
+    give(Figure::new("a killed server has all keys again", time.as_secs_f64(), "s"));
 }
 
 /// Writes a key repeatedly, one request after the other, while `work` runs. Returns the duration of the longest write.

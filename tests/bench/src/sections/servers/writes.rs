@@ -46,15 +46,15 @@ request = function()
   return wrk.format("PUT", "/v1/txn", nil, "[" .. table.concat(operations, ",") .. "]")
 end
 "#;
-/// The kind of write, its Lua code, the number of clients, and the budget.
-const LOADS: [(&str, &str, usize, Option<f64>); 7] = [
-    ("registrations", REGISTRATION, 64, Some(8_000.0)),
-    ("registrations", REGISTRATION, 1, None),
-    ("keys of 100 bytes", PUT, 64, Some(10_000.0)),
-    ("keys of 100 bytes", PUT, 256, None),
-    ("keys of 100 bytes", PUT, 1, None),
-    ("transactions of 8 keys", TRANSACTION, 64, None),
-    ("transactions of 8 keys", TRANSACTION, 1, None),
+/// The kind of write, its Lua code, and the number of clients.
+const LOADS: [(&str, &str, usize); 7] = [
+    ("registrations", REGISTRATION, 64),
+    ("registrations", REGISTRATION, 1),
+    ("keys of 100 bytes", PUT, 64),
+    ("keys of 100 bytes", PUT, 256),
+    ("keys of 100 bytes", PUT, 1),
+    ("transactions of 8 keys", TRANSACTION, 64),
+    ("transactions of 8 keys", TRANSACTION, 1),
 ];
 
 /// Runs the section.
@@ -63,13 +63,12 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let directory = files(&cluster);
     let processes = Processes::of(&cluster);
     let port = asked(&cluster).ports.http;
-    for (what, lines, callers, budget) in LOADS {
+    for (what, lines, callers) in LOADS {
         let script = format!("{COUNT}{lines}");
         let requests = Requests { path: "/", header: "", script: &script, callers };
         let (work, note) = throughput(effort, &processes, port, requests, SECONDS, &directory);
         let name = if callers == 1 { "one caller".to_owned() } else { format!("{callers} callers") };
         let figure = Figure::new(format!("{what}, {name}"), work.per_cpu_second(), "/CPU-s");
-        let figure = budget.map_or(figure.clone(), |least| figure.at_least(least));
         give(figure.noted(note));
     }
 }
