@@ -75,6 +75,11 @@ impl Agent {
         self
     }
 
+    /// Whether it runs the slim binary.
+    pub fn is_slim(&self) -> bool {
+        self.binary != "lictor"
+    }
+
     /// An agent whose only argument is `-data-dir`. Further ones must give it this name and address.
     pub(crate) fn with_default_ports(name: &str, address: Ipv4Addr) -> Self {
         let mut agent = Self::new(name);
@@ -319,7 +324,7 @@ impl Agent {
             }
         };
         // An earlier release has only the full program.
-        if self.binary != "lictor" && self.program.as_ref().is_some_and(|program| !program.ends_with(self.binary)) {
+        if self.is_slim() && self.program.as_ref().is_some_and(|program| !program.ends_with(self.binary)) {
             command.arg("agent");
         }
         command.args(&self.arguments).envs(self.environment.iter().map(|(name, value)| (name, value)));

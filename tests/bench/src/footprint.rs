@@ -2,7 +2,10 @@
 
 use std::{fs, path::Path, process::Command};
 
+use lictor_tests::agent::Agent;
 use tempfile::NamedTempFile;
+
+use crate::figure::Figure;
 
 const BYTES_OF_MIB: f64 = 1024.0 * 1024.0;
 const BYTES_OF_MB: f64 = 1e6;
@@ -10,10 +13,29 @@ const BYTES_OF_MB: f64 = 1e6;
 /// The memory of one process.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// Resident memory.
+    /// Resident memory that no file backs: the heap, the stacks and written data.
+    pub anonymous_mib: f64,
+    /// Resident memory, including the pages of the program.
     pub resident_mib: f64,
     /// Resident memory, with shared pages counted in proportion.
     pub proportional_mib: f64,
+}
+
+impl Memory {
+    /// The anonymous memory, with the other sizes as a remark.
+    pub fn figure(self, what: impl Into<String>) -> Figure {
+        let note = format!("anonymous; RSS {:.1}, PSS {:.1}", self.resident_mib, self.proportional_mib);
+        Figure::new(what, self.anonymous_mib, "MiB").noted(note)
+    }
+}
+
+/// The memory of the agent with the most anonymous memory.
+///
+/// # Panics
+/// As [`memory`], and if there is no agent.
+pub fn largest(agents: &[Agent]) -> Memory {
+    let all = agents.iter().map(|agent| memory(agent.pid()));
+    all.max_by(|left, right| left.anonymous_mib.total_cmp(&right.anonymous_mib)).expect("there is an agent")
 }
 
 /// The memory of a process, from `/proc/PID/smaps_rollup`.
@@ -28,7 +50,7 @@ pub fn memory(pid: u32) -> Memory {
         let kibibytes = line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok());
         kibibytes.unwrap_or_else(|| panic!("{path}: no {name}")) * 1024.0 / BYTES_OF_MIB
     };
-    Memory { resident_mib: field("Rss:"), proportional_mib: field("Pss:") }
+    Memory { anonymous_mib: field("Anonymous:"), resident_mib: field("Rss:"), proportional_mib: field("Pss:") }
 }
 
 /// The size of a binary without symbols.

@@ -35,7 +35,7 @@ use lictor_tests::binary;
 
 use crate::{
     report::Report,
-    sections::{BESIDE_CONSUL, Effort, MEMORY, SECTIONS, Section},
+    sections::{BESIDE_CONSUL, Effort, SECTIONS, Section},
 };
 
 /// Measures Lictor against its budgets
@@ -92,7 +92,7 @@ fn main() -> ExitCode {
 
     // A build takes longer than the time limit of a section.
     binary::build();
-    if chosen.iter().any(|section| section.name == MEMORY) {
+    if chosen.iter().any(|section| section.needs_slim) {
         binary::build_slim();
     }
 

@@ -51,9 +51,12 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         });
     }
 
-    let resident = |agent: &Agent| footprint::memory(agent.pid()).resident_mib;
-    let figure = Figure::new("RSS of the host's agent afterwards", resident(asked(&lictor)), "MiB");
-    give(Figure { reference: Some(resident(asked(&consul))), ..figure });
+    let own = footprint::memory(asked(&lictor).pid());
+    let other = footprint::memory(asked(&consul).pid());
+    let figure = Figure::new("RSS of the host's agent afterwards", own.resident_mib, "MiB");
+    give(Figure { reference: Some(other.resident_mib), ..figure });
+    let figure = Figure::new("its anonymous memory", own.anonymous_mib, "MiB");
+    give(Figure { reference: Some(other.anonymous_mib), ..figure });
 }
 
 fn start(program: &Path) -> Cluster {

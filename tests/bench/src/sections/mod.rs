@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, cluster::Cluster};
+use lictor_tests::{agent::Agent, binary, cluster::Cluster};
 
 use self::{
     changes::{churn, discovery, fanout, propagation, streams},
@@ -37,6 +37,8 @@ pub struct Section {
     pub method: &'static str,
     /// Programs it needs besides Lictor's.
     pub programs: &'static [&'static str],
+    /// Whether it needs the sidecar of the profile `slim`.
+    pub needs_slim: bool,
     /// Whether a quick run skips it, unless it is selected by name.
     pub is_slow: bool,
     /// Time limit.
@@ -51,13 +53,20 @@ const fn section(
     programs: &'static [&'static str],
     run: fn(Effort, &mut dyn FnMut(Figure)),
 ) -> Section {
-    Section { name, about, method: "", programs, is_slow: false, limit: Duration::from_secs(150), run }
+    Section {
+        name,
+        about,
+        method: "",
+        programs,
+        needs_slim: false,
+        is_slow: false,
+        limit: Duration::from_secs(150),
+        run,
+    }
 }
 
 /// The section that needs `--consul`.
 pub const BESIDE_CONSUL: &str = "consul";
-/// The section that needs the program of the profile `slim`.
-pub const MEMORY: &str = "memory";
 
 /// All sections, in the order in which they run.
 pub const SECTIONS: &[Section] = &[
@@ -113,7 +122,11 @@ pub const SECTIONS: &[Section] = &[
         ..section("outage", "100 invited hosts whose three servers are killed, and return", &[], outage::run)
     },
     section("discovery", "one change to 100 proxies that follow 1,000 services at one sidecar", &[], discovery::run),
-    section(MEMORY, "memory and size", &["strip"], memory::run),
+    Section {
+        needs_slim: true,
+        method: "The slim sidecar is that of the profile `slim`.",
+        ..section("memory", "memory and size", &["strip"], memory::run)
+    },
     section("churn", "100 changes a second, 1,000 services, 200 watchers at one sidecar", &[], churn::run),
     section("writes", "writes through a sidecar, 3 servers, durable", &["wrk"], writes::run),
     Section {
@@ -138,6 +151,7 @@ pub const SECTIONS: &[Section] = &[
     Section {
         is_slow: true,
         limit: Duration::from_secs(900),
+        needs_slim: true,
         ..section("copies", "sidecars that copy what their hosts use, 1,000,000 instances", &[], copies::run)
     },
     section("keys", "one key of 100 bytes is read", &["wrk"], keys::run),
@@ -203,6 +217,16 @@ const ONCE: Effort = Effort { is_quick: true, consul: None };
 /// Starts three servers, a sidecar with the `lictor` binary and one with the slim binary.
 fn cluster() -> Cluster {
     Cluster::start(3, 2)
+}
+
+/// The slim sidecar as it is shipped.
+fn slim_program() -> PathBuf {
+    binary::optimized("slim", "lictor-sidecar")
+}
+
+/// Lets a slim sidecar run [`slim_program`], instead of the one in the benchmark's profile.
+fn as_shipped(agent: Agent) -> Agent {
+    if agent.is_slim() { agent.of_program(&slim_program()) } else { agent }
 }
 
 /// The measured sidecar. It runs the slim binary, like most hosts.

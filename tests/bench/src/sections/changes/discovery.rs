@@ -20,15 +20,15 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let services: Vec<_> = (0..SERVICES).map(|number| (format!("service-{number}"), INSTANCES_OF_SERVICE)).collect();
     registry::fill(&cluster, &services);
     let sidecar = &cluster.sidecars[0];
-    let resident = || memory(sidecar.pid()).resident_mib;
-    let before = resident();
+    let anonymous = || memory(sidecar.pid()).anonymous_mib;
+    let before = anonymous();
     let streams = Streams::discover(sidecar.ports.grpc, PROXIES, SERVICES);
-    let each_kib = (resident() - before) * 1024.0 / PROXIES as f64;
+    let each_kib = (anonymous() - before) * 1024.0 / PROXIES as f64;
     let times: Vec<f64> = (0..effort.choose(5, 50)).map(|number| time_of_change(&cluster, &streams, number)).collect();
     let figure = Figure::new(format!("until {PROXIES} proxies have a change"), quantile(&times, 0.5), "ms");
     give(figure.noted(format!("longest {:.1} ms", quantile(&times, 1.0))));
     let what = format!("memory of a proxy that follows {SERVICES} services");
-    give(Figure::new(what, each_kib, "KiB"));
+    give(Figure::new(what, each_kib, "KiB").noted("anonymous"));
 }
 
 /// The time from a change until the last proxy has it, in milliseconds.

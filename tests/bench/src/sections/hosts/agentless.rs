@@ -12,7 +12,7 @@ use lictor_tests::{
 use serde_json::{Value, json};
 
 use super::checks::{INTERVAL, Runs, http_target, locked};
-use crate::{figure::Figure, processor::Processes, sections::Effort};
+use crate::{figure::Figure, footprint, processor::Processes, sections::Effort};
 
 const SETTINGS: &str = r#"-hcl=agentless { checks = true networks = ["127.0.0.1/32"] }"#;
 const SIZES: [usize; 2] = [500, 5000];
@@ -40,12 +40,12 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
             thread::sleep(INTERVAL * effort.choose(2, 3) + TOLERANCE);
             0.0
         });
-        let memory = cluster.agents().map(|agent| agent.memory().resident).max().unwrap_or_default();
+        let memory = footprint::largest(&cluster.servers);
         give(
             Figure::new(format!("{size} checks: all servers"), work.share() * 100.0, "% of a core")
                 .noted(work.shares()),
         );
-        give(Figure::new(format!("{size} checks: the largest server"), memory as f64 / f64::from(1 << 20), "MiB"));
+        give(memory.figure(format!("{size} checks: the largest server")));
         give(
             Figure::new(format!("{size} checks: not run once an interval"), (size - regular(&runs)) as f64, "")
                 .at_most(0.0),

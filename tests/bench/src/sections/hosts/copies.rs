@@ -17,7 +17,7 @@ use crate::{
     load::streams::Streams,
     processor::{Processes, Work},
     registry,
-    sections::{Effort, changes::streams, in_turn},
+    sections::{Effort, as_shipped, changes::streams, in_turn},
 };
 
 /// The hosts, and the instances on each of them.
@@ -46,8 +46,9 @@ const SETTLE: Duration = Duration::from_secs(5);
 /// Runs the section.
 pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let hosts = effort.choose(HOSTS / 50, HOSTS);
-    let cluster =
-        Cluster::start_with(1, 2, |agent| agent.argument(LIMITS).argument(streams::LIMITS).argument(USED_MODE));
+    let cluster = Cluster::start_with(1, 2, |agent| {
+        as_shipped(agent).argument(LIMITS).argument(streams::LIMITS).argument(USED_MODE)
+    });
     let server = &cluster.servers[0];
     let sidecar = &cluster.sidecars[1];
     fill(server.address(server.ports.http), hosts);
@@ -60,11 +61,10 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let figure = Figure::new("first question about a service", quantile(&times, 0.5), "ms");
     give(figure.noted(format!("p99 {:.2} ms", quantile(&times, 0.99))));
     thread::sleep(SETTLE);
-    let resident = |agent: &Agent| memory(agent.pid()).resident_mib;
     let instances = hosts * INSTANCES_OF_HOST;
     let what = format!("slim sidecar, {USED} services used of {instances} instances");
-    give(Figure::new(what, resident(sidecar), "MiB"));
-    give(Figure::new(format!("server, {instances} instances"), resident(server), "MiB"));
+    give(memory(sidecar.pid()).figure(what));
+    give(memory(server.pid()).figure(format!("server, {instances} instances")));
     searches(server, sidecar, give);
     start_together(server, give);
     fan_out(effort, server, hosts, give);
@@ -124,7 +124,7 @@ fn start_together(server: &Agent, give: &mut dyn FnMut(Figure)) {
     let figure = Figure::new("longest write while 1,000 sidecars get their copies", longest_ms, "ms");
     give(figure.noted(format!("all have them after {:.0} s", start.elapsed().as_secs_f64())));
     thread::sleep(SETTLE);
-    give(Figure::new("that server, with these sidecars", memory(server.pid()).resident_mib, "MiB"));
+    give(memory(server.pid()).figure("that server, with these sidecars"));
 }
 
 /// The cost of changes for a server whose sidecars copy what they use, by turns with sidecars that copy everything.

@@ -2,14 +2,14 @@
 
 use std::{thread, time::Duration};
 
-use lictor_tests::{agent::Agent, binary};
+use lictor_tests::{agent::Agent, cluster::Cluster};
 
 use crate::{
     figure::Figure,
-    footprint::{Memory, memory, stripped_mb},
+    footprint::{largest, memory, stripped_mb},
     processor::Processes,
     registry,
-    sections::{Effort, cluster},
+    sections::{Effort, as_shipped, slim_program},
 };
 
 const SERVICES: usize = 100;
@@ -19,7 +19,7 @@ const SETTLE: Duration = Duration::from_secs(2);
 
 /// Runs the section.
 pub fn run(_: Effort, give: &mut dyn FnMut(Figure)) {
-    let cluster = cluster();
+    let cluster = Cluster::start_with(3, 2, as_shipped);
     let processes = Processes::of(&cluster);
     let rest = || {
         processes.rest();
@@ -31,22 +31,12 @@ pub fn run(_: Effort, give: &mut dyn FnMut(Figure)) {
     registry::fill(&cluster, &services);
     rest();
     sidecars("10,000 instances", &cluster.sidecars, give);
-    let servers: Vec<Memory> = cluster.servers.iter().map(|server| memory(server.pid())).collect();
-    let largest = servers.iter().map(|memory| memory.resident_mib).fold(0.0, f64::max);
-    let each: Vec<String> = servers.iter().map(note).collect();
-    give(Figure::new("largest server, 10,000 instances", largest, "MiB").noted(each.join("; ")));
-    let size = stripped_mb(&binary::optimized("slim", "lictor-sidecar"));
-    give(Figure::new("slim sidecar binary, stripped", size, "MB"));
+    give(largest(&cluster.servers).figure("largest server, 10,000 instances"));
+    give(Figure::new("slim sidecar binary, stripped", stripped_mb(&slim_program()), "MB"));
 }
 
 fn sidecars(state: &str, sidecars: &[Agent], give: &mut dyn FnMut(Figure)) {
     for (sidecar, binary) in sidecars.iter().zip(["lictor agent", "slim sidecar"]) {
-        let memory = memory(sidecar.pid());
-        let figure = Figure::new(format!("{binary}, {state}"), memory.resident_mib, "MiB");
-        give(figure.noted(note(&memory)));
+        give(memory(sidecar.pid()).figure(format!("{binary}, {state}")));
     }
-}
-
-fn note(memory: &Memory) -> String {
-    format!("RSS {:.1}, PSS {:.1}", memory.resident_mib, memory.proportional_mib)
 }

@@ -68,13 +68,13 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let count = possible_connections(CONNECTIONS, DESCRIPTORS_EACH);
     // The first connections also fill caches and the allocator's pools, which does not depend on their number.
     let first = runtime.block_on(connect_all(0..count / 4, sidecar.directory()));
-    let before = memory(sidecar.pid()).resident_mib;
+    let before = memory(sidecar.pid()).anonymous_mib;
     let others = runtime.block_on(connect_all(count / 4..count, sidecar.directory()));
-    let growth = memory(sidecar.pid()).resident_mib - before;
+    let growth = memory(sidecar.pid()).anonymous_mib - before;
     drop(first);
     let figure = growth * CONNECTIONS as f64 / others.len() as f64;
     let figure = Figure::new(format!("{CONNECTIONS} idle connections over TLS"), figure, "MiB");
-    give(figure.noted(format!("measured with {count}")));
+    give(figure.noted(format!("anonymous; measured with {count}")));
 }
 
 /// Creates a CA and a certificate with the name `localhost`.

@@ -12,7 +12,7 @@ use super::writes;
 use crate::{
     disk::written_bytes,
     figure::Figure,
-    footprint::memory,
+    footprint::{largest, memory},
     load::wrk::Requests,
     processor::Processes,
     sections::{Effort, ONCE, throughput},
@@ -66,12 +66,11 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
         }
     }
 
-    give(Figure::new("largest server", largest_mib(&cluster), "MiB"));
+    give(largest(&cluster.servers).figure("largest server"));
     let follower = (leader + 1) % cluster.servers.len();
     let time = restart(&mut cluster.servers[follower], count);
     give(Figure::new("a killed server has all keys again", time.as_secs_f64(), "s"));
-    let restarted = memory(cluster.servers[follower].pid()).resident_mib;
-    give(Figure::new("that server, after its start", restarted, "MiB"));
+    give(memory(cluster.servers[follower].pid()).figure("that server, after its start"));
 }
 
 /// Starts three servers and writes this many keys.
@@ -80,11 +79,6 @@ pub(super) fn cluster_with_keys(count: usize) -> Cluster {
     let addresses: Vec<SocketAddr> = cluster.servers.iter().map(|server| server.address(server.ports.http)).collect();
     keys::fill(&addresses, count).unwrap_or_else(|reason| panic!("{reason}"));
     cluster
-}
-
-/// The memory of the server that needs most.
-pub(super) fn largest_mib(cluster: &Cluster) -> f64 {
-    cluster.servers.iter().map(|server| memory(server.pid()).resident_mib).fold(0.0, f64::max)
 }
 
 /// Kills a server and returns the time from its start until it returns the last key.

@@ -8,8 +8,8 @@ use std::{
 
 use lictor_tests::{agent::Agent, wait};
 
-use super::million::{cluster_with_keys, has_key, largest_mib, restart};
-use crate::{figure::Figure, sections::Effort};
+use super::million::{cluster_with_keys, has_key, restart};
+use crate::{figure::Figure, footprint::largest, sections::Effort};
 
 const KEYS: usize = 10_000_000;
 /// Time for the servers to store pending changes.
@@ -22,7 +22,7 @@ pub fn run(effort: Effort, give: &mut dyn FnMut(Figure)) {
     let count = effort.choose(KEYS / 10, KEYS);
     let mut cluster = cluster_with_keys(count);
     thread::sleep(SETTLE);
-    give(Figure::new("largest server", largest_mib(&cluster), "MiB"));
+    give(largest(&cluster.servers).figure("largest server"));
 
     let leader = cluster.leader();
     let mut joining = Agent::server("server-4", 3).joining(cluster.servers.iter().map(|server| &server.ports));
