@@ -66,6 +66,14 @@ pub fn build() {
     build_in(&directory(), &BINARIES);
 }
 
+/// Builds `lictor` as `cargo build --release -p lictor` does.
+///
+/// # Panics
+/// The build fails.
+pub fn build_release() {
+    build_in(&target().join("release"), &["lictor"]);
+}
+
 /// Builds the slim sidecar as it is distributed.
 ///
 /// # Panics

@@ -58,6 +58,11 @@ impl Figure {
         Self { budget: Some(Budget::AtMost(most)), ..self }
     }
 
+    /// Whether it has a budget, and is outside of it.
+    pub fn misses_budget(&self) -> bool {
+        self.budget.is_some_and(|budget| !budget.holds(self.value))
+    }
+
     /// Sets the remark.
     #[must_use]
     pub fn noted(self, note: impl Into<String>) -> Self {

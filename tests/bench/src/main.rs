@@ -12,7 +12,7 @@
 //! - [`floor`] measures this machine's limits for comparison;
 //! - [`supervise`] runs each section in a separate process and cleans up after it; [`report`] writes the tables.
 //!
-//! It is not a test: a slow machine is no failure. `cargo test --workspace` does not run it.
+//! A slow machine is no failure: a missed budget fails the run only in the section `counts`, which `tests/run release` runs.
 
 mod disk;
 mod figure;
@@ -35,7 +35,7 @@ use lictor_tests::binary;
 
 use crate::{
     report::Report,
-    sections::{BESIDE_CONSUL, Effort, SECTIONS, Section},
+    sections::{BESIDE_CONSUL, COUNTS, Effort, SECTIONS, Section},
 };
 
 /// Measures Lictor against its budgets
@@ -50,6 +50,9 @@ struct Arguments {
     /// Also measure this Consul program, as the reference of the sections `consul` and `fleet`
     #[arg(long, value_name = "PROGRAM", value_parser = existing_program)]
     consul: Option<&'static Path>,
+    /// Run this `lictor` in the section `counts`, instead of building the release
+    #[arg(long, value_name = "PROGRAM", value_parser = existing_program)]
+    counted: Option<&'static Path>,
     /// Also write the results to this file, as Markdown
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
@@ -68,7 +71,7 @@ fn existing_program(name: &str) -> Result<&'static Path, &'static str> {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let effort = Effort { is_quick: arguments.quick, consul: arguments.consul };
+    let effort = Effort { is_quick: arguments.quick, consul: arguments.consul, counted: arguments.counted };
     if let Some(place) = arguments.floor {
         return match floor::run(place) {
             Ok(()) => ExitCode::SUCCESS,
@@ -91,7 +94,12 @@ fn main() -> ExitCode {
     }
 
     // A build takes longer than the time limit of a section.
-    binary::build();
+    if chosen.iter().any(|section| section.name != COUNTS) {
+        binary::build();
+    }
+    if effort.counted.is_none() && chosen.iter().any(|section| section.name == COUNTS) {
+        binary::build_release();
+    }
     if chosen.iter().any(|section| section.needs_slim) {
         binary::build_slim();
     }
@@ -105,7 +113,7 @@ fn main() -> ExitCode {
         }
     }
     match arguments.markdown.map_or(Ok(()), |file| report.write_markdown(&file)) {
-        Ok(()) if report.is_whole() => ExitCode::SUCCESS,
+        Ok(()) if report.has_passed() => ExitCode::SUCCESS,
         Ok(()) => ExitCode::FAILURE,
         Err(problem) => {
             report::complain(&problem);

@@ -6,7 +6,7 @@ use std::{fmt::Write, fs, path::Path, process::Command, time::Instant};
 
 use crate::{
     figure::{Budget, Figure},
-    sections::{Effort, Section},
+    sections::{COUNTS, Effort, Section},
     supervise::program,
 };
 
@@ -65,9 +65,12 @@ impl Report {
         }
     }
 
-    /// Whether every section has completed.
-    pub fn is_whole(&self) -> bool {
-        self.sections.iter().all(|found| found.failure.is_none())
+    /// Whether every section has completed, and the section [`COUNTS`] has kept its budgets.
+    pub fn has_passed(&self) -> bool {
+        self.sections.iter().all(|found| {
+            let has_grown = found.section.name == COUNTS && found.figures.iter().any(Figure::misses_budget);
+            found.failure.is_none() && !has_grown
+        })
     }
 
     /// Writes all results to a Markdown file.
@@ -146,7 +149,7 @@ impl Cells {
 }
 
 /// Formats a number with its significant digits: thousands separators from 1,000 on, decimals below 100.
-fn number(value: f64) -> String {
+pub fn number(value: f64) -> String {
     if value >= 1000.0 {
         let digits = format!("{value:.0}");
         let apart = digits.as_bytes().rchunks(3).rev().map(|part| String::from_utf8_lossy(part).into_owned());
@@ -211,6 +214,17 @@ fn invoke(program: &str, arguments: &[&str]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_missed_count_fails_the_run() {
+        for (name, value, expected) in [(COUNTS, 110.0, true), (COUNTS, 111.0, false), ("dns", 111.0, true)] {
+            let section = crate::sections::named(name).unwrap();
+            let figures = vec![Figure::new("cost", value, "").at_most(110.0)];
+            let sections = vec![Found { section, figures, failure: None }];
+            let report = Report { begun: Instant::now(), machine: String::new(), has_consul: false, sections };
+            assert_eq!(report.has_passed(), expected, "{name} {value}");
+        }
+    }
 
     #[test]
     fn numbers_have_significant_digits_only() {

@@ -21,17 +21,21 @@ use tempfile::TempDir;
 
 use crate::{
     figure::Figure,
-    sections::{Effort, Section},
+    sections::{COUNTS, Effort, Section},
 };
 
 /// Programs that sections need, and their Debian packages.
-const PACKAGES: [(&str, &str); 6] = [
+const PACKAGES: [(&str, &str); 10] = [
     ("dnsperf", "dnsperf"),
     ("wrk", "wrk"),
     ("unbound", "unbound"),
     ("haproxy", "haproxy"),
     ("strip", "binutils"),
     ("zkServer.sh", "zookeeper"),
+    ("valgrind", "valgrind"),
+    ("perf", "linux-perf"),
+    ("cc", "gcc"),
+    ("taskset", "util-linux"),
 ];
 /// Directories for programs that are not in every user's `PATH`.
 const OTHER_DIRECTORIES: [&str; 2] = ["/usr/sbin", "/usr/share/zookeeper/bin"];
@@ -43,7 +47,7 @@ const DIRECTORY_PREFIX: &str = "lictor-bench-";
 /// # Errors
 /// The missing requirement, and how to fulfil it.
 pub fn can_run(sections: &[&Section]) -> Result<(), String> {
-    if cfg!(debug_assertions) {
+    if cfg!(debug_assertions) && sections.iter().any(|section| section.name != COUNTS) {
         return Err("a debug build is too slow for measurements: cargo run --profile dist -p lictor-bench".into());
     }
     let needed = PACKAGES.iter().filter(|(name, _)| sections.iter().any(|section| section.programs.contains(name)));
@@ -99,6 +103,9 @@ fn start(section: &Section, effort: Effort, directory: &Path) -> io::Result<Chil
     command.args(["--section", section.name]).args(effort.is_quick.then_some("--quick"));
     if let Some(consul) = effort.consul {
         command.arg("--consul").arg(consul);
+    }
+    if let Some(counted) = effort.counted {
+        command.arg("--counted").arg(counted);
     }
     command.env("TMPDIR", directory).process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()
 }

@@ -2,6 +2,7 @@
 
 mod changes;
 mod consul;
+mod counts;
 mod hosts;
 mod lookups;
 mod servers;
@@ -67,9 +68,24 @@ const fn section(
 
 /// The section that needs `--consul`.
 pub const BESIDE_CONSUL: &str = "consul";
+/// The section whose budgets decide the exit status. It runs the release build, whatever the benchmark's own profile is.
+pub const COUNTS: &str = "counts";
 
 /// All sections, in the order in which they run.
 pub const SECTIONS: &[Section] = &[
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(1800),
+        method: "The release build on two processors, without TLS and access control. The reference is the recorded count. \
+                 callgrind counts instructions in user mode, with slowed clocks. perf counts system calls, without those of \
+                 idle time. Callers work in rounds: all send, then all receive.",
+        ..section(
+            COUNTS,
+            "what one operation costs three servers and a sidecar",
+            &["valgrind", "perf", "cc", "taskset"],
+            counts::run,
+        )
+    },
     Section {
         is_slow: true,
         limit: Duration::from_secs(900),
@@ -195,6 +211,8 @@ pub struct Effort {
     pub is_quick: bool,
     /// A Consul program that is measured, too.
     pub consul: Option<&'static Path>,
+    /// The program that replaces the release build in the section [`COUNTS`].
+    pub counted: Option<&'static Path>,
 }
 
 impl Effort {
@@ -212,7 +230,7 @@ impl Effort {
 /// Long enough for the resolution of CPU times (10 ms), short enough to repeat.
 const RUN_SECONDS: u64 = 1;
 /// A single measurement.
-const ONCE: Effort = Effort { is_quick: true, consul: None };
+const ONCE: Effort = Effort { is_quick: true, consul: None, counted: None };
 
 /// Starts three servers, a sidecar with the `lictor` binary and one with the slim binary.
 fn cluster() -> Cluster {
