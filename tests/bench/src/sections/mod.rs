@@ -16,7 +16,7 @@ use lictor_tests::{agent::Agent, binary, cluster::Cluster};
 
 use self::{
     changes::{churn, discovery, fanout, propagation, streams},
-    hosts::{agentless, checks, copies, fleet, memory, outage, overload},
+    hosts::{agentless, bystanders, checks, copies, fleet, memory, outage, overload},
     lookups::{acl, dns, encrypted_dns, health, keys, proxy, usage},
     servers::{failover, million, stalls, ten_million, writes, zookeeper},
 };
@@ -119,6 +119,13 @@ pub const SECTIONS: &[Section] = &[
         limit: Duration::from_secs(1800),
         method: "The reference is Consul. A measurement begins half a minute after the last host has registered.",
         ..section("fleet", "three servers and real idle hosts", &[], fleet::run)
+    },
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(900),
+        method: "The reference is a cluster with one host, by turns. The CPU time of all agents counts until two seconds \
+                 after the last write, less that of an equally long idle time.",
+        ..section("bystanders", "key writes of one caller beside real hosts that read no key", &[], bystanders::run)
     },
     Section {
         is_slow: true,

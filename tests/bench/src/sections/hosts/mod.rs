@@ -1,6 +1,7 @@
 //! The cost of many hosts, instances and checks.
 
 pub mod agentless;
+pub mod bystanders;
 pub mod checks;
 pub mod copies;
 pub mod fleet;
