@@ -196,6 +196,7 @@ fn versions(effort: Effort) -> Vec<String> {
         ("HAProxy", program("haproxy"), "-v"),
         ("Traefik", program("traefik"), "version"),
         ("Unbound", program("unbound"), "-V"),
+        ("etcd", program("etcd"), "--version"),
     ];
     let versions = programs.into_iter().filter_map(|(name, path, flag)| {
         let printed = invoke(&path?.to_string_lossy(), &[flag]);

@@ -25,13 +25,14 @@ use crate::{
 };
 
 /// Programs that sections need, and their Debian packages.
-const PACKAGES: [(&str, &str); 10] = [
+const PACKAGES: [(&str, &str); 11] = [
     ("dnsperf", "dnsperf"),
     ("wrk", "wrk"),
     ("unbound", "unbound"),
     ("haproxy", "haproxy"),
     ("strip", "binutils"),
     ("zkServer.sh", "zookeeper"),
+    ("etcd", "etcd-server"),
     ("valgrind", "valgrind"),
     ("perf", "linux-perf"),
     ("cc", "gcc"),

@@ -45,6 +45,11 @@ impl InitFiles {
         self.directory.path()
     }
 
+    /// The token in `admin.env`.
+    pub fn token(&self) -> &'static str {
+        self.token
+    }
+
     /// The servers, with the command lines that `init` prints. They have not been started.
     pub(crate) fn servers(&self) -> Vec<Agent> {
         (1..=self.servers.len()).map(|number| self.server(number)).collect()

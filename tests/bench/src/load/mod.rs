@@ -1,13 +1,15 @@
 //! Load generators: well-known programs, and clients for loads that those do not support.
 //!
-//! - [`dnsperf`] and [`wrk`] are the programs; [`unbound`] and [`zookeeper`] are servers to compare
-//!   with;
+//! - [`dnsperf`] and [`wrk`] are the programs; [`unbound`], [`zookeeper`] and [`etcd`] are servers to compare
+//!   with, the last two as a [`store`];
 //! - [`callers`] holds thousands of blocking HTTP queries on one thread; [`streams`] are the watch streams of hosts,
 //!   and [`reports`] their usage reports.
 
 pub mod callers;
 pub mod dnsperf;
+pub mod etcd;
 pub mod reports;
+pub mod store;
 pub mod streams;
 pub mod unbound;
 pub mod wrk;

@@ -1,6 +1,10 @@
 //! wrk: sends HTTP requests over persistent connections. A short Lua script defines the requests.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
+};
 
 use super::{command, output};
 
@@ -43,6 +47,11 @@ pub struct Answers {
 /// # Panics
 /// A request fails.
 pub fn run(port: u16, requests: Requests<'_>, seconds: u64, directory: &Path) -> Answers {
+    run_at((Ipv4Addr::LOCALHOST, port).into(), requests, seconds, directory)
+}
+
+/// As [`run`], for an agent with its own address.
+pub fn run_at(address: SocketAddr, requests: Requests<'_>, seconds: u64, directory: &Path) -> Answers {
     let script = directory.join("requests.lua");
     let written = fs::write(&script, format!("{}{SUMMARY}", requests.script));
     written.unwrap_or_else(|error| panic!("{}: {error}", script.display()));
@@ -51,7 +60,7 @@ pub fn run(port: u16, requests: Requests<'_>, seconds: u64, directory: &Path) ->
     if !requests.header.is_empty() {
         wrk.args(["-H", requests.header]);
     }
-    wrk.arg(format!("http://127.0.0.1:{port}{}", requests.path));
+    wrk.arg(format!("http://{address}{}", requests.path));
     let text = output(&mut wrk);
     let summary = text.lines().find_map(|line| line.strip_prefix("summary "));
     let numbers: Vec<f64> = summary

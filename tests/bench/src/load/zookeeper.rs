@@ -16,9 +16,13 @@ use futures_util::future::try_join_all;
 use lictor_tests::{ports, process::Process, wait};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{command, wrk::Answers};
+use super::{
+    command,
+    store::{self, SERVERS, Store, VALUE},
+    wrk::Answers,
+};
+use crate::processor::Processes;
 
-const SERVERS: usize = 3;
 /// Enough for a million nodes.
 const JAVA_OPTIONS: [&str; 3] = ["-Xmx2g", "-cp", "/usr/share/java/zookeeper.jar"];
 /// Longest time until a leader is elected.
@@ -26,7 +30,6 @@ const ELECTION_LIMIT: Duration = Duration::from_secs(30);
 /// Connections that create nodes, and requests that each sends concurrently.
 const CREATORS: usize = 16;
 const CREATED_AT_ONCE: usize = 50;
-const VALUE_BYTES: usize = 100;
 const CREATE: i32 = 1;
 const SET: i32 = 5;
 
@@ -78,48 +81,6 @@ impl ZooKeeper {
         self.ports.into_iter().find(|port| state(*port).is_ok_and(|state| state.contains("Mode: leader")))
     }
 
-    /// Creates this many nodes with 100 bytes each.
-    ///
-    /// # Panics
-    /// A request fails.
-    pub fn fill(&self, count: usize) {
-        self.clients(CREATORS, async |client, creator| {
-            let numbers: Vec<usize> = (0..count).skip(creator).step_by(CREATORS).collect();
-            for numbers in numbers.chunks(CREATED_AT_ONCE) {
-                let requests: Vec<Vec<u8>> = numbers.iter().map(|number| create(&node(*number))).collect();
-                client.send(&requests.concat()).await?;
-                for _ in numbers {
-                    client.receive().await?;
-                }
-            }
-            Ok(())
-        });
-    }
-
-    /// Writes to the first thousand nodes through the leader, from this many connections with one request in flight each.
-    ///
-    /// # Panics
-    /// A request fails.
-    pub fn write(&self, callers: usize, seconds: u64) -> Answers {
-        let end = Instant::now() + Duration::from_secs(seconds);
-        let latencies = self.clients(callers, async |client, caller| {
-            let mut latencies = Vec::new();
-            let mut number = caller;
-            while Instant::now() < end {
-                let began = Instant::now();
-                client.send(&set(&node(number % 1000))).await?;
-                client.receive().await?;
-                latencies.push(began.elapsed());
-                number += callers;
-            }
-            Ok(latencies)
-        });
-        let mut latencies: Vec<f64> = latencies.into_iter().flatten().map(|time| time.as_secs_f64() * 1000.0).collect();
-        latencies.sort_by(f64::total_cmp);
-        let part = |percent: usize| latencies[(latencies.len() - 1) * percent / 100];
-        Answers { count: latencies.len() as f64, p50_ms: part(50), p99_ms: part(99) }
-    }
-
     /// Runs clients of the leader on one thread, and returns their results.
     fn clients<T>(&self, count: usize, work: impl AsyncFn(&mut Client, usize) -> io::Result<T>) -> Vec<T> {
         let leader = self.leader().expect("ZooKeeper has a leader");
@@ -130,6 +91,37 @@ impl ZooKeeper {
             work(&mut client, number).await
         });
         runtime.block_on(try_join_all(clients)).unwrap_or_else(|error| panic!("ZooKeeper: {error}"))
+    }
+}
+
+impl Store for ZooKeeper {
+    fn fill(&self, count: usize) {
+        self.clients(CREATORS, async |client, creator| {
+            let numbers: Vec<usize> = (0..count).skip(creator).step_by(CREATORS).collect();
+            for numbers in numbers.chunks(CREATED_AT_ONCE) {
+                let requests: Vec<Vec<u8>> = numbers.iter().map(|number| create(&store::key(*number))).collect();
+                client.send(&requests.concat()).await?;
+                for _ in numbers {
+                    client.receive().await?;
+                }
+            }
+            Ok(())
+        });
+    }
+
+    fn write(&self, callers: usize, seconds: u64) -> Answers {
+        let end = Instant::now() + Duration::from_secs(seconds);
+        store::answers(&self.clients(callers, async |client, caller| {
+            let write = async |key: String| {
+                client.send(&set(&key)).await?;
+                client.receive().await
+            };
+            store::write_until(end, caller, callers, write).await
+        }))
+    }
+
+    fn processes(&self) -> Processes {
+        Processes::all(&self.servers.iter().map(|server| ("zookeeper", server.id())).collect::<Vec<_>>())
     }
 }
 
@@ -185,10 +177,6 @@ impl Client {
     }
 }
 
-fn node(number: usize) -> String {
-    format!("/{number:07}")
-}
-
 fn create(path: &str) -> Vec<u8> {
     request(CREATE, path, |fields| {
         // All permissions for all clients, and no flags.
@@ -210,7 +198,7 @@ fn request(kind: i32, path: &str, rest: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
         fields.put_i32(1);
         fields.put_i32(kind);
         text(fields, path.as_bytes());
-        text(fields, &[b'v'; VALUE_BYTES]);
+        text(fields, &VALUE);
         rest(fields);
     })
 }

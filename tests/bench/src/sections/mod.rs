@@ -4,6 +4,7 @@ mod changes;
 mod consul;
 mod counts;
 mod hosts;
+mod init;
 mod lookups;
 mod servers;
 
@@ -18,7 +19,7 @@ use self::{
     changes::{churn, discovery, fanout, propagation, streams},
     hosts::{agentless, bystanders, checks, copies, fleet, memory, outage, overload},
     lookups::{acl, dns, encrypted_dns, health, keys, proxy, usage},
-    servers::{failover, million, stalls, ten_million, writes, zookeeper},
+    servers::{failover, million, stalls, stores, ten_million, writes},
 };
 use crate::{
     figure::Figure,
@@ -98,6 +99,13 @@ pub const SECTIONS: &[Section] = &[
             consul::run,
         )
     },
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(600),
+        method: "Three servers and an invited host, whose callers have the token of `admin.env`. The reference is a cluster \
+                 without TLS and access control, by turns.",
+        ..section("init", "reads and writes with the unchanged files of `lictor init`", &["wrk"], init::run)
+    },
     section("dns", "DNS answers of a sidecar", &["dnsperf", "unbound"], dns::run),
     section("encrypted-dns", "DNS over TLS at a sidecar", &["dnsperf"], encrypted_dns::run),
     section("health", "`/v1/health/service/NAME?passing` of a sidecar", &["wrk"], health::run),
@@ -163,8 +171,14 @@ pub const SECTIONS: &[Section] = &[
             "zookeeper",
             "writes next to 1,000,000 keys, and ZooKeeper's",
             &["wrk", "zkServer.sh"],
-            zookeeper::run,
+            stores::zookeeper,
         )
+    },
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(600),
+        method: "etcd gets its writes by gRPC. That client needs more CPU time than wrk, which only `/CPU-s` leaves out.",
+        ..section("etcd", "writes next to 1,000,000 keys, and etcd's", &["wrk", "etcd"], stores::etcd)
     },
     Section {
         is_slow: true,

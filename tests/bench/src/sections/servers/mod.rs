@@ -3,6 +3,6 @@
 pub mod failover;
 pub mod million;
 pub mod stalls;
+pub mod stores;
 pub mod ten_million;
 pub mod writes;
-pub mod zookeeper;
