@@ -35,7 +35,7 @@ pub(crate) struct Call {
 impl Call {
     pub async fn begin(shared: &Arc<Shared>, route: Arc<Route>) -> Self {
         let begun = Instant::now();
-        let plan = route.plan(shared).await;
+        let plan = route.plan_at(shared, begun).await;
         route.budget.earn();
         Self {
             shared: shared.clone(),

@@ -25,6 +25,7 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{sleep, timeout},
 };
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     BUFFER_BYTES, SMALL_FRAMES_BYTES, Shared, Socket, browsers,
@@ -35,7 +36,9 @@ use crate::{
     exchange,
     failure::Failure,
     framing::{Framing, Scanner},
-    headers, target, tunnel,
+    headers,
+    last_route::LastRoute,
+    target, tunnel,
 };
 
 /// A connection without requests is closed after one to two times this duration. Most clients close theirs earlier.
@@ -59,6 +62,7 @@ pub(crate) struct Client {
     pub framing: Arc<Framing>,
     shared: Arc<Shared>,
     claimant: Claimant,
+    last_route: LastRoute,
     /// The number of requests so far.
     requests: AtomicU64,
     /// Whether a tunnel has taken over the socket.
@@ -84,6 +88,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, socket: Socket, claimant: Claiman
         framing: Arc::default(),
         shared,
         claimant,
+        last_route: LastRoute::default(),
         requests: AtomicU64::new(0),
         is_tunnel: AtomicBool::new(false),
         permit: Arc::new(permit),
@@ -121,17 +126,20 @@ fn server() -> auto::Builder<TokioExecutor> {
 
 impl Client {
     async fn serve_requests(self: &Arc<Self>) {
-        let stopping = self.shared.node.tasks.stopping();
         let scanner = Scanner::new(self.framing.clone());
         let stream = TokioIo::new(ClientStream::new(self.socket.clone(), scanner, Arc::downgrade(&self.permit)));
         let service = service_fn(|request| Box::pin(self.clone().respond(request, self.permit.clone())));
         let server = server();
         let mut connection = pin!(server.serve_connection_with_upgrades(stream, service));
+
+        // A task of its own, so that its timer and its token are not polled with each request.
+        let client = self.clone();
+        let closing = self.shared.node.tasks.stopping().run_until_cancelled_owned(async move { client.idle().await });
+        let closing = AbortOnDropHandle::new(tokio::spawn(closing));
         tokio::select! {
             biased;
             _ = &mut connection => return,
-            () = stopping.cancelled() => {}
-            () = self.idle() => {}
+            _ = closing => {}
         }
 
         connection.as_mut().graceful_shutdown();
@@ -201,14 +209,14 @@ impl Client {
         if let Some(original) = self.framing.take_target(number) {
             target::unmask(&mut request, &original)?;
         }
-        let authority = headers::admit(&mut request)?;
+        headers::admit(&mut request)?;
         if browsers::is_cross_site(&request) && !self.shared.settings.load().allows_cross_site {
             return Err(Failure::CrossSite);
         }
         let memory = self.shared.memory.take(self.claimant, REQUEST_BYTES).map_err(Failure::Limit)?;
         let open = OpenRequest { client: self.clone(), _connection: permit, _memory: memory };
 
-        let route = self.shared.routes.get(&self.shared, authority.host())?;
+        let (authority, route) = self.last_route.get(&self.shared, request.headers())?;
         if headers::has_passed(request.headers(), &route.pseudonym) {
             return Err(Failure::Loop);
         }

@@ -31,8 +31,8 @@ static OF_ONE_HOP: [HeaderName; 8] = [
     UPGRADE,
 ];
 
-/// Checks a request. Returns the name that it is for, which is then also its `Host`.
-pub(crate) fn admit<B>(request: &mut Request<B>) -> Result<Authority, Failure> {
+/// Checks a request. Afterwards its `Host` has the name that it is for.
+pub(crate) fn admit<B>(request: &mut Request<B>) -> Result<(), Failure> {
     if request.uri().scheme().is_some_and(|scheme| *scheme != Scheme::HTTP) {
         return Err(Failure::Invalid("its scheme is not http (use CONNECT for TLS)"));
     } else if request.headers().get_all(HOST).iter().count() > 1 {
@@ -44,7 +44,11 @@ pub(crate) fn admit<B>(request: &mut Request<B>) -> Result<Authority, Failure> {
     if let Some(host) = request.uri().authority().and_then(|authority| authority.as_str().try_into().ok()) {
         request.headers_mut().insert(HOST, host);
     }
-    let authority = request.headers().get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    Ok(())
+}
+
+pub(crate) fn authority(headers: &HeaderMap) -> Result<Authority, Failure> {
+    let authority = headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let authority = authority.filter(|authority| !authority.as_str().contains('@'));
     authority.ok_or(Failure::Invalid("it has no valid Host"))
 }

@@ -3,7 +3,7 @@
 //! - `ports` accepts connections, and `client` serves those with HTTP. In a `client_stream`, `framing` finds ambiguous
 //!   requests, and each `target` that hyper would refuse.
 //! - `headers` admits a request, and rewrites the headers of both directions. `browsers` refuses other sites.
-//! - `routes` keeps the instances of each name current, and `balancer` chooses one.
+//! - `routes` keeps the instances of each name current, and `balancer` chooses one. A connection keeps its `last_route`.
 //! - `call` makes the attempts of one request or connection, and counts them. `exchange` decides whether a request
 //!   may be repeated. `upload` passes the `client_body` on, after any `expectation`, and `download` the response.
 //! - `tunnel` opens raw connections, and `relay` copies their bytes.
@@ -28,6 +28,7 @@ mod expectation;
 mod failure;
 mod framing;
 mod headers;
+mod last_route;
 mod pool;
 mod ports;
 pub mod relay;

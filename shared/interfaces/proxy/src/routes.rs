@@ -4,7 +4,15 @@
 //! permission. Everything else, such as another datacenter, is looked up again each second while the route is used.
 //! Requests do not wait for that, and the last instances stay while the servers do not answer.
 
-use std::{collections::HashMap, hash::BuildHasher, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    hash::BuildHasher,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use arc_swap::ArcSwapOption;
 use lictor_backend::BackendError;
@@ -43,17 +51,20 @@ const RETENTION: Duration = Duration::from_secs(3600);
 
 /// The routes by the host name that clients use.
 #[derive(Default)]
-pub(crate) struct Routes(RwLock<HashMap<SmolStr, Arc<Route>>>);
+pub(crate) struct Routes {
+    by_host: RwLock<HashMap<SmolStr, Arc<Route>>>,
+    generation: AtomicU64,
+}
 
 impl Routes {
     pub fn get(&self, shared: &Shared, host: &str) -> Result<Arc<Route>, Failure> {
         let host = host.trim_end_matches('.').to_ascii_lowercase_smolstr();
-        if let Some(route) = self.0.read().get(&host) {
+        if let Some(route) = self.by_host.read().get(&host) {
             return Ok(route.clone());
         }
 
         let name = shared.node.resolver.dns_name(&host).ok_or_else(|| Failure::NoService(host.clone()))?;
-        let mut routes = self.0.write();
+        let mut routes = self.by_host.write();
         // The hasher is random for each process.
         let pseudonym = Pseudonym::new(routes.hasher().hash_one(&name));
         let route = Arc::new(Route::new(name, pseudonym));
@@ -61,12 +72,18 @@ impl Routes {
     }
 
     pub fn clear(&self) {
-        self.0.write().clear();
+        self.by_host.write().clear();
+        self.generation.fetch_add(1, SeqCst);
+    }
+
+    /// Changes when earlier routes must no longer be used.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(SeqCst)
     }
 
     pub fn sweep(&self) {
         let is_useful = |plan: &Arc<Plan>| !plan.balancer.is_empty() && plan.made.elapsed() < RETENTION;
-        self.0
+        self.by_host
             .write()
             .retain(|_, route| Arc::strong_count(route) > 1 || route.plan.load().as_ref().is_some_and(is_useful));
     }
@@ -96,7 +113,10 @@ impl Route {
     }
 
     pub async fn plan(self: &Arc<Self>, shared: &Arc<Shared>) -> Arc<Plan> {
-        let now = Instant::now();
+        self.plan_at(shared, Instant::now()).await
+    }
+
+    pub async fn plan_at(self: &Arc<Self>, shared: &Arc<Shared>, now: Instant) -> Arc<Plan> {
         if let Some(plan) = self.valid_plan(shared, now) {
             if now - plan.made >= REFRESH_AFTER
                 && let Ok(turn) = self.refreshing.clone().try_lock_owned()

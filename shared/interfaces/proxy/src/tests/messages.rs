@@ -142,3 +142,18 @@ async fn other_sites_are_refused_unless_a_setting_allows_them() {
         }
     }
 }
+
+#[tokio::test]
+async fn each_request_of_a_connection_goes_to_its_own_host() {
+    let setup = Setup::start().await;
+    let web = setup.instance("web", false).await;
+    let api = setup.instance("api", false).await;
+    let mut client = setup.client("").await;
+    for (host, listener) in [("web", &web), ("web", &web), ("api", &api), ("web", &web)] {
+        client.send(&format!("GET / HTTP/1.1\nHost: {host}\n\n")).await;
+        let mut instance = Wire::accept(listener).await;
+        assert_has(&instance.head().await, &[&format!("Host: {host}")]);
+        instance.send("HTTP/1.1 204 No Content\nConnection: close\n\n").await;
+        assert_has(&client.head().await, &[" 204 "]);
+    }
+}
