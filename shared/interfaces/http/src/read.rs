@@ -279,8 +279,8 @@ async fn answer_locally(
 
         let mut freshness = if question.requires_leader || options.mode == Mode::Consistent {
             context.reads.require(options.mode).await?
-        } else if let Some(freshness) = request.freshness {
-            freshness
+        } else if let Some(freshness) = &request.freshness {
+            freshness.clone()?
         } else {
             context.reads.ensure(options.mode).await?
         };

@@ -43,6 +43,7 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use lictor_acl::Credential;
+use lictor_backend::BackendError;
 use lictor_base::{
     query::{Query, decode_path},
     tasks::{GRACE, Tasks},
@@ -128,7 +129,7 @@ struct ParsedHead {
     target: Arc<str>,
     query: Query,
     caller: Caller,
-    freshness: Option<Freshness>,
+    freshness: Option<Result<Freshness, BackendError>>,
 }
 
 /// A read whose response may be cached.
@@ -254,13 +255,13 @@ impl Server {
             Ok(()) => {
                 let known = self.known_read(&head, &body);
                 let freshness = match known.as_ref().map(|known| known.target.cache_ref.mode) {
-                    Some(Mode::Leader) => span.around(Box::pin(self.context.reads.ensure(Mode::Leader))).await.ok(),
-                    Some(mode) => self.context.reads.without_servers(mode).and_then(Result::ok),
+                    Some(Mode::Leader) => Some(span.around(Box::pin(self.context.reads.ensure(Mode::Leader))).await),
+                    Some(mode) => self.context.reads.without_servers(mode),
                     None => None,
                 };
 
-                if let Some((known, freshness)) = known.zip(freshness)
-                    && let Some(answer) = self.cached_response(&known, freshness, arrival.time)
+                if let (Some(known), Some(Ok(freshness))) = (known, &freshness)
+                    && let Some(answer) = self.cached_response(&known, *freshness, arrival.time)
                 {
                     answer
                 } else if let Some(read) = self.shared_read(&head, &body, peer) {
@@ -355,7 +356,13 @@ impl Server {
     }
 
     /// Applies the access restrictions, answers redirects and `OPTIONS`, and routes all other requests.
-    async fn dispatch(&self, head: Parts, body: Incoming, arrival: Arrival, freshness: Option<Freshness>) -> Answer {
+    async fn dispatch(
+        &self,
+        head: Parts,
+        body: Incoming,
+        arrival: Arrival,
+        freshness: Option<Result<Freshness, BackendError>>,
+    ) -> Answer {
         let path = head.uri.path();
         let access = &self.context.settings.access;
         let admitted = access::check(access, &head.method, path, arrival.peer);
@@ -390,7 +397,7 @@ impl Server {
         head: Parts,
         body: Incoming,
         arrival: Arrival,
-        freshness: Option<Freshness>,
+        freshness: Option<Result<Freshness, BackendError>>,
     ) -> Answer {
         let path = page::table_path(&self.context.settings.page, head.uri.path());
         let found = match self.router.find(&head.method, &path) {

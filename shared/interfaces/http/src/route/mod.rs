@@ -8,7 +8,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 use bytes::Bytes;
 use http::{HeaderValue, Method, header};
 use lictor_acl::{AuthenticatedCaller, Credential};
-use lictor_backend::ByteStream;
+use lictor_backend::{BackendError, ByteStream};
 use lictor_base::query::{Query, decode_path};
 use lictor_net::limits::Claimant;
 use lictor_reads::Freshness;
@@ -67,7 +67,7 @@ pub(super) struct Request {
     /// The streamed body, for endpoints that accept any length ([`streams_body`]). Can be taken once.
     pub body_stream: Mutex<Option<ByteStream>>,
     /// The result of a barrier that the listener has already awaited for this request.
-    pub freshness: Option<Freshness>,
+    pub freshness: Option<Result<Freshness, BackendError>>,
     /// Cancelled when this node stops. Blocking queries then return.
     pub stopping: CancellationToken,
     pub response_cache: Arc<ResponseCache>,
