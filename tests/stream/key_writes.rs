@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use async_trait::async_trait;
-use lictor_backend::{Fetch, FetchHandler, Fetched, forward::AskError};
+use lictor_backend::{Fetch, FetchHandler, Fetched, SaveOptions, forward::AskError};
 use lictor_base::cluster::ClusterId;
 use lictor_proto::{
     client::{Client, SparseView},
@@ -114,14 +114,26 @@ async fn a_stale_read_at_a_lagging_server_shows_the_own_write() {
     follower.store.apply_to(REGISTERED);
     follower.store.interface.open(KeyReader(follower.store.reader.clone()));
     let address = follower.address.to_string();
-    let stale = Fetch { any_server: true, ..Fetch::default() };
+    let stale = Fetch { any_server: true, path_and_query: "/v1/kv/a?stale".into(), ..Fetch::default() };
+    let lookup = Fetch { path_and_query: "/v1/catalog/services?stale".into(), ..stale.clone() };
 
     let writer = sparse_client();
     writer.write(&leader.address.to_string(), &put("a"), &Credential::none()).await.unwrap();
     let mut read = pin!(writer.fetch(&address, &stale));
+    let anonymous = Credential::none();
+    let mut archive =
+        pin!(writer.save_archive(&address, SaveOptions { any_server: true, for_consul: false }, &anonymous));
     assert!(timeout(Duration::from_millis(200), &mut read).await.is_err());
+    assert!(timeout(Duration::from_millis(200), &mut archive).await.is_err());
+
+    // If one of these waited until its limit, the read would have given up too.
+    assert_eq!(writer.fetch(&address, &lookup).await.unwrap().status, 404, "lookups do not wait");
     assert_eq!(sparse_client().fetch(&address, &stale).await.unwrap().status, 404, "other nodes do not wait");
+    log.lead(None);
+    assert_eq!(writer.fetch(&address, &stale).await.unwrap().status, 404, "nothing waits without a leader");
+
     follower.store.apply_to(Index(u64::MAX));
+    assert_eq!(archive.await.unwrap().index, Index(REGISTERED.0 + 1));
     assert_eq!(read.await.unwrap().status, 200);
 }
 

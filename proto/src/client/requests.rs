@@ -22,7 +22,7 @@ use lictor_registry::{
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::{Client, FETCHES_PER_CONNECTION, fetch, registry, request_with_token};
+use super::{Client, FETCHES_PER_CONNECTION, SparseView, fetch, registry, request_with_token};
 use crate::{
     encode_command,
     errors::{from_status, missing, unreadable},
@@ -123,8 +123,9 @@ impl Client {
 
     /// Saves the whole registry as an archive. Without `any_server`, only the leader answers.
     pub async fn save_archive(&self, server: &str, options: SaveOptions, by: &Credential) -> Result<Archive, AskError> {
+        let awaited_write = self.sparse_view.as_ref().and_then(SparseView::awaited);
         let request = request_with_token(
-            SaveArchiveRequest { any_server: options.any_server, for_consul: options.for_consul },
+            SaveArchiveRequest { any_server: options.any_server, for_consul: options.for_consul, awaited_write },
             by,
         );
         let reply = self.registry(server)?.save_archive(request).await.map_err(from_status)?;

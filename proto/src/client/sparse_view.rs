@@ -10,6 +10,17 @@ use tokio::time::Instant;
 
 use crate::internal::AwaitedWrite;
 
+/// The paths of data that can change without a row in a view. Lookups are not among them, and never wait.
+const BEYOND_THE_VIEW: [&str; 7] = [
+    "/v1/kv/",
+    "/v1/session/",
+    "/v1/txn",
+    "/v1/lictor/history/",
+    "/v1/lictor/drains/",
+    "/v1/lictor/hosts",
+    "/v1/lictor/invitations",
+];
+
 /// The last write that a node's view has skipped. Clones share it.
 #[derive(Clone, Default)]
 pub struct SparseView(Arc<Mutex<Option<SkippedWrite>>>);
@@ -31,10 +42,12 @@ impl SparseView {
     }
 
     pub(super) fn awaited_by(&self, fetch: &Fetch) -> Option<AwaitedWrite> {
-        // Other reads have a barrier, or concern other data.
-        if !fetch.any_server || !fetch.datacenter.is_empty() || fetch.is_self_monitoring() {
-            return None;
-        }
+        let is_stale = fetch.any_server && fetch.datacenter.is_empty();
+        let is_beyond_the_view = BEYOND_THE_VIEW.iter().any(|prefix| fetch.path_and_query.starts_with(prefix));
+        if is_stale && is_beyond_the_view { self.awaited() } else { None }
+    }
+
+    pub(super) fn awaited(&self) -> Option<AwaitedWrite> {
         let last = (*self.0.lock())?;
         let limit = last.awaited_until.checked_duration_since(Instant::now())?;
         Some(AwaitedWrite { index: last.index, limit_ms: limit.as_millis().try_into().ok()? })

@@ -2561,6 +2561,9 @@ pub struct SaveArchiveRequest {
     /// Requests the format of Consul. Servers that do not know this field send Lictor's format.
     #[prost(bool, tag = "2")]
     pub for_consul: bool,
+    /// As in FetchRequest.
+    #[prost(message, optional, tag = "3")]
+    pub awaited_write: ::core::option::Option<AwaitedWrite>,
 }
 /// A message of an archive. The archive is complete only if the stream ends without an error.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

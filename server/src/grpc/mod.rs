@@ -36,10 +36,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::Stream;
 use lictor_acl::Credential;
-use lictor_backend::{
-    self as backend, Backend, LocalInterface,
-    forward::{AskError, REACH_LIMIT},
-};
+use lictor_backend::{self as backend, Backend, LocalInterface, forward::AskError};
 use lictor_base::{cluster::OwnCluster, error_phrases::SHED, tasks::Tasks};
 use lictor_gossip::Pool;
 use lictor_net::{
@@ -62,10 +59,7 @@ use lictor_proto::{
     },
     metering::{self, Meter},
 };
-use lictor_registry::{
-    model::{Index, NodeName},
-    view::Reader,
-};
+use lictor_registry::{model::NodeName, view::Reader};
 use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{
@@ -287,11 +281,7 @@ impl Registry for RegistryService {
     }
 
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchStream>, Status> {
-        if let Some(write) = request.get_ref().awaited_write {
-            let limit = Duration::from_millis(write.limit_ms.into()).min(REACH_LIMIT);
-            // A stale answer is better than none.
-            let _ = timeout(limit, self.inner.reader.reach(Index(write.index))).await;
-        }
+        self.inner.await_write(request.get_ref().awaited_write).await;
 
         // The HTTP interface counts the request, for the client behind the calling node.
         Meter::of(request.extensions()).release();
@@ -340,6 +330,7 @@ impl Registry for RegistryService {
 
     async fn save_archive(&self, request: Request<SaveArchiveRequest>) -> Result<Response<ArchiveStream>, Status> {
         let by = self.inner.caller(&request);
+        self.inner.await_write(request.get_ref().awaited_write).await;
         self.inner.save_archive(request.into_inner(), &by).await.map(Response::new)
     }
 

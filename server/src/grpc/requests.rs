@@ -2,14 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::StreamExt;
 use lictor_acl::Credential;
-use lictor_backend::{self as backend, forward::AskError};
+use lictor_backend::{
+    self as backend,
+    forward::{AskError, REACH_LIMIT},
+};
 use lictor_proto::{
-    internal::{BarrierReply, BarrierRequest, Unknown, barrier_reply::Reply},
+    internal::{AwaitedWrite, BarrierReply, BarrierRequest, Unknown, barrier_reply::Reply},
     origin,
 };
 use lictor_registry::{level::Feature, model::Index};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::{Request, Status};
 
 use super::{Inner, access, not_leader, status};
@@ -72,6 +76,22 @@ impl Inner {
             other => return Err(status(other)),
         };
         Ok(BarrierReply { reply: Some(reply), accepts_series: level.has(Feature::CallSeries) })
+    }
+
+    /// Waits until this server has applied a write, for as long as a leader may still send it.
+    pub(super) async fn await_write(&self, write: Option<AwaitedWrite>) {
+        let Some(write) = write else { return };
+        let consensus = &self.executor.consensus;
+        let leaderless = async {
+            let mut changes = consensus.leader_changes();
+            while consensus.leader().is_some() && changes.next().await.is_some() {}
+        };
+        tokio::select! {
+            biased;
+            () = self.reader.reach(Index(write.index)) => {}
+            () = leaderless => {}
+            () = sleep(Duration::from_millis(write.limit_ms.into()).min(REACH_LIMIT)) => {}
+        }
     }
 
     /// The index that a sparse view must reach to have all rows of a committed `index`.

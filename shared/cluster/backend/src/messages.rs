@@ -83,7 +83,7 @@ pub struct Fetch {
 
 impl Fetch {
     /// Whether it is a report or a probe by which the agent monitors itself. The claimant marks these requests.
-    pub fn is_self_monitoring(&self) -> bool {
+    pub(crate) fn is_self_monitoring(&self) -> bool {
         self.claimant == Claimant::AGENT.on(Duty::Health)
     }
 
