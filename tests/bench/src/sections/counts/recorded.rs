@@ -10,13 +10,13 @@ pub const IDLE_SYSTEM_CALLS: f64 = 817.0;
 
 /// Single callers come first: valgrind translates code at its first use, which would delay a whole round.
 pub const OPERATIONS: [Operation; 9] = [
-    Operation { kind: Kind::StaleRead, callers: 1, rounds: 600, instructions: 23_300, system_calls: 3.0 },
+    Operation { kind: Kind::StaleRead, callers: 1, rounds: 600, instructions: 22_900, system_calls: 3.0 },
     Operation { kind: Kind::CachedRead, callers: 1, rounds: 600, instructions: 24_000, system_calls: 3.0 },
-    Operation { kind: Kind::Proxied, callers: 1, rounds: 400, instructions: 45_500, system_calls: 6.0 },
-    Operation { kind: Kind::DefaultRead, callers: 1, rounds: 100, instructions: 418_000, system_calls: 45.1 },
-    Operation { kind: Kind::KeyWrite, callers: 1, rounds: 64, instructions: 847_000, system_calls: 94.3 },
+    Operation { kind: Kind::Proxied, callers: 1, rounds: 400, instructions: 40_200, system_calls: 6.0 },
+    Operation { kind: Kind::DefaultRead, callers: 1, rounds: 100, instructions: 204_000, system_calls: 45.1 },
+    Operation { kind: Kind::KeyWrite, callers: 1, rounds: 64, instructions: 523_000, system_calls: 94.3 },
     Operation { kind: Kind::Registration, callers: 1, rounds: 64, instructions: 1_011_000, system_calls: 95.4 },
-    Operation { kind: Kind::DefaultRead, callers: 32, rounds: 24, instructions: 72_800, system_calls: 4.95 },
-    Operation { kind: Kind::KeyWrite, callers: 64, rounds: 8, instructions: 139_000, system_calls: 5.37 },
-    Operation { kind: Kind::Registration, callers: 64, rounds: 8, instructions: 261_000, system_calls: 5.94 },
+    Operation { kind: Kind::DefaultRead, callers: 32, rounds: 24, instructions: 42_000, system_calls: 4.95 },
+    Operation { kind: Kind::KeyWrite, callers: 64, rounds: 8, instructions: 106_000, system_calls: 5.37 },
+    Operation { kind: Kind::Registration, callers: 64, rounds: 8, instructions: 218_000, system_calls: 5.94 },
 ];
