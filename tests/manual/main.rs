@@ -50,7 +50,7 @@ const PROGRAMS: [(&str, &str); 8] = [
     ("unshare", "util-linux"),
 ];
 /// The first lines of the blocks that are not run. The page gives the reason.
-const NOT_RUN: [(&str, &str); 10] = [
+const NOT_RUN: [(&str, &str); 11] = [
     ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
     ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
     ("README.md", "tests/run"),
@@ -60,6 +60,7 @@ const NOT_RUN: [(&str, &str); 10] = [
     ("docs/src/applications/grpc.md", r#"grpcurl -plaintext -H "x-consul-token: $CONSUL_HTTP_TOKEN" \"#),
     ("docs/src/proxies.md", "envoy -c envoy.yaml &"),
     ("docs/src/operations/profiles.md", "go tool pprof -top cpu.prof"),
+    ("docs/testing.md", "cargo run -p lictor-bench -- --only counts"),
     ("examples/deploy/README.md", "examples/deploy/deb.sh && sha256sum target/dist/lictor target/debian/*.deb"),
 ];
 
