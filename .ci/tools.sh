@@ -3,12 +3,16 @@
 # Everything that is kept between runs. Each program from conda-forge has a directory of its own there.
 CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/lictor-ci
 export PATH=$CACHE/cargo-nextest/bin:$CACHE/mdbook/bin:$PATH:$CACHE/vault/bin:$CACHE/nomad/bin:$CACHE/traefik/bin:$CACHE/seaweedfs/bin:$CACHE/links
+PATH=$CACHE/kubernetes-server/bin:$CACHE/kubernetes-client/bin:$CACHE/kubernetes-helm/bin:$PATH:$CACHE/etcd/bin:$CACHE/coredns/bin
 # Programs that use Consul and that Debian lacks.
 INTEGRATIONS=(vault=2.0.1 nomad=1.11.3 traefik=3.7.1)
 # A Prometheus with service discovery for Consul, which Debian's lacks. Tests find it as `prometheus-upstream`.
 PROMETHEUS=2.34.0
 # A server of S3, for the tests of backups. Its program is `weed`.
 SEAWEEDFS=4.18
+# A control plane of Kubernetes, and its clients. The first package also has the kubelet and kube-proxy.
+KUBERNETES=(kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16)
+COREDNS=1.8.4
 MDBOOK=0.5.2
 NEXTEST=0.9.132
 
@@ -52,6 +56,7 @@ test_tools() {
     # Tools that tests use. Outside CI, a test is skipped if its tool is missing.
     { ip -V && dig -v && curl -V && jq -V; } >/dev/null 2>&1 || missing+=(iproute2 bind9-dnsutils curl jq)
     command -v systemd-analyze >/dev/null || missing+=(systemd)
+    command -v openssl >/dev/null || missing+=(openssl)
     command -v faketime >/dev/null || missing+=(faketime)
     command -v named-checkzone >/dev/null || missing+=(bind9-utils)
     command -v kdig >/dev/null || missing+=(knot-dnsutils)
@@ -78,10 +83,24 @@ test_tools() {
     for program in "${INTEGRATIONS[@]}"; do
         command -v "${program%=*}" >/dev/null || conda_package "$program" || echo "$program is not available"
     done
+    for program in "${KUBERNETES[@]}"; do
+        [ -d "$CACHE/${program%=*}/bin" ] || conda_package "$program" || echo "$program is not available"
+    done
     command -v weed >/dev/null || conda_package seaweedfs=$SEAWEEDFS || echo "seaweedfs is not available"
     if [ -x "$CACHE/prometheus/bin/prometheus" ] || conda_package prometheus=$PROMETHEUS; then
         mkdir -p "$CACHE/links" && ln -sf ../prometheus/bin/prometheus "$CACHE/links/prometheus-upstream"
     fi
     [ "$(mdbook --version 2>/dev/null)" = "mdbook v$MDBOOK" ] || conda_package mdbook=$MDBOOK ||
         cargo_package mdbook --no-default-features --version $MDBOOK
+}
+
+# What `tests/kubernetes/on-a-node` needs in addition to `test_tools`. Only the tier `release` runs it.
+kubernetes_node_tools() {
+    local missing=()
+    # Docker may have installed its own containerd and runc.
+    command -v containerd >/dev/null || missing+=(containerd runc)
+    PATH=$PATH:/usr/sbin command -v iptables >/dev/null || missing+=(iptables)
+    [ -x /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
+    [ ${#missing[@]} = 0 ] || debian_packages "${missing[@]}"
+    command -v coredns >/dev/null || conda_package coredns=$COREDNS
 }
