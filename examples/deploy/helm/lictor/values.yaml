@@ -1,0 +1,87 @@
+# No value is a secret. docs/src/cookbooks/kubernetes.md describes the Secrets and the procedures.
+
+# Build the image with examples/deploy/Dockerfile, and push it to a registry of yours.
+image:
+  repository: lictor
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# The DNS domain of Kubernetes.
+clusterDomain: cluster.local
+
+externalServers:
+  # Such as https://lictor.example.com:8501. The chart then runs no servers, and you create the Secrets of the sync and the sidecars.
+  address: ""
+
+server:
+  # Fixed at the first installation.
+  datacenter: dc1
+  replicas: 3
+  # false lets servers share a node, as a trial cluster needs.
+  separateNodes: true
+  # Fixed at the first installation. Without a class, Kubernetes uses its default one.
+  storage: {size: 10Gi, className: ""}
+  # The Service for HTTPS and the web UI.
+  service: {type: ClusterIP, annotations: {}}
+  # Further DNS names in the servers' certificate, such as that of a load balancer.
+  certificateNames: []
+  # Further settings of the agent, such as {log_level: debug}.
+  config: {}
+  # The name of a Secret of yours, whose .hcl and .json files have further settings.
+  configSecret: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# The addresses that CoreDNS forwards to. Choose free ones of the service range, so that a new installation gets the same.
+dns:
+  clusterIP: ""
+  fallbackClusterIP: ""
+
+# Copies Services into the catalog: docs/src/cookbooks/kubernetes-sync.md.
+sync:
+  enabled: true
+  # Tells this Kubernetes cluster from others in the same catalog. Required with external servers; otherwise the default is "main".
+  cluster: ""
+  # One works, and the others wait for its lock.
+  replicas: 2
+  annotatedOnly: false
+  allowNamespaces: []
+  denyNamespaces: []
+  namespaceSuffix: true
+  servicePrefix: ""
+  loadBalancerPods: false
+  resources:
+    requests: {cpu: 20m, memory: 64Mi}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
+
+# An agent on each node, which answers lookups also without servers. It needs the Pod Security level `privileged`.
+sidecar:
+  enabled: false
+  # The agent keeps its identity and its copy of the catalog on the node, in NAMESPACE/RELEASE below this directory.
+  hostPath: /var/lib/lictor-kubernetes
+  config: {}
+  resources:
+    requests: {cpu: 50m, memory: 64Mi}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: [{operator: Exists}]
+  priorityClassName: ""
+
+# The setup Job, and the pod of `helm test`.
+jobs:
+  resources:
+    requests: {cpu: 20m, memory: 32Mi}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
