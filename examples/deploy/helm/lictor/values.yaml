@@ -53,6 +53,7 @@ sync:
   replicas: 2
   annotatedOnly: false
   allowNamespaces: []
+  # In addition to kube-system and kube-public.
   denyNamespaces: []
   namespaceSuffix: true
   servicePrefix: ""
