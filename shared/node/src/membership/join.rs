@@ -1,4 +1,6 @@
 //! Joins the LAN or WAN pool: resolves host names, asks cloud providers, and retries (`-retry-join`).
+//!
+//! Targets often include the node itself. Its own answer satisfies `retry_max`, but the attempts go on until the [`Goal`] is reached.
 
 use std::{
     fmt,
@@ -11,7 +13,7 @@ use futures_util::future::join_all;
 use lictor_base::{backoff::Backoff, tasks::Tasks};
 use lictor_cloud_join::Client;
 use lictor_config::Join;
-use lictor_gossip::{JoinError, Pool};
+use lictor_gossip::{JoinError, Member, MemberStatus, Pool, tags};
 use lictor_net::resolve;
 
 use super::discovery::{Discovery, ProviderError};
@@ -28,6 +30,27 @@ pub struct Joiner {
     pub default_port: u16,
     /// The targets, and how often to retry.
     pub join: Join,
+    pub goal: Goal,
+}
+
+/// What a node must find in a pool before it stops joining.
+#[derive(Clone, Copy)]
+pub enum Goal {
+    OtherMember,
+    OtherDatacenter,
+}
+
+impl Goal {
+    fn is_reached(self, pool: &Pool) -> bool {
+        match self {
+            Self::OtherMember => pool.alive_count() > 1,
+            Self::OtherDatacenter => {
+                let own = pool.own();
+                let is_remote = |member: &Member| tags::datacenter(member) != tags::datacenter(&own);
+                pool.members().iter().any(|member| member.status == MemberStatus::Alive && is_remote(member))
+            }
+        }
+    }
 }
 
 /// No target could be joined.
@@ -112,26 +135,50 @@ impl Joiner {
                 () = other_way => Ok(()),
             };
             match joined {
-                Ok(()) => afterwards.await,
+                Ok(()) => {
+                    tokio::join!(afterwards, join_all(self.targets().map(|targets| self.retry_until_goal(targets))));
+                }
                 Err(error) => group.fail(error.to_string()),
             }
         });
     }
 
-    /// Retries the hosts and each cloud provider concurrently, so that a provider that does not answer delays nothing.
-    async fn retry_all(self) -> Result<(), RetriesExhausted> {
-        let Join { retry, providers, max, .. } = &self.join;
-        let has_joined = AtomicBool::new(false);
+    /// The hosts and each cloud provider are tried concurrently, so that a provider that does not answer delays nothing.
+    fn targets(&self) -> impl Iterator<Item = Targets<'_>> {
+        let Join { retry, providers, .. } = &self.join;
         let client = Client::default();
         let hosts = (!retry.is_empty()).then_some(Targets::Hosts(retry));
-        let discoveries = providers.iter().map(|source| Discovery::new(source, self.name, client.clone()));
-        let targets = hosts.into_iter().chain(discoveries.map(Targets::Discovered));
+        let discovered =
+            providers.iter().map(|source| Targets::Discovered(Discovery::new(source, self.name, client.clone())));
+        hosts.into_iter().chain(discovered.collect::<Vec<_>>())
+    }
 
-        let errors = join_all(targets.map(|targets| self.retry_targets(targets, &has_joined))).await;
+    async fn retry_until_goal(&self, mut targets: Targets<'_>) {
+        let mut backoff = Backoff::new(FIRST_PAUSE, self.join.interval);
+        loop {
+            tokio::time::sleep(backoff.pause()).await;
+            if self.goal.is_reached(&self.pool) {
+                return;
+            }
+            if let Ok(members) = targets.join(&self.pool, self.default_port).await
+                && self.goal.is_reached(&self.pool)
+            {
+                return tracing::info!(members, pool = self.name, "joined");
+            }
+        }
+    }
+
+    async fn retry_all(&self) -> Result<(), RetriesExhausted> {
+        let has_joined = AtomicBool::new(false);
+        let errors = join_all(self.targets().map(|targets| self.retry_targets(targets, &has_joined))).await;
         if errors.is_empty() || has_joined.load(Relaxed) {
             return Ok(());
         }
-        Err(RetriesExhausted { pool: self.name, attempts: *max, errors: errors.into_iter().flatten().collect() })
+        Err(RetriesExhausted {
+            pool: self.name,
+            attempts: self.join.max,
+            errors: errors.into_iter().flatten().collect(),
+        })
     }
 
     /// Tries to join the targets until any target of this pool has been joined. Returns the latest error if the limit of

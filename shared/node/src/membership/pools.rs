@@ -8,7 +8,11 @@ use lictor_config::Config;
 use lictor_gossip::Pool;
 use uuid::Uuid;
 
-use super::{duplicates, join::Joiner, rejoin, rejoin_addresses, wan, wan_flood_join};
+use super::{
+    duplicates,
+    join::{Goal, Joiner},
+    rejoin, rejoin_addresses, wan, wan_flood_join,
+};
 use crate::{RoleError, settings::pool_config};
 
 /// Identifies this node to other members.
@@ -40,11 +44,18 @@ impl Pools {
             name: "LAN",
             default_port: config.listen.serf_lan,
             join: config.join.clone(),
+            goal: Goal::OtherMember,
         };
         join_unless_copy(&lan, config, tasks).await?;
 
         let Some(pool) = self.wan.clone() else { return Ok(RetryJoins { lan, wan: None }) };
-        let wan = Joiner { pool, name: "WAN", default_port: config.listen.serf_wan, join: config.join_wan.clone() };
+        let wan = Joiner {
+            pool,
+            name: "WAN",
+            default_port: config.listen.serf_wan,
+            join: config.join_wan.clone(),
+            goal: Goal::OtherDatacenter,
+        };
         join_unless_copy(&wan, config, tasks).await?;
         wan_flood_join::start(config.datacenter.clone(), lan.pool.clone(), wan.pool.clone(), tasks);
         Ok(RetryJoins { lan, wan: Some(wan) })

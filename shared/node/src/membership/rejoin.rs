@@ -1,5 +1,5 @@
 //! Uses the join targets again when a node has lost all servers: they may be back at other addresses, or a new cluster may
-//! have replaced them.
+//! have replaced them. A server does so whenever it has no leader, because it may have found too few of the others.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use lictor_backend::Backend;
 use lictor_base::backoff::Backoff;
 use lictor_cloud_join::{Client, Source};
 use lictor_config::Config;
-use lictor_gossip::Pool;
+use lictor_gossip::{JoinError, MemberStatus, Pool, tags};
 use tokio::time::sleep;
 
 use super::{discovery::Discovery, join::resolve_peers};
@@ -78,21 +78,38 @@ impl Rejoin {
         }
     }
 
-    /// Waits for about `pause`. Returns whether neither a leader nor another server is known then.
+    /// Waits for about `pause`. Returns whether the node lacks servers then.
     async fn is_lost_after(&self, pause: Duration) -> bool {
         sleep(pause.mul_f64(rand::random_range(0.5..1.5))).await;
-        !self.backend.contact().known_leader && !self.pool.knows_server()
+        !self.backend.contact().known_leader && (self.config.is_server() || !self.pool.knows_server())
     }
 
     async fn join(&self, targets: &[String]) {
-        let addresses = resolve_peers(&self.pool, targets, self.config.listen.serf_lan).await;
-        rejoin(&self.pool, &addresses).await;
+        let mut addresses = resolve_peers(&self.pool, targets, self.config.listen.serf_lan).await;
+        if !self.config.is_server() {
+            return rejoin(&self.pool, &addresses).await;
+        }
+
+        let known = self.pool.servers();
+        addresses.retain(|address| {
+            !known.iter().any(|server| server.address == *address && server.status == MemberStatus::Alive)
+        });
+        if self.pool.own().tags.contains_key(tags::FORMED) {
+            rejoin(&self.pool, &addresses).await;
+        } else {
+            // The other founders know no running cluster either.
+            log_attempt(self.pool.join(&addresses).await);
+        }
     }
 }
 
 /// Makes one attempt to return to the LAN pool, and logs the result.
 pub async fn rejoin(pool: &Pool, addresses: &[SocketAddr]) {
-    match pool.rejoin(addresses).await {
+    log_attempt(pool.rejoin(addresses).await);
+}
+
+fn log_attempt(result: Result<usize, JoinError>) {
+    match result {
         Ok(0) => {}
         Ok(members) => tracing::info!(members, pool = "LAN", "joined"),
         Err(error) => tracing::debug!(%error, pool = "LAN", "cannot join"),

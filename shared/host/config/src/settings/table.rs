@@ -201,7 +201,7 @@ settings! {
     section JOINING {
         /// Members to join once, at startup. If none of them answers, the agent exits.
         start_join: Vec<String>, "start_join" "-join", HOSTS, RESTART;
-        /// Members to join, retried until one answers, and again when all servers are lost. `provider=…` finds them at a
+        /// Members to join, retried until another node answers, and again when all servers are lost. `provider=…` finds them at a
         /// [cloud provider](operations/cloud-discovery.md), and `_NAME._tcp.DOMAIN` in [SRV records](resolver.md#the-agents-own-lookups).
         retry_join: Vec<String>, "retry_join" "-retry-join", HOSTS, RESTART;
         /// The longest pause between two attempts. The first pause is 250 ms, and each one is twice as long as the
