@@ -2,7 +2,7 @@
 
 use std::{
     fs, io,
-    os::unix::fs::{MetadataExt, PermissionsExt},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -20,6 +20,7 @@ use super::settings::{Interface, Settings, Source};
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The permission bits that let other users read or write a key.
 const GROUP_AND_OTHER_BITS: u32 = 0o077;
+const GROUP_READ_BIT: u32 = 0o040;
 
 /// Why TLS cannot be set up, with the setting, the file and the problem.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -56,11 +57,17 @@ pub fn key(source: &Source) -> Result<PrivateKeyDer<'static>, TlsError> {
 
 pub fn warn_of_exposed_keys(settings: &Settings) {
     for source in settings.interfaces().flat_map(|interface| &interface.pair).map(|pair| &pair.key) {
-        if fs::metadata(&source.path).is_ok_and(|metadata| metadata.permissions().mode() & GROUP_AND_OTHER_BITS != 0) {
+        if fs::metadata(&source.path).is_ok_and(|metadata| is_exposed(&metadata)) {
             let path = source.path.display();
             tracing::warn!(setting = source.key, %path, "private key is readable by other users (run chmod 600)");
         }
     }
+}
+
+/// Root can give a key to a service only through its group, as Kubernetes does with a Secret.
+fn is_exposed(key: &fs::Metadata) -> bool {
+    let allowed = if key.uid() == 0 { GROUP_READ_BIT } else { 0 };
+    key.mode() & GROUP_AND_OTHER_BITS & !allowed != 0
 }
 
 /// A CA certificate and its file.
