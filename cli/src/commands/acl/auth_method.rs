@@ -22,8 +22,8 @@ const CREATE_EXAMPLES: &str = "\
 Examples:
   JWTs of a build system; the configuration has its public keys, or their URL as JWKSURL:
     lictor acl auth-method create -name=builds -type=jwt -max-token-ttl=1h -config=@builds.json
-  Service accounts of a Kubernetes cluster; the configuration has Host, CACert and ServiceAccountJWT:
-    lictor acl auth-method create -name=pods -type=kubernetes -max-token-ttl=1h -config=@pods.json";
+  Service accounts of a Kubernetes cluster:
+    lictor acl auth-method create -name=pods -type=kubernetes -kubernetes-host=https://10.0.0.1:6443 -kubernetes-ca-cert=@ca.crt -kubernetes-service-account-jwt=@token";
 
 const UPDATE_EXAMPLES: &str = "\
 Examples:
@@ -65,6 +65,15 @@ struct Content {
     /// The configuration in JSON; - reads standard input, @FILE a file
     #[arg(long, value_name = "JSON", allow_hyphen_values = true)]
     config: Option<String>,
+    /// URL of the API server, for the type kubernetes
+    #[arg(long, value_name = "URL", conflicts_with = "config")]
+    kubernetes_host: Option<String>,
+    /// CA certificate of the API server; @FILE reads a file
+    #[arg(long, value_name = "PEM", allow_hyphen_values = true, conflicts_with = "config")]
+    kubernetes_ca_cert: Option<String>,
+    /// Token of a service account that may create TokenReviews; @FILE reads a file
+    #[arg(long, value_name = "JWT", conflicts_with = "config")]
+    kubernetes_service_account_jwt: Option<String>,
 }
 
 /// Flags of `acl auth-method create`.
@@ -215,6 +224,22 @@ fn write_content(method: &mut Row, content: &Content) -> anyhow::Result<()> {
         let text = input::text(config).context("Error loading configuration")?;
         let config: Value = serde_json::from_str(&text).context("-config is not JSON")?;
         method.insert("Config".into(), config);
+    }
+    write_kubernetes_config(method, content)
+}
+
+fn write_kubernetes_config(method: &mut Row, content: &Content) -> anyhow::Result<()> {
+    for (field, flag, value) in [
+        ("Host", "-kubernetes-host", &content.kubernetes_host),
+        ("CACert", "-kubernetes-ca-cert", &content.kubernetes_ca_cert),
+        ("ServiceAccountJWT", "-kubernetes-service-account-jwt", &content.kubernetes_service_account_jwt),
+    ] {
+        let Some(value) = value else { continue };
+        if method.get("Type").is_none_or(|kind| kind != "kubernetes") {
+            bail!("{flag} is only for the type kubernetes: use -config");
+        }
+        let text = input::text(value).with_context(|| format!("Invalid '{flag}' value"))?;
+        method.entry("Config").or_insert(Value::Null)[field] = text.trim().into();
     }
     Ok(())
 }
