@@ -18,6 +18,7 @@ use lictor_api_client::target::HttpFlags;
 use lictor_base::duration;
 use lictor_config::{AgentFlags, with_go_booleans};
 use lictor_demo::DemoFlags;
+use lictor_kubernetes::KubernetesCommand;
 use lictor_mirror::MirrorCommand;
 
 use crate::{
@@ -133,6 +134,9 @@ pub enum Command {
     /// Read and write keys
     #[command(subcommand)]
     Kv(KvCommand),
+    /// Copy the services of a Kubernetes cluster into the catalog
+    #[command(subcommand)]
+    Kubernetes(KubernetesCommand),
     /// Make an agent leave its cluster and stop
     Leave(HttpFlags),
     /// Run a program while holding a lock or a semaphore slot

@@ -30,7 +30,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "rtt",
         ],
     ),
-    ("Register and find services", &["services", "catalog", "history", "watch", "forward", "envoy", "grpc"]),
+    (
+        "Register and find services",
+        &["services", "catalog", "history", "watch", "forward", "envoy", "grpc", "kubernetes"],
+    ),
     ("Understand and steer traffic", &["status", "why", "consumers", "top", "drain", "undrain"]),
     ("Configuration and locks", &["kv", "lock"]),
     ("Access control", &["acl", "login", "logout"]),

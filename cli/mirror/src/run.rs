@@ -4,9 +4,8 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Context;
 use lictor_base::time::Time;
-use lictor_terminal::warning::warn_line;
+use lictor_terminal::{signals::TerminationSignals, warning::warn_line};
 use tokio::{
-    signal::unix::{SignalKind, signal},
     sync::watch,
     task::JoinSet,
     time::{Instant, interval, timeout},
@@ -76,8 +75,7 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
         progress: progress.clone(),
         interruptions: interruptions.subscribe(),
     };
-    let mut interrupted = signal(SignalKind::interrupt())?;
-    let mut terminated = signal(SignalKind::terminate())?;
+    let mut signals = TerminationSignals::new()?;
     let mut spawner = Spawner { directory: &directory, shared, tasks: JoinSet::new() };
     domains::each(&registries, fence.clone(), targets, &mut spawner).await?;
 
@@ -98,8 +96,7 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
         },
         replaced = report(&registries, &fence, &state) => return Err(replaced.into()),
         never = lineage::watch(&registries, &interruptions) => match never {},
-        _ = interrupted.recv() => {}
-        _ = terminated.recv() => {}
+        () = signals.next() => {}
     }
 
     spawner.tasks.shutdown().await;

@@ -19,10 +19,9 @@ use lictor_net::{
     outbound::dial,
 };
 use lictor_proxy::{Socket, relay};
-use lictor_terminal::{text::one_line, warning::warn};
+use lictor_terminal::{signals::TerminationSignals, text::one_line, warning::warn};
 use tokio::{
     net::{TcpListener, TcpStream},
-    signal::unix::{SignalKind, signal},
     time::timeout,
 };
 
@@ -63,15 +62,13 @@ pub async fn run(flags: ForwardFlags, out: &mut impl io::Write) -> anyhow::Resul
     let listener = listener
         .map_err(|error| anyhow!("Cannot listen on {address}: {} (choose another port)", system_reason(&error)))?;
 
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
+    let mut signals = TerminationSignals::new()?;
     writeln!(out, "Forwarding {address} to {} (Ctrl-C ends it)", flags.host.trim_end_matches(".localhost"))?;
     out.flush()?;
 
     tokio::select! {
         () = accept(Arc::new(flags), listener) => {}
-        _ = interrupt.recv() => {}
-        _ = terminate.recv() => {}
+        () = signals.next() => {}
     }
     Ok(ExitCode::SUCCESS)
 }

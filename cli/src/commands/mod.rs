@@ -78,6 +78,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Maint(flags) => maint::run(flags, out).await,
         Command::Man(flags) => man::run(&flags, out),
         Command::Members(flags) => members::run(flags, out).await,
+        Command::Kubernetes(command) => lictor_kubernetes::run(command, out).await,
         Command::Mirror(command) => lictor_mirror::run(*command, out).await,
         Command::Monitor(flags) => monitor::run(flags, out).await,
         Command::Operator(command) => operator::run(command, out).await,

@@ -3,6 +3,7 @@
 pub mod age;
 pub mod format;
 pub mod input;
+pub mod signals;
 pub mod table;
 pub mod text;
 pub mod warning;

@@ -23,8 +23,7 @@ use anyhow::{anyhow, bail};
 use clap::Args;
 use lictor_api_client::target::{self, HttpFlags};
 use lictor_base::duration;
-use lictor_terminal::warning::warn;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use lictor_terminal::{signals::TerminationSignals, warning::warn};
 
 use self::{child::Child, mutex::Mutex, semaphore::Semaphore, session::Session, store::Store};
 
@@ -253,23 +252,4 @@ fn acquire_timeout(flags: &LockFlags) -> anyhow::Result<Option<Duration>> {
     };
     let limit = duration::parse(text).map_err(|problem| anyhow!("{name}: {}", problem.explain_for_flag()))?;
     Ok(Some(limit).filter(|limit| !limit.is_zero()))
-}
-
-/// SIGINT and SIGTERM.
-struct TerminationSignals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl TerminationSignals {
-    fn new() -> io::Result<Self> {
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
-    }
-
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
-    }
 }

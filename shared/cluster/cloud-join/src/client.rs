@@ -146,6 +146,10 @@ impl Client {
         Self { server_name, ..self }
     }
 
+    pub(super) fn trust(&self) -> Trust<'_> {
+        Trust { name: &self.server_name, accept_any: self.accepts_any_certificate }
+    }
+
     /// Sends a request, and repeats it if it is throttled.
     ///
     /// # Errors
@@ -191,8 +195,7 @@ impl Client {
         url: &HttpUrl,
         headers: &HeaderMap,
     ) -> Result<(StatusCode, Reply), DiscoveryError> {
-        let trust = Trust { name: &self.server_name, accept_any: self.accepts_any_certificate };
-        let response = self.outbound.request(&request.method, url, headers, request.body.clone(), trust).await?;
+        let response = self.outbound.request(&request.method, url, headers, request.body.clone(), self.trust()).await?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
         let body = body.map_err(|error| RequestError::new(&request.method, url, &error))?.to_bytes();

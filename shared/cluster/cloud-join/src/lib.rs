@@ -6,7 +6,8 @@
 //! To add a provider, implement `Provider` in a new file, and add a row to `KINDS`. A test then requires its keys
 //! in `docs/src/operations/cloud-discovery.md`.
 //!
-//! [`BucketAccess`] finds the bucket for backups, with the same credentials as `provider=aws`.
+//! [`BucketAccess`] finds the bucket for backups, with the same credentials as `provider=aws`. [`KubernetesAccess`] finds the
+//! API server for the sync, as for `provider=k8s`.
 
 mod arguments;
 mod aws;
@@ -36,6 +37,7 @@ pub use self::{
         credentials::Credentials as AwsCredentials,
     },
     client::{Client, reason as error_reason, xml_element},
+    k8s::{Access as KubernetesAccess, ApiServer},
 };
 
 /// Time limit of a lookup with all its requests, pages and retries.

@@ -7,6 +7,7 @@
 mod checkup;
 mod diagnosis;
 mod findings;
+pub mod kubernetes;
 mod symptom;
 
 pub use self::{

@@ -54,6 +54,7 @@ pub enum SymptomKind {
     Reload,
     Token,
     Proxy,
+    Kubernetes,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,

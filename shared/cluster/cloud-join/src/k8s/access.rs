@@ -3,8 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use http::header::AUTHORIZATION;
-use lictor_net::outbound::Outbound;
+use bytes::Bytes;
+use http::{
+    HeaderMap, HeaderValue, Method, Response,
+    header::{AUTHORIZATION, CONTENT_TYPE},
+};
+use hyper::body::Incoming;
+use lictor_net::outbound::{HttpUrl, Outbound};
 
 use super::{
     super::{
@@ -12,6 +17,7 @@ use super::{
         client::{Client, Reply, Request},
         pem::{read, roots},
     },
+    bracketed,
     kubeconfig::Kubeconfig,
 };
 
@@ -25,16 +31,18 @@ pub enum Access {
 
 /// An API server, with the credentials for it.
 pub struct ApiServer {
-    pub client: Client,
+    pub(super) client: Client,
     /// Without a slash at the end.
     pub url: String,
     /// The value of the `Authorization` header.
-    pub authorization: Option<String>,
+    pub(super) authorization: Option<String>,
+    /// That of the own pod, or of the current context.
+    pub namespace: Option<String>,
 }
 
 impl ApiServer {
     /// Sends a `GET` request.
-    pub async fn get(&self, target: &str) -> Result<Reply, DiscoveryError> {
+    pub(super) async fn get(&self, target: &str) -> Result<Reply, DiscoveryError> {
         let request = Request::get(format!("{}{target}", self.url));
         let request = match &self.authorization {
             Some(credentials) => request.header(AUTHORIZATION, credentials),
@@ -42,9 +50,38 @@ impl ApiServer {
         };
         self.client.send(&request).await
     }
+
+    /// Sends a request once. The caller checks the status, and limits the time and the size of the response.
+    pub async fn stream(
+        &self,
+        method: &Method,
+        target: &str,
+        json: Bytes,
+    ) -> Result<Response<Incoming>, DiscoveryError> {
+        let url = HttpUrl::parse(&format!("{}{target}", self.url))?;
+        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        if let Some(credentials) = &self.authorization {
+            let value =
+                HeaderValue::from_str(credentials).map_err(|_| "the token has invalid characters".to_owned())?;
+            headers.insert(AUTHORIZATION, value);
+        }
+        Ok(self.client.outbound.request(method, &url, &headers, json, self.client.trust()).await?)
+    }
 }
 
 impl Access {
+    /// The first of: the given file, `KUBECONFIG`, the own pod, `~/.kube/config`. `variable` reads an environment variable.
+    pub fn find(kubeconfig: Option<String>, variable: &dyn Fn(&str) -> Option<String>) -> Option<Self> {
+        if let Some(path) = kubeconfig.or_else(|| variable("KUBECONFIG")) {
+            Some(Self::Kubeconfig(path.into()))
+        } else if let Some(host) = variable("KUBERNETES_SERVICE_HOST") {
+            let port = variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".into());
+            Some(Self::InCluster(format!("https://{}:{port}", bracketed(&host))))
+        } else {
+            Some(Self::Kubeconfig(PathBuf::from(variable("HOME")?).join(".kube/config")))
+        }
+    }
+
     /// Reads the files.
     pub async fn open(&self, client: &Client) -> Result<ApiServer, DiscoveryError> {
         match self {
@@ -54,7 +91,8 @@ impl Access {
                 let token = bearer(&read(&account.join("token")).await?);
                 let outbound = Outbound::trusting(roots(&read(&account.join("ca.crt")).await?)?);
                 let client = client.with_tls(Some(outbound), false);
-                Ok(ApiServer { client, url: url.clone(), authorization: Some(token) })
+                let namespace = tokio::fs::read_to_string(account.join("namespace")).await.ok();
+                Ok(ApiServer { client, url: url.clone(), authorization: Some(token), namespace })
             }
         }
     }

@@ -48,6 +48,7 @@ struct Context {
     cluster: String,
     #[serde(default)]
     user: String,
+    namespace: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -127,6 +128,7 @@ impl Kubeconfig {
                 .with_server_name(cluster.tls_server_name.clone()),
             url: cluster.server.trim_end_matches('/').into(),
             authorization: user.authorization(folder).await?,
+            namespace: context.namespace.clone(),
         })
     }
 }

@@ -5,13 +5,13 @@ mod kubeconfig;
 #[cfg(test)]
 mod tests;
 
-use std::{collections::BTreeMap, net::IpAddr, path::PathBuf};
+use std::{collections::BTreeMap, net::IpAddr};
 
 use async_trait::async_trait;
 use lictor_base::query;
 use serde::Deserialize;
 
-use self::access::Access;
+pub use self::access::{Access, ApiServer};
 use super::{
     DiscoveryError, Provider,
     arguments::{ArgumentError, Arguments},
@@ -37,20 +37,8 @@ pub struct Kubernetes {
 impl Kubernetes {
     pub fn open(arguments: &mut Arguments<'_>) -> Result<Self, ArgumentError> {
         let text = |key| arguments.get(key).unwrap_or_default();
-        let home = || Some(PathBuf::from(arguments.variable("HOME")?).join(".kube/config"));
-        let given = arguments.get("kubeconfig").or_else(|| arguments.variable("KUBECONFIG"));
-        let access =
-            match (given, arguments.variable("KUBERNETES_SERVICE_HOST")) {
-                (Some(path), _) => Access::Kubeconfig(path.into()),
-                (None, Some(host)) => {
-                    let port = arguments.variable("KUBERNETES_SERVICE_PORT").unwrap_or_else(|| "443".into());
-                    Access::InCluster(format!("https://{}:{port}", bracketed(&host)))
-                }
-                (None, None) => Access::Kubeconfig(home().ok_or(ArgumentError::Missing {
-                    key: "kubeconfig",
-                    remedy: "add kubeconfig=FILE, or run in a pod",
-                })?),
-            };
+        let missing = ArgumentError::Missing { key: "kubeconfig", remedy: "add kubeconfig=FILE, or run in a pod" };
+        let access = Access::find(arguments.get("kubeconfig"), &|name| arguments.variable(name)).ok_or(missing)?;
         Ok(Self {
             namespace: arguments.get("namespace").unwrap_or_else(|| "default".into()),
             label_selector: text("label_selector"),

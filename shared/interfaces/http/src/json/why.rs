@@ -12,6 +12,7 @@ use lictor_base::{
     text::shell_word,
     time::{Time, moment},
 };
+use lictor_doctor::kubernetes::{CLUSTER_META, READINESS, silent_sync};
 use lictor_reads::{
     ServiceSettings,
     explanation::{Explanation, Finding, Standing},
@@ -32,7 +33,7 @@ pub struct AgentFacts<'a> {
     pub instances: Vec<LocalInstance>,
     /// The checks that no agent runs.
     pub idle_checks: Vec<AgentlessCheckRow>,
-    /// The nodes whose agents do not report to the leader.
+    /// The nodes whose agents do not report to the leader, or whose sync is silent.
     pub silent_nodes: BTreeSet<String>,
     pub contact: Contact,
     pub has_dns_port: bool,
@@ -120,7 +121,11 @@ impl WhyRow {
         });
         let mut instances: Vec<_> = rows.collect();
         add_idle_checks(&mut instances, &agent.idle_checks);
-        add_silent_agents(&mut instances, &agent.silent_nodes);
+        for (row, (instance, _)) in instances.iter_mut().zip(&facts.instances) {
+            if agent.silent_nodes.contains(&row.node) {
+                row.reasons.push(silence_reason(&instance.node));
+            }
+        }
         let lacks_catalog = facts.findings.iter().any(|own| matches!(own, Finding::NoState | Finding::Unavailable(_)));
         for LocalInstance { service, rejection } in &agent.instances {
             add_local_instance(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
@@ -179,13 +184,13 @@ fn add_idle_checks(instances: &mut [InstanceReasons], checks: &[AgentlessCheckRo
     }
 }
 
-fn add_silent_agents(instances: &mut [InstanceReasons], nodes: &BTreeSet<String>) {
-    for instance in instances.iter_mut().filter(|instance| nodes.contains(&instance.node)) {
-        let summary = "Its agent does not report to the leader, so its status may be outdated";
-        let remedy =
-            format!("Check that {} reaches the servers' RPC port, and has a token for its node", instance.node);
-        instance.reasons.push(reason("silent", summary, remedy));
+fn silence_reason(node: &Node) -> Reason {
+    if let Some(cluster) = node.meta.get(CLUSTER_META) {
+        let symptom = silent_sync(cluster, &node.name);
+        return reason("silent", symptom.summary, symptom.remedy);
     }
+    let remedy = format!("Check that {} reaches the servers' RPC port, and has a token for its node", node.name);
+    reason("silent", "Its agent does not report to the leader, so its status may be outdated", remedy)
 }
 
 fn describe_age(age: Age) -> String {
@@ -358,6 +363,11 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
             let remedy = format!("If consul-esm runs, let {node} answer its pings. Otherwise, remove the check");
             reason("check", format!("{of} check {name:?} is critical"), remedy)
         }
+        _ if check.kind == READINESS => reason(
+            "check",
+            "Kubernetes reports it as not ready",
+            "Look at the pods of its Service: kubectl describe pods",
+        ),
         _ if check.kind == "ttl" => {
             let remedy = format!(
                 "Let the application on {node} report the check {:?} as passing, and in time",
@@ -441,7 +451,7 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             format!("No {kind} {name:?} is registered{scope}"),
             format!(
                 "`lictor history {}` shows whether it was removed. If its host should register it, run `lictor why` there. \
-                 For a container: lictor doctor",
+                 For a container or a pod: lictor doctor",
                 selector_flags(facts)
             ),
         ),

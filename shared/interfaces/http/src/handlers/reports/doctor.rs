@@ -10,7 +10,7 @@ use lictor_gossip::{MemberStatus, tags};
 use lictor_reads::ServiceSettings;
 use lictor_registry::state::State;
 
-use super::{admit, ask_leader, invalid_report, leads};
+use super::{admit, ask_leader, invalid_report, kubernetes, leads};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
@@ -59,6 +59,9 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));
         symptoms.extend(agentless::second_copies(&state, &request.caller.rights));
         symptoms.extend(invalid_metadata(&state, &request.caller.rights));
+        if servers.is_some() {
+            symptoms.extend(context.reader.read_keys(|state| kubernetes::symptoms(state, &request.caller.rights)));
+        }
         let cluster = Cluster { datacenter: context.datacenter(), members, servers, levels, symptoms };
         encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))
     });

@@ -1,5 +1,5 @@
 //! Asks the leader which instances of a service have an agent that gossips, but sends no checkups (`lictor why`). Such an agent
-//! probably cannot write the status of its checks either.
+//! probably cannot write the status of its checks either. Instances from Kubernetes count if their sync is silent.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -8,6 +8,7 @@ use lictor_backend::{
     json_call::{Caller, JsonCall},
 };
 use lictor_base::time::Time;
+use lictor_doctor::kubernetes::CLUSTER_META;
 use lictor_reads::explanation::Explanation;
 use lictor_registry::{
     model::{Check, Status},
@@ -16,7 +17,7 @@ use lictor_registry::{
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{invalid_report, leads};
+use super::{invalid_report, kubernetes::has_silent_sync, leads};
 use crate::{
     Context, Failure,
     answer::{Answer, MAX_BUFFERED_BYTES},
@@ -44,7 +45,8 @@ struct SilentAgents {
 
 /// The names of their nodes. Empty if the leader does not answer in time, or has an earlier release.
 pub(crate) async fn of_instances(context: &Context, request: &Request, facts: &Explanation) -> BTreeSet<String> {
-    if !context.backend.contact().known_leader || !facts.instances.iter().any(|(instance, _)| should_report(instance)) {
+    let may_be_silent = |instance: &Instance| should_report(instance) || instance.node.meta.contains_key(CLUSTER_META);
+    if !context.backend.contact().known_leader || !facts.instances.iter().any(|(instance, _)| may_be_silent(instance)) {
         return BTreeSet::new();
     }
     let question = Question { service: facts.service.to_string() };
@@ -82,9 +84,9 @@ async fn ask(
     let state = context.reader.load();
     let now = Instant::now();
     let silent = state.instances(&question.service).filter(|instance| {
-        should_report(instance)
+        let has_silent_agent = should_report(instance) && context.checkups.of(&instance.node.name, now).is_none();
+        (has_silent_agent || has_silent_sync(&state, &instance.node))
             && caller.rights.sees_instance(&instance.node.name, &instance.service.name)
-            && context.checkups.of(&instance.node.name, now).is_none()
     });
     Ok(SilentAgents { nodes: silent.map(|instance| instance.node.name.to_string()).collect() })
 }

@@ -1,0 +1,108 @@
+//! The subcommands and their flags.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use lictor_api_client::target::HttpFlags;
+
+const SYNC_EXAMPLES: &str = "\
+The Service web in the namespace shop becomes web-shop.service.consul. Of several replicas, one writes.
+
+Examples:
+  In a pod:
+    lictor kubernetes sync -cluster=prod
+  From outside, for one namespace:
+    lictor kubernetes sync -cluster=prod -kubeconfig=prod.yaml -allow-namespace=shop";
+
+#[derive(Debug, Subcommand)]
+pub enum KubernetesCommand {
+    /// Keep the Services of a Kubernetes cluster in the catalog
+    #[command(after_long_help = SYNC_EXAMPLES)]
+    Sync(Box<SyncFlags>),
+    /// Remove all instances of a cluster whose sync has stopped
+    #[command(after_long_help = "Example:\n  lictor kubernetes purge -cluster=prod")]
+    Purge(Box<CatalogFlags>),
+    /// Store the files of a directory as a Secret, unless it exists
+    #[command(
+        after_long_help = "Example:\n  lictor kubernetes secret -from=credentials -namespace=lictor lictor-admin"
+    )]
+    Secret(SecretFlags),
+}
+
+#[derive(Args, Debug)]
+pub struct SyncFlags {
+    #[command(flatten)]
+    pub api: ApiFlags,
+    #[command(flatten)]
+    pub selection: Selection,
+    #[command(flatten)]
+    pub catalog: CatalogFlags,
+}
+
+#[derive(Args, Debug)]
+pub struct ApiFlags {
+    /// Credentials for Kubernetes [env: KUBECONFIG] [default: those of the pod, or ~/.kube/config]
+    #[arg(long, value_name = "FILE")]
+    pub kubeconfig: Option<String>,
+}
+
+#[derive(Args, Debug)]
+pub struct CatalogFlags {
+    /// Name of the Kubernetes cluster; each one needs its own
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    pub cluster: String,
+    /// Node in the catalog for the instances [default: k8s-sync-CLUSTER]
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    pub node: Option<String>,
+    #[command(flatten)]
+    pub http: HttpFlags,
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub struct Selection {
+    /// Sync only Services with the annotation consul.hashicorp.com/service-sync: "true"
+    #[arg(long)]
+    pub annotated_only: bool,
+    /// Sync only this namespace; repeatable [default: all but kube-system and kube-public]
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    pub allow_namespace: Vec<String>,
+    /// Never sync this namespace; repeatable
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    pub deny_namespace: Vec<String>,
+    /// Name services NAME instead of NAME-NAMESPACE
+    #[arg(long)]
+    pub no_namespace_suffix: bool,
+    /// Text before the name of each service
+    #[arg(long, value_name = "TEXT")]
+    pub service_prefix: Option<String>,
+    /// Register the pods of a LoadBalancer instead of its own addresses
+    #[arg(long)]
+    pub load_balancer_pods: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct SecretFlags {
+    /// Name of the Secret
+    pub name: String,
+    /// Directory with the files
+    #[arg(long, value_name = "DIR")]
+    pub from: PathBuf,
+    /// Overwrite an existing Secret
+    #[arg(long)]
+    pub replace: bool,
+    /// Namespace [default: that of the pod, or of the current context]
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    pub namespace: Option<String>,
+    #[command(flatten)]
+    pub api: ApiFlags,
+}
+
+/// Names of nodes ignore letter case, and keys do not. With capitals, two locks could guard one node.
+fn label(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if (1..=63).contains(&text.len()) && text.bytes().all(is_allowed) {
+        Ok(text.into())
+    } else {
+        Err("use 1 to 63 lowercase letters, digits and hyphens")
+    }
+}

@@ -1,0 +1,163 @@
+//! What all instances of a Service have in common.
+//!
+//! An invalid name or port leaves the Service out, because a guess would send callers to the wrong place. Other invalid annotations are ignored.
+
+use std::collections::BTreeMap;
+
+use lictor_base::text::beginning;
+use lictor_registry::command::sizes::PAIRS;
+
+use super::{
+    annotations::{self, DefaultPort},
+    instances::ENDPOINT_KEYS,
+    rows::{Meta, SOURCE, SOURCE_KEY},
+};
+use crate::{
+    arguments::Selection,
+    source::objects::{ANNOTATION_PREFIX, Metadata, Port, Service, ServiceType},
+};
+
+const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", "kube-public"];
+const TAG: &str = "k8s";
+/// The part of an invalid value that a message shows.
+const SHOWN_BYTES: usize = 64;
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct Template {
+    /// In the catalog.
+    pub name: String,
+    pub namespace: String,
+    pub addresses: Addresses,
+    pub ports: Vec<Port>,
+    pub default_port: DefaultPort,
+    pub tags: Vec<String>,
+    pub meta: Meta,
+    pub weight: u32,
+    pub has_selector: bool,
+}
+
+/// Where callers reach a Service.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Addresses {
+    Pods,
+    /// Those of the pods' nodes.
+    Nodes,
+    /// External IPs, or those of a load balancer.
+    Fixed(Vec<String>),
+}
+
+impl Template {
+    /// `None` if the Service is not synced. Adds a message for each invalid annotation to `problems`.
+    pub fn of(service: Service, selection: &Selection, problems: &mut Vec<String>) -> Option<Self> {
+        let Service { metadata, spec, .. } = &service;
+        let mut reader = AnnotationReader { values: &metadata.annotations, problems };
+        if !is_selected(&metadata.namespace, selection)
+            || !reader.optional("sync", annotations::flag).unwrap_or(!selection.annotated_only)
+        {
+            return None;
+        }
+        let addresses = addresses(&service, selection)?;
+
+        let name = metadata.annotations.get("name").cloned().unwrap_or_else(|| default_name(metadata, selection));
+        let name = reader.essential("name", &name, annotations::name)?;
+        let default_port = match (reader.value("port"), spec.ports.first()) {
+            (Some(text), _) => reader.essential("port", text, |text| annotations::port(text, &spec.ports))?,
+            (None, Some(first)) => DefaultPort::Named(first.name.clone()),
+            (None, None) => DefaultPort::First,
+        };
+
+        Some(Self {
+            name,
+            addresses,
+            default_port,
+            tags: [vec![TAG.into()], reader.optional("tags", annotations::tags).unwrap_or_default()].concat(),
+            weight: reader.optional("weight", annotations::weight).unwrap_or(1),
+            meta: meta(&service, &mut reader),
+            has_selector: spec.selector.is_some(),
+            namespace: service.metadata.namespace,
+            ports: service.spec.ports,
+        })
+    }
+}
+
+fn is_selected(namespace: &String, selection: &Selection) -> bool {
+    let is_allowed = match selection.allow_namespace.as_slice() {
+        [] => !SYSTEM_NAMESPACES.contains(&namespace.as_str()),
+        allowed => allowed.contains(namespace),
+    };
+    is_allowed && !selection.deny_namespace.contains(namespace)
+}
+
+fn default_name(Metadata { name, namespace, .. }: &Metadata, selection: &Selection) -> String {
+    let prefix = selection.service_prefix.as_deref().unwrap_or_default();
+    if selection.no_namespace_suffix { format!("{prefix}{name}") } else { format!("{prefix}{name}-{namespace}") }
+}
+
+fn addresses(Service { spec, status, .. }: &Service, selection: &Selection) -> Option<Addresses> {
+    match spec.kind {
+        _ if !spec.external_ips.is_empty() => Some(Addresses::Fixed(spec.external_ips.clone())),
+        ServiceType::LoadBalancer if !selection.load_balancer_pods => {
+            let ingresses = status.load_balancer.ingress.iter();
+            Some(Addresses::Fixed(
+                ingresses.filter_map(|ingress| ingress.ip.clone().or(ingress.hostname.clone())).collect(),
+            ))
+        }
+        ServiceType::ClusterIP | ServiceType::LoadBalancer => Some(Addresses::Pods),
+        ServiceType::NodePort => Some(Addresses::Nodes),
+        ServiceType::Other => None,
+    }
+}
+
+fn meta(service: &Service, reader: &mut AnnotationReader<'_>) -> Meta {
+    let mut pairs =
+        vec![(SOURCE_KEY.into(), SOURCE.into()), ("external-k8s-ns".into(), service.metadata.namespace.clone())];
+    for (annotation, text) in reader.values {
+        if let Some(key) = annotation.strip_prefix("meta-")
+            && let Some(value) = reader.parse(annotation, text, IGNORED, |text| annotations::meta_value(key, text))
+        {
+            pairs.push((key.into(), value));
+        }
+    }
+    pairs.extend(service.spec.ports.iter().map(|port| (format!("port-{}", port.name), port.port.to_string())));
+
+    let room = PAIRS - ENDPOINT_KEYS.len();
+    if let Some((key, _)) = pairs.get(room) {
+        reader.problems.push(format!("the metadata from {key:?} on {IGNORED} (use fewer annotations or ports)"));
+    }
+    // The first pair of a key counts, so that no annotation hides the origin.
+    pairs.into_iter().take(room).rev().collect()
+}
+
+const IGNORED: &str = "is ignored";
+
+struct AnnotationReader<'a> {
+    values: &'a BTreeMap<String, String>,
+    problems: &'a mut Vec<String>,
+}
+
+impl<'a> AnnotationReader<'a> {
+    /// Charts write an empty text for a value that is not set.
+    fn value(&self, key: &str) -> Option<&'a String> {
+        self.values.get(key).filter(|text| !text.is_empty())
+    }
+
+    fn optional<T>(&mut self, key: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
+        self.parse(key, self.value(key)?, IGNORED, parse)
+    }
+
+    fn essential<T>(&mut self, key: &str, text: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
+        self.parse(key, text, "keeps it out of the catalog", parse)
+    }
+
+    fn parse<T>(
+        &mut self,
+        key: &str,
+        text: &str,
+        effect: &str,
+        parse: impl FnOnce(&str) -> Result<T, String>,
+    ) -> Option<T> {
+        let shown = beginning(text, SHOWN_BYTES);
+        let report = |remedy| self.problems.push(format!("{ANNOTATION_PREFIX}{key} = {shown:?} {effect} ({remedy})"));
+        parse(text).map_err(report).ok()
+    }
+}

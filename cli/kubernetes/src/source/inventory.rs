@@ -1,0 +1,197 @@
+//! The objects of a cluster, and which instances their changes concern. No I/O.
+//!
+//! Several Services may have the same name in the catalog, and then share IDs. So changes are recorded by that name.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
+
+use serde::de::DeserializeOwned;
+
+use super::objects::{Endpoint, EndpointSlice, Metadata, Node, ObjectName, Service};
+use crate::{
+    arguments::Selection,
+    mapping::{
+        instances::{self, Instances, Scope},
+        template::{Addresses, Template},
+    },
+};
+
+#[derive(Default)]
+pub struct Inventory {
+    selection: Selection,
+    /// Of the Services that are synced.
+    templates: BTreeMap<ObjectName, Template>,
+    services_by_name: Groups<String>,
+    slices: BTreeMap<ObjectName, EndpointSlice>,
+    slices_by_service: Groups<ObjectName>,
+    node_addresses: BTreeMap<String, String>,
+    /// The invalid annotations of each Service that has any.
+    pub problems: BTreeMap<ObjectName, String>,
+    changes: BTreeMap<String, Scope>,
+}
+
+impl Inventory {
+    pub fn new(selection: Selection) -> Self {
+        Self { selection, ..Self::default() }
+    }
+
+    /// The instances of a service that belong into the catalog.
+    pub fn instances(&self, name: &str, scope: &Scope) -> Instances {
+        let mut found = Instances::new();
+        for service in self.services_by_name.0.get(name).into_iter().flatten() {
+            let slices = self.slices_by_service.0.get(service).into_iter().flatten();
+            let slices: Vec<_> = slices.map(|slice| &self.slices[slice]).collect();
+            instances::add(&mut found, &self.templates[service], &slices, &self.node_addresses, scope);
+        }
+        found
+    }
+
+    /// What may have changed since the last call, by the name in the catalog.
+    pub fn take_changes(&mut self) -> BTreeMap<String, Scope> {
+        mem::take(&mut self.changes)
+    }
+
+    /// The names of all wanted services.
+    pub fn service_names(&self) -> impl Iterator<Item = &String> {
+        self.services_by_name.0.keys()
+    }
+
+    fn mark_endpoints<'a>(&mut self, service: &ObjectName, endpoints: impl IntoIterator<Item = &'a Endpoint>) {
+        let Some(template) = self.templates.get(service) else { return };
+        let scope = self.changes.entry(template.name.clone()).or_insert_with(|| Scope::Addresses(BTreeSet::new()));
+        let Scope::Addresses(changed) = scope else { return };
+        match &template.addresses {
+            Addresses::Fixed(addresses) => changed.extend(addresses.iter().cloned()),
+            Addresses::Pods | Addresses::Nodes => {
+                changed.extend(endpoints.into_iter().flat_map(|endpoint| endpoint.addresses.iter().cloned()));
+            }
+        }
+    }
+}
+
+/// A kind of objects in the inventory.
+pub trait Object: DeserializeOwned {
+    /// In the plural.
+    const KIND: &'static str;
+    const PATH: &'static str;
+
+    fn metadata(&self) -> &Metadata;
+
+    fn names(inventory: &Inventory) -> BTreeSet<ObjectName>;
+
+    /// Adds, replaces or removes an object.
+    fn set(inventory: &mut Inventory, name: ObjectName, object: Option<Self>);
+}
+
+impl Object for Service {
+    const KIND: &'static str = "Services";
+    const PATH: &'static str = "/api/v1/services";
+
+    fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    fn names(inventory: &Inventory) -> BTreeSet<ObjectName> {
+        inventory.templates.keys().chain(inventory.problems.keys()).cloned().collect()
+    }
+
+    fn set(inventory: &mut Inventory, name: ObjectName, service: Option<Self>) {
+        let mut problems = Vec::new();
+        let template = service.and_then(|service| Template::of(service, &inventory.selection, &mut problems));
+        if problems.is_empty() {
+            inventory.problems.remove(&name);
+        } else {
+            inventory.problems.insert(name.clone(), format!("Service {name}: {}", problems.join("; ")));
+        }
+        if inventory.templates.get(&name) == template.as_ref() {
+            return;
+        }
+
+        if let Some(old) = inventory.templates.remove(&name) {
+            inventory.services_by_name.remove(&old.name, &name);
+            inventory.changes.insert(old.name, Scope::All);
+        }
+        if let Some(new) = template {
+            inventory.services_by_name.insert(new.name.clone(), name.clone());
+            inventory.changes.insert(new.name.clone(), Scope::All);
+            inventory.templates.insert(name, new);
+        }
+    }
+}
+
+impl Object for EndpointSlice {
+    const KIND: &'static str = "EndpointSlices";
+    const PATH: &'static str = "/apis/discovery.k8s.io/v1/endpointslices";
+
+    fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    fn names(inventory: &Inventory) -> BTreeSet<ObjectName> {
+        inventory.slices.keys().cloned().collect()
+    }
+
+    fn set(inventory: &mut Inventory, name: ObjectName, new: Option<Self>) {
+        let old = inventory.slices.remove(&name);
+        match (&old, &new) {
+            (Some(old), Some(new)) if old.service() == new.service() && old.ports == new.ports => {
+                let [before, after] = [old, new].map(|slice| BTreeSet::from_iter(&slice.endpoints));
+                inventory.mark_endpoints(&new.service(), before.symmetric_difference(&after).copied());
+            }
+            _ => old.iter().chain(&new).for_each(|slice| inventory.mark_endpoints(&slice.service(), &slice.endpoints)),
+        }
+
+        if let Some(old) = old {
+            inventory.slices_by_service.remove(&old.service(), &name);
+        }
+        if let Some(new) = new {
+            inventory.slices_by_service.insert(new.service(), name.clone());
+            inventory.slices.insert(name, new);
+        }
+    }
+}
+
+impl Object for Node {
+    const KIND: &'static str = "Nodes";
+    const PATH: &'static str = "/api/v1/nodes";
+
+    fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    fn names(inventory: &Inventory) -> BTreeSet<ObjectName> {
+        inventory.node_addresses.keys().map(|name| ObjectName { name: name.clone(), ..ObjectName::default() }).collect()
+    }
+
+    fn set(inventory: &mut Inventory, ObjectName { name, .. }: ObjectName, node: Option<Self>) {
+        let new = node.as_ref().and_then(Self::address);
+        let old = match new {
+            Some(address) => inventory.node_addresses.insert(name, address.into()),
+            None => inventory.node_addresses.remove(&name),
+        };
+        if old.as_deref() != new {
+            let on_nodes = inventory.templates.values().filter(|template| template.addresses == Addresses::Nodes);
+            inventory.changes.extend(on_nodes.map(|template| (template.name.clone(), Scope::All)));
+        }
+    }
+}
+
+/// Objects by a key. No group is empty.
+#[derive(Default)]
+struct Groups<K>(BTreeMap<K, BTreeSet<ObjectName>>);
+
+impl<K: Ord> Groups<K> {
+    fn insert(&mut self, key: K, member: ObjectName) {
+        self.0.entry(key).or_default().insert(member);
+    }
+
+    fn remove(&mut self, key: &K, member: &ObjectName) {
+        let Some(group) = self.0.get_mut(key) else { return };
+        group.remove(member);
+        if group.is_empty() {
+            self.0.remove(key);
+        }
+    }
+}

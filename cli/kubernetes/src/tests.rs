@@ -1,0 +1,240 @@
+//! The way from objects to changes, without I/O.
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::{
+    arguments::Selection,
+    catalog::stored::Stored,
+    mapping::instances::{Instance, Scope},
+    source::{
+        inventory::{Inventory, Object},
+        objects::{ANNOTATION_PREFIX, EndpointSlice, Node, Service},
+    },
+};
+
+fn set<T: Object>(inventory: &mut Inventory, object: Value, exists: bool) {
+    let object: T = serde_json::from_value(object).unwrap();
+    T::set(inventory, object.metadata().object_name(), exists.then_some(object));
+}
+
+fn service(namespace: &str, kind: &str, annotations: &[(&str, &str)]) -> Value {
+    let annotations: Value =
+        annotations.iter().map(|(key, value)| (format!("{ANNOTATION_PREFIX}{key}"), *value)).collect();
+    let ports =
+        json!([{"name": "http", "port": 80, "nodePort": 30080}, {"name": "admin", "port": 90, "nodePort": 30090}]);
+    json!({
+        "metadata": {"name": "web", "namespace": namespace, "annotations": annotations},
+        "spec": {"type": kind, "selector": {"app": "web"}, "ports": ports},
+        "status": {"loadBalancer": {"ingress": [{"hostname": "balancer.example.com"}]}},
+    })
+}
+
+fn slice(namespace: &str, name: &str, endpoints: Vec<Value>) -> Value {
+    json!({
+        "metadata": {"name": name, "namespace": namespace, "labels": {"kubernetes.io/service-name": "web"}},
+        "ports": [{"name": "admin", "port": 9090}, {"name": "http", "port": 8080}],
+        "endpoints": endpoints,
+    })
+}
+
+fn endpoint(number: u8, conditions: &Value) -> Value {
+    let pod = json!({"kind": "Pod", "name": format!("web-{number}")});
+    json!({"addresses": [format!("10.1.0.{number}")], "conditions": conditions, "targetRef": pod, "nodeName": "worker", "zone": "a"})
+}
+
+fn node(address: &str) -> Value {
+    let addresses = json!([{"type": "InternalIP", "address": "10.0.0.1"}, {"type": "ExternalIP", "address": address}]);
+    json!({"metadata": {"name": "worker"}, "status": {"addresses": addresses}})
+}
+
+/// An inventory with this Service and one pod.
+fn inventory(selection: Selection, service: Value) -> Inventory {
+    let mut inventory = Inventory::new(selection);
+    let namespace = service["metadata"]["namespace"].as_str().unwrap();
+    set::<EndpointSlice>(&mut inventory, slice(namespace, "a", vec![endpoint(1, &json!({}))]), true);
+    set::<Node>(&mut inventory, node("192.0.2.1"), true);
+    set::<Service>(&mut inventory, service, true);
+    inventory
+}
+
+fn instances(inventory: &Inventory) -> Vec<Instance> {
+    inventory.service_names().flat_map(|name| inventory.instances(name, &Scope::All).into_values()).collect()
+}
+
+fn summary(inventory: &Inventory) -> String {
+    let line =
+        |Instance { row, status, .. }| format!("{} {}:{} {}", row.service, row.address, row.port, status.as_str());
+    instances(inventory).into_iter().map(line).collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn an_instance_has_the_names_and_metadata_of_consul_k8s() {
+    let annotations =
+        [("tags", r" v1,,a\,b\,c,"), ("weight", "5"), ("meta-team", "red"), ("meta-external-source", "other")];
+    let found = instances(&inventory(Selection::default(), service("shop", "ClusterIP", &annotations))).remove(0);
+    let expected = json!({
+        "ID": "web-shop-48dcd507ca02",
+        "Service": "web-shop",
+        "Tags": ["k8s", "v1", "a,b,c"],
+        "Address": "10.1.0.1",
+        "Port": 8080,
+        "Ports": [{"Name": "admin", "Port": 9090, "Default": false}, {"Name": "http", "Port": 8080, "Default": true}],
+        "Weights": {"Passing": 5, "Warning": 1},
+        "Meta": {
+            "external-source": "kubernetes",
+            "external-k8s-ns": "shop",
+            "external-k8s-ref-kind": "Pod",
+            "external-k8s-ref-name": "web-1",
+            "external-k8s-node-name": "worker",
+            "external-k8s-topology-zone": "a",
+            "port-admin": "90",
+            "port-http": "80",
+            "team": "red",
+        },
+    });
+    assert_eq!(json!(found.row), expected);
+    assert_eq!(found.check_id, "shop/web-shop-48dcd507ca02");
+}
+
+#[test]
+fn types_and_annotations_select_the_address() {
+    let usual = "web-shop 10.1.0.1:8080 passing";
+    let long = "a".repeat(70_000);
+    for (kind, annotation, expected, problem) in [
+        ("ClusterIP", ("name", " store "), "store 10.1.0.1:8080 passing", None),
+        ("ClusterIP", ("port", "admin"), "web-shop 10.1.0.1:9090 passing", None),
+        ("ClusterIP", ("port", "7"), "web-shop 10.1.0.1:7 passing", None),
+        ("ClusterIP", ("sync", "False"), "", None),
+        ("ClusterIP", ("weight", ""), usual, None),
+        ("NodePort", ("port", "admin"), "web-shop 192.0.2.1:30090 passing", None),
+        ("LoadBalancer", ("sync", "true"), "web-shop balancer.example.com:80 passing", None),
+        ("ExternalName", ("sync", "true"), "", None),
+        ("ClusterIP", ("name", "Consul"), "", Some("the servers have this name")),
+        ("ClusterIP", ("name", " "), "", Some("keeps it out of the catalog")),
+        ("ClusterIP", ("port", "65536"), "", Some("keeps it out of the catalog")),
+        ("ClusterIP", ("sync", "no"), usual, Some(r#"service-sync = "no" is ignored"#)),
+        ("ClusterIP", ("weight", "0"), usual, Some("from 1 to 65535")),
+        ("ClusterIP", ("tags", &long), usual, Some("is ignored")),
+        ("ClusterIP", ("meta-a", &long), usual, Some("512 for the value")),
+    ] {
+        let inventory = inventory(Selection::default(), service("shop", kind, &[annotation]));
+        assert_eq!(summary(&inventory), expected, "{kind} {annotation:?}");
+        let reported = inventory.problems.values().next();
+        assert_eq!(reported.is_some(), problem.is_some(), "{annotation:?}: {reported:?}");
+        assert!(reported.zip(problem).is_none_or(|(reported, problem)| reported.contains(problem)), "{reported:?}");
+    }
+}
+
+#[test]
+fn flags_select_and_name_services() {
+    let pods = || Selection { load_balancer_pods: true, no_namespace_suffix: true, ..Selection::default() };
+    let only = |name: &str| Selection { allow_namespace: vec![name.into()], ..pods() };
+    for (selection, namespace, expected) in [
+        (pods(), "kube-system", ""),
+        (only("kube-system"), "kube-system", "web 10.1.0.1:8080 passing"),
+        (only("other"), "shop", ""),
+        (Selection { deny_namespace: vec!["shop".into()], ..only("shop") }, "shop", ""),
+        (Selection { annotated_only: true, ..pods() }, "shop", ""),
+        (Selection { service_prefix: Some("eu-".into()), ..pods() }, "shop", "eu-web 10.1.0.1:8080 passing"),
+    ] {
+        assert_eq!(
+            summary(&inventory(selection.clone(), service(namespace, "LoadBalancer", &[]))),
+            expected,
+            "{selection:?}"
+        );
+    }
+}
+
+#[test]
+fn conditions_are_health() {
+    let [ready, unready, ending] = [json!({}), json!({"ready": false}), json!({"ready": true, "terminating": true})];
+    for (kind, conditions, expected) in [
+        ("ClusterIP", [&unready, &ready], "web-shop 10.1.0.1:8080 passing"),
+        ("ClusterIP", [&ending, &unready], "web-shop 10.1.0.1:8080 critical"),
+        ("ClusterIP", [&ending, &ending], ""),
+        ("NodePort", [&unready, &unready], "web-shop 192.0.2.1:30080 critical"),
+        ("LoadBalancer", [&ending, &unready], "web-shop balancer.example.com:80 critical"),
+    ] {
+        let mut inventory = inventory(Selection::default(), service("shop", kind, &[]));
+        for (name, conditions) in ["a", "b"].into_iter().zip(conditions) {
+            set::<EndpointSlice>(&mut inventory, slice("shop", name, vec![endpoint(1, conditions)]), true);
+        }
+        assert_eq!(summary(&inventory), expected, "{kind} {conditions:?}");
+    }
+}
+
+#[test]
+fn a_slice_without_a_usable_port_has_no_instance() {
+    for ports in [json!(null), json!([{"name": "http"}]), json!([{"name": "http", "port": 70_000}])] {
+        let mut inventory = inventory(Selection::default(), service("shop", "ClusterIP", &[]));
+        let mut slice = slice("shop", "a", vec![endpoint(1, &json!({}))]);
+        slice["ports"] = ports;
+        set::<EndpointSlice>(&mut inventory, slice, true);
+        assert_eq!(summary(&inventory), "");
+    }
+}
+
+#[test]
+fn a_changed_pod_is_the_only_instance_that_is_computed() {
+    let mut inventory = inventory(Selection::default(), service("shop", "ClusterIP", &[]));
+    for unready in [None, Some(7)] {
+        inventory.take_changes();
+        let endpoints = (0..100).map(|number| endpoint(number, &json!({"ready": Some(number) != unready})));
+        set::<EndpointSlice>(&mut inventory, slice("shop", "a", endpoints.collect()), true);
+    }
+    let changes = inventory.take_changes();
+    assert_eq!(inventory.instances("web-shop", &changes["web-shop"]).len(), 1);
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Service(Value),
+    Slice(Value),
+    Node(Value),
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    let one_of = |texts: &'static [&'static str]| proptest::sample::select(texts);
+    let namespace = || one_of(&["shop", "test"]);
+    let services = (namespace(), one_of(&["ClusterIP", "NodePort", "LoadBalancer"]), one_of(&["a", "b", ""]));
+    let pod = (0..4_u8, any::<[bool; 2]>())
+        .prop_map(|(number, [ready, ends])| endpoint(number, &json!({"ready": ready, "terminating": ends})));
+    let slices = (namespace(), one_of(&["a", "b"]), proptest::collection::vec(pod, 0..4), 1..3);
+    prop_oneof![
+        services.prop_map(|(namespace, kind, name)| Step::Service(service(namespace, kind, &[("name", name)]))),
+        one_of(&["192.0.2.1", "192.0.2.2"]).prop_map(|address| Step::Node(node(address))),
+        slices.prop_map(|(namespace, name, endpoints, port)| {
+            let mut slice = slice(namespace, name, endpoints);
+            slice["ports"][0]["port"] = port.into();
+            Step::Slice(slice)
+        }),
+    ]
+}
+
+fn write(stored: &mut Stored, inventory: &Inventory, service: &str, scope: &Scope) {
+    stored.changes(service, scope, inventory.instances(service, scope)).iter().for_each(|change| stored.apply(change));
+}
+
+proptest! {
+    #[test]
+    fn writing_only_changes_equals_writing_everything(
+        steps in proptest::collection::vec((step(), proptest::bool::weighted(0.8), any::<bool>()), 1..30),
+    ) {
+        let mut inventory = Inventory::default();
+        let mut stored = Stored::default();
+        for (step, exists, is_written) in steps {
+            match step {
+                Step::Service(object) => set::<Service>(&mut inventory, object, exists),
+                Step::Slice(object) => set::<EndpointSlice>(&mut inventory, object, exists),
+                Step::Node(object) => set::<Node>(&mut inventory, object, exists),
+            }
+            if is_written {
+                inventory.take_changes().iter().for_each(|(name, scope)| write(&mut stored, &inventory, name, scope));
+                let mut expected = Stored::default();
+                inventory.service_names().for_each(|name| write(&mut expected, &inventory, name, &Scope::All));
+                prop_assert_eq!(&stored, &expected);
+            }
+        }
+    }
+}
