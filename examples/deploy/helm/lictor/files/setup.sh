@@ -59,6 +59,23 @@ set_up_sidecars() {
     store sidecar
 }
 
+# Three servers of formerly five tolerate no failure until the other two are removed, and the leader would wait ten minutes.
+remove_surplus_servers() {
+    lictor operator raft list-peers | sed -n "s/^$NAME-server-\([0-9]*\) .*/\1/p" >numbers
+    for number in $(cat numbers); do
+        [ "$number" -ge "$REPLICAS" ] || continue
+        # A server that keeps running, as after `kubectl scale`, stays.
+        for _ in $(seq 60); do
+            lictor members >members
+            if grep -qE "^$NAME-server-$number .* (failed|left) " members; then
+                lictor force-leave "$NAME-server-$number"
+                break
+            fi
+            sleep 1
+        done
+    done
+}
+
 cd /tmp
 mkdir server sync sidecar
 printf %s "$CA" >ca.pem
@@ -69,3 +86,4 @@ set_up_servers
 lictor ready -wait=30m
 [ -z "${SYNC_POLICY:-}" ] || set_up_sync
 [ "$SIDECARS" = false ] || set_up_sidecars
+remove_surplus_servers

@@ -35,6 +35,7 @@ spec:
         - {name: NAME, value: {{ $name }}}
         - {name: SERVERS, value: {{ $servers }}}
         - {name: DATACENTER, value: {{ quote .Values.server.datacenter }}}
+        - {name: REPLICAS, value: {{ quote .Values.server.replicas }}}
         - {name: CERTIFICATE_NAMES, value: {{ concat $names .Values.server.certificateNames | join " " }}}
         - {name: CONSUL_HTTP_ADDR, value: {{ include "lictor.address" . | quote }}}
         - {name: CONSUL_HTTP_TOKEN, valueFrom: {secretKeyRef: {name: {{ $name }}-admin, key: token}}}

@@ -24,8 +24,12 @@ spec:
           {{- end }}
           {{- if .Values.sync.enabled }}
           # A sync holds the lock.
-          lictor kv get -token-file=/etc/lictor/token -detailed -recurse lictor/kubernetes/{{ include "lictor.cluster" . }}/ |
-            grep '^Session  *[0-9a-f]'
+          lock=lictor/kubernetes/{{ include "lictor.cluster" . }}/lock
+          for _ in $(seq 30); do
+            lictor kv get -token-file=/etc/lictor/token -detailed $lock | grep '^Session  *[0-9a-f]' && exit
+            sleep 2
+          done
+          exit 1
           {{- end }}
       env:
         - {name: CONSUL_HTTP_ADDR, value: {{ include "lictor.address" . | quote }}}
