@@ -64,11 +64,10 @@ test_tools() {
     PATH=$PATH:/usr/sbin command -v haproxy >/dev/null || missing+=(haproxy)
     command -v victoria-metrics >/dev/null || missing+=(victoria-metrics)
     command -v promtool >/dev/null || missing+=(prometheus)
-    # Programs that the book's pages describe or use. The Kubernetes client validates the manifests.
+    # Programs that the book's pages describe or use.
     { ssh -V && PATH=$PATH:/usr/sbin command -v dropbear; } >/dev/null 2>&1 || missing+=(openssh-client dropbear-bin)
     PATH=$PATH:/usr/sbin command -v nginx >/dev/null || missing+=(nginx-light)
     PATH=$PATH:/usr/sbin command -v dnsmasq >/dev/null || missing+=(dnsmasq-base)
-    /usr/bin/python3 -c 'import kubernetes' >/dev/null 2>&1 || missing+=(python3-kubernetes)
     # The tests of the web UI drive a real browser.
     { chromium --version && chromedriver --version; } >/dev/null 2>&1 || missing+=(chromium chromium-driver)
     command -v patroni >/dev/null || missing+=(patroni postgresql python3-consul)

@@ -50,11 +50,15 @@ const PROGRAMS: [(&str, &str); 8] = [
     ("unshare", "util-linux"),
 ];
 /// The first lines of the blocks that are not run. The page gives the reason.
-const NOT_RUN: [(&str, &str); 11] = [
+const NOT_RUN: [(&str, &str); 12] = [
     ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
     ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
     ("README.md", "tests/run"),
-    ("docs/src/cookbooks/kubernetes.md", "kubectl apply -f servers.yaml -f sidecar.yaml -f dns.yaml"),
+    (
+        "docs/src/cookbooks/kubernetes.md",
+        r"helm install lictor examples/deploy/helm/lictor -n lictor --create-namespace --wait \",
+    ),
+    ("docs/src/cookbooks/kubernetes.md", ". cluster/admin.env"),
     ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),
     ("docs/src/applications/grpc.md", "python3 -m venv venv && venv/bin/pip install -r watch-python/requirements.txt"),
     ("docs/src/applications/grpc.md", r#"grpcurl -plaintext -H "x-consul-token: $CONSUL_HTTP_TOKEN" \"#),

@@ -20,9 +20,8 @@ use lictor_tests::{
 /// The shell script that runs the steps of a page.
 const RUNNER: &str = include_str!("page.sh");
 /// Replacements for programs, put first in the page's `PATH`.
-const TOOLS: [(&str, &str); 4] = [
+const TOOLS: [(&str, &str); 3] = [
     ("cargo", include_str!("bin/cargo")),
-    ("manifests", include_str!("bin/manifests")),
     ("sudo", include_str!("bin/sudo")),
     ("systemctl", include_str!("bin/systemctl")),
 ];
