@@ -58,6 +58,8 @@ sync:
   namespaceSuffix: true
   servicePrefix: ""
   loadBalancerPods: false
+  # Appended to the sync's policy, such as: service "vault" { policy = "read" }. Not used with external servers.
+  furtherRules: ""
   resources:
     requests: {cpu: 20m, memory: 64Mi}
   podAnnotations: {}

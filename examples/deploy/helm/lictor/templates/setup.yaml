@@ -47,7 +47,8 @@ spec:
         - {name: INVITATION_RENEWAL, valueFrom: {secretKeyRef: {name: {{ $name }}-sidecar, key: renew-after, optional: true}}}
         {{- if .Values.sync.enabled }}
         - {name: SYNC_TOKEN, valueFrom: {secretKeyRef: {name: {{ $name }}-sync, key: token, optional: true}}}
-        - {name: SYNC_POLICY, value: {{ .Files.Get "files/sync-policy.hcl" | replace "CLUSTER" (include "lictor.cluster" .) | quote }}}
+        {{- $rules := .Files.Get "files/sync-policy.hcl" | replace "CLUSTER" (include "lictor.cluster" .) }}
+        - {name: SYNC_POLICY, value: {{ print $rules (.Values.sync.furtherRules | default "") | quote }}}
         {{- end }}
       volumeMounts:
         - {name: tmp, mountPath: /tmp}
