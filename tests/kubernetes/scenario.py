@@ -155,7 +155,8 @@ def change_the_number_of_servers():
     with traffic.running():
         # The fourth server returns with the volume that it had before its removal.
         for count in (5, 3, 4, 3):
-            upgrade(f"--set server.replicas={count}")
+            # An earlier `kubectl scale` has taken this field from Helm.
+            upgrade(f"--set server.replicas={count} --force-conflicts")
             wait_for_voters(count)
     assert pods("server") == before
     assert "no quorum" in error_of(f"helm upgrade {CHART} --reuse-values --set server.replicas=1")
