@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::{
     arguments::CatalogFlags,
-    catalog::{Catalog, node},
+    catalog::{Catalog, lock::is_on_other_node, node},
 };
 
 pub async fn run(flags: CatalogFlags, out: &mut dyn io::Write) -> anyhow::Result<()> {
@@ -15,11 +15,15 @@ pub async fn run(flags: CatalogFlags, out: &mut dyn io::Write) -> anyhow::Result
     let Catalog { cluster, node: name, lock_key, .. } = &catalog;
 
     let lock = catalog.read_lock().await?;
-    let is_free = lock.session.is_none();
-    ensure!(
-        is_free,
-        "A sync of {cluster:?} holds its lock: stop all replicas first. The lock of a killed one ends within 20 seconds"
-    );
+    let mut operations = Vec::new();
+    match &lock.session {
+        None => operations.push(json!({"KV": {"Verb": "delete-cas", "Key": lock_key, "Index": lock.modify_index}})),
+        Some(session) => ensure!(
+            is_on_other_node(&catalog, session).await?,
+            "A sync of {cluster:?} holds its lock: stop all replicas first. The lock of a killed one ends within 20 seconds"
+        ),
+    }
+
     let found = node::read(&catalog).await?;
     if let Some(node) = &found {
         node.check_owner(&catalog, None)?;
@@ -27,10 +31,7 @@ pub async fn run(flags: CatalogFlags, out: &mut dyn io::Write) -> anyhow::Result
 
     // Also sent for a missing node: it fails if the token has only hidden that node.
     let node = json!({"Node": name, "ModifyIndex": found.as_ref().map_or(0, |node| node.modify_index)});
-    let operations = [
-        json!({"KV": {"Verb": "delete-cas", "Key": lock_key, "Index": lock.modify_index}}),
-        json!({"Node": {"Verb": "delete-cas", "Node": node}}),
-    ];
+    operations.push(json!({"Node": {"Verb": "delete-cas", "Node": node}}));
     catalog.commit(&operations, &format!("remove the node {name:?} and the key {lock_key:?}")).await?;
 
     match found {

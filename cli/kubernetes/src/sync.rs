@@ -5,7 +5,6 @@
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
-use anyhow::Context;
 use lictor_base::text::beginning;
 use lictor_doctor::kubernetes::{MAX_PROBLEMS, SyncReport};
 use lictor_terminal::signals::TerminationSignals;
@@ -20,7 +19,7 @@ use crate::{
         writer::Writer,
     },
     log::{StatusLog, log},
-    source::{api::Api, follow::Source, objects::AnyObject},
+    source::{api::Api, follow::Source},
 };
 
 /// The pause after a failure, and between two reads of a held lock.
@@ -97,14 +96,15 @@ impl Replica<'_> {
             self.source.inventory.borrow_mut().take_changes();
             self.source.changed.notified().await;
         }
-        self.claim_node().await?;
+        let cluster_id = self.source.api.cluster_id().await?;
+        node::claim(self.catalog, cluster_id).await?;
 
         while self.catalog.read_lock().await?.session.is_some() {
             self.status.set("standing by: another replica holds the lock");
             self.pause().await;
         }
         // The node may have been purged since.
-        self.claim_node().await?;
+        node::claim(self.catalog, cluster_id).await?;
         if self.source.outage().is_some() {
             return Ok(());
         }
@@ -116,18 +116,12 @@ impl Replica<'_> {
         }
         tokio::select! {
             lost = session.keep_alive(catalog) => Err(lost.into()),
-            Err(error) = self.hold(session) => Err(error),
+            Err(error) = self.hold(session, cluster_id) => Err(error),
         }
     }
 
-    async fn claim_node(&self) -> anyhow::Result<()> {
-        let namespace = self.source.api.get::<AnyObject>("/api/v1/namespaces/kube-system").await;
-        let namespace = namespace.context("cannot read the namespace kube-system, whose UID identifies the cluster")?;
-        node::claim(self.catalog, &namespace.metadata.uid).await
-    }
-
     /// Writes, also after failures of the catalog, until the lock or the API server is lost.
-    async fn hold(&mut self, session: &Session) -> anyhow::Result<Infallible> {
+    async fn hold(&mut self, session: &Session, cluster_id: &str) -> anyhow::Result<Infallible> {
         loop {
             let problem = match self.source.outage() {
                 Some(outage) if outage.since.elapsed() >= OUTAGE_LIMIT => {
@@ -139,7 +133,7 @@ impl Replica<'_> {
                     let _ = timeout(PAUSE, self.source.changed.notified()).await;
                     continue;
                 }
-                None => match self.write_until_outage(session).await {
+                None => match self.write_until_outage(session, cluster_id).await {
                     Ok(()) => continue,
                     Err(error) => format!("{error:#}"),
                 },
@@ -153,8 +147,8 @@ impl Replica<'_> {
         }
     }
 
-    async fn write_until_outage(&mut self, session: &Session) -> anyhow::Result<()> {
-        let mut writer = Writer::start(self.catalog, session, &self.source.inventory).await?;
+    async fn write_until_outage(&mut self, session: &Session, cluster_id: &str) -> anyhow::Result<()> {
+        let mut writer = Writer::start(self.catalog, session, cluster_id, &self.source.inventory).await?;
         self.status.set(&format!("in sync: {} instances", writer.instance_count()));
 
         let mut checks = interval(CHECK_INTERVAL);

@@ -21,8 +21,7 @@ fn set<T: Object>(inventory: &mut Inventory, object: Value, exists: bool) {
 fn service(namespace: &str, kind: &str, annotations: &[(&str, &str)]) -> Value {
     let annotations: Value =
         annotations.iter().map(|(key, value)| (format!("{ANNOTATION_PREFIX}{key}"), *value)).collect();
-    let ports =
-        json!([{"name": "http", "port": 80, "nodePort": 30080}, {"name": "admin", "port": 90, "nodePort": 30090}]);
+    let ports = json!([{"name": "http", "port": 80, "targetPort": 8080, "nodePort": 30080}, {"name": "admin", "port": 90, "nodePort": 30090}]);
     json!({
         "metadata": {"name": "web", "namespace": namespace, "annotations": annotations},
         "spec": {"type": kind, "selector": {"app": "web"}, "ports": ports},
@@ -165,13 +164,21 @@ fn conditions_are_health() {
 }
 
 #[test]
-fn a_slice_without_a_usable_port_has_no_instance() {
-    for ports in [json!(null), json!([{"name": "http"}]), json!([{"name": "http", "port": 70_000}])] {
+fn an_instance_needs_the_default_port_under_any_name() {
+    let usual = "web-shop 10.1.0.1:8080 passing";
+    for (ports, expected) in [
+        (json!(null), ""),
+        (json!([{"name": "http"}]), ""),
+        (json!([{"name": "http", "port": 70_000}]), ""),
+        (json!([{"name": "admin", "port": 9090}]), ""),
+        (json!([{"port": 8080}]), usual),
+        (json!([{"name": "a", "port": 9090}, {"name": "b", "port": 8080}]), usual),
+    ] {
         let mut inventory = inventory(Selection::default(), service("shop", "ClusterIP", &[]));
         let mut slice = slice("shop", "a", vec![endpoint(1, &json!({}))]);
         slice["ports"] = ports;
         set::<EndpointSlice>(&mut inventory, slice, true);
-        assert_eq!(summary(&inventory), "");
+        assert_eq!(summary(&inventory), expected);
     }
 }
 
@@ -200,7 +207,7 @@ fn step() -> impl Strategy<Value = Step> {
     let services = (namespace(), one_of(&["ClusterIP", "NodePort", "LoadBalancer"]), one_of(&["a", "b", ""]));
     let pod = (0..4_u8, any::<[bool; 2]>())
         .prop_map(|(number, [ready, ends])| endpoint(number, &json!({"ready": ready, "terminating": ends})));
-    let slices = (namespace(), one_of(&["a", "b"]), proptest::collection::vec(pod, 0..4), 1..3);
+    let slices = (namespace(), one_of(&["a", "b"]), proptest::collection::vec(pod, 0..4), 1..3_u16);
     prop_oneof![
         services.prop_map(|(namespace, kind, name)| Step::Service(service(namespace, kind, &[("name", name)]))),
         one_of(&["192.0.2.1", "192.0.2.2"]).prop_map(|address| Step::Node(node(address))),

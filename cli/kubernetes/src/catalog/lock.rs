@@ -29,6 +29,12 @@ pub struct Session {
     id: String,
 }
 
+/// Whether a session is known to belong to another node, as after a change of `-node`.
+pub async fn is_on_other_node(catalog: &Catalog, session: &str) -> anyhow::Result<bool> {
+    let sessions: Value = catalog.agent()?.get(Query::of("/v1/session/info", session).as_str()).await?;
+    Ok(sessions[0]["Node"].as_str().is_some_and(|node| !node.eq_ignore_ascii_case(&catalog.node)))
+}
+
 impl Session {
     pub async fn create(catalog: &Catalog) -> anyhow::Result<Self> {
         let session = json!({"Name": "lictor kubernetes sync", "Node": catalog.node, "TTL": TTL, "LockDelay": "0s", "Checks": []});

@@ -26,7 +26,7 @@ const MAX_LIST_BYTES: usize = 1 << 30;
 /// The node belongs to someone else. No retry changes that.
 #[derive(Debug, thiserror::Error)]
 pub enum ForeignNode {
-    #[error("The node {0:?} exists, and no sync has made it: choose another -node")]
+    #[error("The node {0:?} exists, and lacks the metadata {SOURCE_KEY} = {SOURCE:?}: choose another -node")]
     Host(String),
     #[error("The node {node:?} belongs to the Kubernetes cluster {owner:?}: choose another -node")]
     OtherName { node: String, owner: String },
@@ -69,6 +69,21 @@ impl Node {
             Ok(())
         }
     }
+
+    /// Writes the owner into the metadata, unless it is there.
+    pub async fn mark(&self, catalog: &Catalog, cluster_id: &str) -> anyhow::Result<()> {
+        let mut meta = self.meta.clone();
+        let marks = [(SOURCE_KEY, SOURCE), (CLUSTER_META, &catalog.cluster), (CLUSTER_ID_META, cluster_id)];
+        meta.extend(marks.map(|(key, value)| (key.into(), value.into())));
+        if meta == self.meta {
+            return Ok(());
+        }
+
+        let node =
+            json!({"Node": catalog.node, "Address": "127.0.0.1", "Meta": meta, "ModifyIndex": self.modify_index});
+        let purpose = format!("write the node {:?}", catalog.node);
+        catalog.commit(&[json!({"Node": {"Verb": "cas", "Node": node}})], &purpose).await
+    }
 }
 
 /// Reads the node without its instances.
@@ -98,17 +113,5 @@ pub async fn claim(catalog: &Catalog, cluster_id: &str) -> anyhow::Result<()> {
     if let Some(node) = &found {
         node.check_owner(catalog, Some(cluster_id))?;
     }
-
-    let found = found.unwrap_or_default();
-    let mut meta = found.meta.clone();
-    let marks = [(SOURCE_KEY, SOURCE), (CLUSTER_META, &catalog.cluster), (CLUSTER_ID_META, cluster_id)];
-    meta.extend(marks.map(|(key, value)| (key.into(), value.into())));
-    if meta == found.meta {
-        return Ok(());
-    }
-
-    let node = json!({"Node": catalog.node, "Address": "127.0.0.1", "Meta": meta, "ModifyIndex": found.modify_index});
-    catalog
-        .commit(&[json!({"Node": {"Verb": "cas", "Node": node}})], &format!("write the node {:?}", catalog.node))
-        .await
+    found.unwrap_or_default().mark(catalog, cluster_id).await
 }

@@ -29,6 +29,7 @@ const MIN_AUDIT_PAUSE: Duration = Duration::from_secs(5);
 pub struct Writer<'a> {
     catalog: &'a Catalog,
     session: &'a Session,
+    cluster_id: &'a str,
     inventory: &'a RefCell<Inventory>,
     stored: Stored,
     /// The node's index when `stored` was read; `None` after a write.
@@ -45,11 +46,13 @@ impl<'a> Writer<'a> {
     pub async fn start(
         catalog: &'a Catalog,
         session: &'a Session,
+        cluster_id: &'a str,
         inventory: &'a RefCell<Inventory>,
     ) -> anyhow::Result<Self> {
         let mut writer = Self {
             catalog,
             session,
+            cluster_id,
             inventory,
             stored: Stored::default(),
             stored_index: None,
@@ -83,8 +86,12 @@ impl<'a> Writer<'a> {
             return Ok(());
         }
 
+        // A registration without `SkipNodeUpdate` clears the node's metadata.
+        let node = node::read(self.catalog).await?.context("the node is gone, or the token may not read it")?;
+        node.mark(self.catalog, self.cluster_id).await?;
+
         let mut services: Vec<_> = self.refusals.keys().cloned().collect();
-        let index = node::read(self.catalog).await?.and_then(|node| node.content_index);
+        let index = node.content_index;
         if index.is_none() || index != self.stored_index {
             self.stored = node::read_instances(self.catalog).await.context("cannot read the instances")?;
             self.stored_index = index;

@@ -118,7 +118,7 @@ fn instance<'a>(
     // By name, because the order in a slice may change.
     let ports: BTreeMap<_, _> = ports.filter(|(_, number)| *number > 0).collect();
     let port = match &template.default_port {
-        DefaultPort::Named(name) => *ports.get(name)?,
+        DefaultPort::Named(name) => ports.get(name).copied().or_else(|| renamed_port(template, name, &ports))?,
         DefaultPort::Number(number) => *number,
         DefaultPort::First => ports.values().next().copied().unwrap_or_default(),
     };
@@ -136,6 +136,18 @@ fn instance<'a>(
     };
     let status = if is_ready { Status::Passing } else { Status::Critical };
     Some(Instance { status, check_id: format!("{}/{}", template.namespace, row.id), row })
+}
+
+/// Finds a port under a name that the Service does not have. After a rename, the Service and its slices change one after the other.
+fn renamed_port(template: &Template, name: &str, ports: &BTreeMap<&String, u16>) -> Option<u16> {
+    let declared = |name: &str| template.ports.iter().find(|port| port.name == name);
+    let target = &declared(name)?.target_port;
+    let undeclared: Vec<u16> =
+        ports.iter().filter(|(name, _)| declared(name).is_none()).map(|(_, number)| *number).collect();
+    match undeclared[..] {
+        [only] => Some(only),
+        _ => undeclared.into_iter().find(|number| target == number),
+    }
 }
 
 /// The catalog requires that the default port is among the named ones, if there are any.

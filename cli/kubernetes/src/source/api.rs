@@ -1,6 +1,7 @@
-//! Requests to the API server. Each reads the credentials again, because Kubernetes rotates them.
+//! Requests to the API server. Each reads the credentials again, because Kubernetes rotates them. They must keep
+//! leading to the same cluster.
 
-use std::time::Duration;
+use std::{cell::OnceCell, time::Duration};
 
 use anyhow::Context;
 use bytes::{Bytes, BytesMut};
@@ -10,6 +11,7 @@ use lictor_cloud_join::{Client, DiscoveryError, KubernetesAccess, error_reason};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
+use super::objects::AnyObject;
 use crate::arguments::ApiFlags;
 
 /// How long the API server may send nothing.
@@ -31,6 +33,10 @@ pub enum ApiError {
     TooLarge,
     #[error("invalid response: {0}")]
     Invalid(serde_json::Error),
+    #[error("the credentials now lead to another cluster, at {0} (select the former context, or restart the sync)")]
+    OtherCluster(String),
+    #[error("the API server has returned to an earlier version")]
+    RolledBack,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -49,6 +55,8 @@ impl ApiError {
 pub struct Api {
     access: KubernetesAccess,
     client: Client,
+    url: String,
+    cluster_id: OnceCell<String>,
     /// That of the own pod, or of the current context.
     pub namespace: String,
 }
@@ -60,8 +68,16 @@ impl Api {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let access = KubernetesAccess::find(flags.kubeconfig.clone(), &variable).context(failure)?;
         let client = Client::default();
-        let namespace = access.open(&client).await.context(failure)?.namespace.filter(|name| !name.is_empty());
-        Ok(Self { access, client, namespace: namespace.unwrap_or_else(|| "default".into()) })
+        let server = access.open(&client).await.context(failure)?;
+        let namespace = server.namespace.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".into());
+        Ok(Self { access, client, url: server.url, cluster_id: OnceCell::new(), namespace })
+    }
+
+    /// Reads the UID of the namespace `kube-system`. Fails if it has changed since the first call.
+    pub async fn cluster_id(&self) -> Result<&str, ApiError> {
+        let found = self.get::<AnyObject>("/api/v1/namespaces/kube-system").await?.metadata.uid;
+        let first = self.cluster_id.get_or_init(|| found.clone());
+        if *first == found { Ok(first) } else { Err(ApiError::OtherCluster(self.url.clone())) }
     }
 
     pub async fn get<T: DeserializeOwned>(&self, target: &str) -> Result<T, ApiError> {
@@ -72,6 +88,9 @@ impl Api {
     /// Returns when a successful response begins.
     pub async fn send(&self, method: Method, target: &str, json: Bytes) -> Result<ResponseBody, ApiError> {
         let server = self.access.open(&self.client).await?;
+        if server.url != self.url {
+            return Err(ApiError::OtherCluster(server.url));
+        }
         let response =
             timeout(SILENCE_LIMIT, server.stream(&method, target, json)).await.map_err(|_| ApiError::Silent)??;
 

@@ -128,6 +128,17 @@ impl Source {
                 }
             }
             sleep_until(earliest_next).await;
+            self.check_continuity::<T>(&version).await?;
+        }
+    }
+
+    /// The API server accepts a watch from a version that it has lost, and then sends nothing.
+    async fn check_continuity<T: Object>(&self, version: &str) -> Result<(), ApiError> {
+        self.api.cluster_id().await?;
+        let newest: AnyObject = self.api.get(&format!("{}?limit=1", T::PATH)).await?;
+        match (newest.metadata.resource_version.parse::<u64>(), version.parse()) {
+            (Ok(newest), Ok(known)) if newest < known => Err(ApiError::RolledBack),
+            _ => Ok(()),
         }
     }
 
@@ -141,6 +152,7 @@ impl Source {
             list.items.extend(page.items);
             list.metadata = page.metadata;
         }
+        self.api.cluster_id().await?;
 
         let inventory = &mut self.inventory.borrow_mut();
         let mut missing: BTreeSet<_> = T::names(inventory);

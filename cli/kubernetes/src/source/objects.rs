@@ -91,6 +91,8 @@ pub struct Port {
     #[serde(deserialize_with = "port_number")]
     pub port: u16,
     pub node_port: u16,
+    /// A number or a name.
+    pub target_port: serde_json::Value,
 }
 
 #[derive(Debug, Default, Deserialize)]
