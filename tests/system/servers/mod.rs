@@ -8,6 +8,7 @@ mod fleet;
 mod full_disk;
 mod growth;
 mod interrupted_restore;
+mod joining;
 mod large;
 mod leader_changes;
 mod lineages;
