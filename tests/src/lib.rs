@@ -37,6 +37,7 @@ pub mod doctor;
 pub mod former;
 pub mod http;
 pub mod installed;
+pub mod kubernetes;
 pub mod large;
 pub mod lock;
 pub mod mirror;

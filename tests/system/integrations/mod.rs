@@ -2,6 +2,7 @@
 
 mod change_over;
 mod haproxy;
+mod kubernetes;
 mod mirror;
 mod mirror_own_rows;
 mod mirror_restore;
