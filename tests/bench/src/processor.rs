@@ -1,7 +1,9 @@
 //! Processor time of processes, from `/proc/PID/stat`, and throughput relative to it.
 
 use std::{
-    fs, thread,
+    fs,
+    path::PathBuf,
+    thread,
     time::{Duration, Instant},
 };
 
@@ -138,6 +140,21 @@ fn used(pid: u32) -> Duration {
     // third of proc_pid_stat(5); utime and stime are the 14th and 15th.
     let after_name = stat.rsplit_once(") ").map_or("", |(_, rest)| rest);
     after_name.split(' ').skip(11).take(2).filter_map(|field| field.parse::<u32>().ok()).map(|ticks| ticks * TICK).sum()
+}
+
+/// The CPU time of each living thread, in milliseconds. That of a whole process has steps of 10 ms, which is more than
+/// an idle host needs in a turn.
+pub fn thread_times(pid: u32) -> Vec<(PathBuf, f64)> {
+    let directory = format!("/proc/{pid}/task");
+    let mut times = Vec::new();
+    for thread in fs::read_dir(&directory).unwrap_or_else(|error| panic!("{directory}: {error}")).flatten() {
+        // A thread may end at any time.
+        let Ok(counters) = fs::read_to_string(thread.path().join("schedstat")) else { continue };
+        let nanoseconds = counters.split(' ').next().and_then(|field| field.parse::<f64>().ok());
+        times.push((thread.path(), nanoseconds.expect("schedstat begins with a number") / 1e6));
+    }
+    assert!(!times.is_empty(), "no thread in {directory} has the file schedstat");
+    times
 }
 
 #[cfg(test)]

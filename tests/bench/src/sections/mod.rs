@@ -16,7 +16,7 @@ use std::{
 use lictor_tests::{agent::Agent, binary, cluster::Cluster};
 
 use self::{
-    changes::{churn, discovery, fanout, propagation, streams},
+    changes::{churn, discovery, fanout, kubernetes, propagation, streams},
     hosts::{agentless, bystanders, checks, copies, fleet, memory, outage, overload},
     lookups::{acl, dns, encrypted_dns, health, keys, proxy, usage},
     servers::{failover, million, stalls, stores, ten_million, writes},
@@ -134,6 +134,18 @@ pub const SECTIONS: &[Section] = &[
         method: "The reference is a cluster with one host, by turns. The CPU time of all agents counts until two seconds \
                  after the last write, less that of an equally long idle time.",
         ..section("bystanders", "key writes of one caller beside real hosts that read no key", &[], bystanders::run)
+    },
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(600),
+        method: "A real API server, and the files of `init`. Half of the endpoints belong to one Service, the others to \
+                 Services with ten each. A delay lasts from the request to Kubernetes until DNS at a host has the change.",
+        ..section(
+            "kubernetes",
+            "the sync with 1,000 and 10,000 endpoints",
+            &lictor_tests::kubernetes::PROGRAMS,
+            kubernetes::run,
+        )
     },
     Section {
         is_slow: true,

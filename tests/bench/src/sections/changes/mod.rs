@@ -3,5 +3,6 @@
 pub mod churn;
 pub mod discovery;
 pub mod fanout;
+pub mod kubernetes;
 pub mod propagation;
 pub mod streams;

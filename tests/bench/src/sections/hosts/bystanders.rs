@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    fs,
     path::PathBuf,
     thread,
     time::{Duration, Instant},
@@ -16,7 +15,7 @@ use lictor_tests::{
 };
 
 use super::fleet::SETTLING;
-use crate::{figure::Figure, sections::Effort};
+use crate::{figure::Figure, processor::thread_times, sections::Effort};
 
 const HOSTS: usize = 100;
 const WRITES: usize = 1000;
@@ -79,30 +78,20 @@ fn write(cluster: &Cluster, turn: usize) {
 
 /// The agents' cost during `work`, and its duration.
 fn cost_of(cluster: &Cluster, work: impl FnOnce()) -> (Cost, Duration) {
-    let before: HashMap<PathBuf, f64> = cluster.agents().flat_map(thread_times).collect();
+    let before: HashMap<PathBuf, f64> = cluster.agents().map(Agent::pid).flat_map(thread_times).collect();
     let start = Instant::now();
     work();
     let elapsed = start.elapsed();
 
     let spent = |agents: &[Agent]| -> f64 {
-        agents.iter().flat_map(thread_times).map(|(thread, time)| time - before.get(&thread).unwrap_or(&0.0)).sum()
+        agents
+            .iter()
+            .map(Agent::pid)
+            .flat_map(thread_times)
+            .map(|(thread, time)| time - before.get(&thread).unwrap_or(&0.0))
+            .sum()
     };
     let involved = spent(&cluster.servers) + spent(&cluster.sidecars[..1]);
     let bystanders = spent(&cluster.sidecars[1..]);
     (Cost { all: involved + bystanders, bystanders }, elapsed)
-}
-
-/// The CPU time of each living thread, in milliseconds. That of a whole process has steps of 10 ms, which is more than
-/// an idle host needs in a turn.
-fn thread_times(agent: &Agent) -> Vec<(PathBuf, f64)> {
-    let directory = format!("/proc/{}/task", agent.pid());
-    let mut times = Vec::new();
-    for thread in fs::read_dir(&directory).unwrap_or_else(|error| panic!("{directory}: {error}")).flatten() {
-        // A thread may end at any time.
-        let Ok(counters) = fs::read_to_string(thread.path().join("schedstat")) else { continue };
-        let nanoseconds = counters.split(' ').next().and_then(|field| field.parse::<f64>().ok());
-        times.push((thread.path(), nanoseconds.expect("schedstat begins with a number") / 1e6));
-    }
-    assert!(!times.is_empty(), "no thread in {directory} has the file schedstat");
-    times
 }
