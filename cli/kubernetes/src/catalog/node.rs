@@ -70,11 +70,13 @@ impl Node {
         }
     }
 
-    /// Writes the owner into the metadata, unless it is there.
+    /// Writes the owner into the metadata, unless it names one.
     pub async fn mark(&self, catalog: &Catalog, cluster_id: &str) -> anyhow::Result<()> {
         let mut meta = self.meta.clone();
         let marks = [(SOURCE_KEY, SOURCE), (CLUSTER_META, &catalog.cluster), (CLUSTER_ID_META, cluster_id)];
-        meta.extend(marks.map(|(key, value)| (key.into(), value.into())));
+        for (key, value) in marks {
+            meta.entry(key.into()).or_insert_with(|| value.into());
+        }
         if meta == self.meta {
             return Ok(());
         }
