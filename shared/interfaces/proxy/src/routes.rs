@@ -8,7 +8,7 @@ use std::{
     collections::HashMap,
     hash::BuildHasher,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicU64, Ordering::SeqCst},
     },
     time::Duration,
@@ -133,7 +133,7 @@ impl Route {
             return plan;
         }
         // The task ends early only when the node stops.
-        let stopped = |_| Arc::new(Plan::new(shared, Err(ResolveError::NoState), &State::default(), now));
+        let stopped = |_| Arc::new(Plan::new(shared, Err(ResolveError::NoState), &Arc::default(), now));
         self.refresh(shared, turn).await.unwrap_or_else(stopped)
     }
 
@@ -199,13 +199,15 @@ pub(crate) struct Plan {
     pub metrics: Arc<ServiceMetrics>,
     /// Why instances are missing.
     reasons: OnceCell<String>,
+    /// The view at `begun`. While it is the current one, no index needs a lookup.
+    state: Weak<State>,
     indexes: [Index; 3],
     begun: Instant,
     made: Instant,
 }
 
 impl Plan {
-    fn new(shared: &Shared, resolved: Result<Destination, ResolveError>, state: &State, begun: Instant) -> Self {
+    fn new(shared: &Shared, resolved: Result<Destination, ResolveError>, state: &Arc<State>, begun: Instant) -> Self {
         let reasons = OnceCell::new_with(resolved.as_ref().err().map(|error| format!("\n{error}")));
         let destination = resolved.unwrap_or_default();
 
@@ -220,6 +222,7 @@ impl Plan {
             balancer: Balancer::new(&destination, &shared.endpoints),
             metrics: ServiceMetrics::of(destination.exists.then_some(label)),
             reasons,
+            state: Arc::downgrade(state),
             indexes: indexes(state, local_service.as_ref()),
             local_service,
             destination,
@@ -229,7 +232,8 @@ impl Plan {
     }
 
     fn matches_view(&self, shared: &Shared) -> bool {
-        self.indexes == indexes(&shared.node.reads.reader.load(), self.local_service.as_ref())
+        let view = shared.node.reads.reader.load();
+        self.state.as_ptr() == Arc::as_ptr(&view) || self.indexes == indexes(&view, self.local_service.as_ref())
     }
 
     pub async fn require_instances(&self, shared: &Arc<Shared>, route: &Route) -> Result<(), Failure> {
