@@ -1,4 +1,4 @@
-//! Parses the annotations of a Service. An error says what a valid value is.
+//! Parses the annotations of a Service.
 
 use lictor_base::boolean;
 use lictor_registry::{
@@ -11,6 +11,25 @@ use crate::source::objects::Port;
 /// The limit of consul-k8s.
 const MAX_NAME_BYTES: usize = 255;
 
+/// Each message is the remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidValue {
+    #[error(r#"use "true" or "false""#)]
+    Flag,
+    #[error("the servers have this name; use another one")]
+    ServerName,
+    #[error("use a name of 1 to {MAX_NAME_BYTES} bytes on one line")]
+    Name,
+    #[error("use a number from 1 to 65535, or the name of one of its ports")]
+    Port,
+    #[error("use a number from 1 to 65535")]
+    Weight,
+    #[error("use fewer than {TAGS} tags, with at most {TAG_BYTES} bytes")]
+    Tags,
+    #[error("use at most {PAIR_KEY_BYTES} bytes for the key, and {PAIR_VALUE_BYTES} for the value")]
+    Meta,
+}
+
 /// The port for lookups that name none.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DefaultPort {
@@ -20,39 +39,39 @@ pub enum DefaultPort {
     First,
 }
 
-pub fn flag(text: &str) -> Result<bool, String> {
-    boolean::parse(text.trim()).ok_or_else(|| r#"use "true" or "false""#.into())
+pub fn flag(text: &str) -> Result<bool, InvalidValue> {
+    boolean::parse(text.trim()).ok_or(InvalidValue::Flag)
 }
 
-pub fn name(text: &str) -> Result<String, String> {
+pub fn name(text: &str) -> Result<String, InvalidValue> {
     let name = text.trim();
     if name.eq_ignore_ascii_case(SERVER_SERVICE) {
-        Err("the servers have this name; use another one".into())
+        Err(InvalidValue::ServerName)
     } else if name.is_empty() || name.len() > MAX_NAME_BYTES || name.contains(char::is_control) {
-        Err(format!("use a name of 1 to {MAX_NAME_BYTES} bytes on one line"))
+        Err(InvalidValue::Name)
     } else {
         Ok(name.into())
     }
 }
 
-pub fn port(text: &str, ports: &[Port]) -> Result<DefaultPort, String> {
+pub fn port(text: &str, ports: &[Port]) -> Result<DefaultPort, InvalidValue> {
     let text = text.trim();
     match text.parse() {
         Ok(number @ 1..) => Ok(DefaultPort::Number(number)),
         _ if ports.iter().any(|port| port.name == text) => Ok(DefaultPort::Named(text.into())),
-        _ => Err("use a number from 1 to 65535, or the name of one of its ports".into()),
+        _ => Err(InvalidValue::Port),
     }
 }
 
-pub fn weight(text: &str) -> Result<u32, String> {
+pub fn weight(text: &str) -> Result<u32, InvalidValue> {
     match text.trim().parse::<u16>() {
         Ok(weight @ 1..) => Ok(weight.into()),
-        _ => Err("use a number from 1 to 65535".into()),
+        _ => Err(InvalidValue::Weight),
     }
 }
 
 /// Commas separate the tags, except after a backslash.
-pub fn tags(text: &str) -> Result<Vec<String>, String> {
+pub fn tags(text: &str) -> Result<Vec<String>, InvalidValue> {
     let mut parts: Vec<String> = Vec::new();
     for part in text.split(',') {
         match parts.last_mut() {
@@ -63,14 +82,14 @@ pub fn tags(text: &str) -> Result<Vec<String>, String> {
 
     let tags: Vec<String> = parts.iter().map(|tag| tag.trim()).filter(|tag| !tag.is_empty()).map(Into::into).collect();
     if tags.len() >= TAGS || text.len() > TAG_BYTES {
-        return Err(format!("use fewer than {TAGS} tags, with at most {TAG_BYTES} bytes"));
+        return Err(InvalidValue::Tags);
     }
     Ok(tags)
 }
 
-pub fn meta_value(key: &str, text: &str) -> Result<String, String> {
+pub fn meta_value(key: &str, text: &str) -> Result<String, InvalidValue> {
     if key.len() > PAIR_KEY_BYTES || text.len() > PAIR_VALUE_BYTES {
-        return Err(format!("use at most {PAIR_KEY_BYTES} bytes for the key, and {PAIR_VALUE_BYTES} for the value"));
+        return Err(InvalidValue::Meta);
     }
     Ok(text.into())
 }

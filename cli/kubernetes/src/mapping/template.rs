@@ -8,7 +8,7 @@ use lictor_base::text::beginning;
 use lictor_registry::command::sizes::PAIRS;
 
 use super::{
-    annotations::{self, DefaultPort},
+    annotations::{self, DefaultPort, InvalidValue},
     instances::ENDPOINT_KEYS,
     rows::{Meta, SOURCE, SOURCE_KEY},
 };
@@ -141,11 +141,16 @@ impl<'a> AnnotationReader<'a> {
         self.values.get(key).filter(|text| !text.is_empty())
     }
 
-    fn optional<T>(&mut self, key: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
+    fn optional<T>(&mut self, key: &str, parse: impl FnOnce(&str) -> Result<T, InvalidValue>) -> Option<T> {
         self.parse(key, self.value(key)?, IGNORED, parse)
     }
 
-    fn essential<T>(&mut self, key: &str, text: &str, parse: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
+    fn essential<T>(
+        &mut self,
+        key: &str,
+        text: &str,
+        parse: impl FnOnce(&str) -> Result<T, InvalidValue>,
+    ) -> Option<T> {
         self.parse(key, text, "keeps it out of the catalog", parse)
     }
 
@@ -154,7 +159,7 @@ impl<'a> AnnotationReader<'a> {
         key: &str,
         text: &str,
         effect: &str,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, InvalidValue>,
     ) -> Option<T> {
         let shown = beginning(text, SHOWN_BYTES);
         let report = |remedy| self.problems.push(format!("{ANNOTATION_PREFIX}{key} = {shown:?} {effect} ({remedy})"));
