@@ -6,6 +6,7 @@
 pub mod client;
 mod endpoint;
 pub mod history;
+pub mod json;
 pub mod keys;
 pub mod members;
 pub mod own_endpoints;

@@ -6,7 +6,9 @@ use std::{
 };
 
 use lictor_terminal::table::aligned;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
+
+use crate::json::nullable;
 
 /// A member in the response of `/v1/agent/members`, without the fields that no table shows.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -16,14 +18,9 @@ pub struct Member {
     pub name: String,
     addr: String,
     port: u16,
-    #[serde(default, deserialize_with = "null_is_empty")]
+    #[serde(default, deserialize_with = "nullable")]
     tags: BTreeMap<String, String>,
     status: u8,
-}
-
-/// Accepts `null` for an empty map, as Go encodes it.
-fn null_is_empty<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, String>, D::Error> {
-    Option::deserialize(input).map(Option::unwrap_or_default)
 }
 
 impl Member {

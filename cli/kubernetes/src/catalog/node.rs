@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use lictor_api_client::query::Query;
+use lictor_api_client::{json::nullable, query::Query};
 use lictor_doctor::kubernetes::CLUSTER_META;
 use serde::Deserialize;
 use serde_json::json;
@@ -12,10 +12,7 @@ use super::{
     Catalog, consistent,
     stored::{Stored, StoredRow},
 };
-use crate::{
-    mapping::rows::{Meta, SOURCE, SOURCE_KEY, is_from_kubernetes},
-    source::objects::nullable,
-};
+use crate::mapping::rows::{Meta, SOURCE, SOURCE_KEY, is_from_kubernetes};
 
 /// The UID of the namespace `kube-system`. It tells two clusters apart that were given the same name.
 const CLUSTER_ID_META: &str = "external-k8s-cluster-id";

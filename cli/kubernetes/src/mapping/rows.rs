@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use lictor_api_client::json::nullable;
 use serde::{Deserialize, Serialize};
-
-use crate::source::objects::nullable;
 
 /// The metadata that marks the node and the instances as copies from Kubernetes.
 pub const SOURCE_KEY: &str = "external-source";

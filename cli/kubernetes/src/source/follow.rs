@@ -12,6 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use hyper::Method;
+use lictor_api_client::json::nullable;
 use lictor_base::{backoff::Backoff, query::encode};
 use serde::Deserialize;
 use tokio::{
@@ -22,7 +23,7 @@ use tokio::{
 use super::{
     api::{Api, ApiError, SILENCE_LIMIT, Status},
     inventory::{Inventory, Object},
-    objects::{AnyObject, EndpointSlice, Metadata, Node, Service, nullable},
+    objects::{AnyObject, EndpointSlice, Metadata, Node, Service},
 };
 use crate::{arguments::Selection, log::StatusLog};
 

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use lictor_api_client::json::nullable;
 use serde::{Deserialize, Deserializer};
 
 /// The prefix of consul-k8s's annotations.
@@ -189,11 +190,6 @@ struct NodeAddress {
     #[serde(rename = "type")]
     kind: String,
     address: String,
-}
-
-/// Go writes an empty list or map as null.
-pub fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(input: D) -> Result<T, D::Error> {
-    Option::deserialize(input).map(Option::unwrap_or_default)
 }
 
 /// The API server accepts any number in an EndpointSlice. One such object must not make a whole list unreadable.
