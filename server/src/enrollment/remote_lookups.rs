@@ -1,19 +1,23 @@
-//! Lets the invited hosts of a secondary datacenter look up names in other datacenters.
+//! Forwards lookups whose tokens the other datacenter does not have.
 //!
-//! Their tokens for DNS are local, so that joining and local lookups never depend on the primary datacenter. When a server forwards
-//! a lookup with such a token, it presents its own token for DNS instead, if that has the same permissions.
+//! The invited hosts of a secondary datacenter have local tokens for DNS, so that joining and local lookups never depend on the primary
+//! one. When a server forwards a lookup with such a token, it presents its own token for DNS instead, if that has the same permissions.
+//!
+//! A datacenter that is cut off from the primary one refuses new global tokens. That becomes an outage here, because a refusal
+//! would count as "no instances".
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use lictor_acl::{Authority, Credential};
 use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError};
+use lictor_base::error_phrases::ACL_NOT_FOUND;
 use lictor_reads::FAILOVER_PATH;
 use lictor_registry::{model::SecretDigest, view::Reader};
 
 use crate::remote_client::RemoteDatacenterClient;
 
-/// A client for other datacenters that replaces these tokens.
+/// A client for other datacenters that handles both cases.
 pub struct RemoteLookups {
     pub client: RemoteDatacenterClient,
     pub reader: Reader,
@@ -34,6 +38,17 @@ impl RemoteLookups {
         let is_of_host = unchanged(&fetch.token).is_some_and(|token| token.is_local && state.is_host_token(token));
         (is_of_host && unchanged(&own).is_some()).then_some(own)
     }
+
+    /// Whether a lookup was refused for a token that the datacenter should have. One that the primary lacks was deleted.
+    fn lacks_global_token(&self, fetch: &Fetch, fetched: &Fetched) -> bool {
+        fetched.status == 403
+            && fetched.body == ACL_NOT_FOUND.as_str()
+            && is_lookup(&fetch.path_and_query)
+            // A query of that datacenter has the same error if its own token was deleted.
+            && !fetch.path_and_query.starts_with("/v1/query/")
+            && !self.authority.settings().primary_datacenter.eq_ignore_ascii_case(&fetch.datacenter)
+            && self.authority.is_global(&fetch.token)
+    }
 }
 
 /// Other routes must not get the servers' token: `acl/token/self` would return its secret.
@@ -47,7 +62,13 @@ fn is_lookup(target: &str) -> bool {
 impl RemoteServers for RemoteLookups {
     async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
         let replaced = self.replacement(fetch).map(|token| Fetch { token, ..fetch.clone() });
-        self.client.fetch(server, replaced.as_ref().unwrap_or(fetch)).await
+        let fetch = replaced.as_ref().unwrap_or(fetch);
+        let fetched = self.client.fetch(server, fetch).await?;
+        if self.lacks_global_token(fetch, &fetched) {
+            let reason = format!("Datacenter {:?} lacks a global token: run `lictor doctor` there", fetch.datacenter);
+            return Ok(Fetched { status: 503, body: reason.into(), ..fetched });
+        }
+        Ok(fetched)
     }
 
     async fn is_reachable(&self, server: &str, datacenter: &str) -> bool {

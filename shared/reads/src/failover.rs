@@ -2,7 +2,7 @@
 //! until one has an instance. The nearest ones come first, then those that the query names.
 //!
 //! The query itself is sent along, because the other datacenters may not have it. A datacenter that receives such a
-//! request does not ask further ones.
+//! request does not ask further ones. It gets the query's own token if that is global, or else the caller's.
 //!
 //! A datacenter that cannot be asked may have instances. This node's copy (`cache.remote`) answers for it. Without a copy, the
 //! query fails unless another datacenter has an instance.
@@ -16,7 +16,6 @@ use lictor_backend::{
     coalesce::SharedRequest,
     prepared::{ExecutionOptions, execute},
 };
-use lictor_base::error_phrases::NO_PATH;
 use lictor_consul_json::{
     prepared::{ExecutionRow, FreshnessRow},
     remote,
@@ -91,18 +90,20 @@ impl Reads {
         &self,
         query: &PreparedQuery,
         request: &FailoverRequest,
-        token: &Credential,
+        caller_token: &Credential,
         claimant: Claimant,
     ) -> Result<Option<Value>, BackendError> {
+        let query_token = Credential::new(&query.token.0);
+        let uses_query_token = !query_token.is_none() && self.authority.is_global(&query_token);
+        let token = if uses_query_token { &query_token } else { caller_token };
+
         let body: Bytes = serde_json::to_vec(request).expect("all keys are text").into();
         let mut last = None;
         let mut outage = None;
         for (failovers, datacenter) in (1..).zip(self.candidates(query)) {
             let response = match self.ask_datacenter(&datacenter, body.clone(), token, claimant).await {
                 Ok(response) => Some(response),
-                // As in Consul, a query may name datacenters that do not exist.
-                Err(LookupError::Unavailable(BackendError::NoPath)) if !self.expects(&datacenter) => None,
-                Err(error) if error.is_outage() => {
+                Err(error) if self.may_have_instances(&datacenter, &error) => {
                     let copied = self.execute_in_copy(&datacenter, request, token, true).await;
                     outage = Some(match error {
                         LookupError::Unavailable(error @ BackendError::DatacenterUnavailable { .. }) => error,
@@ -238,8 +239,7 @@ impl Reads {
         let request = ServerLookup { backend: self.remote_backend(), fetch, max_stale: self.settings.max_stale };
         match request.ask().await? {
             (200, body) => Ok(serde_json::from_slice::<Map<_, _>>(&body)?.into()),
-            (_, body) if body == NO_PATH.as_str() => Err(BackendError::NoPath.into()),
-            (status, body) => Err(LookupError::Refused(status, String::from_utf8_lossy(&body).into_owned())),
+            (status, body) => Err(LookupError::of_response(status, &body)),
         }
     }
 }

@@ -84,6 +84,15 @@ pub enum LookupError {
 }
 
 impl LookupError {
+    /// The error of a response with this status and body.
+    pub(crate) fn of_response(status: u16, body: &[u8]) -> Self {
+        // Consul's API has no separate status for an unknown datacenter.
+        if body == NO_PATH.as_str().as_bytes() {
+            return BackendError::NoPath.into();
+        }
+        Self::Refused(status, String::from_utf8_lossy(body).into_owned())
+    }
+
     /// Whether the servers cannot answer at the moment. An earlier result may then still be right.
     pub fn is_outage(&self) -> bool {
         matches!(self, Self::Unavailable(_) | Self::Refused(429 | 500.., _))
@@ -147,6 +156,15 @@ impl Reads {
         self.wan.as_ref().map_or_else(|| vec![self.settings.datacenter.clone()], by_distance)
     }
 
+    /// Whether a datacenter may have instances, although a request for them has failed.
+    pub(crate) fn may_have_instances(&self, datacenter: &str, error: &LookupError) -> bool {
+        match error {
+            // As in Consul, a client may name datacenters that do not exist.
+            LookupError::Unavailable(BackendError::NoPath) => self.expects(datacenter),
+            error => error.is_outage(),
+        }
+    }
+
     async fn rows(&self, lookup: &Lookup, token: &Credential) -> LookupResult {
         match &lookup.subject {
             LookupSubject::Datacenter if self.expects(&lookup.datacenter) => Ok(Some(RemoteRows::empty())),
@@ -191,19 +209,16 @@ impl Reads {
         let request = ServerLookup { backend: self.remote_backend(), fetch, max_stale: self.settings.max_stale };
         // A caller that shares a request may wait for two, which takes long between datacenters.
         let response = if is_remote { request.ask().await } else { self.share(request).await };
-        let no_path = || if self.expects(&lookup.datacenter) { Err(BackendError::NoPath.into()) } else { Ok(None) };
-        let response = match response {
-            Err(BackendError::NoPath) => return no_path(),
-            response => response?,
+        let found = match response {
+            Ok((200, body)) if is_remote && self.settings.translates_wan => self.decode(lookup, &translate(body)),
+            Ok((200, body)) => self.decode(lookup, &self.with_wan_addresses_of_others(body)),
+            Ok((404, _)) => Ok(None),
+            Ok((status, body)) => Err(LookupError::of_response(status, &body)),
+            Err(error) => Err(error.into()),
         };
-
-        match response {
-            (200, body) if is_remote && self.settings.translates_wan => self.decode(lookup, &translate(body)),
-            (200, body) => self.decode(lookup, &self.with_wan_addresses_of_others(body)),
-            (404, _) => Ok(None),
-            // Consul's API has no separate status for an unknown datacenter.
-            (_, body) if body == NO_PATH.as_str() => no_path(),
-            (status, body) => Err(LookupError::Refused(status, String::from_utf8_lossy(&body).into_owned())),
+        match found {
+            Err(LookupError::Unavailable(BackendError::NoPath)) if !self.expects(&lookup.datacenter) => Ok(None),
+            found => found,
         }
     }
 

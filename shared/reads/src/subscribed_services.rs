@@ -5,8 +5,6 @@ use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lictor_acl::Credential;
-use lictor_backend::BackendError;
-use lictor_base::error_phrases::NO_PATH;
 use lictor_consul_json::{remote, translate::translate};
 use lictor_registry::{model::Index, state::Instance};
 use parking_lot::Mutex;
@@ -14,7 +12,7 @@ use serde_json::value::RawValue;
 use tokio::{sync::watch, time::sleep};
 use tracing::debug;
 
-use crate::{FollowError, Follower, Pace, Reads, RemoteService, consistency::contact_of};
+use crate::{FollowError, Follower, LookupError, Pace, Reads, RemoteService, consistency::contact_of};
 
 const PACE: Pace = Pace {
     wait: Duration::from_secs(60),
@@ -113,7 +111,7 @@ impl Reads {
                 Err(error) => {
                     debug!(service, datacenter, %error, "remote service cannot be read");
                     let is_known = sender.borrow().is_known();
-                    if !is_known && let Some(instances) = self.instances_after(&error, name, follower.token()).await {
+                    if !is_known && let Some(instances) = self.instances_after(error, name, follower.token()).await {
                         publish(instances);
                     }
                 }
@@ -124,17 +122,16 @@ impl Reads {
     /// What a subscriber gets if its service could never be read. `None`: the service may have instances.
     async fn instances_after(
         &self,
-        error: &FollowError,
+        error: FollowError,
         name: &RemoteService,
         token: &Credential,
     ) -> Option<Arc<[Instance]>> {
-        let is_final = match error {
-            FollowError::Unavailable(BackendError::NoPath) => !self.expects(&name.datacenter),
-            FollowError::Refused { reason, .. } if reason == NO_PATH.as_str() => !self.expects(&name.datacenter),
-            FollowError::Refused { status, .. } => !matches!(status, 429 | 500..),
-            FollowError::Unavailable(_) | FollowError::TooLarge(_) | FollowError::NoIndex => false,
+        let failure = match error {
+            FollowError::Unavailable(error) => Some(LookupError::Unavailable(error)),
+            FollowError::Refused { status, reason } => Some(LookupError::of_response(status, reason.as_bytes())),
+            FollowError::TooLarge(_) | FollowError::NoIndex => None,
         };
-        if is_final {
+        if failure.is_some_and(|error| !self.may_have_instances(&name.datacenter, &error)) {
             return Some(Arc::default());
         }
 

@@ -65,6 +65,32 @@ fn global_tokens_work_without_replication_and_can_be_revoked() {
 }
 
 #[test]
+fn a_datacenter_that_lacks_a_global_token_is_unavailable_and_not_empty() {
+    let primary = server();
+    let global = token(&primary, "reads", READS);
+    let local = create_token(&primary, &json!({"Policies": [{"Name": "reads"}], "Local": true}));
+    create_query(
+        &primary,
+        &json!({"Name": "web", "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2"]}}}),
+    );
+    // Without a primary datacenter, it refuses the same tokens as one that is cut off.
+    let join = format!("-retry-join-wan={}", primary.address(primary.ports.serf_wan));
+    let _other = unstarted_server("other").argument("-datacenter=dc2").argument(join).started();
+    let host = sidecar("host", &primary).started();
+
+    for agent in [&primary, &host] {
+        for (token, path, expected) in [
+            (global, "/v1/health/service/web?dc=dc2", (503, "lacks a global token")),
+            (global, "/v1/query/web/execute", (503, "lacks a global token")),
+            (local, "/v1/health/service/web?dc=dc2", (403, "ACL not found")),
+            (local, "/v1/query/web/execute", (200, r#""Nodes":[]"#)),
+        ] {
+            wait_for_answer(agent, Some(token), path, expected);
+        }
+    }
+}
+
+#[test]
 fn a_remote_copy_gives_each_caller_what_the_other_datacenter_would() {
     let mut primary = server();
     for (node, service) in [("a", "whole"), ("a", "part"), ("b", "part")] {

@@ -310,6 +310,15 @@ impl Authority {
             .or_else(|| self.other_datacenter_cache.put(&key, version, token, &state, datacenter))
     }
 
+    /// Whether this node knows the token of a credential, and it is valid in all datacenters.
+    pub fn is_global(&self, credential: &Credential) -> bool {
+        let Some(accessor) = self.accessor(credential) else { return false };
+        match self.remote.rows(credential) {
+            Some(rows) => !rows.is_local(),
+            None => self.reader.load().access_token(accessor).is_some_and(|token| !token.is_local),
+        }
+    }
+
     /// The accessor ID of an authorized credential. `None` without access control, and for the servers' secret.
     pub fn accessor(&self, credential: &Credential) -> Option<Uuid> {
         self.identify_locally(credential)?.accessor
