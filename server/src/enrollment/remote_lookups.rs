@@ -11,7 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use lictor_acl::{Authority, Credential};
 use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError};
-use lictor_base::error_phrases::ACL_NOT_FOUND;
+use lictor_base::error_phrases::{ACL_NOT_FOUND, LACKS_GLOBAL_TOKEN};
 use lictor_reads::FAILOVER_PATH;
 use lictor_registry::{model::SecretDigest, view::Reader};
 
@@ -65,7 +65,7 @@ impl RemoteServers for RemoteLookups {
         let fetch = replaced.as_ref().unwrap_or(fetch);
         let fetched = self.client.fetch(server, fetch).await?;
         if self.lacks_global_token(fetch, &fetched) {
-            let reason = format!("Datacenter {:?} lacks a global token: run `lictor doctor` there", fetch.datacenter);
+            let reason = format!("Datacenter {:?} {LACKS_GLOBAL_TOKEN}: run `lictor doctor` there", fetch.datacenter);
             return Ok(Fetched { status: 503, body: reason.into(), ..fetched });
         }
         Ok(fetched)

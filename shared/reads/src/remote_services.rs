@@ -14,7 +14,7 @@ use std::{mem, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, Credential, Rights};
 use lictor_backend::{Backend, Fetch};
-use lictor_base::{query::encode, tasks::Tasks};
+use lictor_base::{error_phrases::refuses_token, query::encode, tasks::Tasks};
 use lictor_consul_json::{remote, translate::translate};
 use lictor_registry::{model::Index, state::Instance, view::Contact};
 use lictor_telemetry::metrics::STALE_COPIES;
@@ -239,7 +239,7 @@ enum UpdateError {
 
 impl UpdateError {
     fn is_denial(&self) -> bool {
-        matches!(self, Self::Follow(FollowError::Refused { status: 403, .. }))
+        matches!(self, Self::Follow(FollowError::Refused { status, reason }) if refuses_token(*status, reason))
     }
 }
 

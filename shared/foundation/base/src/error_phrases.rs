@@ -36,6 +36,8 @@ pub const FORCE_LAST_DRAIN: Phrase = Phrase("force it if that is intended");
 pub const WRONG_CLUSTER: Phrase = Phrase("wrong cluster: ");
 /// A server's Raft service is older than the request.
 pub const NO_SUCH_METHOD: Phrase = Phrase("no such method");
+/// Another datacenter has refused a valid token. The status is 503, because its replication may only be late.
+pub const LACKS_GLOBAL_TOKEN: Phrase = Phrase("lacks a global token");
 
 impl Phrase {
     pub const fn as_str(self) -> &'static str {
@@ -96,6 +98,11 @@ pub fn is_conflict(message: &str) -> bool {
 /// Whether the body of a status 500 is about the servers or the network. Consul has the same status for invalid requests.
 pub fn is_outage(message: &str) -> bool {
     ["leader", "EOF", "connection", "timeout", "timed out"].iter().any(|word| message.contains(word))
+}
+
+/// Whether another datacenter's response to a lookup refuses its token, so that another token may succeed.
+pub fn refuses_token(status: u16, message: &str) -> bool {
+    status == 403 || (status == 503 && LACKS_GLOBAL_TOKEN.is_in(message))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Tokens of the primary datacenter in another one, and copies of another datacenter's services.
 
+use lictor_tests::doctor;
+
 use super::*;
 
 const READS: &str = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
@@ -75,8 +77,11 @@ fn a_datacenter_that_lacks_a_global_token_is_unavailable_and_not_empty() {
     );
     // Without a primary datacenter, it refuses the same tokens as one that is cut off.
     let join = format!("-retry-join-wan={}", primary.address(primary.ports.serf_wan));
-    let _other = unstarted_server("other").argument("-datacenter=dc2").argument(join).started();
-    let host = sidecar("host", &primary).started();
+    let other = unstarted_server("other").argument("-datacenter=dc2").argument(join).started();
+    register(&other, "a", "copied");
+    put(&primary, "/v1/agent/token/dns", &json!({"Token": global}));
+    let host = sidecar("host", &primary).argument(own_token("default", global)).argument(own_token("dns", MANAGEMENT));
+    let host = host.argument(r#"-hcl=cache { remote = ["dc2:copied"] }"#).started();
 
     for agent in [&primary, &host] {
         for (token, path, expected) in [
@@ -88,6 +93,10 @@ fn a_datacenter_that_lacks_a_global_token_is_unavailable_and_not_empty() {
             wait_for_answer(agent, Some(token), path, expected);
         }
     }
+
+    // The host reads its copy with its next token, which both datacenters have.
+    wait_for_answer(&host, Some(global), "/v1/health/service/copied?dc=dc2&stale", (200, "192.0.2.1"));
+    doctor::wait_for(&primary, &[("error remote-lookup server", "lacks a global token")]);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use futures_util::future::join_all;
 use lictor_acl::{Denial, Rights};
 use lictor_backend::{BackendError, Fetch};
-use lictor_base::query::encode;
+use lictor_base::{error_phrases::refuses_token, query::encode};
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_net::limits::{Claimant, Duty};
 
@@ -118,7 +118,7 @@ impl Probes {
         match status {
             200 if body == "[]" && rights.sees_all_instances() => Err(RemoteFailure::Hidden),
             200 => Ok(()),
-            403 => Err(RemoteFailure::Denied(body)),
+            _ if refuses_token(status, &body) => Err(RemoteFailure::Denied(body)),
             _ => Err(RemoteFailure::Status(status, body)),
         }
     }
