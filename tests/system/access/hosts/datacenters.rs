@@ -1,9 +1,10 @@
 //! Invited hosts look up other datacenters, and do not depend on them.
 
 use lictor_tests::{cluster::Cluster, wait};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{LIMIT, finds, wait_until_working};
+use crate::access::rules::{create_query, put};
 
 #[test]
 fn a_host_of_the_second_datacenter_finds_the_first_and_outlives_it() {
@@ -29,8 +30,7 @@ fn a_query_fails_over_with_its_own_token_if_that_is_global() {
     let operator = first.servers[0].http();
     let [global, local] = [false, true].map(|is_local| {
         let token = json!({"TemplatedPolicies": [{"TemplateName": "builtin/dns"}], "Local": is_local});
-        let created = operator.put("/v1/acl/token", &token).unwrap();
-        serde_json::from_slice::<Value>(&created.body).unwrap()["SecretID"].take()
+        put(&first.servers[0], "/v1/acl/token", &token)["SecretID"].take()
     });
 
     let anonymous = first.sidecars[0].http().showing(None);
@@ -41,8 +41,7 @@ fn a_query_fails_over_with_its_own_token_if_that_is_global() {
         ("local-for-operator", &local, operator, 1),
     ] {
         let service = json!({"Service": "db", "Failover": {"Datacenters": ["dc2"]}});
-        let query = json!({"Name": name, "Token": secret, "Service": service});
-        operator.require("POST", "/v1/query", query.to_string().as_bytes()).unwrap();
+        create_query(&first.servers[0], &json!({"Name": name, "Token": secret, "Service": service}));
         wait::until(name, LIMIT, || {
             let result = caller.json(&format!("/v1/query/{name}/execute"))?;
             let found = result["Nodes"].as_array().map(Vec::len);

@@ -75,7 +75,7 @@ fn a_datacenter_that_lacks_a_global_token_is_unavailable_and_not_empty() {
         &primary,
         &json!({"Name": "web", "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2"]}}}),
     );
-    // Without a primary datacenter, it refuses the same tokens as one that is cut off.
+    // Without a primary datacenter, it refuses the same tokens as a secondary that is cut off.
     let join = format!("-retry-join-wan={}", primary.address(primary.ports.serf_wan));
     let other = unstarted_server("other").argument("-datacenter=dc2").argument(join).started();
     register(&other, "a", "copied");
