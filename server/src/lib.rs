@@ -12,6 +12,7 @@ mod last_seen;
 pub mod leader;
 pub mod raft;
 pub mod remote_client;
+mod remote_lookups;
 mod request_limits;
 mod role;
 mod screening;

@@ -21,7 +21,7 @@ use crate::{
     backups::{ArchiveService, InitialTokens, scheduled},
     consensus::Consensus,
     disk_symptom,
-    enrollment::{EnrollmentService, RemoteLookups},
+    enrollment::EnrollmentService,
     execute::Executor,
     fanout::Fanout,
     grpc::{self, CallMemory, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
@@ -38,6 +38,7 @@ use crate::{
         data_dir::{DataDir, Owner, new_raft_id},
     },
     remote_client::RemoteDatacenterClient,
+    remote_lookups::RemoteLookups,
     state_age,
 };
 

@@ -9,12 +9,11 @@
 //! - Access control is disabled, and it has a valid certificate already or `auto_encrypt.allow_tls` is set.
 //!
 //! `admission` gives a host its name and tokens, and `settings` the rest. `server_names` are left out of its certificate.
-//! `remote_lookups` lets its token for DNS work in other datacenters, and `absence` ends the tokens of hosts that do not return.
+//! `absence` ends the tokens of hosts that do not return.
 
 mod absence;
 mod admission;
 mod authority;
-mod remote_lookups;
 mod server_names;
 mod settings;
 mod trusted;
@@ -42,7 +41,6 @@ use tokio::{
 };
 use uuid::Uuid;
 
-pub use self::remote_lookups::RemoteLookups;
 use self::{
     authority::{CertificateAuthority, CertificateRequest, IssueError},
     server_names::ServerNames,

@@ -154,7 +154,7 @@ impl Reads {
 
     /// Whether this node's configuration names a datacenter. It exists even if the servers have never met it.
     fn expects(&self, datacenter: &str) -> bool {
-        self.authority.settings().primary_datacenter.eq_ignore_ascii_case(datacenter)
+        self.authority.settings().names_as_primary(datacenter)
             || self.settings.cached_services.iter().any(|name| name.datacenter.eq_ignore_ascii_case(datacenter))
     }
 

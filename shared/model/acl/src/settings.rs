@@ -57,7 +57,12 @@ impl DownPolicy {
 impl Settings {
     /// Whether another datacenter manages policies, roles and global tokens.
     pub fn has_other_primary(&self) -> bool {
-        !self.primary_datacenter.is_empty() && !self.primary_datacenter.eq_ignore_ascii_case(&self.datacenter)
+        !self.primary_datacenter.is_empty() && !self.names_as_primary(&self.datacenter)
+    }
+
+    /// Whether `primary_datacenter` is this name, ignoring case.
+    pub fn names_as_primary(&self, datacenter: &str) -> bool {
+        self.primary_datacenter.eq_ignore_ascii_case(datacenter)
     }
 }
 

@@ -39,14 +39,14 @@ impl RemoteLookups {
         (is_of_host && unchanged(&own).is_some()).then_some(own)
     }
 
-    /// Whether a lookup was refused for a token that the datacenter should have. One that the primary lacks was deleted.
+    /// Whether a lookup was refused for a token that the datacenter should have. If the primary lacks a token, it was deleted.
     fn lacks_global_token(&self, fetch: &Fetch, fetched: &Fetched) -> bool {
         fetched.status == 403
             && fetched.body == ACL_NOT_FOUND.as_str()
             && is_lookup(&fetch.path_and_query)
             // A query of that datacenter has the same error if its own token was deleted.
             && !fetch.path_and_query.starts_with("/v1/query/")
-            && !self.authority.settings().primary_datacenter.eq_ignore_ascii_case(&fetch.datacenter)
+            && !self.authority.settings().names_as_primary(&fetch.datacenter)
             && self.authority.is_global(&fetch.token)
     }
 }
