@@ -46,16 +46,17 @@ valid() {
     lictor validate "$logs/bind.hcl" "$@"
 }
 
-# Repeats a command until it succeeds. Prints its output if it never does.
+# Repeats a command until it succeeds, for at most `wait_limit` seconds. Prints its output if it never does.
 eventually() {
-    local end=$((SECONDS + 30))
+    local start=$SECONDS
     until "$@" >"$logs/eventually" 2>&1; do
-        if ((SECONDS >= end)); then
+        if ((SECONDS - start >= ${wait_limit:-30})); then
             printf 'never: %s\n' "$*"
             cat "$logs/eventually"
             return 1
         fi
-        sleep 0.05
+        # Frequent attempts take the processor from the program that the page waits for.
+        if ((SECONDS - start < 2)); then sleep 0.05; else sleep 0.5; fi
     done
 }
 
