@@ -228,7 +228,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Writes the state to the store, as it was when the builder was created. openraft then purges the log.
+/// Writes the state to the store, as it was when the builder was created. The log can then be purged.
 pub(super) struct SnapshotBuilder {
     state: Stored,
     store: Arc<StateStore>,

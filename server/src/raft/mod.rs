@@ -17,6 +17,7 @@
 //! | `epochs` | derives the epochs of the registry's lineage from the log |
 //! | `store` | the state on disk, which follows the state machine |
 //! | `snapshot` | the state as it is sent to another server |
+//! | `catch_ups` | the log entries that servers need after a snapshot |
 //! | `network` | client and server side of Raft's RPCs, on the port that sidecars use, too |
 //! | `admission` | refuses servers of another cluster or lineage, and candidates that lack committed entries |
 //! | `levels` | the cluster levels that this server and its peers support |
@@ -30,6 +31,7 @@
 //! data directory and not reused after the directory was wiped. An acknowledged write is on the disks of a majority.
 
 mod admission;
+mod catch_ups;
 mod command_metrics;
 pub mod data_dir;
 mod election_hold;

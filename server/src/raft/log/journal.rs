@@ -35,6 +35,8 @@ pub(super) const SEGMENT_BYTES: u64 = 8 << 20;
 const GROWTH: u64 = 256 << 10;
 /// The write buffer shrinks to this size after a commit.
 const RETAINED_BUFFER_BYTES: usize = 1 << 20;
+/// A purge leaves the index room for this many entries.
+const RETAINED_LOCATIONS: usize = 1 << 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogMetadata {
@@ -75,6 +77,8 @@ struct EntryIndex {
     segments: VecDeque<SegmentInfo>,
     first: u64,
     entries: VecDeque<EntryLocation>,
+    /// The sum of their lengths.
+    bytes: u64,
 }
 
 /// A segment and the highest entry index ever written to it.
@@ -373,6 +377,7 @@ impl EntryIndex {
             return Err(io::Error::other(format!("expected entry {due}, found {index}")));
         }
         self.entries.push_back(location);
+        self.bytes += u64::from(location.length);
         if let Some(info) = self.segments.back_mut() {
             info.highest = info.highest.max(Some(index));
         }
@@ -381,13 +386,20 @@ impl EntryIndex {
 
     fn truncate(&mut self, from: u64) {
         let length = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
-        self.entries.truncate(length);
+        for removed in self.entries.drain(length.min(self.entries.len())..) {
+            self.bytes -= u64::from(removed.length);
+        }
     }
 
     fn purge(&mut self, upto: u64) {
-        while self.first <= upto && self.entries.pop_front().is_some() {
+        while self.first <= upto
+            && let Some(removed) = self.entries.pop_front()
+        {
             self.first += 1;
+            self.bytes -= u64::from(removed.length);
         }
+        // The log may have had millions of entries while a server caught up.
+        self.entries.shrink_to(RETAINED_LOCATIONS.max(2 * self.entries.len()).next_power_of_two());
     }
 
     fn segment(&self, number: u64) -> io::Result<Arc<dyn Segment>> {
@@ -415,8 +427,9 @@ impl JournalReader {
         Some(entry_index.first + position as u64)
     }
 
-    pub fn segment_count(&self) -> usize {
-        self.0.lock().segments.len()
+    /// The size of all entries.
+    pub fn bytes(&self) -> u64 {
+        self.0.lock().bytes
     }
 
     /// Reads the entries of `range` from the disk, in order, one per iteration. Entries that

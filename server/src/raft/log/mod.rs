@@ -161,11 +161,10 @@ impl LogReader {
 
     /// If the durable entries have more than `limit` bytes: the last index to purge so that at most `retained` remain.
     pub fn excess(&self, limit: u64, retained: u64) -> Option<u64> {
-        // This spares the usual, short log a pass over its entries.
-        if self.shared.journal.segment_count() <= 2 {
+        if self.shared.journal.bytes() <= limit {
             return None;
         }
-        self.last_beyond(limit).and_then(|_| self.last_beyond(retained))
+        self.last_beyond(retained)
     }
 
     /// The first index after which the durable entries have at most this many bytes. `None` if all of them have no more.

@@ -139,6 +139,20 @@ async fn restart_preserves_vote_entries_and_truncation() {
 }
 
 #[tokio::test]
+async fn the_size_counts_only_remaining_entries() {
+    let mut log = open(None);
+    log.blocking_append((0..20).map(|index| entry(1, index))).await.unwrap();
+    log.truncate_after(Some(log_id(1, 14))).await.unwrap();
+    log.purge(log_id(1, 4)).await.unwrap();
+    settle(&mut log).await;
+
+    let reader = log.reader();
+    let size = (0..).find(|bytes| reader.last_beyond(*bytes).is_none()).unwrap();
+    assert_eq!(reader.excess(size, 0), None);
+    assert_eq!(reader.excess(size - 1, 0), Some(14));
+}
+
+#[tokio::test]
 async fn fully_purged_log_continues_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("log");

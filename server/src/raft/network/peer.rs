@@ -60,6 +60,7 @@ use super::{
 use crate::raft::{
     RaftSettings, ServerAddress, TypeConfig, Vote,
     admission::Admission,
+    catch_ups::CatchUps,
     environment, format,
     levels::{Levels, TooOld},
     snapshot::{Snapshot, SnapshotData},
@@ -91,6 +92,7 @@ pub(in crate::raft) struct Peers {
     admission: Arc<Admission>,
     levels: Arc<Levels>,
     log: Arc<PeerLog>,
+    pub catch_ups: Arc<CatchUps>,
     channels: Arc<Mutex<BTreeMap<String, Channel>>>,
     direct: Arc<Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<DirectState>>>>>,
     /// The connection of the last request to each Raft ID.
@@ -125,6 +127,7 @@ impl Peers {
             admission,
             levels,
             log: Arc::default(),
+            catch_ups: Arc::default(),
             channels: Arc::default(),
             direct: Arc::default(),
             in_use: Arc::default(),
@@ -526,6 +529,13 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let id = self.peers.id;
         let target = self.target;
+        let catch_ups = &self.peers.catch_ups;
+        if catch_ups.awaits_entries(target) {
+            let server = &self.member_address;
+            tracing::warn!(server, "server needs another snapshot; if this repeats, raise raft_trailing_logs");
+        }
+        let transfer = catch_ups.begin(target, snapshot.meta.last_log_id.map_or(0, |id| id.index));
+
         let began = Instant::now();
         let limits = &self.peers.snapshot_probe_limits;
         let probe_limit = limits.lock().remove(&target).unwrap_or(SNAPSHOT_PROBE_LIMIT);
@@ -539,7 +549,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 }
             },
         };
-        if sent.is_err() {
+
+        if sent.is_ok() {
+            catch_ups.installed(&transfer);
+        } else {
             // A failure before the limit had another cause.
             let factor = if began.elapsed() < probe_limit { 1 } else { 2 };
             limits.lock().insert(target, (probe_limit * factor).min(LONGEST_SNAPSHOT_PROBE_LIMIT));

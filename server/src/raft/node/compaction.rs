@@ -1,4 +1,4 @@
-//! Limits the log and the unstored state in bytes. openraft counts only entries.
+//! Purges the log, and limits it and the unstored state in bytes. openraft counts only entries.
 
 use openraft::async_runtime::WatchReceiver;
 
@@ -10,6 +10,7 @@ const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
 impl RaftNode {
     pub(super) async fn compact(&self) {
         self.store_large_changes().await;
+        self.purge_stored_entries().await;
         self.shorten_log().await;
     }
 
@@ -33,7 +34,26 @@ impl RaftNode {
         }
     }
 
-    /// Halves a log above its limit. The state is stored first, so this may take several calls.
+    /// Purges the entries of the stored state, except the kept ones and those that a server needs after its snapshot.
+    async fn purge_stored_entries(&self) {
+        let stored = self.stored_index();
+        let catch_ups = &self.inner.peers.catch_ups;
+        catch_ups.update(stored, |server| self.confirmed_index(server));
+
+        let last = stored.saturating_sub(self.inner.settings.kept_entries).min(catch_ups.last_unneeded());
+        if last > 0 && last >= self.first_index().0 {
+            drop(self.inner.raft.trigger().purge_log(last).await);
+        }
+    }
+
+    /// The last entry that a server has confirmed to this leader.
+    fn confirmed_index(&self, server: u64) -> Option<u64> {
+        let metrics = self.inner.raft.metrics();
+        let confirmed = *metrics.borrow_watched().replication.as_ref()?.get(&server)?;
+        confirmed.map(|id| id.index)
+    }
+
+    /// Halves a log above its limit, even if a server needs it. The state is stored first, so this may take several calls.
     async fn shorten_log(&self) {
         let limit = self.inner.settings.max_log_bytes();
         let Some(last_excess) = self.inner.log.excess(limit, limit / 2) else { return };

@@ -118,8 +118,8 @@ impl RaftSettings {
             allow_log_reversion: Some(true),
             max_payload_entries: REQUEST_ENTRIES,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            max_in_snapshot_log_to_keep: self.kept_entries,
-            purge_batch_size: (self.kept_entries / 4).max(1),
+            // Only `compaction` purges the log.
+            max_in_snapshot_log_to_keep: u64::MAX,
             install_snapshot_timeout: self.scaled(LEASE_MS),
             backoff: Some(BACKOFF.into()),
             ..Config::default()

@@ -64,16 +64,31 @@ fn replace(sim: &mut Sim<'_>, former: usize) -> Duration {
     run_until(sim, |_| leader().is_some_and(|leader| leader != former))
 }
 
+async fn write(leader: usize, key: &str, bytes: u32) {
+    let entry = KeyEntry { key: key.into(), value: vec![7; bytes as usize].into(), flags: 0 };
+    let command = lictor_proto::encode_command(&Command::Key(KeyCommand::Set(entry)));
+    ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
+}
+
 fn start_writes(sim: &mut Sim<'_>, leader: usize, count: u64) {
     sim.client("writer", async move {
         for number in 0..count {
-            let value = vec![7; VALUE_BYTES as usize].into();
-            let entry = KeyEntry { key: number.to_string().as_str().into(), value, flags: 0 };
-            let command = lictor_proto::encode_command(&Command::Key(KeyCommand::Set(entry)));
-            ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
+            write(leader, &number.to_string(), VALUE_BYTES).await;
         }
         Ok(())
     });
+}
+
+/// Stops a follower during these writes, and starts it again.
+fn follower_that_missed(sim: &mut Sim<'_>, leader: usize, writes: u64) -> usize {
+    let follower = (leader + 1) % 3;
+    sim.crash(server::name(follower));
+    start_writes(sim, leader, writes);
+    sim.run().unwrap();
+
+    shared_state::lose_power(follower);
+    sim.bounce(server::name(follower));
+    follower
 }
 
 /// Runs until an operator's request has succeeded.
@@ -171,16 +186,31 @@ fn a_follower_catches_up_over_a_narrow_link() {
         let _ended = shared_state::begin(1, 3);
         let mut sim = start(1, 3, 4);
         let leader = settled_leader(&mut sim);
-        let follower = (leader + 1) % 3;
-        sim.crash(server::name(follower));
-        start_writes(&mut sim, leader, writes);
-        sim.run().unwrap();
-
+        let follower = follower_that_missed(&mut sim, leader, writes);
         shared_state::with(|world| world.link_rate = Some(bytes_per_second));
-        shared_state::lose_power(follower);
-        sim.bounce(server::name(follower));
+
         let took = run_until(&mut sim, |_| applied(follower) == applied(leader));
         let needed = Duration::from_secs(writes) * VALUE_BYTES / bytes_per_second;
         assert!(needed / 2 < took && took < 2 * needed, "{writes} writes: {took:?} instead of {needed:?}");
     }
+}
+
+#[test]
+fn one_snapshot_is_enough_while_the_writes_go_on() {
+    let _ended = shared_state::begin(1, 3);
+    let mut sim = start(1, 3, 4);
+    let leader = settled_leader(&mut sim);
+    let follower = follower_that_missed(&mut sim, leader, 30);
+    let needed = Duration::from_secs(10);
+    shared_state::with(|world| world.link_rate = Some(3 * VALUE_BYTES));
+    let before = applied(leader);
+    sim.client("traffic", async move {
+        loop {
+            write(leader, "traffic", 1).await;
+        }
+    });
+
+    let took = run_until(&mut sim, |_| applied(follower) + 1 >= applied(leader));
+    assert!(took < needed * 3 / 2, "{took:?} instead of {needed:?}");
+    assert!(applied(leader) > before + 3 * server::SNAPSHOT_ENTRIES, "too few writes for a purge");
 }

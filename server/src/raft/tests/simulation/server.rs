@@ -43,7 +43,7 @@ const PROPOSE: Duration = Duration::from_secs(3);
 /// How long a read waits for its index.
 const REACH: Duration = Duration::from_secs(1);
 /// Take a snapshot after this many entries. A small number, so that servers often need one to catch up.
-const SNAPSHOT_ENTRIES: u64 = 24;
+pub(super) const SNAPSHOT_ENTRIES: u64 = 24;
 /// The largest frame, in bytes.
 const MAX_FRAME: usize = 64 << 10;
 

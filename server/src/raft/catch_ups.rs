@@ -1,0 +1,117 @@
+//! Tracks the servers that catch up from a snapshot, so that the leader keeps the log entries that follow it.
+//!
+//! openraft would purge them during a long transfer. The server would then need another snapshot, for as long as the writes go on.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// After its snapshot, a server that confirms no further entry for this long no longer holds the log.
+const STALL_LIMIT: Duration = Duration::from_secs(60);
+
+/// The servers that are catching up, by Raft ID.
+#[derive(Default)]
+pub(super) struct CatchUps(Mutex<BTreeMap<u64, CatchUp>>);
+
+struct CatchUp {
+    /// The server needs the entries after this one.
+    index: u64,
+    phase: Phase,
+}
+
+enum Phase {
+    Snapshot(Weak<Transfer>),
+    Entries { last_progress: Instant },
+}
+
+/// A snapshot on its way. Dropping it without [`CatchUps::installed`] releases the log.
+pub(super) struct Transfer {
+    server: u64,
+    index: u64,
+}
+
+impl CatchUps {
+    /// Whether a server has installed a snapshot, and still lacks entries that follow it.
+    pub fn awaits_entries(&self, server: u64) -> bool {
+        matches!(self.0.lock().get(&server), Some(CatchUp { phase: Phase::Entries { .. }, .. }))
+    }
+
+    /// Records that a server gets the snapshot with this log index.
+    #[must_use]
+    pub fn begin(&self, server: u64, index: u64) -> Arc<Transfer> {
+        let transfer = Arc::new(Transfer { server, index });
+        self.0.lock().insert(server, CatchUp { index, phase: Phase::Snapshot(Arc::downgrade(&transfer)) });
+        transfer
+    }
+
+    pub fn installed(&self, transfer: &Transfer) {
+        let phase = Phase::Entries { last_progress: Instant::now() };
+        self.0.lock().insert(transfer.server, CatchUp { index: transfer.index, phase });
+    }
+
+    /// Takes the last index that each server has confirmed. Forgets those that are beyond the `stored` state, or have failed.
+    pub fn update(&self, stored: u64, confirmed: impl Fn(u64) -> Option<u64>) {
+        self.0.lock().retain(|server, CatchUp { index, phase }| match phase {
+            Phase::Snapshot(transfer) => transfer.strong_count() > 0,
+            Phase::Entries { last_progress } => {
+                if let Some(confirmed) = confirmed(*server)
+                    && confirmed > *index
+                {
+                    *index = confirmed;
+                    *last_progress = Instant::now();
+                }
+                *index <= stored && last_progress.elapsed() < STALL_LIMIT
+            }
+        });
+    }
+
+    /// The last entry that none of these servers needs.
+    pub fn last_unneeded(&self) -> u64 {
+        self.0.lock().values().map(|catch_up| catch_up.index).min().unwrap_or(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const STORED: u64 = 100;
+    const ALL: u64 = u64::MAX;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_transfer_holds_the_log_until_it_fails() {
+        let catch_ups = CatchUps::default();
+        let transfers = [catch_ups.begin(1, 10), catch_ups.begin(2, 20)];
+        advance(10 * STALL_LIMIT).await;
+
+        for (transfer, expected) in transfers.into_iter().zip([20, ALL]) {
+            drop(transfer);
+            catch_ups.update(STORED, |_| None);
+            assert_eq!(catch_ups.last_unneeded(), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_installed_snapshot_holds_the_log_while_the_server_advances() {
+        // Each step has the confirmed index, and the last entry that may be purged.
+        let catches_up = [(Some(3), 10), (Some(40), 40), (Some(STORED), STORED), (Some(STORED + 1), ALL)];
+        let stalls = [(None, 10), (Some(40), 40), (Some(40), 40), (Some(40), ALL)];
+        for steps in [catches_up, stalls] {
+            let catch_ups = CatchUps::default();
+            catch_ups.installed(&catch_ups.begin(1, 10));
+            for (confirmed, expected) in steps {
+                advance(STALL_LIMIT / 2).await;
+                catch_ups.update(STORED, |_| confirmed);
+                assert_eq!(catch_ups.last_unneeded(), expected, "{steps:?}");
+                assert_eq!(catch_ups.awaits_entries(1), expected != ALL);
+            }
+        }
+    }
+}
