@@ -55,7 +55,7 @@ eventually() {
             cat "$logs/eventually"
             return 1
         fi
-        # Frequent attempts take the processor from the program that the page waits for.
+        # Frequent attempts take CPU time from the program that the page waits for.
         if ((SECONDS - start < 2)); then sleep 0.05; else sleep 0.5; fi
     done
 }

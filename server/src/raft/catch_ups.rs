@@ -4,7 +4,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
@@ -14,9 +17,14 @@ use tokio::time::Instant;
 /// After its snapshot, a server that confirms no further entry for this long no longer holds the log.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 
-/// The servers that are catching up, by Raft ID.
+/// The servers that are catching up.
 #[derive(Default)]
-pub(super) struct CatchUps(Mutex<BTreeMap<u64, CatchUp>>);
+pub(super) struct CatchUps {
+    /// By Raft ID.
+    servers: Mutex<BTreeMap<u64, CatchUp>>,
+    /// Earlier entries are no longer sent.
+    first_offered: AtomicU64,
+}
 
 struct CatchUp {
     /// The server needs the entries after this one.
@@ -36,27 +44,27 @@ pub(super) struct Transfer {
 }
 
 impl CatchUps {
-    /// Whether a server has installed a snapshot, and still lacks entries that follow it.
+    /// Whether a server has installed a snapshot, and still holds the entries that follow it.
     pub fn awaits_entries(&self, server: u64) -> bool {
-        matches!(self.0.lock().get(&server), Some(CatchUp { phase: Phase::Entries { .. }, .. }))
+        matches!(self.servers.lock().get(&server), Some(CatchUp { phase: Phase::Entries { .. }, .. }))
     }
 
     /// Records that a server gets the snapshot with this log index.
     #[must_use]
     pub fn begin(&self, server: u64, index: u64) -> Arc<Transfer> {
         let transfer = Arc::new(Transfer { server, index });
-        self.0.lock().insert(server, CatchUp { index, phase: Phase::Snapshot(Arc::downgrade(&transfer)) });
+        self.servers.lock().insert(server, CatchUp { index, phase: Phase::Snapshot(Arc::downgrade(&transfer)) });
         transfer
     }
 
     pub fn installed(&self, transfer: &Transfer) {
         let phase = Phase::Entries { last_progress: Instant::now() };
-        self.0.lock().insert(transfer.server, CatchUp { index: transfer.index, phase });
+        self.servers.lock().insert(transfer.server, CatchUp { index: transfer.index, phase });
     }
 
     /// Takes the last index that each server has confirmed. Forgets those that are beyond the `stored` state, or have failed.
     pub fn update(&self, stored: u64, confirmed: impl Fn(u64) -> Option<u64>) {
-        self.0.lock().retain(|server, CatchUp { index, phase }| match phase {
+        self.servers.lock().retain(|server, CatchUp { index, phase }| match phase {
             Phase::Snapshot(transfer) => transfer.strong_count() > 0,
             Phase::Entries { last_progress } => {
                 if let Some(confirmed) = confirmed(*server)
@@ -72,7 +80,17 @@ impl CatchUps {
 
     /// The last entry that none of these servers needs.
     pub fn last_unneeded(&self) -> u64 {
-        self.0.lock().values().map(|catch_up| catch_up.index).min().unwrap_or(u64::MAX)
+        self.servers.lock().values().map(|catch_up| catch_up.index).min().unwrap_or(u64::MAX)
+    }
+
+    /// Stops sending the entries up to this one, which are about to be purged. openraft postpones a purge until its streams have
+    /// passed it or failed, so a server that is slower than the writes would let the log grow without a limit.
+    pub fn abandon_through(&self, index: u64) {
+        self.first_offered.fetch_max(index + 1, Ordering::Relaxed);
+    }
+
+    pub fn is_abandoned(&self, index: u64) -> bool {
+        index < self.first_offered.load(Ordering::Relaxed)
     }
 }
 

@@ -159,12 +159,15 @@ impl LogReader {
         self.shared.lock().last
     }
 
-    /// If the durable entries have more than `limit` bytes: the last index to purge so that at most `retained` remain.
-    pub fn excess(&self, limit: u64, retained: u64) -> Option<u64> {
+    /// If the durable entries have more than `limit` bytes: the last index to purge so that half of the limit remains.
+    /// All entries after `last_unneeded` remain if they fit into the limit.
+    pub fn excess(&self, limit: u64, last_unneeded: u64) -> Option<u64> {
         if self.shared.journal.bytes() <= limit {
             return None;
         }
-        self.last_beyond(retained)
+        let for_half = self.last_beyond(limit / 2)?;
+        let needed_fit = self.last_beyond(limit)? <= last_unneeded;
+        Some(if needed_fit { for_half.min(last_unneeded) } else { for_half })
     }
 
     /// The first index after which the durable entries have at most this many bytes. `None` if all of them have no more.

@@ -139,17 +139,20 @@ async fn restart_preserves_vote_entries_and_truncation() {
 }
 
 #[tokio::test]
-async fn the_size_counts_only_remaining_entries() {
+async fn a_log_above_its_limit_is_halved_but_keeps_needed_entries_that_fit() {
     let mut log = open(None);
-    log.blocking_append((0..20).map(|index| entry(1, index))).await.unwrap();
-    log.truncate_after(Some(log_id(1, 14))).await.unwrap();
-    log.purge(log_id(1, 4)).await.unwrap();
+    log.blocking_append((0..30).map(|index| entry(1, index))).await.unwrap();
+    log.truncate_after(Some(log_id(1, 20))).await.unwrap();
+    log.purge(log_id(1, 10)).await.unwrap();
     settle(&mut log).await;
 
     let reader = log.reader();
     let size = (0..).find(|bytes| reader.last_beyond(*bytes).is_none()).unwrap();
     assert_eq!(reader.excess(size, 0), None);
-    assert_eq!(reader.excess(size - 1, 0), Some(14));
+    // Eight of the entries 11 to 20 fit.
+    for (last_unneeded, expected) in [(u64::MAX, 16), (14, 14), (12, 12), (11, 16)] {
+        assert_eq!(reader.excess(size / 10 * 8, last_unneeded), Some(expected), "{last_unneeded}");
+    }
 }
 
 #[tokio::test]

@@ -363,6 +363,10 @@ impl Peer {
 
     async fn append(&self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, CallError> {
         self.check_level().await?;
+        if rpc.entries.first().is_some_and(|entry| self.peers.catch_ups.is_abandoned(entry.log_id.index)) {
+            return Err(internal("the server is too far behind, and the log has reached its limit"));
+        }
+
         let previous = rpc.prev_log_id;
         let last = rpc.last_log_id();
         let request = format::AppendRequest::from(rpc);
@@ -550,9 +554,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             },
         };
 
-        if sent.is_ok() {
+        // A server refuses a former leader's snapshot with a higher vote.
+        if sent.as_ref().is_ok_and(|response| response.vote == vote) {
             catch_ups.installed(&transfer);
-        } else {
+        }
+        if sent.is_err() {
             // A failure before the limit had another cause.
             let factor = if began.elapsed() < probe_limit { 1 } else { 2 };
             limits.lock().insert(target, (probe_limit * factor).min(LONGEST_SNAPSHOT_PROBE_LIMIT));

@@ -10,7 +10,6 @@ const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
 impl RaftNode {
     pub(super) async fn compact(&self) {
         self.store_large_changes().await;
-        self.purge_stored_entries().await;
         self.shorten_log().await;
     }
 
@@ -34,15 +33,27 @@ impl RaftNode {
         }
     }
 
-    /// Purges the entries of the stored state, except the kept ones and those that a server needs after its snapshot.
-    async fn purge_stored_entries(&self) {
+    /// Purges the entries of the stored state, except the kept ones and those that a server needs after its snapshot. The limit in bytes
+    /// overrides both exceptions. The state is stored first, so this may take several calls.
+    async fn shorten_log(&self) {
         let stored = self.stored_index();
         let catch_ups = &self.inner.peers.catch_ups;
         catch_ups.update(stored, |server| self.confirmed_index(server));
+        let last_unneeded = catch_ups.last_unneeded();
+        let mut last = stored.saturating_sub(self.inner.settings.kept_entries).min(last_unneeded);
 
-        let last = stored.saturating_sub(self.inner.settings.kept_entries).min(catch_ups.last_unneeded());
+        let trigger = self.inner.raft.trigger();
+        if let Some(last_excess) = self.inner.log.excess(self.inner.settings.max_log_bytes(), last_unneeded) {
+            if stored >= last_excess {
+                last = last.max(last_excess);
+                catch_ups.abandon_through(last);
+            } else if self.inner.reader.load().log_index() > stored {
+                drop(trigger.snapshot().await);
+            }
+        }
+
         if last > 0 && last >= self.first_index().0 {
-            drop(self.inner.raft.trigger().purge_log(last).await);
+            drop(trigger.purge_log(last).await);
         }
     }
 
@@ -51,19 +62,5 @@ impl RaftNode {
         let metrics = self.inner.raft.metrics();
         let confirmed = *metrics.borrow_watched().replication.as_ref()?.get(&server)?;
         confirmed.map(|id| id.index)
-    }
-
-    /// Halves a log above its limit, even if a server needs it. The state is stored first, so this may take several calls.
-    async fn shorten_log(&self) {
-        let limit = self.inner.settings.max_log_bytes();
-        let Some(last_excess) = self.inner.log.excess(limit, limit / 2) else { return };
-        let stored = self.stored_index();
-
-        let trigger = self.inner.raft.trigger();
-        if stored >= last_excess {
-            drop(trigger.purge_log(last_excess).await);
-        } else if self.inner.reader.load().log_index() > stored {
-            drop(trigger.snapshot().await);
-        }
     }
 }

@@ -57,6 +57,10 @@ fn applied(server: usize) -> u64 {
     shared_state::with(|world| world.readers[server].as_ref().unwrap().load().index().0)
 }
 
+fn replacements() -> u32 {
+    shared_state::with(|world| world.replacements)
+}
+
 /// Returns the time until another server leads.
 fn replace(sim: &mut Sim<'_>, former: usize) -> Duration {
     sim.crash(server::name(former));
@@ -201,7 +205,6 @@ fn one_snapshot_is_enough_while_the_writes_go_on() {
     let mut sim = start(1, 3, 4);
     let leader = settled_leader(&mut sim);
     let follower = follower_that_missed(&mut sim, leader, 30);
-    let needed = Duration::from_secs(10);
     shared_state::with(|world| world.link_rate = Some(3 * VALUE_BYTES));
     let before = applied(leader);
     sim.client("traffic", async move {
@@ -210,7 +213,30 @@ fn one_snapshot_is_enough_while_the_writes_go_on() {
         }
     });
 
-    let took = run_until(&mut sim, |_| applied(follower) + 1 >= applied(leader));
-    assert!(took < needed * 3 / 2, "{took:?} instead of {needed:?}");
+    run_until(&mut sim, |elapsed| elapsed > LEASE);
+    let replaced = replacements();
+    run_until(&mut sim, |_| applied(follower) + 1 >= applied(leader));
+    assert_eq!(replacements(), replaced + 1);
     assert!(applied(leader) > before + 3 * server::SNAPSHOT_ENTRIES, "too few writes for a purge");
+}
+
+#[test]
+fn a_slow_follower_gets_a_snapshot_when_the_log_is_full() {
+    let _ended = shared_state::begin(1, 3);
+    let mut sim = start(1, 3, 4);
+    let leader = settled_leader(&mut sim);
+    let follower = (leader + 1) % 3;
+    shared_state::with(|world| world.slow_syncs.insert(follower));
+    let replaced = replacements();
+    sim.client("traffic", async move {
+        // More than the 32 MiB that the log may have.
+        for _ in 0..80 {
+            write(leader, "traffic", 500_000).await;
+        }
+        Ok(())
+    });
+    sim.run().unwrap();
+
+    run_until(&mut sim, |_| applied(follower) == applied(leader));
+    assert_eq!(replacements(), replaced + 1);
 }

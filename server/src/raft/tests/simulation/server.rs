@@ -45,7 +45,7 @@ const REACH: Duration = Duration::from_secs(1);
 /// Take a snapshot after this many entries. A small number, so that servers often need one to catch up.
 pub(super) const SNAPSHOT_ENTRIES: u64 = 24;
 /// The largest frame, in bytes.
-const MAX_FRAME: usize = 64 << 10;
+const MAX_FRAME: usize = 1 << 20;
 
 /// A client's request.
 #[derive(Debug, Serialize, Deserialize)]
@@ -208,6 +208,7 @@ impl ChangeSink for Observer {
         let digest = self.reader.read_keys(digest);
         shared_state::note(|| format!("{} took a snapshot at {index} {digest:x}", name(self.server)));
         shared_state::with(|world| {
+            world.replacements += 1;
             let verdict = world.oracles.applied.replaced(self.server, index.0, digest);
             world.oracles.record(verdict);
         });

@@ -43,6 +43,8 @@ pub(crate) struct World {
     pub work_delay: Duration,
     /// The bytes per second that each connection to a server carries, if that is limited.
     pub link_rate: Option<u32>,
+    /// How often a server has replaced its state.
+    pub replacements: u32,
     /// Whether clients only read, so that partitioned servers miss no writes.
     pub read_only: bool,
     /// The view of each server since its last start.
@@ -74,6 +76,7 @@ pub(super) fn begin(seed: u64, servers: usize) -> Ended {
         slow_syncs: BTreeSet::new(),
         work_delay: Duration::ZERO,
         link_rate: None,
+        replacements: 0,
         read_only: false,
         readers: vec![None; servers],
         oracles: Oracles::new(servers),
