@@ -1,6 +1,7 @@
 //! Tracks the servers that catch up from a snapshot, so that the leader keeps the log entries that follow it.
 //!
-//! openraft would purge them during a long transfer. The server would then need another snapshot, for as long as the writes go on.
+//! openraft would purge them during a long transfer. The server would then need another snapshot, for as long as the writes continue.
+//! If the log exceeds its limit, the leader abandons its oldest entries, and any server that needs them gets a snapshot.
 
 use std::{
     collections::BTreeMap,
@@ -34,7 +35,11 @@ struct CatchUp {
 
 enum Phase {
     Snapshot(Weak<Transfer>),
-    Entries { last_progress: Instant },
+    Entries {
+        last_progress: Instant,
+        /// The end of the log at the previous update. Under constant writes, no server has the present one.
+        goal: u64,
+    },
 }
 
 /// A snapshot on its way. Dropping it without [`CatchUps::installed`] releases the log.
@@ -44,7 +49,7 @@ pub(super) struct Transfer {
 }
 
 impl CatchUps {
-    /// Whether a server has installed a snapshot, and still holds the entries that follow it.
+    /// Whether a server has installed a snapshot, and has not caught up since.
     pub fn awaits_entries(&self, server: u64) -> bool {
         matches!(self.servers.lock().get(&server), Some(CatchUp { phase: Phase::Entries { .. }, .. }))
     }
@@ -58,29 +63,33 @@ impl CatchUps {
     }
 
     pub fn installed(&self, transfer: &Transfer) {
-        let phase = Phase::Entries { last_progress: Instant::now() };
+        let phase = Phase::Entries { last_progress: Instant::now(), goal: u64::MAX };
         self.servers.lock().insert(transfer.server, CatchUp { index: transfer.index, phase });
     }
 
-    /// Takes the last index that each server has confirmed. Forgets those that are beyond the `stored` state, or have failed.
-    pub fn update(&self, stored: u64, confirmed: impl Fn(u64) -> Option<u64>) {
+    /// Takes the last index that each server has confirmed. Forgets those that have caught up or failed.
+    pub fn update(&self, log_end: u64, confirmed: impl Fn(u64) -> Option<u64>) {
         self.servers.lock().retain(|server, CatchUp { index, phase }| match phase {
             Phase::Snapshot(transfer) => transfer.strong_count() > 0,
-            Phase::Entries { last_progress } => {
+            Phase::Entries { last_progress, goal } => {
                 if let Some(confirmed) = confirmed(*server)
                     && confirmed > *index
                 {
                     *index = confirmed;
                     *last_progress = Instant::now();
                 }
-                *index <= stored && last_progress.elapsed() < STALL_LIMIT
+                let is_behind = *index < *goal;
+                *goal = log_end;
+                is_behind && last_progress.elapsed() < STALL_LIMIT
             }
         });
     }
 
-    /// The last entry that none of these servers needs.
+    /// The last entry that none of these servers needs. A server whose next entry is abandoned needs none.
     pub fn last_unneeded(&self) -> u64 {
-        self.servers.lock().values().map(|catch_up| catch_up.index).min().unwrap_or(u64::MAX)
+        let servers = self.servers.lock();
+        let indexes = servers.values().map(|catch_up| catch_up.index);
+        indexes.filter(|index| !self.is_abandoned(index + 1)).min().unwrap_or(u64::MAX)
     }
 
     /// Stops sending the entries up to this one, which are about to be purged. openraft postpones a purge until its streams have
@@ -100,7 +109,7 @@ mod tests {
 
     use super::*;
 
-    const STORED: u64 = 100;
+    const LOG_END: u64 = 100;
     const ALL: u64 = u64::MAX;
 
     #[tokio::test(start_paused = true)]
@@ -111,7 +120,17 @@ mod tests {
 
         for (transfer, expected) in transfers.into_iter().zip([20, ALL]) {
             drop(transfer);
-            catch_ups.update(STORED, |_| None);
+            catch_ups.update(LOG_END, |_| None);
+            assert_eq!(catch_ups.last_unneeded(), expected);
+        }
+    }
+
+    #[test]
+    fn a_server_that_needs_abandoned_entries_holds_nothing() {
+        let catch_ups = CatchUps::default();
+        let _transfers = [catch_ups.begin(1, 10), catch_ups.begin(2, 20)];
+        for (abandoned, expected) in [(10, 10), (11, 20), (21, ALL)] {
+            catch_ups.abandon_through(abandoned);
             assert_eq!(catch_ups.last_unneeded(), expected);
         }
     }
@@ -119,14 +138,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn an_installed_snapshot_holds_the_log_while_the_server_advances() {
         // Each step has the confirmed index, and the last entry that may be purged.
-        let catches_up = [(Some(3), 10), (Some(40), 40), (Some(STORED), STORED), (Some(STORED + 1), ALL)];
+        let catches_up = [(Some(3), 10), (Some(40), 40), (Some(99), 99), (Some(LOG_END), ALL)];
         let stalls = [(None, 10), (Some(40), 40), (Some(40), 40), (Some(40), ALL)];
         for steps in [catches_up, stalls] {
             let catch_ups = CatchUps::default();
             catch_ups.installed(&catch_ups.begin(1, 10));
             for (confirmed, expected) in steps {
                 advance(STALL_LIMIT / 2).await;
-                catch_ups.update(STORED, |_| confirmed);
+                catch_ups.update(LOG_END, |_| confirmed);
                 assert_eq!(catch_ups.last_unneeded(), expected, "{steps:?}");
                 assert_eq!(catch_ups.awaits_entries(1), expected != ALL);
             }

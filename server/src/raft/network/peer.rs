@@ -364,7 +364,7 @@ impl Peer {
     async fn append(&self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, CallError> {
         self.check_level().await?;
         if rpc.entries.first().is_some_and(|entry| self.peers.catch_ups.is_abandoned(entry.log_id.index)) {
-            return Err(internal("the server is too far behind, and the log has reached its limit"));
+            return Err(internal("the log is full and the server is too far behind; sending a snapshot instead"));
         }
 
         let previous = rpc.prev_log_id;
@@ -554,7 +554,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             },
         };
 
-        // A server refuses a former leader's snapshot with a higher vote.
+        // A server that refuses the snapshot answers with a higher vote.
         if sent.as_ref().is_ok_and(|response| response.vote == vote) {
             catch_ups.installed(&transfer);
         }

@@ -34,25 +34,28 @@ impl RaftNode {
     }
 
     /// Purges the entries of the stored state, except the kept ones and those that a server needs after its snapshot. The limit in bytes
-    /// overrides both exceptions. The state is stored first, so this may take several calls.
+    /// overrides both exceptions. It may take several calls, because only stored entries can be purged.
     async fn shorten_log(&self) {
         let stored = self.stored_index();
         let catch_ups = &self.inner.peers.catch_ups;
-        catch_ups.update(stored, |server| self.confirmed_index(server));
+        let log_end = self.inner.log.last().map_or(0, |id| id.index);
+        catch_ups.update(log_end, |server| self.confirmed_index(server));
         let last_unneeded = catch_ups.last_unneeded();
         let mut last = stored.saturating_sub(self.inner.settings.kept_entries).min(last_unneeded);
 
         let trigger = self.inner.raft.trigger();
-        if let Some(last_excess) = self.inner.log.excess(self.inner.settings.max_log_bytes(), last_unneeded) {
-            if stored >= last_excess {
-                last = last.max(last_excess);
-                catch_ups.abandon_through(last);
-            } else if self.inner.reader.load().log_index() > stored {
+        let excess = self.inner.log.excess(self.inner.settings.max_log_bytes(), last_unneeded);
+        if let Some(last_excess) = excess {
+            last = last.max(last_excess.min(stored));
+            if stored < last_excess && self.inner.reader.load().log_index() > stored {
                 drop(trigger.snapshot().await);
             }
         }
 
         if last > 0 && last >= self.first_index().0 {
+            if excess.is_some() {
+                catch_ups.abandon_through(last);
+            }
             drop(trigger.purge_log(last).await);
         }
     }

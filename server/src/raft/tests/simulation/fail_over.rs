@@ -200,7 +200,7 @@ fn a_follower_catches_up_over_a_narrow_link() {
 }
 
 #[test]
-fn one_snapshot_is_enough_while_the_writes_go_on() {
+fn one_snapshot_is_enough_while_the_writes_continue() {
     let _ended = shared_state::begin(1, 3);
     let mut sim = start(1, 3, 4);
     let leader = settled_leader(&mut sim);
@@ -213,6 +213,7 @@ fn one_snapshot_is_enough_while_the_writes_go_on() {
         }
     });
 
+    // Count only after the follower has loaded its stored state.
     run_until(&mut sim, |elapsed| elapsed > LEASE);
     let replaced = replacements();
     run_until(&mut sim, |_| applied(follower) + 1 >= applied(leader));
