@@ -15,6 +15,7 @@ use std::{
 use hyper_util::rt::TokioIo;
 use lictor_config::{Config, Traces};
 use lictor_net::outbound::{Outbound, Protocol, Stream, Trust};
+use lictor_proto::connection::bounded_endpoint;
 use lictor_telemetry::{
     metrics::SpanExport,
     traces::{self, FinishedSpan, Record, SpanContext, SpanKind, Value},
@@ -35,7 +36,7 @@ use tonic::{
     Code, Request,
     codegen::{Service, http::Uri},
     metadata::MetadataMap,
-    transport::{Channel, Endpoint},
+    transport::Channel,
 };
 
 /// Maximum number of queued spans, in addition to those of the current request.
@@ -275,8 +276,7 @@ fn headers(settings: &Traces) -> MetadataMap {
 fn channel(settings: &Traces) -> anyhow::Result<Channel> {
     let Traces { host, port, secured, .. } = settings;
     let scheme = if *secured { "https" } else { "http" };
-    // The connector handles TLS, so the endpoint is plain HTTP.
-    let endpoint = Endpoint::from_shared(format!("http://{host}:{port}"))?
+    let endpoint = bounded_endpoint(&format!("{host}:{port}"))?
         .origin(format!("{scheme}://{host}:{port}").parse()?)
         .connect_timeout(CONNECT_TIMEOUT)
         .timeout(RESPONSE_TIMEOUT);

@@ -1,8 +1,7 @@
 //! Accepts connections on a gRPC port: limits their number and requires an HTTP/2 preface in time.
 //!
 //! After the preface, HTTP/2 limits the peer: the streams per connection, the size of headers (16 KiB)
-//! and messages, and the number of streams that it may open and reset before the connection is closed
-//! (against "rapid reset" attacks). It may reset as many as it may open: their deadlines can all pass while this process is paused.
+//! and messages, and its [`resets`].
 //!
 //! Where the servers' port requires a certificate, a peer without one can only request one. Its connection ends after a short time.
 
@@ -17,7 +16,7 @@ use std::{
 
 use futures_util::{Stream, stream};
 use lictor_net::{
-    limits::{Acceptor, Claimant, ConnectionPermit, Paced, Proof},
+    limits::{Acceptor, Claimant, ConnectionPermit, Paced, Proof, resets},
     tls::{IncomingConnection, Peer, PeerCell, Port, Tls},
 };
 use lictor_sys::sockets::{self, SockRef};
@@ -30,10 +29,8 @@ use tokio_util::{
     either::Either,
     sync::{CancellationToken, DropGuard},
 };
-use tonic::transport::{Server, server::Connected};
+use tonic::transport::{Endpoint, Error, Server, server::Connected};
 
-/// The most streams that may be reset because of the peer's errors. Further ones close the connection.
-const MAX_WRONG_STREAMS: usize = 256;
 /// The size limit for all headers of a request, in bytes.
 const MAX_HEADERS_BYTES: u32 = 16 << 10;
 
@@ -42,8 +39,16 @@ pub fn bounded_server(max_streams: u32) -> Server {
     Server::builder()
         .max_concurrent_streams(max_streams)
         .http2_max_pending_accept_reset_streams(Some(max_streams as usize))
-        .http2_max_local_error_reset_streams(Some(MAX_WRONG_STREAMS))
+        .http2_max_local_error_reset_streams(Some(resets::MAX_ERRORS))
         .http2_max_header_list_size(MAX_HEADERS_BYTES)
+}
+
+/// A client's endpoint for `HOST:PORT`, with the limits on [`resets`]. Its connector handles TLS.
+pub fn bounded_endpoint(address: &str) -> Result<Endpoint, Error> {
+    Ok(Endpoint::from_shared(format!("http://{address}"))?
+        .http2_max_concurrent_reset_streams(resets::REMEMBERED)
+        .http2_reset_stream_duration(resets::REMEMBERED_FOR)
+        .http2_max_local_error_reset_streams(resets::MAX_ERRORS))
 }
 
 /// The length of the HTTP/2 preface (RFC 9113, section 3.4). After it, pings detect a dead peer.

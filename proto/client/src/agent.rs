@@ -9,7 +9,10 @@ use tonic::{
     transport::{Channel, Endpoint, Uri},
 };
 
-use crate::{Config, ConfigError, Endpoints, InvalidAddress, Service, TokenInterceptor, follow, token::TokenSource};
+use crate::{
+    Config, ConfigError, Endpoints, InvalidAddress, Service, TokenInterceptor, follow, resets::with_reset_limits,
+    token::TokenSource,
+};
 
 /// The default address of an agent.
 pub const LOCAL_AGENT: &str = "http://127.0.0.1:8502";
@@ -105,7 +108,7 @@ fn endpoint(address: &str) -> Result<Endpoint, InvalidAddress> {
 }
 
 fn with_limits(endpoint: Endpoint) -> Endpoint {
-    endpoint
+    with_reset_limits(endpoint)
         .connect_timeout(CONNECT_LIMIT)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_LIMIT)

@@ -15,7 +15,7 @@ use tonic::transport::{Channel, Endpoint, channel::Change as ChannelChange};
 use tower::discover::Change;
 use tracing::warn;
 
-use crate::{Endpoints, InstanceKey};
+use crate::{Endpoints, InstanceKey, resets::with_reset_limits};
 
 /// The length of the queue to the balancer. Further changes stay in the watch channel, merged into one.
 const QUEUED_CHANGES: usize = 64;
@@ -113,7 +113,7 @@ impl ChangeTracker {
             self.waiting.push_back(Change::Remove(key.clone()));
         }
         for (key, address) in present.iter().filter(|(key, address)| self.reported.get(key) != Some(address)) {
-            match Endpoint::from_shared(address.clone()) {
+            match Endpoint::from_shared(address.clone()).map(with_reset_limits) {
                 Ok(endpoint) => self.waiting.push_back(Change::Insert(key.clone(), endpoint)),
                 Err(_) => {
                     warn!(

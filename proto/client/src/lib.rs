@@ -47,9 +47,13 @@ mod endpoints;
 mod error;
 mod follow;
 mod instance_set;
+mod resets;
 mod service;
 mod tls;
 mod token;
+
+/// The messages of `lictor.v1`.
+pub use lictor_proto::v1;
 
 pub use self::{
     agent::{Agent, Client, LOCAL_AGENT},
@@ -60,8 +64,6 @@ pub use self::{
     service::Service,
     token::TokenInterceptor,
 };
-/// The messages of `lictor.v1`.
-pub use lictor_proto::v1;
 
 /// Compiles the examples of the book.
 #[cfg(doctest)]

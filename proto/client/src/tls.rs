@@ -55,6 +55,7 @@ impl TlsSettings {
             (None, None) => None,
             _ => return Err(ConfigError::IncompleteClientCertificate),
         };
+        #[allow(deprecated, reason = "agents have only this provider, which lacks post-quantum algorithms")]
         let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")

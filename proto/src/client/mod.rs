@@ -25,14 +25,12 @@ use lictor_net::tls::Tls;
 use lictor_registry::model::NodeName;
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{
-    Code, Request, Streaming,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Code, Request, Streaming, transport::Channel};
 
 pub use self::{connect::Connector, progress::Progress, sparse_view::SparseView};
 use self::{series::Series, writes::Server};
 use crate::{
+    connection::bounded_endpoint,
     errors::{from_status, missing},
     internal::{
         BarrierRequest, DescribeRequest, EnrollRequest, Heartbeat, ProveAuthoritiesReply, ProveAuthoritiesRequest,
@@ -254,7 +252,7 @@ impl Client {
     }
 
     fn connect(&self, server: &str, renewals: u64) -> Result<Connection, AskError> {
-        let endpoint = Endpoint::from_shared(format!("http://{server}"))
+        let endpoint = bounded_endpoint(server)
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)

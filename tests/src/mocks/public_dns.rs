@@ -180,7 +180,7 @@ fn reply(question: &Message, transport: Transport) -> Vec<u8> {
         }
         "big" if transport == Transport::Udp => message.metadata.truncation = true,
         "big" if query.query_type == RecordType::TXT => {
-            let text = |number| TXT::new(vec![format!("{number:0>200}")]);
+            let text = |number| TXT::try_from(format!("{number:0>200}")).expect("a short text");
             let texts = (0..BIG_TEXTS).map(|number| RData::TXT(text(number)));
             message.answers.extend(texts.map(|data| Record::from_rdata(query.name.clone(), TTL, data)));
         }

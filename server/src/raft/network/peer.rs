@@ -21,7 +21,7 @@ use bytes::Bytes;
 use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
 use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_net::tls::Tls;
-use lictor_proto::client::Connector;
+use lictor_proto::{client::Connector, connection::bounded_endpoint};
 use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::{
     metrics::consul::{RAFT_APPEND_ENTRIES, RAFT_APPENDED_ENTRIES, RAFT_HEARTBEAT},
@@ -43,12 +43,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{
-    Code, Request, Status,
-    client::Grpc,
-    codegen::http::uri::PathAndQuery,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 
 use super::{
     MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD, commit_notices,
@@ -217,7 +212,7 @@ impl Peers {
 
     /// A new connection that is not shared. It is established on first use.
     fn connection(&self, address: &str, probe_limit: Duration) -> Result<Channel, tonic::transport::Error> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?
+        let endpoint = bounded_endpoint(address)?
             .connect_timeout(CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(probe_limit)

@@ -3,7 +3,7 @@
 //! They share one node, because Consul's `agent/...` routes name a service or a check only by its ID. Any agent changes
 //! them with ordinary commands and the caller's token. Sidecars get their rows without the definitions of checks.
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use lictor_agent::{
     check::{RemoteCheck, kind_name},
@@ -228,9 +228,8 @@ impl Agentless {
 /// Names are not resolved, so that the result does not change between two registrations.
 fn is_own_address(node: &Node, address: &str) -> bool {
     let known = ["", "localhost", &node.name, &node.address].into_iter();
-    let has_interface = |ip: IpAddr| if_addrs::get_if_addrs().is_ok_and(|all| all.iter().any(|own| own.ip() == ip));
     known.chain(node.tagged_addresses.values().map(|own| own.as_str())).any(|own| own.eq_ignore_ascii_case(address))
-        || address.parse().is_ok_and(has_interface)
+        || address.parse().is_ok_and(lictor_sys::interfaces::has_address)
 }
 
 fn is_same(one: &Service, other: &Service) -> bool {

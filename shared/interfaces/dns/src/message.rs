@@ -250,7 +250,7 @@ mod tests {
             ("web.example.", RData::CNAME(CNAME(name("example.web."))), 2 + 13),
             ("web.example.", RData::SRV(SRV::new(1, 1, 80, name("b.example."))), 2 + 6 + 11),
             ("web.example.", RData::MX(MX::new(1, name("b.example."))), 2 + 2 + 11),
-            ("example.", RData::TXT(TXT::new(vec!["a=b".into(), String::new()])), 2 + 5),
+            ("example.", RData::TXT(TXT::try_new([&b"a=b"[..], b""].into_iter()).unwrap()), 2 + 5),
             (
                 "example.",
                 RData::SOA(SOA::new(name("ns.example."), name("x.ns.example."), 1, 2, 3, 4, 5)),

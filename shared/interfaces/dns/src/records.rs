@@ -102,10 +102,11 @@ pub(super) fn authority(settings: &Settings, domain: &Name, index: u64) -> Recor
 
 /// One TXT record per metadata entry of the node.
 pub(super) fn meta<'n>(name: &'n Name, ttl: u32, node: &'n Node) -> impl Iterator<Item = Record> + 'n {
-    node.meta.iter().map(move |(key, value)| {
+    node.meta.iter().filter_map(move |(key, value)| {
         let text = attribute(key, value);
-        let strings = text.as_bytes().chunks(MAX_STRING_BYTES).collect();
-        Record::from_rdata(name.clone(), ttl, RData::TXT(TXT::from_bytes(strings)))
+        // Only a text that fits in no message is refused.
+        let strings = TXT::try_new(text.as_bytes().chunks(MAX_STRING_BYTES)).ok()?;
+        Some(Record::from_rdata(name.clone(), ttl, RData::TXT(strings)))
     })
 }
 

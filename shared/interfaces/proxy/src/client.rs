@@ -20,7 +20,7 @@ use hyper_util::{
     server::conn::auto,
 };
 use lictor_base::tasks::GRACE;
-use lictor_net::limits::{Claimant, ConnectionPermit, Lease};
+use lictor_net::limits::{Claimant, ConnectionPermit, Lease, resets};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::{sleep, timeout},
@@ -117,6 +117,7 @@ fn server() -> auto::Builder<TokioExecutor> {
         .http2()
         .max_concurrent_streams(MAX_STREAMS)
         .max_pending_accept_reset_streams(MAX_STREAMS as usize)
+        .max_local_error_reset_streams(resets::MAX_ERRORS)
         .max_header_list_size(BUFFER_BYTES as u32)
         .max_send_buf_size(STREAM_WINDOW_BYTES as usize)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)

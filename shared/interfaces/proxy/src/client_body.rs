@@ -21,7 +21,6 @@ use crate::{
 pub(crate) struct ClientBody {
     /// `None` after its end.
     body: Option<Incoming>,
-    is_stream: bool,
     /// Until it is cancelled, an unread rest is discarded. Otherwise a reset follows the response, and curl drops a refusal.
     pub lingering: Option<CancellationToken>,
 }
@@ -30,7 +29,7 @@ impl ClientBody {
     pub fn wrap(request: Request<Incoming>) -> Request<Self> {
         let is_stream = request.version() == Version::HTTP_2;
         let lingering = (is_stream && !headers::is_grpc(&request)).then(CancellationToken::new);
-        request.map(|body| Self { body: Some(body), is_stream, lingering })
+        request.map(|body| Self { body: Some(body), lingering })
     }
 }
 
@@ -41,14 +40,9 @@ impl Body for ClientBody {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.get_mut();
         let Some(body) = &mut this.body else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(&mut *body).poll_frame(cx)?);
-        match &frame {
-            // hyper takes a reset with NO_ERROR for the end. Only END_STREAM is one (RFC 9113, section 8.1).
-            None if this.is_stream && !body.is_end_stream() => {
-                return Poll::Ready(Some(Err("the client has reset the stream".into())));
-            }
-            Some(frame) if frame.is_data() => {}
-            _ => this.body = None,
+        let frame = ready!(Pin::new(body).poll_frame(cx)?);
+        if !frame.as_ref().is_some_and(Frame::is_data) {
+            this.body = None;
         }
         Poll::Ready(frame.map(Ok))
     }

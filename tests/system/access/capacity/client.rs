@@ -129,7 +129,7 @@ impl Client {
     }
 
     fn tls(&self, protocol: &[u8]) -> ClientConfig {
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(lictor_net::tls::provider());
         let builder = builder.with_safe_default_protocol_versions().unwrap();
         let mut config = builder.with_root_certificates(self.roots.clone()).with_no_client_auth();
         config.alpn_protocols = vec![protocol.to_vec()];

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use h2::client::SendRequest;
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use tokio::{
@@ -47,7 +46,7 @@ impl Caller {
         let connecting = async {
             let mut roots = RootCertStore::empty();
             roots.add(CertificateDer::from_pem_file(ca).unwrap()).unwrap();
-            let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+            let builder = ClientConfig::builder_with_provider(lictor_net::tls::provider());
             let builder = builder.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots);
             let mut config = match own {
                 None => builder.with_no_client_auth(),

@@ -1,8 +1,8 @@
 //! A mock server with the responses of the APIs of EC2, ECS and STS, and of the metadata services.
 
-use std::{fs, sync::Arc};
+use std::fs;
 
-use rustls::{ServerConfig, crypto::ring};
+use rustls::ServerConfig;
 use serde_json::{Value, json};
 
 use crate::{
@@ -214,7 +214,7 @@ async fn sources_of_credentials() {
 async fn a_bundle_names_the_trusted_authorities() {
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = pem::key(own.signing_key.serialize_pem().as_bytes()).unwrap();
-    let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let tls = ServerConfig::builder_with_provider(lictor_net::tls::provider());
     let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let tls = tls.with_single_cert(vec![own.cert.der().clone()], key).unwrap();
     let mock = Mock::start_tls(tls, |_| page(&[&[1]], "")).await;

@@ -4,7 +4,7 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, IsCa, Issuer, KeyPair};
-use rustls::{ServerConfig, crypto::ring, server::WebPkiClientVerifier};
+use rustls::{ServerConfig, server::WebPkiClientVerifier};
 use serde_json::{Value, json};
 
 use crate::{
@@ -149,7 +149,7 @@ impl Certificates {
 
     /// The settings of a server that requires the client's certificate.
     fn server(&self, requires_certificate: bool) -> ServerConfig {
-        let provider = Arc::new(ring::default_provider());
+        let provider = lictor_net::tls::provider();
         let roots = Arc::new(roots(self.ca.as_bytes()).unwrap());
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build().unwrap();
         let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();

@@ -10,6 +10,7 @@ mod capacity;
 mod claimant;
 mod descriptors;
 mod paced;
+pub mod resets;
 mod turns;
 
 use std::{

@@ -22,6 +22,7 @@ use smol_str::SmolStr;
 use tokio_util::sync::CancellationToken;
 
 use super::{Stream, lenient::LenientStream};
+use crate::limits::resets;
 
 /// Maximum number of headers in a response.
 const HEADERS_MAX: usize = 2000;
@@ -83,8 +84,13 @@ pub(super) async fn exchange_http2(
     request: Request<Full<Bytes>>,
 ) -> Result<Response<Incoming>, TransferError> {
     let tasks = ConnectionTasks::default();
-    let (mut sender, connection) =
-        http2::Builder::new(tasks.clone()).max_header_list_size(HEAD_BYTES_MAX).handshake(TokioIo::new(stream)).await?;
+    let (mut sender, connection) = http2::Builder::new(tasks.clone())
+        .max_header_list_size(HEAD_BYTES_MAX)
+        .max_concurrent_reset_streams(resets::REMEMBERED)
+        .reset_stream_duration(resets::REMEMBERED_FOR)
+        .max_local_error_reset_streams(resets::MAX_ERRORS)
+        .handshake(TokioIo::new(stream))
+        .await?;
 
     let response = sender.send_request(request);
     tasks.execute(connection);

@@ -6,7 +6,6 @@ use std::{path::PathBuf, sync::Arc};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion,
     client::Resumption,
-    crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
     server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
     version::{TLS12, TLS13},
@@ -17,6 +16,7 @@ use super::{
     files::{self, Stamp, TlsError},
     issued::{Issued, OwnCertificate, set_fingerprint, with_authorities},
     names::Names,
+    provider,
     remedies::version_remedy,
     settings::{Interface, MinVersion, Pair, Settings, Source},
     validity::Validity,
@@ -351,8 +351,4 @@ fn unusable(source: &Source, error: &rustls::Error) -> TlsError {
         rustls::Error::InconsistentKeys(_) => TlsError::new(source, "does not match the certificate"),
         other => TlsError::new(source, format!("the certificate and its key cannot be used: {other}")),
     }
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }

@@ -45,7 +45,7 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use lictor_base::tasks::Tasks;
 use parking_lot::Mutex;
-use rustls::{ServerConfig, pki_types::CertificateDer};
+use rustls::{ServerConfig, crypto::CryptoProvider, pki_types::CertificateDer};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -65,6 +65,16 @@ pub use self::{
 };
 use crate::limits;
 pub use tokio_rustls::client::TlsStream;
+
+/// The cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum algorithms, but builds for every platform with only a C compiler"
+)]
+#[must_use]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// A port that may use TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -38,7 +38,7 @@ pub(crate) enum Trusted {
 /// # Errors
 /// The key of `identity` is unusable, or does not belong to the certificate.
 pub(crate) fn client_config(trusted: Trusted, identity: Option<&Identity>) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = super::provider();
     let verifier = ServiceVerifier { trusted, algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
@@ -197,7 +197,7 @@ mod tests {
             (&TLS13, verifying(), SignatureScheme::ECDSA_NISTP521_SHA512, "replace a key on P-521"),
         ] {
             let key = CertifiedKey::new(vec![certificate.clone()], Arc::new(UnverifiableKey(scheme)));
-            let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+            let server = ServerConfig::builder_with_provider(crate::tls::provider());
             let server = server.with_protocol_versions(&[version]).unwrap().with_no_client_auth();
             let server = server.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
             let client = client_config(trusted, None).unwrap();

@@ -1,11 +1,18 @@
-//! The flags and indexes of network interfaces.
+//! The addresses, flags and indexes of network interfaces.
 
 mod default_route;
 #[cfg_attr(unix, path = "unix.rs")]
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
 
+use std::net::IpAddr;
+
 pub use self::{default_route::default_interface, system::*};
+
+/// Whether an interface of this host has the address.
+pub fn has_address(address: IpAddr) -> bool {
+    if_addrs::get_if_addrs().is_ok_and(|all| all.iter().any(|own| own.ip() == address))
+}
 
 /// The properties of an interface that address templates can select.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -10,7 +10,10 @@ use futures_util::future::BoxFuture;
 use h2::client::SendRequest;
 use http::{HeaderMap, Request, StatusCode, Version, header};
 use lictor_base::query::decode_path;
-use lictor_net::outbound::{Outbound, Protocol, host_and_port};
+use lictor_net::{
+    limits::resets::http2_client,
+    outbound::{Outbound, Protocol, host_and_port},
+};
 use lictor_registry::model::{CheckDefinition, Status};
 
 use super::{CheckKind, error::TargetError, runner::Runner, trust};
@@ -120,11 +123,7 @@ async fn call_health_service(definition: &CheckDefinition, outbound: &Outbound) 
     // As in Go, the name in the handshake is also the authority, by which a gateway routes the call.
     let has_server_name = definition.grpc_use_tls && !definition.tls_server_name.is_empty();
     let authority = if has_server_name { definition.tls_server_name.as_str() } else { authority };
-    let (sender, connection) = h2::client::Builder::new()
-        .max_header_list_size(HEADERS_MAX)
-        .enable_push(false)
-        .handshake::<_, Bytes>(stream)
-        .await?;
+    let (sender, connection) = http2_client().max_header_list_size(HEADERS_MAX).handshake::<_, Bytes>(stream).await?;
 
     let exchange = exchange(sender, format!("{scheme}://{authority}/grpc.health.v1.Health/Check"), request(service));
     tokio::pin!(exchange);

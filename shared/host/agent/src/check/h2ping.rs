@@ -5,7 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use h2::Ping;
-use lictor_net::outbound::{ConnectError, Outbound, PortError, Protocol, host_and_port};
+use lictor_net::{
+    limits::resets::http2_client,
+    outbound::{ConnectError, Outbound, PortError, Protocol, host_and_port},
+};
 use lictor_registry::model::{CheckDefinition, Status};
 use smol_str::SmolStr;
 
@@ -61,8 +64,8 @@ async fn ping(definition: &CheckDefinition, outbound: &Outbound) -> Result<(), P
     let stream = outbound.open(host, port, tls, trust(definition)).await;
     let stream = stream.map_err(|cause| PingError::Connect { target: target.clone(), cause })?;
 
-    let mut builder = h2::client::Builder::new();
-    builder.max_header_list_size(HEADERS_MAX).enable_push(false);
+    let mut builder = http2_client();
+    builder.max_header_list_size(HEADERS_MAX);
     // The connection closes when its sender is dropped.
     let (_sender, mut connection) = builder.handshake::<_, Bytes>(stream).await.map_err(PingError::Protocol)?;
 

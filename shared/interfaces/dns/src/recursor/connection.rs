@@ -18,7 +18,7 @@ use futures_util::{
 };
 use lictor_config::dns::Recursor;
 use lictor_net::outbound::system_roots;
-use rustls::{ClientConfig, crypto::ring, pki_types::ServerName};
+use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
     net::TcpStream,
     sync::{Mutex, Notify, OnceCell, Semaphore},
@@ -233,7 +233,7 @@ async fn tls_config() -> Result<&'static ClientConfig, rustls::Error> {
     static CONFIG: OnceCell<ClientConfig> = OnceCell::const_new();
 
     let build = || async {
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = ClientConfig::builder_with_provider(lictor_net::tls::provider());
         let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(system_roots().await);
         Ok(builder.with_no_client_auth())
     };

@@ -7,11 +7,12 @@ use std::io;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use h2::client::{Builder, SendRequest};
+use h2::client::SendRequest;
 use http::{
     HeaderValue, Method, Request, Uri,
     header::{ACCEPT, AGE, CONTENT_LENGTH, CONTENT_TYPE},
 };
+use lictor_net::limits::resets::http2_client;
 
 use super::{
     connection::{QueryError, Socket},
@@ -39,8 +40,8 @@ impl HttpsClient {
     /// Also returns the future that drives the connection.
     pub async fn new(socket: Socket, host: &str, path: &str) -> io::Result<(Self, BoxFuture<'static, ()>)> {
         let url = format!("https://{host}{path}").parse().map_err(io::Error::other)?;
-        let mut builder = Builder::new();
-        builder.enable_push(false).initial_max_send_streams(INITIAL_STREAMS).max_header_list_size(MAX_HEADER_BYTES);
+        let mut builder = http2_client();
+        builder.initial_max_send_streams(INITIAL_STREAMS).max_header_list_size(MAX_HEADER_BYTES);
         let (requests, connection) = builder.handshake(socket).await.map_err(io::Error::other)?;
         // The open queries get its error.
         Ok((Self { requests, url }, connection.map(drop).boxed()))

@@ -27,7 +27,7 @@ use hyper_util::{
 };
 use lictor_base::{query::Query, tasks::grace_ended};
 use lictor_net::{
-    limits::{Capacity, Claimant, Paced},
+    limits::{Capacity, Claimant, Paced, resets},
     tls::IncomingConnection,
 };
 use tokio::time::{sleep, timeout};
@@ -77,6 +77,7 @@ pub(super) async fn serve(
         .http2()
         .max_concurrent_streams(MAX_WAITING)
         .max_pending_accept_reset_streams(MAX_WAITING as usize)
+        .max_local_error_reset_streams(resets::MAX_ERRORS)
         .max_header_list_size(HEADERS_BYTES);
     let connection = builder.serve_connection(TokioIo::new(Paced::new(stream)), service);
     tokio::pin!(connection);

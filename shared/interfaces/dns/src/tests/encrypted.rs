@@ -16,7 +16,7 @@ use lictor_net::{
         settings::{Interface, Pair, Source},
     },
 };
-use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
+use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -54,7 +54,7 @@ impl Certificate {
     }
 
     fn client(&self) -> ClientConfig {
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let config = ClientConfig::builder_with_provider(lictor_net::tls::provider());
         let config = config.with_safe_default_protocol_versions().unwrap();
         config.with_root_certificates(self.roots.clone()).with_no_client_auth()
     }

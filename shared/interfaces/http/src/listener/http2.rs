@@ -23,7 +23,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use lictor_net::limits::{Claimant, Lease, Paced};
+use lictor_net::limits::{Claimant, Lease, Paced, resets};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -47,12 +47,13 @@ const WINDOW_BYTES: u32 = STREAMS * 512;
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The settings of a connection.
-pub(super) fn builder() -> Builder<TokioExecutor> {
+pub(super) fn builder(max_streams: u32) -> Builder<TokioExecutor> {
     let mut builder = Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).keep_alive_interval(IDLE_TIMEOUT).keep_alive_timeout(WRITE_TIMEOUT);
     builder
-        .max_concurrent_streams(STREAMS)
-        .max_pending_accept_reset_streams(STREAMS as usize)
+        .max_concurrent_streams(max_streams)
+        .max_pending_accept_reset_streams(max_streams as usize)
+        .max_local_error_reset_streams(resets::MAX_ERRORS)
         .initial_connection_window_size(WINDOW_BYTES);
     builder.initial_stream_window_size(STREAM_WINDOW_BYTES);
     builder.max_header_list_size(u32::try_from(HEAD_BYTES).unwrap_or(u32::MAX));
@@ -65,7 +66,7 @@ pub(super) async fn serve(server: Arc<Server>, stream: Stream, peer: Option<IpAd
     let activity = Activity::default();
     let of_requests = activity.clone();
     let service = service_fn(move |request| admit(&server, request, peer, of_requests.clone()));
-    let connection = builder().serve_connection(TokioIo::new(Paced::new(stream)), service);
+    let connection = builder(STREAMS).serve_connection(TokioIo::new(Paced::new(stream)), service);
     tokio::pin!(connection);
 
     let ended = tokio::select! {

@@ -48,9 +48,7 @@ async fn send_rejection(mut stream: Stream, full: Exhausted) -> io::Result<()> {
             let response = Response::builder().status(status).header(header::CONTENT_TYPE, TEXT);
             Ok::<_, Infallible>(response.header(header::RETRY_AFTER, 1).body(message.to_owned()).unwrap_or_default())
         };
-        let serving = http2::builder()
-            .max_concurrent_streams(STREAMS)
-            .serve_connection(TokioIo::new(Paced::new(stream)), service_fn(response));
+        let serving = http2::builder(STREAMS).serve_connection(TokioIo::new(Paced::new(stream)), service_fn(response));
         return serving.await.map_err(io::Error::other);
     }
 

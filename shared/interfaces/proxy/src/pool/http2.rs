@@ -14,8 +14,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use h2::client::{Builder, SendRequest};
-use lictor_net::limits::Lease;
+use h2::client::SendRequest;
+use lictor_net::limits::{Lease, resets::http2_client};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -131,8 +131,7 @@ impl Connection {
     /// Returns when the instance has announced its limits. A slow instance may take as long for that as for a response.
     async fn open(socket: Socket, lease: Lease) -> Result<Self, BoxError> {
         // The connection's window covers all streams, so that a slow reader blocks no other.
-        let (sender, mut connection) = Builder::new()
-            .enable_push(false)
+        let (sender, mut connection) = http2_client()
             .initial_max_send_streams(0)
             .max_header_list_size(BUFFER_BYTES as u32)
             .max_send_buffer_size(BUFFER_BYTES)

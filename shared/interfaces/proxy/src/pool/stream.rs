@@ -1,7 +1,7 @@
 //! One request and its response on an HTTP/2 connection to an instance.
 //!
-//! It uses h2 without hyper, whose client takes some resets for the end of a body, drops `100 Continue`, and cannot cancel a stalled
-//! upload after the response has begun.
+//! It uses h2 without hyper, whose client drops `100 Continue`, and cannot cancel a stalled upload after the
+//! response has begun.
 
 use std::{
     future::poll_fn,
@@ -134,8 +134,6 @@ impl Body for StreamBody {
                 self.remaining = self.remaining.map(|remaining| remaining.saturating_sub(data.len() as u64));
                 Poll::Ready(Some(Ok(Frame::data(data))))
             }
-            // h2 forgets the END_STREAM of an early response when its connection ends.
-            Some(Err(error)) if self.remaining == Some(0) && !error.is_reset() => Poll::Ready(None),
             Some(Err(error)) => Poll::Ready(Some(Err(error))),
             None => self.stream.poll_trailers(cx).map(|trailers| Some(trailers.transpose()?.map(Frame::trailers))),
         }

@@ -248,3 +248,61 @@ async fn an_unsent_request_leaves_an_instance_that_is_silent_and_gone() {
     setup.registry.0.lock().get_mut("web").unwrap().running = Some([].into());
     assert_eq!(successor.next().await.0.method(), "POST");
 }
+
+/// A frame of HTTP/2 (RFC 9113, section 4.1).
+fn frame(kind: u8, flags: u8, stream: [u8; 4], payload: &[u8]) -> Vec<u8> {
+    [&[0, 0, payload.len() as u8, kind, flags], &stream[..], payload].concat()
+}
+
+/// Begins a response to each request. As a distant instance, it sends more data after `burst` of them were cancelled, also on the first stream.
+async fn send_late_frames(mut socket: TcpStream, burst: usize) -> io::Result<()> {
+    const DATA: u8 = 0;
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const END_HEADERS: u8 = 4;
+    const STATUS_200: u8 = 0x88;
+
+    socket.read_exact(&mut [0; 24]).await?;
+    socket.write_all(&frame(SETTINGS, 0, [0; 4], &[])).await?;
+    let mut cancelled = Vec::new();
+    loop {
+        let mut head = [0; 9];
+        socket.read_exact(&mut head).await?;
+        let [_, high, low, kind, _, stream @ ..] = head;
+        let mut payload = vec![0; u16::from_be_bytes([high, low]).into()];
+        socket.read_exact(&mut payload).await?;
+
+        match kind {
+            HEADERS => socket.write_all(&frame(HEADERS, END_HEADERS, stream, &[STATUS_200])).await?,
+            RST_STREAM if payload == u32::from(Reason::CANCEL).to_be_bytes() => cancelled.push(stream),
+            _ => {}
+        }
+        if cancelled.len() == burst {
+            for stream in cancelled.drain(..).chain([[0, 0, 0, 1]]) {
+                socket.write_all(&frame(DATA, 0, stream, b"late")).await?;
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn late_frames_of_cancelled_streams_end_no_other_stream() {
+    const BURST: usize = 90;
+
+    let setup = Setup::start().await;
+    let listener = setup.instance("web", true).await;
+    tokio::spawn(async move { send_late_frames(accept(&listener).await, BURST).await });
+    let channel = Channel::open(&setup).await;
+    let (response, _upload) = channel.call();
+    let mut lasting = soon(response).await.unwrap().into_body();
+
+    for _ in 0..3 * lictor_net::limits::resets::MAX_ERRORS / BURST {
+        let calls: Vec<_> = (0..BURST).map(|_| channel.call()).collect();
+        for (response, mut upload) in calls {
+            let _download = soon(response).await.unwrap();
+            upload.send_reset(Reason::CANCEL);
+        }
+        assert_eq!(soon(lasting.data()).await.unwrap().unwrap(), "late");
+    }
+}

@@ -12,7 +12,6 @@ use std::{
 use lictor_tests::{agent::Agent, binary};
 use rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use serde_json::json;
@@ -90,7 +89,7 @@ async fn connect_all(numbers: Range<usize>, directory: &Path) -> Vec<TlsStream<T
     let pem = fs::read(directory.join("consul-agent-ca.pem")).expect("a CA was created");
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(&pem).expect("a certificate")).expect("a valid certificate");
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(lictor_net::tls::provider());
     let config = config.with_safe_default_protocol_versions().expect("ring has both versions");
     let connector = TlsConnector::from(Arc::new(config.with_root_certificates(roots).with_no_client_auth()));
     let mut open = Vec::with_capacity(numbers.len());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Method};
-use rustls::{RootCertStore, ServerConfig, crypto::ring};
+use rustls::{RootCertStore, ServerConfig};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -78,7 +78,7 @@ async fn converse(proxy_scheme: &str, url: &str, steps: &[Step]) -> String {
     let made = rcgen::generate_simple_self_signed(["web.invalid".into(), "127.0.0.1".into()]).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
-    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(crate::tls::provider());
     let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = builder.with_single_cert(vec![made.cert.der().clone()], made.signing_key.into()).unwrap();
     let acceptor = TlsAcceptor::from(Arc::new(config));

@@ -31,7 +31,7 @@ impl Certificate {
         let key = rcgen::KeyPair::generate().unwrap();
         let certificate = rcgen::CertificateParams::new(vec!["127.0.0.1".into()]).unwrap().self_signed(&key).unwrap();
         let key_der = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = lictor_net::tls::provider();
         let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = builder.unwrap().with_no_client_auth().with_single_cert(vec![certificate.der().clone()], key_der);
         Self { pem: certificate.pem(), acceptor: TlsAcceptor::from(Arc::new(config.unwrap())) }

@@ -71,7 +71,7 @@ impl Certificates {
     pub(super) fn acceptor(&self, certificate: Certificate, handshake: Handshake) -> TlsAcceptor {
         let (certificate, key) = self.pair(certificate);
         let own = CertifiedKey::new(vec![certificate], ring::sign::any_supported_type(&key).unwrap());
-        let provider = Arc::new(ring::default_provider());
+        let provider = lictor_net::tls::provider();
         let verifier = match handshake {
             Handshake::AsksForCertificate => {
                 let builder = WebPkiClientVerifier::builder_with_provider(self.roots().into(), provider.clone());
