@@ -1,20 +1,14 @@
 //! The `lictor` program of the previous release, for tests of upgrades. It is built once from the Git history, into
 //! `target/tmp`. `LICTOR_FORMER` names another program instead.
 
-use std::{
-    env, fs, io,
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::{env, fs, path::PathBuf, process::Command};
 
-use crate::{binary, command::attempt, skips::skip, source};
+use crate::{binary, command::attempt, skips::skip};
 
-/// The commit of the previous release, 0.3.0. `.ci/allowed-skips` reads this line.
-pub const COMMIT: &str = "3a99e564fdbddafac1dabeebe6cbfd09316ca2de";
+/// The commit of the previous release, 0.4.0. `.ci/allowed-skips` reads this line.
+pub const COMMIT: &str = "daafad2ec3ad680dabd01dca3331c570573d8a72";
 /// Environment variable with the path of a program to use instead.
-const OVERRIDE: &str = "LICTOR_FORMER";
-/// A file of Cargo's configuration, which overrides the release's manifest.
-const PROFILES: &str = "profiles.toml";
+pub(crate) const OVERRIDE: &str = "LICTOR_FORMER";
 
 /// The program's path, or `None` after a skip named `history` if the repository does not have [`COMMIT`].
 ///
@@ -28,7 +22,7 @@ pub fn find() -> Option<PathBuf> {
     Some(binary::prepared(path()))
 }
 
-fn directory() -> PathBuf {
+pub(crate) fn directory() -> PathBuf {
     binary::target().join(format!("tmp/former-{COMMIT}"))
 }
 
@@ -44,8 +38,12 @@ pub fn check_available() -> Result<(), String> {
     if env::var_os(OVERRIDE).is_some() || path().is_file() {
         return Ok(());
     }
+    check_history().map_err(|error| format!("{error}, or set {OVERRIDE}"))
+}
+
+fn check_history() -> Result<(), String> {
     let found = attempt(git().args(["cat-file", "-e", COMMIT]));
-    found.map(drop).map_err(|_| format!("Git does not find {COMMIT} (run `git fetch --unshallow`, or set {OVERRIDE})"))
+    found.map(drop).map_err(|_| format!("Git does not find {COMMIT}: run `git fetch --unshallow`"))
 }
 
 /// Builds the program unless it exists, and returns its path. Concurrent callers wait for one build.
@@ -59,14 +57,8 @@ pub fn build() -> Result<PathBuf, String> {
     let program = path();
     if env::var_os(OVERRIDE).is_none() && !program.is_file() {
         eprintln!("Building the previous release, once. This takes minutes.");
-        // Left over from an interrupted build.
-        let _ = fs::remove_dir_all(&directory);
-        let source = directory.join("source");
-        let output = directory.join("output");
-        extract(&source)?;
-        adopt_profiles(&source).map_err(|error| format!("{}: {error}", source.display()))?;
-        compile(&source, &output)?;
-        let finished = fs::remove_dir_all(&source).and_then(|()| fs::rename(output.join("debug/lictor"), &program));
+        attempt(cargo()?.args(["build", "--quiet", "--locked", "--workspace", "--bin=lictor"]))?;
+        let finished = fs::rename(output().join("debug/lictor"), &program);
         finished.map_err(|error| format!("{}: {error}", directory.display()))?;
     }
     Ok(program)
@@ -78,28 +70,33 @@ fn git() -> Command {
     git
 }
 
-fn extract(source: &Path) -> Result<(), String> {
-    fs::create_dir_all(source).map_err(|error| format!("{}: {error}", source.display()))?;
-    let archive = source.join("source.tar");
-    attempt(git().args(["archive", COMMIT, "--output"]).arg(&archive))?;
-    attempt(Command::new("tar").current_dir(source).arg("-xf").arg(&archive)).map(drop)
+/// The release's target directory.
+pub(crate) fn output() -> PathBuf {
+    directory().join("output")
 }
 
-/// Gives the release the current profiles, which end the manifest. With its own, it would compile the dependencies again.
-fn adopt_profiles(release: &Path) -> io::Result<()> {
-    let manifest = fs::read_to_string(source::root().join("Cargo.toml"))?;
-    let start = manifest.find("\n[profile.").unwrap_or(manifest.len());
-    fs::write(release.join(PROFILES), &manifest[start..])
+/// The release's files, which it extracts once.
+fn source() -> Result<PathBuf, String> {
+    let source = directory().join("source");
+    if !source.is_dir() {
+        check_history()?;
+        let unfinished = source.with_extension("unfinished");
+        let archive = source.with_extension("tar");
+        fs::create_dir_all(&unfinished).map_err(|error| format!("{}: {error}", unfinished.display()))?;
+        attempt(git().args(["archive", COMMIT, "--output"]).arg(&archive))?;
+        attempt(Command::new("tar").current_dir(&unfinished).arg("-xf").arg(&archive))?;
+        let finished = fs::remove_file(archive).and_then(|()| fs::rename(unfinished, &source));
+        finished.map_err(|error| format!("{}: {error}", source.display()))?;
+    }
+    Ok(source)
 }
 
-/// Compiles only the release's own crates: it shares the intermediate files of the current build.
-fn compile(source: &Path, output: &Path) -> Result<(), String> {
+/// Cargo for the release's source. With `--workspace`, it shares the dependencies that have not changed since with the current build.
+pub(crate) fn cargo() -> Result<Command, String> {
     let mut cargo = binary::cargo();
-    cargo.current_dir(source).args(["build", "--quiet", "--locked", "--bin=lictor", "--target-dir"]).arg(output);
-    cargo.args(["--config", PROFILES]);
-    // The whole workspace selects the features that the current build has given the dependencies.
-    cargo.arg("--workspace").env("CARGO_BUILD_BUILD_DIR", binary::target()).env("CARGO_INCREMENTAL", "0");
+    cargo.current_dir(source()?).env("CARGO_TARGET_DIR", output());
+    cargo.env("CARGO_BUILD_BUILD_DIR", binary::target()).env("CARGO_INCREMENTAL", "0");
     // A wrapper changes the file names of a workspace's own crates. Without one, they would replace the current ones.
     cargo.env("RUSTC_WORKSPACE_WRAPPER", "env");
-    attempt(&mut cargo).map(drop)
+    Ok(cargo)
 }

@@ -273,3 +273,9 @@ async fn an_empty_failover_of_older_servers_counts_only_with_a_leader() {
     backend.apply(&Command::RaiseLevel(Arc::new(LevelRise::without_archive(ClusterLevel::V4))));
     assert!(look_up().await.unwrap().unwrap().is_empty());
 }
+
+#[test]
+fn a_recorded_failover_keeps_its_form() {
+    let recorded = include_str!("../recorded/0.4.0/failover.json");
+    lictor_backend::json_call::assert_round_trip::<crate::FailoverRequest>(recorded);
+}

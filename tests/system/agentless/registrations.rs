@@ -3,6 +3,7 @@
 use lictor_tests::former;
 
 use super::*;
+use crate::servers::released;
 
 const REGISTER: &str = "/v1/agent/service/register";
 const PASS: &str = "/v1/agent/check/pass/service:web";
@@ -121,8 +122,10 @@ fn earlier_copies_give_way_and_a_restore_starts_the_ttl_again() {
 #[test]
 fn registrations_wait_for_the_end_of_an_upgrade() {
     let Some(former) = former::find() else { return };
-    let mut server = Agent::server("server", 1).of_program(&former).argument("-hcl=upgrade { hold = true }").started();
-    let host = Agent::sidecar("host").with_config_directory().joining([&server.ports]).started();
+    // With the data of the first release, the hold keeps level 2.
+    let mut server = released::server().of_program(&former).argument("-hcl=upgrade { hold = true }").started();
+    let host = released::with_access(Agent::sidecar("host")).with_config_directory().joining([&server.ports]).started();
+    let stored = nodes(&host);
     configure(&host, REGISTRATIONS);
     let is_refused = |text| {
         let error = host.http().put(REGISTER, &web(&json!({"TTL": "1h"}))).unwrap_err();
@@ -136,7 +139,10 @@ fn registrations_wait_for_the_end_of_an_upgrade() {
     wait::until("the level refuses", LIMIT, || is_refused("needs cluster level 3"));
     server.http().require("POST", "/v1/lictor/upgrade/finish", b"").unwrap();
     put(&host, REGISTER, &web(&json!({"TTL": "1h"})));
-    assert_eq!(nodes(&host), ["_agentless"]);
+    // The stored data has instances of its own.
+    let mut nodes = nodes(&host);
+    nodes.retain(|node| !stored.contains(node));
+    assert_eq!(nodes, ["_agentless"]);
 }
 
 #[test]

@@ -117,8 +117,10 @@ fn a_server_that_was_cut_off_takes_no_instance_away() {
 }
 
 /// Lets the first sidecar's check fail without servers. The second sidecar uses hints, and the third does not.
-fn a_host_without_hints_is_not_disturbed(configure_third: impl Fn(Agent) -> Agent) {
-    let configure = |agent: Agent| if agent.name == "sidecar-3" { configure_third(agent) } else { agent };
+#[test]
+fn a_setting_turns_hints_off() {
+    let configure =
+        |agent: Agent| if agent.name == "sidecar-3" { agent.argument("-hcl=discovery_hints = false") } else { agent };
     let mut cluster = Cluster::start_with(1, 3, configure);
     register_web(&cluster);
     cluster.kill_servers();
@@ -136,12 +138,16 @@ fn a_host_without_hints_is_not_disturbed(configure_third: impl Fn(Agent) -> Agen
 }
 
 #[test]
-fn a_setting_turns_hints_off() {
-    a_host_without_hints_is_not_disturbed(|agent| agent.argument("-hcl=discovery_hints = false"));
-}
-
-#[test]
-fn the_previous_release_ignores_hints() {
+fn hints_pass_between_the_releases() {
     let Some(previous) = former::find() else { return };
-    a_host_without_hints_is_not_disturbed(|agent| agent.of_program(&previous));
+    let configure = |agent: Agent| if agent.name == "sidecar-3" { agent.of_program(&previous) } else { agent };
+    let mut cluster = Cluster::start_with(1, 3, configure);
+    register_web(&cluster);
+    cluster.kill_servers();
+
+    report(&cluster.sidecars[0], "fail");
+    report(&cluster.sidecars[2], "fail");
+    for host in &cluster.sidecars {
+        wait::until("both hints have arrived", LIMIT, || finds(host, &[2]));
+    }
 }

@@ -15,7 +15,7 @@ mod lineages;
 mod operator;
 mod readiness;
 mod rebuilds;
-mod released;
+pub(crate) mod released;
 mod slow_parts;
 mod snapshot;
 mod snapshot_safeguards;

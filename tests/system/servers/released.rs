@@ -16,11 +16,16 @@ const TOKEN: &str = "11111111-2222-3333-4444-555555555555";
 /// Longest time until a server reaches a fail point.
 const LIMIT: Duration = Duration::from_secs(20);
 
-fn server() -> Agent {
+pub(crate) fn with_access(agent: Agent) -> Agent {
     let acl = format!(
         r#"-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{TOKEN}" agent = "{TOKEN}" }} }}"#
     );
-    let agent = Agent::server(NAME, 1).argument(acl).with_token(TOKEN);
+    agent.argument(acl).with_token(TOKEN)
+}
+
+/// A server with that data directory, not yet started.
+pub(crate) fn server() -> Agent {
+    let agent = with_access(Agent::server(NAME, 1));
     let data = agent.data_directory();
     fs::create_dir_all(&data).unwrap();
     succeeded(child::command("tar").args(["-xzf", FORMER, "--strip-components=1", "-C"]).arg(&data));

@@ -115,9 +115,13 @@ where
     }
 }
 
-fn assert_round_trip<Message: Serialize + DeserializeOwned>(recorded: &str) {
+/// For tests of JSON that nodes exchange in another way than by a [`JsonCall`].
+///
+/// # Panics
+/// The message cannot be decoded, or is encoded in another way.
+pub fn assert_round_trip<Message: Serialize + DeserializeOwned>(recorded: &str) {
     let message: Message = serde_json::from_str(recorded).expect(recorded);
-    assert_eq!(serde_json::to_string(&message).expect(recorded), recorded);
+    assert_eq!(serde_json::to_string(&message).expect(recorded), recorded.trim_end());
 }
 
 #[cfg(test)]
@@ -128,5 +132,9 @@ mod tests {
     fn recorded_messages_keep_their_form() {
         USAGE_REPORT.assert_matches(include_str!("../recorded/0.3.0/usage-report.txt"));
         CHECKUP.assert_matches(include_str!("../recorded/0.3.0/checkup.txt"));
+
+        USAGE_REPORT.assert_matches(include_str!("../recorded/0.4.0/usage-report.txt"));
+        CHECKUP.assert_matches(include_str!("../recorded/0.4.0/checkup.txt"));
+        assert_round_trip::<Vec<Option<lictor_acl::TokenRows>>>(include_str!("../recorded/0.4.0/tokens.json"));
     }
 }

@@ -230,6 +230,11 @@ mod tests {
         Heartbeat::CALL.assert_matches(include_str!("../recorded/0.3.0/heartbeat.txt"));
         CreateNode::CALL.assert_matches(include_str!("../recorded/0.3.0/create-node.txt"));
         List::CALL.assert_matches(include_str!("../recorded/0.3.0/list.txt"));
+
+        Poll::CALL.assert_matches(include_str!("../recorded/0.4.0/poll.txt"));
+        Heartbeat::CALL.assert_matches(include_str!("../recorded/0.4.0/heartbeat.txt"));
+        CreateNode::CALL.assert_matches(include_str!("../recorded/0.4.0/create-node.txt"));
+        List::CALL.assert_matches(include_str!("../recorded/0.4.0/list.txt"));
     }
 
     #[test]

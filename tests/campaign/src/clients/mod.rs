@@ -80,9 +80,9 @@ pub enum Kind {
     Containers,
     /// External nodes and the cluster's registrations, with checks that the agents share
     Agentless,
-    /// Requests with bodies through the service proxy, to instances on the other hosts (not with previous-release)
+    /// Requests with bodies through the service proxy, to instances on the other hosts
     Calls,
-    /// Instances that fail and recover, and the content of lookups while servers are away (not with previous-release)
+    /// Instances that fail and recover, and the content of lookups while servers are away
     Hints,
 }
 
@@ -91,7 +91,6 @@ impl Kind {
         match self {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
-            Self::Calls | Self::Hints => !schedule.has(Feature::PreviousRelease),
             _ => true,
         }
     }

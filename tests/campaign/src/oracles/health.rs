@@ -54,10 +54,10 @@ pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Vio
     })
 }
 
-/// Every agent of this release tells a caller without a token that it is ready.
+/// Every agent tells a caller without a token that it is ready.
 pub fn readiness(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    let upgraded = installation.select(|node| node.datacenter == datacenter && !node.runs_previous_release);
-    upgraded.into_iter().map(|at| &installation.nodes[at]).try_for_each(|node| {
+    let agents = installation.select(|node| node.datacenter == datacenter);
+    agents.into_iter().map(|at| &installation.nodes[at]).try_for_each(|node| {
         let answer = node.http().showing(None).get("/v1/lictor/ready")?;
         ensure(answer.status == 200, node, || format!("is not ready: {}", answer.text()))
     })

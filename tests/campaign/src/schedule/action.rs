@@ -26,7 +26,7 @@ pub enum Action {
     CrashPoint,
     /// Leave no free space in the data directory
     FillDisk,
-    /// Damage the hosts file or a zone (not with previous-release)
+    /// Damage the hosts file or a zone
     DamageFile,
     /// Set the clock minutes or days forward or back (needs fake-clocks)
     JumpClock,
@@ -85,7 +85,7 @@ pub enum Action {
     AddHost,
     /// Delete a token of a sidecar, wait until `doctor` names it, and invite it again (needs init-files)
     RevokeHost,
-    /// Remove a running sidecar, verify that it stays out, and invite it again (needs init-files, not with previous-release)
+    /// Remove a running sidecar, verify that it stays out, and invite it again (needs init-files)
     RemoveHost,
     /// Replace the CA of the servers (needs init-files)
     ReplaceCa,
@@ -105,7 +105,7 @@ pub enum Action {
     ChangePolicy,
     /// Delete a token, or create it again (needs access-control)
     DeleteToken,
-    /// Give an application another token, and delete the former one (needs access-control, not with previous-release)
+    /// Give an application another token, and delete the former one (needs access-control)
     RotateToken,
     /// Replace the gossip key (needs gossip-key)
     RotateGossipKey,
@@ -123,18 +123,20 @@ impl Action {
         match self {
             Self::JumpClock => schedule.has(Feature::FakeClocks),
             Self::CutDatacenter => schedule.datacenters.len() > 1,
-            Self::ShutDown | Self::DaysLater | Self::AddHost | Self::RevokeHost | Self::ReplaceCa | Self::Impostor => {
-                schedule.has(Feature::InitFiles)
-            }
-            Self::RemoveHost => schedule.has(Feature::InitFiles) && !schedule.has(Feature::PreviousRelease),
+            Self::ShutDown
+            | Self::DaysLater
+            | Self::AddHost
+            | Self::RevokeHost
+            | Self::RemoveHost
+            | Self::ReplaceCa
+            | Self::Impostor => schedule.has(Feature::InitFiles),
             // `lictor init` gives no two clusters the same keys.
             Self::ForeignDisk | Self::ForeignJoin => !schedule.has(Feature::InitFiles),
             Self::Upgrade | Self::RollBack => schedule.has(Feature::PreviousRelease),
             Self::FinishUpgrade => schedule.has(Feature::HeldUpgrade),
-            Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret => schedule.has(Feature::AccessControl),
-            // The next start of 0.3.0 fails or loses a service after these.
-            Self::DamageFile | Self::RotateToken if schedule.has(Feature::PreviousRelease) => false,
-            Self::RotateToken => schedule.has(Feature::AccessControl),
+            Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret | Self::RotateToken => {
+                schedule.has(Feature::AccessControl)
+            }
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),
             Self::Overwrite => schedule.has(Feature::FrequentSnapshots),
             _ => true,

@@ -1,4 +1,4 @@
-//! Hosts and invitations of the previous release, which has only descriptions for them.
+//! Hosts and invitations of the previous release. With a hold, its new clusters have level 3, and only descriptions for them.
 
 use lictor_tests::{
     agent::{Agent, texts},

@@ -96,3 +96,11 @@ fn should_report(instance: &Instance) -> bool {
     let is_alive = |check: &Check| check.is_liveness() && check.status == Status::Passing;
     instance.checks.iter().any(|check| is_alive(check) && Time::now().0.saturating_sub(check.since.0) >= GRACE_MS)
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn recorded_messages_keep_their_form() {
+        super::CALL.assert_matches(include_str!("../../../recorded/0.4.0/silent-agents.txt"));
+    }
+}
