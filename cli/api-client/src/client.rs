@@ -24,7 +24,7 @@ use hyper::{
     header::{self, HeaderName, HeaderValue, InvalidHeaderValue},
 };
 use lictor_base::{
-    path_names::{UnfitName, check_names},
+    path_names::{UnfitName, check_names, name_in_query},
     query::encode,
 };
 use lictor_net::{
@@ -52,12 +52,12 @@ const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 /// The header of a response without the rows that the caller may not see.
 const FILTERED: HeaderName = HeaderName::from_static("x-consul-results-filtered-by-acls");
 /// The header that says what a caller without a token may do.
-const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
+pub(crate) const DEFAULT_POLICY: HeaderName = HeaderName::from_static("x-consul-default-acl-policy");
 
 /// Why a request has no usable response.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The request was not sent.
+    /// The request was not sent, or the agent has not understood it.
     #[error(transparent)]
     UnfitName(#[from] UnfitName),
     /// No response was received.
@@ -105,7 +105,7 @@ impl ClientError {
 /// A client for the HTTP API of an agent, or for another server.
 #[derive(Clone, Debug)]
 pub struct Agent {
-    endpoint: Endpoint,
+    pub(crate) endpoint: Endpoint,
     headers: HeaderMap,
     /// Query parameters for every request: `name=value`, encoded.
     parameters: Vec<String>,
@@ -317,6 +317,13 @@ impl Agent {
     /// Sends a request, and returns the response with its headers.
     pub async fn request(&self, method: Method, path: &str, body: Bytes) -> Result<AgentResponse, ClientError> {
         let (status, answer) = self.exchange(method, path, body).await?;
+        if status == StatusCode::BAD_REQUEST
+            && answer.body.starts_with(b"Missing ")
+            && let Some(name) = name_in_query(path)
+        {
+            // Consul and earlier releases look for the name only in the path.
+            return Err(UnfitName(name).into());
+        }
         if status.is_success() { Ok(answer) } else { Err(self.status_error(status, &answer.body)) }
     }
 

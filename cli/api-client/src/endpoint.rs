@@ -13,8 +13,14 @@ use lictor_net::{
     outbound::{Stream, dial},
     tls::client_settings::ClientTlsSettings,
 };
-use lictor_sys::unix_sockets::{self, UnixStream};
-use tokio::{net::TcpStream, time::timeout};
+use lictor_sys::{
+    interfaces,
+    unix_sockets::{self, UnixStream},
+};
+use tokio::{
+    net::{TcpStream, lookup_host},
+    time::timeout,
+};
 
 use crate::transport_error::TransportError;
 
@@ -93,6 +99,14 @@ impl Endpoint {
         }
     }
 
+    /// Whether it is known to be on another host.
+    pub async fn is_remote(&self) -> bool {
+        let (Self::Tcp(authority) | Self::Tls(authority, _)) = self else { return false };
+        let Ok(addresses) = lookup_host((bare_host(authority), 0)).await else { return false };
+        let mut addresses = addresses.map(|address| address.ip().to_canonical());
+        !addresses.any(|ip| ip.is_loopback() || ip.is_unspecified() || interfaces::has_address(ip))
+    }
+
     /// Connects to the first of the host's addresses that accepts. Returns the first error if none does.
     pub async fn connect(&self) -> Result<Box<dyn Stream>, TransportError> {
         match self {
@@ -111,13 +125,16 @@ impl Endpoint {
     }
 }
 
+fn bare_host(authority: &Authority) -> &str {
+    authority.host().trim_start_matches('[').trim_end_matches(']')
+}
+
 /// Connects with TCP. Also returns the host without brackets.
 async fn connect_tcp(authority: &Authority, default_port: u16) -> Result<(TcpStream, &str), TransportError> {
-    let host = authority.host();
+    let host = bare_host(authority);
     let port = authority.port_u16().unwrap_or(default_port);
-    let host = host.trim_start_matches('[').trim_end_matches(']');
     let unknown = || TransportError::NoSuchHost(host.into());
-    let addresses: Vec<_> = tokio::net::lookup_host((host, port)).await.map_err(|_| unknown())?.collect();
+    let addresses: Vec<_> = lookup_host((host, port)).await.map_err(|_| unknown())?.collect();
     let first = addresses.first().ok_or_else(unknown)?;
 
     let stream = timeout(CONNECT_TIMEOUT, dial(&addresses))

@@ -8,6 +8,7 @@ mod endpoint;
 pub mod history;
 pub mod json;
 pub mod keys;
+mod local_agent;
 pub mod members;
 pub mod own_endpoints;
 pub mod permission_advice;

@@ -1,6 +1,6 @@
 //! Builds request paths with encoded parameters. It is independent of endpoints.
 
-use lictor_base::query::encode;
+use lictor_base::{path_names::target_of, query::encode};
 
 use crate::target::HttpFlags;
 
@@ -14,10 +14,10 @@ impl Query {
         Self(path.into())
     }
 
-    /// Creates a path and appends an encoded segment: names and IDs may contain any character. The client refuses
-    /// to send one that is an [`UnfitName`](lictor_base::path_names::UnfitName).
+    /// Creates a path and appends an encoded segment: names and IDs may contain any character. An
+    /// [`UnfitName`](lictor_base::path_names::UnfitName) goes into the query if the route allows that. Otherwise the client refuses to send it.
     pub fn of(path: &str, name: &str) -> Self {
-        Self(format!("{path}/{}", encode(name)))
+        Self(target_of(&format!("{path}/"), name))
     }
 
     /// Adds a parameter.

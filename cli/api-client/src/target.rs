@@ -17,7 +17,10 @@ use lictor_net::tls::{
 };
 use lictor_terminal::warning::warn;
 
-use crate::client::{AddressError, Agent};
+use crate::{
+    client::{AddressError, Agent},
+    local_agent,
+};
 
 /// Which agent to ask, and as whom. What is absent is taken from the environment.
 #[derive(Args, Clone, Debug, Default)]
@@ -143,9 +146,9 @@ pub fn agent(flags: &HttpFlags) -> Result<Agent, TargetError> {
 
 /// As [`agent`], for a command that concerns only the agent that gets it, such as `leave`. Users mean this host's agent, but
 /// `admin.env` selects a server. So it says on standard error if the environment has selected another agent.
-pub fn single_agent(flags: &HttpFlags) -> Result<Agent, TargetError> {
+pub async fn single_agent(flags: &HttpFlags) -> Result<Agent, TargetError> {
     let agent = agent(flags)?.for_itself();
-    if flags.http_addr.is_none() && !agent.is_on_localhost() {
+    if flags.http_addr.is_none() && local_agent::is_other(&agent, DEFAULT_ADDRESS).await {
         let address = agent.address();
         warn(&format!(
             "Using the agent at {address} (from CONSUL_HTTP_ADDR). For this host's, add -http-addr={DEFAULT_ADDRESS}"

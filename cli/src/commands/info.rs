@@ -31,7 +31,7 @@ struct AgentStats {
 /// Prints the sections and their keys, sorted by name.
 pub async fn run(flags: InfoFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let answer: AgentStats =
-        target::single_agent(&flags.http)?.get("/v1/agent/self").await.context("Error querying agent")?;
+        target::single_agent(&flags.http).await?.get("/v1/agent/self").await.context("Error querying agent")?;
     let text = if flags.format.is_json() { json(&answer.sections)? } else { text(&answer.sections) };
     write!(out, "{text}")?;
     Ok(ExitCode::SUCCESS)

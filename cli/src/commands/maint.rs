@@ -74,7 +74,7 @@ pub async fn run(flags: MaintFlags, out: &mut impl io::Write) -> anyhow::Result<
     if let Some(contradiction) = flags.contradiction() {
         bail!(contradiction);
     }
-    let agent = target::single_agent(&flags.http)?;
+    let agent = target::single_agent(&flags.http).await?;
     if !flags.enable && !flags.disable {
         let found = list_maintenance(&agent).await?;
         let text =

@@ -54,7 +54,7 @@ pub struct ForceLeaveFlags {
 /// # Errors
 /// No address can be joined. The message has a line for each.
 pub async fn join(flags: JoinFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let agent = target::single_agent(&flags.http)?;
+    let agent = target::single_agent(&flags.http).await?;
     let mut joined = 0;
     let mut errors = Vec::new();
     for address in &flags.addresses {
@@ -81,7 +81,7 @@ pub async fn join(flags: JoinFlags, out: &mut impl io::Write) -> anyhow::Result<
 /// # Errors
 /// The request fails, or the agent cannot leave.
 pub async fn leave(flags: HttpFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    target::single_agent(&flags)?.put("/v1/agent/leave", "").await.context("Error leaving")?;
+    target::single_agent(&flags).await?.put("/v1/agent/leave", "").await.context("Error leaving")?;
     writeln!(out, "Graceful leave complete")?;
     Ok(ExitCode::SUCCESS)
 }
@@ -103,7 +103,7 @@ pub async fn force_leave(flags: ForceLeaveFlags) -> anyhow::Result<ExitCode> {
 /// # Errors
 /// The request fails, or a file is invalid, in which case the configuration is unchanged.
 pub async fn reload(flags: HttpFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    let response = target::single_agent(&flags)?.request(Method::PUT, "/v1/agent/reload", "".into()).await;
+    let response = target::single_agent(&flags).await?.request(Method::PUT, "/v1/agent/reload", "".into()).await;
     warnings::print(&response.context("Error reloading")?.headers);
     writeln!(out, "Configuration reload triggered")?;
     Ok(ExitCode::SUCCESS)

@@ -35,7 +35,8 @@ pub struct MonitorFlags {
 pub async fn run(flags: MonitorFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let query = Query::new("/v1/agent/monitor").pair("loglevel", &flags.log_level);
     let query = query.maybe("logjson", flags.log_json.then_some("true"));
-    let mut log = target::single_agent(&flags.http)?.stream(query.as_str()).await.context("Error starting monitor")?;
+    let mut log =
+        target::single_agent(&flags.http).await?.stream(query.as_str()).await.context("Error starting monitor")?;
     loop {
         let piece = tokio::select! {
             piece = log.next() => piece,

@@ -40,7 +40,7 @@ pub struct ReadyFlags {
 pub async fn run(flags: ReadyFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let wait = flags.wait.as_deref().map_or(Ok(Duration::ZERO), duration::parse);
     let wait = wait.map_err(|problem| anyhow!("-wait: {}", problem.explain_for_flag()))?;
-    let agent = target::single_agent(&flags.http)?.with_timeout(RESPONSE_LIMIT);
+    let agent = target::single_agent(&flags.http).await?.with_timeout(RESPONSE_LIMIT);
 
     let began = Instant::now();
     let mut printed = None;

@@ -1,6 +1,6 @@
 //! Everyday commands on a cluster from `init`: `status`, drains of a host and of a share, undoing keys, and a missing token.
 
-use lictor_tests::cluster::Cluster;
+use lictor_tests::{cluster::Cluster, former};
 
 use super::*;
 
@@ -204,8 +204,44 @@ fn an_empty_list_names_the_missing_token_only_on_standard_error() {
 }
 
 #[test]
-fn a_host_with_a_service_that_fits_in_no_url_is_not_drained_in_part() {
-    let cluster = Cluster::init(1, 0);
+fn a_service_whose_name_fits_in_no_path_is_drained_and_removed() {
+    let cluster = Cluster::init(1, 1);
+    let host = &cluster.sidecars[0];
+    let names = ["/shop", "..", "web/../db"];
+    for name in names.into_iter().chain(["shop"]) {
+        put(host, "/v1/agent/service/register", &json!({"Name": name}));
+    }
+    register_all(&cluster, &[("b", "db", ""), ("b", "shop", "")]);
+    let instances_of_shop = || host.http().json("/v1/health/service/?path-name=%2Fshop&passing").unwrap();
+    wait::until("the catalog has all", LIMIT, || {
+        let services = admin(&cluster, "catalog services -node=sidecar-1").1;
+        wait::ensure(services.split(' ').count() == 4, || services)
+    });
+    assert_eq!(instances_of_shop()[0]["Service"]["Service"], "/shop");
+
+    expect(&cluster, "drain -node=sidecar-1 -reason=kernel", 1, r#"instances of "..", "/shop", "web/../db":"#);
+    expect(&cluster, "drain -list", 0, "There are no drains");
+    expect(&cluster, "drain -node=sidecar-1 -reason=kernel -force", 0, "web/../db sidecar-1 any 1 no traffic");
+    assert_eq!(instances_of_shop(), json!([]));
+    expect(&cluster, "drain -list db", 0, "There are no drains");
+    expect(&cluster, "undrain -node=sidecar-1", 0, "/shop");
+    expect(&cluster, "drain -list", 0, "There are no drains");
+
+    let at_host = format!("-http-addr=http://{}", host.address(host.ports.http));
+    let of_shop = new_token(&cluster, r#"service "shop" { policy = "write" }"#);
+    expect(&cluster, &format!("services deregister {at_host} -token={of_shop} -id=/shop"), 1, "Permission denied");
+    for name in names {
+        expect(&cluster, &format!("maint {at_host} -enable -service={name}"), 0, "now enabled");
+        expect(&cluster, &format!("services deregister {at_host} -id={name}"), 0, "Deregistered");
+    }
+    let services = host.http().json("/v1/agent/services").unwrap();
+    assert_eq!(Vec::from_iter(services.as_object().unwrap().keys()), ["shop"]);
+}
+
+#[test]
+fn an_agent_that_cannot_drain_such_a_name_drains_no_part_of_the_host() {
+    let Some(former) = former::find() else { return };
+    let cluster = Cluster::init_with(&former, 1, 0, |agent| agent.of_program(&former));
     register_all(&cluster, &[("a", "api", ""), ("a", "web/../db", ""), ("b", "db", "")]);
     expect(&cluster, "drain -node=a -reason=kernel -force", 1, r#"the name "web/../db" cannot be part of a URL"#);
     expect(&cluster, "drain -list", 0, "There are no drains");

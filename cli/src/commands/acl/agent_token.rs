@@ -82,7 +82,8 @@ pub async fn run(flags: SetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
     }
     let name = flags.purpose.name();
     let query = Query::of("/v1/agent/token", name).in_datacenter(&flags.http);
-    let set = target::single_agent(&flags.http)?.put(query.as_str(), json!({ "Token": secret }).to_string()).await;
+    let set =
+        target::single_agent(&flags.http).await?.put(query.as_str(), json!({ "Token": secret }).to_string()).await;
     set.with_context(|| format!("Failed to set ACL token {name:?}"))?;
     writeln!(out, "ACL token {name:?} set successfully")?;
     Ok(ExitCode::SUCCESS)

@@ -97,7 +97,7 @@ pub async fn run(mut flags: DebugFlags, out: &mut impl io::Write) -> anyhow::Res
         flags.duration = Duration::from_secs(1);
     }
 
-    let agent = target::single_agent(&flags.http)?.with_timeout(RESPONSE_TIMEOUT);
+    let agent = target::single_agent(&flags.http).await?.with_timeout(RESPONSE_TIMEOUT);
     let captures = Capture::chosen(&flags.capture);
     let mut head = Head {
         version: env!("CARGO_PKG_VERSION"),

@@ -14,7 +14,7 @@ use lictor_api_client::{
 };
 use lictor_base::{
     duration,
-    path_names::check_names,
+    path_names::fits_in_path,
     text::shell_word,
     time::{Time, parse_moment},
 };
@@ -36,16 +36,15 @@ pub async fn begin(agent: &Agent, node: &str, flags: &DrainFlags) -> anyhow::Res
     let kept = drained_for_longer(&drains, flags)?;
     services.retain(|service| !kept.contains(&service.to_lowercase()));
 
-    for service in &services {
-        let checked = check_names(flags.selectors.query(service).as_str());
-        checked.context("Nothing was drained; drain the other services by name")?;
-    }
     require_permissions(agent, &services, &flags.http).await?;
     if !flags.force && flags.weight.is_none() {
         require_no_weights(&drains)?;
         require_other_instances(agent, &services, flags).await?;
     }
 
+    // An agent before 0.5.0 refuses the names that fit in no path, so they come first.
+    let mut services = Vec::from_iter(services);
+    services.sort_by_key(|service| fits_in_path(service));
     for (done, service) in services.iter().enumerate() {
         let written = flags.put(agent, flags.selectors.query(service), flags.weight.as_deref()).await;
         written.with_context(|| match done {

@@ -3,13 +3,16 @@
 //! The server gets the settings of an existing one, with the operator's changes. It has no `bootstrap_expect`, so it never begins a
 //! cluster. The other folders get its address, so that servers which have lost their disks find it instead of forming a new cluster.
 
+use std::path::{Path, PathBuf};
+
 use anyhow::{Context, ensure};
 use lictor_base::hcl;
+use lictor_sys::files::is_desktop_metadata;
 use regex::Regex;
 
 use super::{
     contents::SERVER_FILE,
-    existing::ExistingDatacenter,
+    existing::{ExistingDatacenter, list},
     output::Entry,
     servers::{Address, LAN_PORT, join_list},
 };
@@ -45,6 +48,19 @@ pub fn files(existing: &ExistingDatacenter, server: &Address) -> anyhow::Result<
         entries.push(Entry::File(format!("{}/{}", folder.address, join_file(server)), join.clone()));
     }
     Ok(entries)
+}
+
+/// The operator's files in the first server's folder that the new folder lacks. They may be meant for only that server.
+pub fn omitted_files(existing: &ExistingDatacenter, folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let join_files: Vec<String> = existing.addresses().iter().map(join_file).collect();
+    let mut files = list(&existing.template().path)?;
+    files.retain(|file| {
+        let name = file.file_name().unwrap_or_default();
+        !folder.join(name).exists()
+            && !is_desktop_metadata(name)
+            && !join_files.iter().any(|join| name == join.as_str())
+    });
+    Ok(files)
 }
 
 fn configuration(existing: &ExistingDatacenter, server: &Address) -> anyhow::Result<String> {

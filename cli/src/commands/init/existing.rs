@@ -160,7 +160,7 @@ fn parse(path: &Path) -> anyhow::Result<Value> {
     hcl::parse(&read(path)?).map(Value::Object).with_context(|| path.display().to_string())
 }
 
-fn list(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
+pub fn list(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = paths.with_context(|| format!("{}: cannot be read", directory.display()))?;
     paths.sort();

@@ -32,6 +32,8 @@ fn an_added_server_has_the_operators_settings_and_an_identity_of_its_own() {
     let template = home.path().join("10.0.0.1/server.hcl");
     edit(&template, "\"1h\"", "\"2h\"");
     edit(&template, "ui_config", "advertise_addr = \"192.0.2.1\"\nui_config");
+    let further = template.with_file_name("agentless.json");
+    fs::write(&further, "{}").unwrap();
     init(&home, "--add-server=10.0.0.4 --out=~").unwrap();
     fs::remove_dir_all(home.path().join("10.0.0.4")).unwrap();
     init(&home, "--add-server=10.0.0.5 --out=~").unwrap();
@@ -47,6 +49,7 @@ fn an_added_server_has_the_operators_settings_and_an_identity_of_its_own() {
     ] {
         assert_eq!(added.get(key), expected, "{key}");
     }
+    assert_eq!(added_server::omitted_files(&existing, &added.path).unwrap(), [further]);
     assert!(!added.text.contains("bootstrap"));
     assert_eq!(existing.folders.iter().map(|folder| folder.joins.len()).collect::<Vec<_>>(), [5, 5, 5, 4]);
 }

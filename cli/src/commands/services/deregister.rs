@@ -56,7 +56,7 @@ pub async fn run(flags: DeregisterFlags, out: &mut impl io::Write) -> anyhow::Re
         bail!("-external and -node require each other. By default, the node is named after the address.");
     }
 
-    let agent = if flags.external { target::agent(&flags.http) } else { target::single_agent(&flags.http) }?;
+    let agent = if flags.external { target::agent(&flags.http) } else { target::single_agent(&flags.http).await }?;
     for id in ids {
         let query = Query::of("/v1/agent/service/deregister", &id);
         let deregistering = async {

@@ -108,7 +108,7 @@ pub async fn run(flags: RegisterFlags, out: &mut impl io::Write) -> anyhow::Resu
     };
 
     let node = flags.external_node()?;
-    let agent = if node.is_some() { target::agent(&flags.http) } else { target::single_agent(&flags.http) }?;
+    let agent = if node.is_some() { target::agent(&flags.http) } else { target::single_agent(&flags.http).await }?;
     for (name, body) in services {
         let registering = async {
             match node {

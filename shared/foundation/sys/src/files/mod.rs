@@ -10,7 +10,15 @@ mod system;
 #[cfg(test)]
 mod tests;
 
+use std::ffi::OsStr;
+
 pub use self::system::*;
+
+/// Whether a desktop leaves a file of this name in any folder that a user has viewed or copied.
+pub fn is_desktop_metadata(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    name.starts_with("._") || [".DS_Store", ".directory", "Thumbs.db", "desktop.ini"].contains(&&*name)
+}
 
 /// Tells files, and the versions of one file, apart. The times have the system's own unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -239,7 +239,8 @@ impl Server {
         is_tls: bool,
     ) -> Response<Body> {
         let arrival = Arrival { peer, time: Instant::now() };
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        path_redirect::adopt_name_in_query(&mut head);
         let mut span = spans::arrival(&head, peer, is_tls, &self.context.reader, || {
             self.router.route(&head.method, &page::table_path(&self.context.settings.page, head.uri.path()))
         });
@@ -372,6 +373,7 @@ impl Server {
 
         if let Some(answer) = path_redirect::redirect(&head.method, path, head.uri.query())
             && !self.is_view_of_page(path)
+            && head.extensions.get::<path_redirect::ExactPath>().is_none()
         {
             route::metrics::count_unknown(answer.status());
             return answer;

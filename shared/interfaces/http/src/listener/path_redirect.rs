@@ -5,10 +5,32 @@
 //! could lead it elsewhere.
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, StatusCode, header};
-use lictor_base::{path_names::fits_in_path, query::decode_path};
+use http::{HeaderValue, Method, StatusCode, Uri, header, request::Parts};
+use lictor_base::{
+    path_names::{fits_in_path, name_in_query},
+    query::{decode_path, encode},
+};
 
 use crate::{Failure, answer::Answer};
+
+/// Marks a request whose path must not be normalized.
+#[derive(Clone)]
+pub(super) struct ExactPath;
+
+/// Moves a name from the query into the path. Restrictions, logs, handlers and servers of any release then find it in its usual place.
+pub(super) fn adopt_name_in_query(head: &mut Parts) {
+    let Some(name) = head.uri.path_and_query().and_then(|target| name_in_query(target.as_str())) else { return };
+    let target = format!("{}{}?{}", head.uri.path(), encode(&name), head.uri.query().unwrap_or_default());
+
+    // If it is too long, the name counts as missing.
+    let Ok(target) = target.parse() else { return };
+    let mut parts = head.uri.clone().into_parts();
+    parts.path_and_query = Some(target);
+    if let Ok(uri) = Uri::from_parts(parts) {
+        head.uri = uri;
+        head.extensions.insert(ExactPath);
+    }
+}
 
 /// The redirect to the normalized path, or the refusal of a write; `None` if the path is already normalized.
 pub(crate) fn redirect(method: &Method, path: &str, query: Option<&str>) -> Option<Answer> {

@@ -22,6 +22,7 @@ use schemars::{Schema, SchemaGenerator, generate::SchemaSettings};
 use serde_json::{Map, Value, json};
 
 use self::media::{Empty, Text};
+pub(crate) use self::operations::{Body, EndpointKind, Operation};
 use super::{
     Context, Failure,
     admission::Guard,
@@ -29,8 +30,6 @@ use super::{
     route::{Request, guard_of},
 };
 use crate::endpoints::OPERATIONS;
-
-pub(crate) use self::operations::{Body, EndpointKind, Operation};
 
 const JSON: &str = "application/json";
 
@@ -70,6 +69,9 @@ const ABOUT: &str = "The HTTP interface of a Lictor agent. It is Consul's interf
     Paths are normalized: those with empty parts, `.` or `..` are redirected with 301. \
     A write gets 400 instead if its name has the part `.` or `..`, if it would lose an escaped slash other than the \
     first character of a key, or if it deletes a name that ends with `//`. \
+    To deregister, drain or maintain a service with such a name, to deregister such a check, or to read `catalog/service`, \
+    `catalog/node`, `catalog/node-services`, `health/service` or `health/node`, give it in the query instead: \
+    `/v1/agent/service/deregister/?path-name=%2Fshop`. \
     Methods that a path does not support get status 405, and requests that are too long or too slow get 408, 414 or \
     431. A write that a browser marks as cross-site gets 403, unless the agent's response headers allow its origin.";
 

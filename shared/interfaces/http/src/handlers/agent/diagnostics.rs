@@ -2,7 +2,7 @@
 
 use std::{
     path::Path,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -31,6 +31,7 @@ use tracing_subscriber::fmt::{
     format::Writer,
     time::{FormatTime, SystemTime as Clock},
 };
+use uuid::Uuid;
 
 use super::consul_metrics::ConsulMetrics;
 use crate::{
@@ -60,6 +61,11 @@ pub(crate) async fn version(context: &Context, request: &Request) -> Result<Answ
         "LictorVersion": versions.own,
     });
     Ok(request.json_answer(&answer))
+}
+
+pub(crate) async fn process(_: &Context, _: &Request) -> Result<Answer, Failure> {
+    static ID: LazyLock<Uuid> = LazyLock::new(Uuid::new_v4);
+    Ok(Answer::text(ID.to_string()))
 }
 
 pub(crate) async fn host(context: &Context, request: &Request) -> Result<Answer, Failure> {

@@ -169,6 +169,7 @@ fn reading() -> Vec<Row> {
         Row(DELETE, "/v1/config/*", "service-defaults/web", "", "", Open(200)),
         Row(GET, "/v1/status/leader", "", "", "", Open(200)),
         Row(GET, "/v1/status/cluster", "", "", "", Member(200)),
+        Row(GET, "/v1/lictor/process", "", "", "", Open(200)),
         Row(GET, "/v1/lictor/ready", "", "", "", Open(200)),
         Row(GET, "/v1/status/peers", "", "", "", Open(200)),
     ]
