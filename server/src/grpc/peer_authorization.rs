@@ -45,7 +45,8 @@ const OPEN: [(&str, Callers); 16] = [
     ("/lictor.internal.v1.Registry/Barrier", Callers::Nodes),
     ("/lictor.internal.v1.Registry/WriteSeries", Callers::Nodes),
     ("/lictor.internal.v1.Registry/BarrierSeries", Callers::Nodes),
-    ("/lictor.internal.v1.Registry/Describe", Callers::Nodes),
+    // Every client sends it as a sign of life while it receives much.
+    ("/lictor.internal.v1.Registry/Describe", Callers::NodesAndRemoteServers),
     ("/lictor.internal.v1.Registry/Servers", Callers::NodesAndRemoteServers),
     ("/lictor.internal.v1.Registry/Fetch", Callers::NodesAndRemoteServers),
     ("/lictor.internal.v1.Registry/Renew", Callers::Nodes),
@@ -205,6 +206,10 @@ mod tests {
             };
             assert_eq!((admitted(true), admitted(false)), (requires_certificate, otherwise), "{peer:?}");
         }
+        assert_eq!(
+            Callers::of("/lictor.internal.v1.Registry/Describe").check_peer(&server("dc2"), true, "dc1"),
+            Ok(())
+        );
         assert_eq!(Callers::Nodes.check_peer(&Peer::Plain, true, "dc1"), Err(TlsRejection::Plain));
         assert_eq!(Callers::NodesAndAnonymous.check_peer(&Peer::Plain, true, "dc1"), Err(TlsRejection::Plain));
         assert_eq!(Callers::NodesAndAnonymous.check_peer(&Peer::Anonymous, true, "dc1"), Ok(()));

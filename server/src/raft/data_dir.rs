@@ -18,7 +18,7 @@ use std::{
 use lictor_base::cluster::ClusterId;
 use lictor_node::node_id::{self, NodeIdError};
 use lictor_registry::{level::ClusterLevel, model::NodeName};
-use lictor_sys::durable_files;
+use lictor_sys::{durable_files, files::is_desktop_metadata};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
@@ -303,23 +303,24 @@ fn refuse_foreign(path: &Path) -> Result<(), DataDirError> {
         if entry == RAFT_DIR {
             return Err(DataDirError::MissingIdentity(path.join(RAFT_DIR)));
         }
-        if !ALLOWED_ENTRIES.iter().any(|harmless| entry == *harmless) && !has_only_archives(&path.join(&entry)) {
+        if !ALLOWED_ENTRIES.iter().any(|harmless| entry == *harmless) && !has_only_leftovers(&path.join(&entry)) {
             return Err(DataDirError::Foreign { path: path.to_owned(), entry: entry.to_string_lossy().into_owned() });
         }
     }
     Ok(())
 }
 
-/// Whether this is an archive, finished or not, or a folder of them. Operators keep those when they empty a data directory.
-fn has_only_archives(path: &Path) -> bool {
-    if ARCHIVE_FOLDERS.iter().any(|folder| path.ends_with(folder)) {
+/// Whether this is an archive, finished or not, a desktop's metadata, or a folder of them. Those remain when an operator empties a data directory.
+fn has_only_leftovers(path: &Path) -> bool {
+    if ARCHIVE_FOLDERS.iter().any(|folder| path.ends_with(folder)) || path.file_name().is_some_and(is_desktop_metadata)
+    {
         return true;
     }
     let Ok(entries) = fs::read_dir(path) else {
         return path.extension().is_some_and(|extension| extension == "snap" || extension == "unfinished");
     };
     let mut entries = entries.peekable();
-    entries.peek().is_some() && entries.all(|entry| entry.is_ok_and(|entry| has_only_archives(&entry.path())))
+    entries.peek().is_some() && entries.all(|entry| entry.is_ok_and(|entry| has_only_leftovers(&entry.path())))
 }
 
 fn create(path: &Path, file: &Path, owner: &Owner) -> Result<Identity, DataDirError> {
@@ -512,7 +513,7 @@ mod tests {
     #[test]
     fn the_directory_of_something_else_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
-        for harmless in ALLOWED_ENTRIES {
+        for harmless in ALLOWED_ENTRIES.iter().chain(&[".DS_Store"]) {
             fs::write(dir.path().join(harmless), Uuid::new_v4().to_string()).unwrap();
         }
         let other = tempfile::tempdir().unwrap();

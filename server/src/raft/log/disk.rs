@@ -78,6 +78,9 @@ impl Disk for Directory {
         let mut numbers = Vec::new();
         for entry in fs::read_dir(&self.0)? {
             let path = entry?.path();
+            if path.file_name().is_some_and(files::is_desktop_metadata) {
+                continue;
+            }
             let number = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
             match number.filter(|_| path.extension().is_some_and(|extension| extension == EXTENSION)) {
                 Some(number) => numbers.push(number),
@@ -199,5 +202,24 @@ impl Segment for Mutex<Vec<u8>> {
 
     fn sync(&self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_files_of_a_desktop_may_lie_between_the_segments() {
+        let folder = tempfile::tempdir().unwrap();
+        let directory = Directory::open(folder.path().into()).unwrap();
+        directory.create(7).unwrap();
+        for name in [".DS_Store", &format!("._7.{EXTENSION}")] {
+            fs::write(folder.path().join(name), "").unwrap();
+        }
+        assert_eq!(directory.numbers().unwrap(), [7]);
+
+        fs::rename(directory.path(7), directory.path(7).with_extension("bak")).unwrap();
+        assert!(directory.numbers().unwrap_err().to_string().contains("7.bak: not a log segment"));
     }
 }

@@ -2,7 +2,7 @@
 
 use openraft::async_runtime::WatchReceiver;
 
-use super::RaftNode;
+use super::{RaftNode, report::matched};
 
 /// The most memory for keys that have changed since the state was last stored.
 const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
@@ -39,7 +39,8 @@ impl RaftNode {
         let stored = self.stored_index();
         let catch_ups = &self.inner.peers.catch_ups;
         let log_end = self.inner.log.last().map_or(0, |id| id.index);
-        catch_ups.update(log_end, |server| self.confirmed_index(server));
+        let replication = self.inner.raft.metrics().borrow_watched().replication.clone();
+        catch_ups.update(log_end, |server| matched(replication.as_ref(), server).map(|id| id.index));
         let last_unneeded = catch_ups.last_unneeded();
         let mut last = stored.saturating_sub(self.inner.settings.kept_entries).min(last_unneeded);
 
@@ -58,12 +59,5 @@ impl RaftNode {
             }
             drop(trigger.purge_log(last).await);
         }
-    }
-
-    /// The last entry that a server has confirmed to this leader.
-    fn confirmed_index(&self, server: u64) -> Option<u64> {
-        let metrics = self.inner.raft.metrics();
-        let confirmed = *metrics.borrow_watched().replication.as_ref()?.get(&server)?;
-        confirmed.map(|id| id.index)
     }
 }

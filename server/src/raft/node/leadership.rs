@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     RaftNode, TransferError,
     errors::{MonitorError, stopped},
+    report::matched,
 };
 use crate::raft::{ServerAddress, TypeConfig};
 
@@ -93,10 +94,10 @@ impl RaftNode {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         let others = metrics.membership_config.voter_ids().filter(|id| *id != self.id());
-        let matched = |id: &u64| metrics.replication.as_ref().and_then(|all| all.get(id).copied().flatten());
+
         match to {
             Some(to) => others.into_iter().find(|id| *id == to),
-            None => others.max_by_key(matched),
+            None => others.max_by_key(|id| matched(metrics.replication.as_ref(), *id)),
         }
     }
 

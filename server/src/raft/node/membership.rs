@@ -11,7 +11,7 @@ use std::{
 use openraft::{ChangeMembers, RaftMetrics, ReadPolicy, async_runtime::WatchReceiver};
 use tokio::{sync::MutexGuard, time::timeout};
 
-use super::{MembershipError, RaftNode};
+use super::{MembershipError, RaftNode, report::matched};
 use crate::raft::{ServerAddress, TypeConfig};
 
 /// The time limit for a new server to catch up, and for a majority to agree on a change.
@@ -149,9 +149,8 @@ impl RaftNode {
     async fn caught_up(&self, id: u64) -> Result<(), MembershipError> {
         let by_bytes = self.inner.log.last_beyond(CAUGHT_UP_BYTES).unwrap_or(0);
         self.wait_as_leader(|now| {
-            let matched = now.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
             let wanted = now.last_log_index.unwrap_or(0).saturating_sub(CAUGHT_UP_ENTRIES).max(by_bytes);
-            matched.is_some_and(|matched| matched.index >= wanted)
+            matched(now.replication.as_ref(), id).is_some_and(|matched| matched.index >= wanted)
         })
         .await
     }

@@ -10,10 +10,18 @@ use std::{
 use lictor_backend::{ServerReport, ServersReport};
 use lictor_base::time::Time;
 use lictor_registry::{level::LevelRise, model::Index};
-use openraft::{Instant, async_runtime::WatchReceiver};
+use openraft::{Instant, async_runtime::WatchReceiver, type_config::alias::LogIdOf};
 use parking_lot::Mutex;
 
 use super::RaftNode;
+use crate::raft::TypeConfig;
+
+type LogId = LogIdOf<TypeConfig>;
+
+/// The last entry that a server has confirmed to this leader, from the field `replication` of its metrics.
+pub(super) fn matched(replication: Option<&BTreeMap<u64, Option<LogId>>>, server: u64) -> Option<LogId> {
+    *replication?.get(&server)?
+}
 
 /// Since when each server has been responding or not responding. Empty unless this server is the leader.
 #[derive(Default)]
@@ -51,10 +59,9 @@ impl RaftNode {
         let contacts = self.contacts();
         let metrics = self.inner.raft.data_metrics().borrow_watched().clone();
         let own = metrics.last_log;
-        let matched = |id: u64| metrics.replication.as_ref().and_then(|all| all.get(&id).copied().flatten());
         let servers = self.servers().into_iter().map(|server| {
             let id = server.raft_id;
-            let last = if id == self.id() { own } else { matched(id) };
+            let last = if id == self.id() { own } else { matched(metrics.replication.as_ref(), id) };
             ServerReport {
                 name: server.address.name,
                 node_id: server.address.node_id,

@@ -71,7 +71,8 @@ fn replace(sim: &mut Sim<'_>, former: usize) -> Duration {
 async fn write(leader: usize, key: &str, bytes: u32) {
     let entry = KeyEntry { key: key.into(), value: vec![7; bytes as usize].into(), flags: 0 };
     let command = lictor_proto::encode_command(&Command::Key(KeyCommand::Set(entry)));
-    ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
+    let answer = ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
+    assert!(matches!(answer, Some(Answer::Written { done: true, .. })), "{key} was not written");
 }
 
 fn start_writes(sim: &mut Sim<'_>, leader: usize, count: u64) {
