@@ -17,6 +17,7 @@ COREDNS=1.8.4
 ZIG=(ziglang==0.15.2 cargo-zigbuild==0.24.1)
 MDBOOK=0.5.2
 NEXTEST=0.9.132
+CARGO_DENY=0.19.0
 
 # Installs Debian packages without starting their daemons: tests start what they need.
 debian_packages() {

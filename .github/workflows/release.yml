@@ -1,12 +1,17 @@
-# Builds the files of a release from a tag, and runs the demo on each system. It publishes nothing: the files are artifacts of the run.
+# Builds the files of a release, for a tag or by hand. On each system, it runs the demo and the tests of lictor-sys.
+# It publishes nothing: the files are artifacts of the run.
 name: release
 
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
+
+env:
+  RUSTUP_TOOLCHAIN: 1.95.0
 
 defaults:
   run:
@@ -22,7 +27,8 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
-      - run: .ci/release "$GITHUB_REF_NAME" release ${{ matrix.platform }}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - run: .ci/release "$GITHUB_REF" release ${{ matrix.platform }}
       - uses: actions/upload-artifact@v5
         with:
           name: ${{ matrix.platform }}
@@ -31,6 +37,8 @@ jobs:
 
   demo:
     needs: build
+    # A failed build fails only the demo of its own platform.
+    if: ${{ !cancelled() }}
     strategy:
       fail-fast: false
       matrix:
@@ -51,3 +59,25 @@ jobs:
           name: ${{ matrix.platform }}
           path: release
       - run: bash .ci/demo release ${{ matrix.platform }}
+
+  sys:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [windows-2025, macos-15, macos-15-intel, ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - if: runner.os == 'macOS'
+        run: for address in 127.0.0.2 127.0.0.3; do sudo ifconfig lo0 alias "$address"; done
+      - run: cargo test --locked --package lictor-sys
+
+  advisories:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
+      - run: .ci/advisories

@@ -13,6 +13,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 macro_rules! with_both_calls {
     ($($name:ident,)*) => {
+        #[cfg(target_os = "linux")]
         mod linux {
             $(#[test] fn $name() { super::$name(super::Calls::Linux) })*
         }

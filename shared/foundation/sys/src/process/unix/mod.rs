@@ -40,11 +40,11 @@ pub fn raise_descriptor_limit() -> io::Result<()> {
 mod tests {
     use std::time::Duration;
 
-    use super::{linux, macos};
+    use super::macos;
 
     #[test]
     fn only_a_running_process_may_be_this_program() {
-        for may_run in [linux::may_run_this_program, macos::may_run_this_program] {
+        for may_run in [super::may_run_this_program, macos::may_run_this_program] {
             assert_eq!([std::process::id(), 0, 1 << 30, u32::MAX].map(may_run), [true, false, false, false]);
         }
     }
@@ -52,7 +52,7 @@ mod tests {
     #[test]
     fn this_process_is_described() {
         macos::note_start();
-        for process in [linux::current(), macos::current()] {
+        for process in [super::current(), macos::current()] {
             assert!(process.resident_bytes > 1 << 20 && process.open_files >= 3, "{process:?}");
             assert!(process.uptime() < Duration::from_secs(24 * 3600), "{process:?}");
         }
