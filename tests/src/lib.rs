@@ -35,6 +35,7 @@ pub mod debian;
 pub mod dns;
 pub mod doctor;
 pub mod former;
+pub mod former_tests;
 pub mod http;
 pub mod installed;
 pub mod kubernetes;

@@ -1,11 +1,11 @@
 //! Builds and installs what the tests of a tier need in addition to the workspace, below `target/tmp`. `tests/run` calls it.
 
-#![allow(clippy::print_stderr, reason = "it is a command")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command")]
 
 use std::process::ExitCode;
 
 use clap::Parser;
-use lictor_tests::{containers, debian, former, python};
+use lictor_tests::{containers, debian, former, former_tests, python};
 
 /// Builds and installs what the tests of a tier need
 #[derive(Parser)]
@@ -16,6 +16,8 @@ enum Tier {
     Programs,
     /// The previous release, and a Debian system
     Release,
+    /// The previous release with its tests, and what those need. It prints their directory
+    Former,
 }
 
 fn prepare(tier: &Tier) -> Result<(), String> {
@@ -27,6 +29,7 @@ fn prepare(tier: &Tier) -> Result<(), String> {
         Tier::Cluster => Ok(()),
         Tier::Programs => python::install().and_then(|()| containers::build_program()),
         Tier::Release => debian::install(),
+        Tier::Former => former_tests::prepare().map(|directory| println!("{}", directory.display())),
     }
 }
 
