@@ -31,7 +31,7 @@ pub struct Authority {
 impl Authority {
     pub fn generate() -> anyhow::Result<Self> {
         let parameters = authority::base_parameters(None, CA_DAYS)?;
-        let key = KeyPair::generate()?;
+        let key = crate::commands::tls::new_key()?;
         let certificate = parameters.self_signed(&key)?.pem();
         Ok(Self { issuer: Issuer::new(parameters, key), trusted: certificate.clone(), certificate })
     }
@@ -81,7 +81,7 @@ impl Authority {
         };
         parameters.subject_alt_names.extend([own, SanType::IpAddress(Ipv4Addr::LOCALHOST.into())]);
 
-        let key = KeyPair::generate()?;
+        let key = crate::commands::tls::new_key()?;
         Ok(vec![
             Entry::File(TRUSTED_FILE.into(), self.trusted.clone()),
             Entry::File("server.pem".into(), parameters.signed_by(&key, &self.issuer)?.pem()),

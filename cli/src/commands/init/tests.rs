@@ -86,3 +86,12 @@ fn files_that_would_not_work_are_not_written() {
     }
     assert!(!path("new").exists() && !path("one/x").exists());
 }
+
+#[test]
+fn all_keys_are_on_p256() {
+    let home = TempDir::new().unwrap();
+    init(&home, "--servers=10.0.0.1 --out=~").unwrap();
+    let files = [home.path(), &home.path().join("10.0.0.1")].map(|folder| existing::list(folder).unwrap()).concat();
+    let keys = files.iter().filter_map(|file| rcgen::KeyPair::from_pem(&fs::read_to_string(file).ok()?).ok());
+    assert_eq!(Vec::from_iter(keys.map(|key| key.algorithm())), [&rcgen::PKCS_ECDSA_P256_SHA256; 2]);
+}

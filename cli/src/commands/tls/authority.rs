@@ -4,8 +4,7 @@ use std::{io, path::Path, process::ExitCode};
 
 use clap::Args;
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
-    SanType,
+    BasicConstraints, CertificateParams, DnType, GeneralSubtree, IsCa, KeyUsagePurpose, NameConstraints, SanType,
 };
 
 use super::{files, validated_name, validity_period};
@@ -48,7 +47,7 @@ fn create_in(flags: &AuthorityFlags, directory: &Path, out: &mut impl io::Write)
         "-additional-name-constraint: has no effect without -name-constraint"
     );
 
-    let key = KeyPair::generate()?;
+    let key = super::new_key()?;
     let mut parameters = base_parameters(flags.common_name.clone(), flags.days)?;
     if flags.name_constraint {
         let more =

@@ -101,7 +101,7 @@ fn create_in(flags: &CertificateFlags, directory: &Path, out: &mut impl io::Writ
     let ca = flags.ca.clone().unwrap_or(default_ca);
     let ca_key = flags.key.clone().unwrap_or(default_key);
     let issuer = issuer(&ca, &ca_key)?;
-    let key = KeyPair::generate()?;
+    let key = super::new_key()?;
     let certificate = parameters.signed_by(&key, &issuer)?;
 
     if purpose == Purpose::Server {

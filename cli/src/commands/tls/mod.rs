@@ -12,6 +12,7 @@ mod renewal;
 use std::{io, process::ExitCode};
 
 use clap::Subcommand;
+use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use time::{Duration, OffsetDateTime};
 
 /// What to make.
@@ -51,6 +52,11 @@ pub fn run(command: TlsCommand, out: &mut impl io::Write) -> anyhow::Result<Exit
         TlsCommand::Cert(CertCommand::Create(flags)) => certificate::run(&flags, out),
         TlsCommand::Cert(CertCommand::Renew(flags)) => renewal::run(&flags, out),
     }
+}
+
+/// A key on P-256, as Consul makes them. The library's default has slower handshakes, and some clients lack it.
+pub fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
 /// Maximum validity of a certificate in days: a century.

@@ -60,7 +60,7 @@ pub(crate) async fn run(
 
     let (mut response, connection) = sent?;
     exchange.upload.stop_recording();
-    if !headers::has_plain_framing(response.headers()) {
+    if connection.is_ambiguous(response.headers()) || !headers::has_plain_framing(response.headers()) {
         return Err(call.give_up(Some("the length of its response is ambiguous".into())).await);
     }
 

@@ -53,12 +53,10 @@ pub(crate) fn authority(headers: &HeaderMap) -> Result<Authority, Failure> {
     authority.ok_or(Failure::Invalid("it has no valid Host"))
 }
 
-/// Whether a message has at most one way to find its end, and no transfer coding that the next hop would lose.
+/// Whether a message has no transfer coding that the next hop would lose.
 pub(crate) fn has_plain_framing(headers: &HeaderMap) -> bool {
     let mut codings = items(headers, &TRANSFER_ENCODING);
-    codings.next().is_none_or(|coding| {
-        coding.eq_ignore_ascii_case(b"chunked") && codings.next().is_none() && !headers.contains_key(CONTENT_LENGTH)
-    })
+    codings.next().is_none_or(|coding| coding.eq_ignore_ascii_case(b"chunked") && codings.next().is_none())
 }
 
 pub(crate) fn is_grpc<B>(request: &Request<B>) -> bool {

@@ -184,7 +184,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_proves_its_key_unless_any_server_is_accepted() {
-        let certificate = rcgen::generate_simple_self_signed(["web.test".into()]).unwrap().cert.der().clone();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let parameters = rcgen::CertificateParams::new(["web.test".into()]).unwrap();
+        let certificate = parameters.self_signed(&key).unwrap().der().clone();
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone()).unwrap();
         let verifying = || Trusted::Roots(Arc::new(roots.clone()));

@@ -16,8 +16,9 @@ use hyper_util::rt::TokioIo;
 use lictor_net::outbound::LenientStream;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use tokio_util::io::InspectReader;
 
-use super::Unanswered;
+use super::{Unanswered, response_head::ResponseHead};
 use crate::{
     BUFFER_BYTES,
     early_response::LateWriteErrors,
@@ -50,6 +51,7 @@ pub(super) struct Sender {
     pub socket: WeakSocket,
     requests: http1::SendRequest<UploadBody>,
     is_rewritten: Arc<AtomicBool>,
+    response_head: Arc<Mutex<ResponseHead>>,
 }
 
 impl Sender {
@@ -57,6 +59,9 @@ impl Sender {
         let (socket, lease) = endpoint.connect(dialer).await?;
         let stream = LenientStream::starting_with(Box::new(LateWriteErrors::new(socket.clone())), start);
         let is_rewritten = stream.is_rewritten();
+        let response_head = Arc::new(Mutex::new(ResponseHead::default()));
+        let scanner = response_head.clone();
+        let stream = InspectReader::new(stream, move |bytes| scanner.lock().scan(bytes));
         let (requests, connection) = http1::Builder::new()
             .preserve_header_case(true)
             .title_case_headers(true)
@@ -67,7 +72,7 @@ impl Sender {
             .handshake(TokioIo::new(stream))
             .await?;
         super::drive(connection.with_upgrades(), lease);
-        Ok(Self { socket: socket.downgrade(), requests, is_rewritten })
+        Ok(Self { socket: socket.downgrade(), requests, is_rewritten, response_head })
     }
 
     pub fn send(
@@ -82,10 +87,16 @@ impl Sender {
             });
         }
 
+        *self.response_head.lock() = ResponseHead::default();
         self.requests.try_send_request(request).map_err(|mut error| match error.take_message() {
             Some(_) => Unanswered::NotProcessed(error.into_error().into()),
             None => Unanswered::MayBeProcessed(error.into_error().into()),
         })
+    }
+
+    /// Whether the last response had a `Content-Length`.
+    pub fn has_got_length(&self) -> bool {
+        self.response_head.lock().has_length
     }
 
     pub fn release(mut self, endpoint: UsedEndpoint) {

@@ -4,12 +4,13 @@
 
 mod http1;
 mod http2;
+mod response_head;
 mod stream;
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response, header::TRANSFER_ENCODING};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use lictor_net::{limits::Lease, outbound::TransferError};
@@ -114,6 +115,12 @@ impl Connection {
             Err(Unanswered::MayBeProcessed(cause)) => (cause, true),
         };
         Err(SendError { endpoint: self.endpoint.to_string(), cause: TransferError(cause), may_be_processed })
+    }
+
+    /// Whether its last response names two ways to find its end.
+    pub fn is_ambiguous(&self, response: &HeaderMap) -> bool {
+        matches!(&self.sender, Sender::Http1(sender) if sender.has_got_length())
+            && response.contains_key(TRANSFER_ENCODING)
     }
 
     /// The socket, unless other requests may share it.
