@@ -13,7 +13,7 @@ mod watch;
 use std::os::unix::fs::symlink;
 
 use lictor_test_support::ReservedPort;
-use mock_agent::{CommandOutput, LICTOR, MockAgent, invoke};
+use mock_agent::{CommandOutput, LICTOR, MockAgent, invoke, reply};
 
 #[test]
 fn each_command_asks_its_endpoint_and_says_consuls_sentence() {
@@ -104,13 +104,21 @@ fn no_request_has_a_name_that_would_change_its_path() {
         "watch -type=key -key=NAME",
     ] {
         for name in ["odd/../../acl/token", "odd//x"] {
-            let agent = MockAgent::new(&[("", "[]")]);
+            // As Consul, which looks for the name only in the path.
+            let agent = MockAgent::answering(|line| {
+                if line.contains("/?path-name=") {
+                    reply("400 Bad Request", "Missing name")
+                } else {
+                    reply("200 OK", "[]")
+                }
+            });
             let printed = agent.invoke(&line.replace("NAME", name));
             assert!(
                 printed.code == 1 && printed.err.contains(&format!("the name {name:?} cannot")),
                 "{line}: {printed:?}"
             );
-            assert!(!agent.asked().concat().contains("odd"), "{line}: {:?}", agent.asked());
+            let requests = agent.asked().concat().replace("/?path-name=odd", "");
+            assert!(!requests.contains("odd"), "{line}: {requests}");
         }
     }
 }

@@ -18,7 +18,10 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_base::error_phrases::{FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN};
+use lictor_base::{
+    error_phrases::{FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN},
+    path_names::fits_in_path,
+};
 use lictor_terminal::{
     age::relative,
     format::{self, FormatFlags},
@@ -170,8 +173,14 @@ impl Selectors {
 
     /// The drains of the service, or all, each with its JSON.
     async fn drains(&self, agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<(Drain, Value)>> {
-        let query = Query::of(DRAINS, self.service().unwrap_or_default()).read(http);
-        let rows: Vec<Value> = agent.get(query.as_str()).await.map_err(explain)?;
+        let service = self.service().unwrap_or_default();
+        let mut rows: Vec<Value> = agent.get(Query::of(DRAINS, service).read(http).as_str()).await.map_err(explain)?;
+        if !fits_in_path(service) {
+            // An agent before 0.5.0 has listed all drains.
+            rows.retain(|row| {
+                row["Service"].as_str().is_some_and(|name| name.to_lowercase() == service.to_lowercase())
+            });
+        }
         rows.into_iter().map(|row| Ok((Drain::deserialize(&row)?, row))).collect()
     }
 }

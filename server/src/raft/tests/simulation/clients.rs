@@ -232,7 +232,7 @@ pub(super) async fn applied(server: usize) -> Option<u64> {
     }
 }
 
-pub(super) async fn ask(server: &str, ask: &Ask) -> Option<Answer> {
+async fn ask(server: &str, ask: &Ask) -> Option<Answer> {
     let connect = TcpStream::connect(client_address(server));
     let Ok(Ok(mut stream)) = timeout(CONNECT, connect).await else { return Some(Answer::Elsewhere(None)) };
     let answer = async {

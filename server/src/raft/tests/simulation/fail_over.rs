@@ -6,7 +6,6 @@ use lictor_registry::command::{Command, KeyCommand, KeyEntry};
 use turmoil::{Sim, net::TcpStream};
 
 use super::{
-    clients::ask,
     faults::LATENCY_MS,
     server::{self, Answer, Ask},
     shared_state::{self, SLOW_SYNC},
@@ -68,11 +67,22 @@ fn replace(sim: &mut Sim<'_>, former: usize) -> Duration {
     run_until(sim, |_| leader().is_some_and(|leader| leader != former))
 }
 
-async fn write(leader: usize, key: &str, bytes: u32) {
+/// Waits for the answer without a time limit.
+async fn ask(server: usize, request: &Ask) -> Answer {
+    let mut stream = TcpStream::connect(server::client_address(&server::name(server))).await.unwrap();
+    server::send(&mut stream, request).await.unwrap();
+    server::receive(&mut stream).await.unwrap()
+}
+
+async fn try_write(leader: usize, key: &str, bytes: u32) -> Answer {
     let entry = KeyEntry { key: key.into(), value: vec![7; bytes as usize].into(), flags: 0 };
     let command = lictor_proto::encode_command(&Command::Key(KeyCommand::Set(entry)));
-    let answer = ask(&server::name(leader), &Ask::Write(command.to_vec())).await;
-    assert!(matches!(answer, Some(Answer::Written { done: true, .. })), "{key} was not written");
+    ask(leader, &Ask::Write(command.to_vec())).await
+}
+
+async fn write(leader: usize, key: &str, bytes: u32) {
+    let answer = try_write(leader, key, bytes).await;
+    assert!(matches!(answer, Answer::Written { done: true, .. }), "{key}: {answer:?}");
 }
 
 fn start_writes(sim: &mut Sim<'_>, leader: usize, count: u64) {
@@ -99,9 +109,7 @@ fn follower_that_missed(sim: &mut Sim<'_>, leader: usize, writes: u64) -> usize 
 /// Runs until an operator's request has succeeded.
 fn operate(sim: &mut Sim<'_>, leader: usize, request: Ask) {
     sim.client(format!("operator-{}", sim.elapsed().as_millis()), async move {
-        let mut stream = TcpStream::connect(server::client_address(&server::name(leader))).await?;
-        server::send(&mut stream, &request).await?;
-        match server::receive(&mut stream).await? {
+        match ask(leader, &request).await {
             Answer::Changed(Ok(())) => Ok(()),
             other => Err(format!("{other:?}").into()),
         }
@@ -143,7 +151,11 @@ fn a_leader_stays_while_a_large_write_is_on_its_way() {
     let elected = settled_leader(&mut sim);
     let before = applied(elected);
     shared_state::with(|world| world.link_rate = Some(VALUE_BYTES / 5));
-    start_writes(&mut sim, elected, 1);
+    sim.client("writer", async move {
+        // It takes longer than a server lets its caller wait.
+        assert!(matches!(try_write(elected, "large", VALUE_BYTES).await, Answer::Unknown));
+        Ok(())
+    });
 
     let took = run_until(&mut sim, |_| applied(elected) > before || leader() != Some(elected));
     assert!(took > 4 * LEASE && leader() == Some(elected), "{took:?}");
