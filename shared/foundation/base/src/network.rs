@@ -17,7 +17,26 @@ impl FromStr for Network {
     type Err = NoNetwork;
 
     fn from_str(text: &str) -> Result<Self, NoNetwork> {
-        text.parse().map(Self).map_err(|_| NoNetwork(text.to_string()))
+        let invalid = || NoNetwork(text.to_string());
+        let (address, bits) = text.split_once('/').ok_or_else(invalid)?;
+        let address = address.parse().ok().or_else(|| padded_ipv4(address)).ok_or_else(invalid)?;
+        IpNet::new(address, decimal(bits).ok_or_else(invalid)?).map(Self).map_err(|_| invalid())
+    }
+}
+
+/// An IPv4 address whose numbers may have leading zeros, as in Consul's settings: `010.000.0.1`. They are not octal.
+fn padded_ipv4(text: &str) -> Option<IpAddr> {
+    let octets: Vec<u8> = text.split('.').map(decimal).collect::<Option<_>>()?;
+    <[u8; 4]>::try_from(octets).ok().map(IpAddr::from)
+}
+
+fn decimal(text: &str) -> Option<u8> {
+    text.parse().ok().filter(|_| !text.starts_with('+'))
+}
+
+impl From<IpAddr> for Network {
+    fn from(address: IpAddr) -> Self {
+        Self(address.into())
     }
 }
 
@@ -76,7 +95,8 @@ mod tests {
             assert_eq!(parsed.to_string(), network);
             assert_eq!(parsed.contains(address.parse().unwrap()), contains, "{network} {address}");
         }
-        for text in ["", "10.0.0.0", "10.0.0.0/33", "::/129", "x/8", "10.0.0.0/-1"] {
+        assert_eq!("010.000.0.00/08".parse::<Network>().unwrap().to_string(), "10.0.0.0/8");
+        for text in ["", "10.0.0.0", "10.0.0.0/33", "::/129", "x/8", "10.0.0.0/-1", "10.0.0.0/+8", "10.0.0/8"] {
             assert!(text.parse::<Network>().unwrap_err().to_string().contains("10.0.0.0/8"), "{text}");
         }
     }

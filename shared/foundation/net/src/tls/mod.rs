@@ -66,11 +66,7 @@ pub use self::{
 use crate::limits;
 pub use tokio_rustls::client::TlsStream;
 
-/// The cryptography of all TLS connections.
-#[expect(
-    deprecated,
-    reason = "ring lacks post-quantum algorithms, but builds for every platform with only a C compiler"
-)]
+/// The cryptography of all TLS connections. `ring` builds for every platform with only a C compiler.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())

@@ -127,6 +127,11 @@ async fn certificate_identifies_the_peer() {
     }
 }
 
+#[test]
+fn the_first_key_exchange_is_x25519() {
+    assert_eq!(provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+}
+
 #[tokio::test]
 async fn the_ca_of_sidecars_makes_no_server() {
     use rustls::pki_types::pem::PemObject;

@@ -13,7 +13,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use ipnet::IpNet;
+use lictor_base::network::Network;
 
 pub(super) use self::tunnel::TunnelError;
 use super::{HttpUrl, dial::literal_ip};
@@ -127,7 +127,7 @@ impl Exception {
 
 enum Hosts {
     All,
-    Network(IpNet),
+    Network(Network),
     /// A name and its subdomains.
     Domain(String),
     /// Only the subdomains of a name.
@@ -136,7 +136,7 @@ enum Hosts {
 
 impl Hosts {
     fn parse(text: &str) -> Option<Self> {
-        if let Some(network) = text.parse().ok().or_else(|| literal_ip(text).map(IpNet::from)) {
+        if let Some(network) = text.parse().ok().or_else(|| literal_ip(text).map(Network::from)) {
             return Some(Self::Network(network));
         }
         match text.trim_end_matches('.') {
@@ -154,7 +154,7 @@ impl Hosts {
         let is_below = |parent: &str| ip.is_none() && name.strip_suffix(parent).is_some_and(|rest| rest.ends_with('.'));
         match self {
             Self::All => true,
-            Self::Network(network) => ip.is_some_and(|ip| network.contains(&ip)),
+            Self::Network(network) => ip.is_some_and(|ip| network.contains(ip)),
             Self::Domain(domain) => name == domain || is_below(domain),
             Self::Subdomains(parent) => is_below(parent),
         }
