@@ -188,7 +188,7 @@ impl Agent {
     /// # Errors
     /// The token contains characters that a header cannot carry.
     pub fn with_token(self, token: &str, origin: &'static str) -> Result<Self, InvalidHeaderValue> {
-        let mut token = HeaderValue::from_str(token)?;
+        let mut token = HeaderValue::from_bytes(token.as_bytes())?;
         token.set_sensitive(true);
         Ok(Self { token_origin: Some(origin), ..self.with_header(TOKEN, token) })
     }

@@ -41,5 +41,5 @@ pub fn signed_headers(
 fn header_value(name: &str, text: &str) -> Result<HeaderValue, BucketError> {
     let invalid =
         |_| BucketError::Settings(format!("the {name} has a control character, such as a line end (remove it)"));
-    HeaderValue::from_str(text).map_err(invalid)
+    HeaderValue::from_bytes(text.as_bytes()).map_err(invalid)
 }

@@ -158,8 +158,8 @@ impl Client {
         let url = HttpUrl::parse(&request.url)?;
         let mut headers = HeaderMap::new();
         for (name, value) in &request.headers {
-            let value =
-                HeaderValue::from_str(value).map_err(|_| format!("the value for {name} has invalid characters"))?;
+            let value = HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|_| format!("the value for {name} has invalid characters"))?;
             headers.insert(name, value);
         }
 

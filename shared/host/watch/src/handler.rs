@@ -144,7 +144,7 @@ impl Post {
             for value in values {
                 // Omit the value from the message, because it may be a secret.
                 let invalid = |_| InvalidPost::HeaderValue(name.clone());
-                let mut value = HeaderValue::from_str(value).map_err(invalid)?;
+                let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?;
                 value.set_sensitive(true);
                 self.headers.append(&header, value);
             }

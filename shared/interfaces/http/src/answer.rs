@@ -219,7 +219,7 @@ impl Answer {
     /// Adds a header for each text. Control characters, which a header cannot carry, become spaces.
     pub(super) fn with_text_headers(mut self, name: &HeaderName, texts: impl IntoIterator<Item = String>) -> Self {
         for text in texts {
-            if let Ok(value) = HeaderValue::try_from(text.replace(char::is_control, " ")) {
+            if let Ok(value) = HeaderValue::from_bytes(text.replace(char::is_control, " ").as_bytes()) {
                 self.headers.append(name, value);
             }
         }

@@ -62,8 +62,8 @@ impl ApiServer {
         let url = HttpUrl::parse(&format!("{}{target}", self.url))?;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         if let Some(credentials) = &self.authorization {
-            let value =
-                HeaderValue::from_str(credentials).map_err(|_| "the token has invalid characters".to_owned())?;
+            let value = HeaderValue::from_bytes(credentials.as_bytes())
+                .map_err(|_| "the token has invalid characters".to_owned())?;
             headers.insert(AUTHORIZATION, value);
         }
         Ok(self.client.outbound.request(method, &url, &headers, json, self.client.trust()).await?)

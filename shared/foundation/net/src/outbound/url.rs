@@ -130,7 +130,7 @@ impl HttpUrl {
         if !self.trusts(next) || (self.is_secured() && !next.is_secured()) {
             return None;
         }
-        format!("{}://{}{}", self.scheme(), without_user(&self.authority), self.target()).try_into().ok()
+        format!("{}://{}{}", self.scheme(), without_user(&self.authority), self.target()).into_bytes().try_into().ok()
     }
 
     pub(super) fn scheme(&self) -> &str {

@@ -98,7 +98,7 @@ impl Default for Page {
 
 /// Access restrictions and response headers of the HTTP interface (`http_config`).
 pub(crate) fn access(given: &Partial) -> Result<Access, ConfigError> {
-    let header = |(name, value): (&SmolStr, &SmolStr)| match (name.parse(), value.parse()) {
+    let header = |(name, value): (&SmolStr, &SmolStr)| match (name.parse(), value.as_bytes().try_into()) {
         (Ok(name), Ok(value)) => Ok((name, value)),
         _ => {
             let problem = format!("{name:?}: {value:?}: invalid header (letters, digits and dashes; one line)");

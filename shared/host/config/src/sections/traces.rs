@@ -54,7 +54,7 @@ pub(crate) fn traces(given: &Partial) -> Result<Option<Traces>, ConfigError> {
             let problem = format!("invalid header {name:?} (letters, digits and dashes; a value on one line)");
             ConfigError::setting("traces.headers", problem)
         };
-        let mut value: HeaderValue = value.parse().map_err(|_| problem())?;
+        let mut value = HeaderValue::from_bytes(value.as_bytes()).map_err(|_| problem())?;
         value.set_sensitive(true);
         Ok((name.to_lowercase().parse().map_err(|_| problem())?, value))
     };

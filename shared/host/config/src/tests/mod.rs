@@ -353,7 +353,7 @@ fn the_http_interface() {
     };
     let config = read(
         r#"{"addresses": {"http": "unix:///run/a.sock 127.0.0.1"}, "unix_sockets": {"user": "root", "group": "7", "mode": "0660"},
-            "http_config": {"response_headers": {"X-A": "b"}, "block_endpoints": ["/v1/agent"], "allow_write_http_from": ["10.0.0.0/8"]}}"#,
+            "http_config": {"response_headers": {"X-A": "Zürich"}, "block_endpoints": ["/v1/agent"], "allow_write_http_from": ["10.0.0.0/8"]}}"#,
     )
     .unwrap();
     assert_eq!(config.listen.http, ["127.0.0.1:8500".parse().unwrap()]);

@@ -69,7 +69,7 @@ pub(crate) async fn root(context: &Context, _: &Request) -> Result<Answer, Failu
     if !page.is_on {
         return Ok(Answer::text(format!("Lictor. The HTTP API is at /v1.\n{DISABLED}\n")));
     }
-    let path = HeaderValue::from_str(&page.path).map_err(|_| Failure::NoEndpoint)?;
+    let path = HeaderValue::from_bytes(page.path.as_bytes()).map_err(|_| Failure::NoEndpoint)?;
     Ok(Answer::empty().with_status(StatusCode::MOVED_PERMANENTLY).with_header(header::LOCATION, path))
 }
 
@@ -88,7 +88,7 @@ pub(crate) async fn file(context: &Context, request: &Request) -> Result<Answer,
         return file.try_clone();
     }
     let view = consul_links::translated(name, &request.query, |first| context.is_own_datacenter(first));
-    match view.and_then(|view| HeaderValue::try_from(format!("{}{view}", page.path)).ok()) {
+    match view.and_then(|view| HeaderValue::from_bytes(format!("{}{view}", page.path).as_bytes()).ok()) {
         Some(view) => Ok(Answer::empty().with_status(StatusCode::FOUND).with_header(header::LOCATION, view)),
         None => files.get(INDEX).ok_or(Failure::NoEndpoint)?.try_clone(),
     }
