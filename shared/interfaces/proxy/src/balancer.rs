@@ -103,6 +103,10 @@ impl Balancer {
         self.all.is_empty()
     }
 
+    pub fn has(&self, endpoint: &Arc<Endpoint>) -> bool {
+        self.all.iter().any(|candidate| Arc::ptr_eq(&candidate.endpoint, endpoint))
+    }
+
     /// Prefers instances that accept connections, then those that the request has not `tried`, then the lowest rank.
     pub fn choose(&self, turns: &Turns, tried: &[Arc<Endpoint>]) -> Option<Arc<Endpoint>> {
         if tried.is_empty() {

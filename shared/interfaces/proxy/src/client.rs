@@ -38,6 +38,7 @@ use crate::{
     framing::{Framing, Scanner},
     headers,
     last_route::LastRoute,
+    pool::Logins,
     target, tunnel,
 };
 
@@ -60,6 +61,7 @@ pub(crate) struct Client {
     pub id: ClientId,
     pub socket: Socket,
     pub framing: Arc<Framing>,
+    pub logins: Arc<Logins>,
     shared: Arc<Shared>,
     claimant: Claimant,
     last_route: LastRoute,
@@ -86,6 +88,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, socket: Socket, claimant: Claiman
         id: ClientId(NEXT_ID.fetch_add(1, Relaxed)),
         socket,
         framing: Arc::default(),
+        logins: Arc::default(),
         shared,
         claimant,
         last_route: LastRoute::default(),
@@ -94,6 +97,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, socket: Socket, claimant: Claiman
         permit: Arc::new(permit),
     });
     client.serve_requests().await;
+    client.logins.close();
 
     if !client.is_tunnel.load(Relaxed) && !client.socket.closes_with_reset() {
         stopping.run_until_cancelled(timeout(LINGER_LIMIT, linger(client.socket.clone()))).await;

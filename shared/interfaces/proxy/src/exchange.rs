@@ -17,11 +17,12 @@ use lictor_telemetry::metrics::proxy::ErrorSource;
 use tokio::time::timeout_at;
 
 use crate::{
-    BoxError,
+    BoxError, Socket,
     call::Call,
-    client::{Client, ClientId, OpenRequest},
+    client::{Client, OpenRequest},
     client_body::ClientBody,
     download::{Download, GRPC_STATUS, ResponseBody, text},
+    endpoint::ConnectError,
     expectation::Expectation,
     failure::Failure,
     headers::{self, NextHop},
@@ -85,8 +86,8 @@ pub(crate) async fn run(
 }
 
 /// A request in the form for its instances.
-struct Exchange {
-    client: ClientId,
+struct Exchange<'a> {
+    client: &'a Client,
     head: Parts,
     upload: Upload,
     protocol: Protocol,
@@ -96,8 +97,13 @@ struct Exchange {
     repetitions: u32,
 }
 
-impl Exchange {
-    fn new(call: &Call, request: Request<ClientBody>, authority: Authority, client: &Client) -> Result<Self, Failure> {
+impl<'a> Exchange<'a> {
+    fn new(
+        call: &Call,
+        request: Request<ClientBody>,
+        authority: Authority,
+        client: &'a Client,
+    ) -> Result<Self, Failure> {
         let settings = call.plan.destination.settings;
         let is_grpc = headers::is_grpc(&request);
         let (mut head, body) = request.into_parts();
@@ -120,7 +126,7 @@ impl Exchange {
             Protocol::Http1 => 0,
         };
         let upload = Upload::new(body, expectation, recorded_bytes);
-        Ok(Self { client: client.id, head, upload, protocol, upgrade, is_repeatable, repetitions: 0 })
+        Ok(Self { client, head, upload, protocol, upgrade, is_repeatable, repetitions: 0 })
     }
 
     async fn send(&mut self, call: &mut Call) -> Result<(Response<InstanceBody>, Connection), Failure> {
@@ -128,15 +134,8 @@ impl Exchange {
         let mut last_error: Option<BoxError> = None;
 
         while let Some(body) = self.upload.restart()
-            && let Some(endpoint) = call.next_endpoint().await
+            && let Some(connected) = self.connect(call, max_idle).await
         {
-            let connected = match self.protocol {
-                Protocol::Http1 => {
-                    let start = self.head.extensions.get::<RawTarget>().map(|raw| raw.request_start(&self.head.method));
-                    Connection::http1(endpoint, max_idle, start, call.dialer(None)).await
-                }
-                Protocol::Http2 => Connection::http2(endpoint, self.client, call.dialer(None)).await,
-            };
             let mut connection = match connected {
                 Ok(connection) => connection,
                 Err(error) => {
@@ -145,7 +144,17 @@ impl Exchange {
                 }
             };
 
-            match connection.send(Request::from_parts(self.head.clone(), body)).await {
+            let request = Request::from_parts(self.head.clone(), body);
+            let sent = tokio::select! {
+                biased;
+                sent = connection.send(request, &self.client.logins) => sent,
+                // While an instance does not read the body, nothing reads from the client, and so nothing else notices its end.
+                () = self.client.socket.has_ended(), if !self.upload.has_ended() => {
+                    connection.own_socket().inspect(Socket::end_as_vanished);
+                    return Err(Failure::Invalid("its body is incomplete"));
+                }
+            };
+            match sent {
                 Ok(response) if is_unavailable(&response) && self.may_repeat(call) => {
                     last_error = Some("it has answered UNAVAILABLE".into());
                 }
@@ -160,6 +169,28 @@ impl Exchange {
             max_idle = Duration::ZERO;
         }
         Err(call.give_up(last_error).await)
+    }
+
+    /// The connection for the next attempt. `None` if no instance is left.
+    async fn connect(&self, call: &mut Call, max_idle: Duration) -> Option<Result<Connection, ConnectError>> {
+        if self.protocol == Protocol::Http2 {
+            let endpoint = call.next_endpoint().await?;
+            return Some(Connection::http2(endpoint, self.client.id, call.dialer(None)).await);
+        }
+
+        let start = self.head.extensions.get::<RawTarget>().map(|raw| raw.request_start(&self.head.method));
+        let logins = &self.client.logins;
+        // Only a new connection can send such a start.
+        while start.is_none()
+            && let Some(login) = logins.take(|endpoint| call.plan.balancer.has(endpoint))
+        {
+            let endpoint = login.endpoint.clone().begin_use(call.route.clone());
+            if let Some(connection) = Box::pin(Connection::of_login(login, endpoint, logins)).await {
+                return Some(Ok(connection));
+            }
+        }
+        let endpoint = call.next_endpoint().await?;
+        Some(Connection::http1(endpoint, max_idle, start, call.dialer(None)).await)
     }
 
     /// Decides about a request that an instance may have processed, and charges the budget.

@@ -14,7 +14,10 @@ use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
+    time::sleep,
 };
+
+use crate::watchdog;
 
 /// How the system probes an idle connection. It ends the connection 30 seconds after the first unanswered probe.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,6 +83,17 @@ impl Socket {
     /// Returns when a read would not wait. It counts as a reader.
     pub(crate) async fn has_input(&self) -> io::Result<()> {
         poll_fn(|cx| self.0.lock().stream.poll_peek(cx, &mut ReadBuf::new(&mut [0]))).await.map(drop)
+    }
+
+    /// Returns some time after the connection was reset or has timed out. It does not count as a reader.
+    pub(crate) async fn has_ended(&self) {
+        loop {
+            // Boxed, because each request has this future, and few need the timer.
+            Box::pin(sleep(watchdog::INTERVAL)).await;
+            if self.0.lock().stream.peer_addr().is_err() {
+                return;
+            }
+        }
     }
 
     /// The time since the peer's last packet, if it owes an answer.

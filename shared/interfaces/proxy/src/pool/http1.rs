@@ -99,10 +99,21 @@ impl Sender {
         self.response_head.lock().has_length
     }
 
+    pub fn is_reusable(&self) -> bool {
+        !self.is_rewritten.load(Relaxed)
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.requests.is_closed()
+    }
+
+    /// Returns when the last exchange has ended.
+    pub async fn ready(&mut self) -> hyper::Result<()> {
+        self.requests.ready().await
+    }
+
     pub fn release(mut self, endpoint: UsedEndpoint) {
-        if self.is_rewritten.load(Relaxed) {
-            return;
-        } else if self.requests.is_ready() {
+        if self.requests.is_ready() {
             return endpoint.pool.http1.put(self);
         }
         tokio::spawn(async move {

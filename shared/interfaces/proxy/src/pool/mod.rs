@@ -1,13 +1,18 @@
 //! The HTTP connections to one instance: idle ones of `http1`, and those of `http2`, which have a `stream` for each request.
+//! Those with `logins` belong to one client.
 //!
 //! hyper-util's pool does not say whether a failed request was sent, which decides whether it may be repeated.
 
 mod http1;
 mod http2;
+mod logins;
 mod response_head;
 mod stream;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, header::TRANSFER_ENCODING};
@@ -15,6 +20,7 @@ use http_body_util::Either;
 use hyper::body::Incoming;
 use lictor_net::{limits::Lease, outbound::TransferError};
 
+pub(crate) use self::logins::{Login, Logins};
 use crate::{
     BoxError, Socket,
     client::ClientId,
@@ -78,6 +84,8 @@ pub(crate) fn reset_reason(error: &BoxError) -> Option<h2::Reason> {
 pub(crate) struct Connection {
     sender: Sender,
     endpoint: UsedEndpoint,
+    /// The client that has logged in on it.
+    owner: Option<Weak<Logins>>,
 }
 
 impl Connection {
@@ -93,16 +101,29 @@ impl Connection {
             // Only a new connection knows where its request begins. It replaces an idle one, so that the pool does not grow.
             (_, start) => Box::pin(http1::Sender::open(&endpoint, start.unwrap_or_default(), dialer)).await?,
         };
-        Ok(Self { sender: Sender::Http1(sender), endpoint })
+        Ok(Self { sender: Sender::Http1(sender), endpoint, owner: None })
+    }
+
+    /// Continues a login. Returns `None` if its connection has ended.
+    pub async fn of_login(mut login: Login, endpoint: UsedEndpoint, owner: &Arc<Logins>) -> Option<Self> {
+        login.sender.ready().await.ok()?;
+        Some(Self { sender: Sender::Http1(login.sender), endpoint, owner: Some(Arc::downgrade(owner)) })
     }
 
     /// Reserves a stream on a connection that no other client uses.
     pub async fn http2(endpoint: UsedEndpoint, client: ClientId, dialer: Dialer<'_>) -> Result<Self, ConnectError> {
         let slot = Box::pin(http2::Slot::reserve(&endpoint, client, dialer)).await?;
-        Ok(Self { sender: Sender::Http2(Arc::new(slot)), endpoint })
+        Ok(Self { sender: Sender::Http2(Arc::new(slot)), endpoint, owner: None })
     }
 
-    pub async fn send(&mut self, request: Request<UploadBody>) -> Result<Response<InstanceBody>, SendError> {
+    pub async fn send(
+        &mut self,
+        request: Request<UploadBody>,
+        logins: &Arc<Logins>,
+    ) -> Result<Response<InstanceBody>, SendError> {
+        if logins::is_login(request.headers()) {
+            self.owner = Some(Arc::downgrade(logins));
+        }
         let sent = match &mut self.sender {
             Sender::Http1(sender) => sender.send(request).await.map(|response| response.map(Either::Left)),
             Sender::Http2(slot) => {
@@ -133,8 +154,14 @@ impl Connection {
 
     /// Returns the connection to its pool, once both bodies have ended.
     pub fn release(self) {
-        if let Sender::Http1(sender) = self.sender {
-            sender.release(self.endpoint);
+        let Sender::Http1(sender) = self.sender else { return };
+        if !sender.is_reusable() {
+            return;
+        }
+        match self.owner.as_ref().map(Weak::upgrade) {
+            None => sender.release(self.endpoint),
+            Some(Some(owner)) => owner.put(Login { endpoint: Arc::clone(&self.endpoint), sender }),
+            Some(None) => {}
         }
     }
 }

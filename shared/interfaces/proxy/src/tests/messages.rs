@@ -157,3 +157,21 @@ async fn each_request_of_a_connection_goes_to_its_own_host() {
         assert_has(&client.head().await, &[" 204 "]);
     }
 }
+
+#[tokio::test]
+async fn an_aborted_upload_ends_at_an_instance_that_does_not_read() {
+    let setup = Setup::start().await;
+    let listener = setup.instance("web", false).await;
+    let mut client = setup.client("POST / HTTP/1.1\nHost: web\nContent-Length: 9000000000\n\n").await;
+    let instance = accept(&listener).await;
+
+    let piece = "x".repeat(1 << 20);
+    while tokio::time::timeout(Duration::from_secs(1), client.send(&piece)).await.is_ok() {}
+    client.reset();
+    let ended = async {
+        while instance.peer_addr().is_ok() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    soon(ended).await;
+}

@@ -1,6 +1,7 @@
 //! A proxy in this process, between clients and instances that the tests drive step by step.
 
 mod differential;
+mod logins;
 mod messages;
 mod peers;
 mod streams;
