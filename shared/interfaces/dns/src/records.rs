@@ -46,11 +46,11 @@ pub(super) fn address_name(ip: IpAddr, settings: &Settings, domain: &Name) -> Op
     in_domain(&[&digits, "addr", &settings.datacenter], domain)
 }
 
-/// Whether a response to a query of this type may contain this address. ANY, TXT and NS queries get
+/// Whether a response to a query of this type may contain this address. ANY and TXT queries get
 /// addresses too, because clients expect them.
 pub(super) fn fits(query_type: RecordType, ip: IpAddr) -> bool {
     match query_type {
-        RecordType::ANY | RecordType::TXT | RecordType::NS => true,
+        RecordType::ANY | RecordType::TXT => true,
         RecordType::A => ip.is_ipv4(),
         RecordType::AAAA => ip.is_ipv6(),
         _ => false,

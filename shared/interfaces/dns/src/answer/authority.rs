@@ -1,4 +1,4 @@
-//! Answers for the types SOA and NS, which are equal for all names of a domain.
+//! Answers for the types SOA and NS, which only a domain itself has. Resolvers reject them in the answer for any other name.
 
 use std::{net::IpAddr, sync::Arc};
 

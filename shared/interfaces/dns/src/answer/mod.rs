@@ -169,8 +169,8 @@ fn find(
     match question.subject {
         Subject::Elsewhere => DnsAnswer { is_elsewhere: true, ..DnsAnswer::not_ours(ResponseCode::Refused) },
         Subject::Reverse(addresses) => search.reverse(addresses),
-        _ if record_type == RecordType::SOA => search.start_of_authority(),
-        _ if record_type == RecordType::NS => search.name_servers(),
+        _ if record_type == RecordType::SOA && name == question.domain => search.start_of_authority(),
+        _ if record_type == RecordType::NS && name == question.domain => search.name_servers(),
         Subject::Unknown => search.no_such_name(),
         Subject::NoAddress => DnsAnswer::with(ResponseCode::NoError),
         Subject::Address(ip) => search.address(ip),

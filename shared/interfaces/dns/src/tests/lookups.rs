@@ -84,6 +84,28 @@ fn the_other_domain_answers_in_its_own_name() {
 }
 
 #[test]
+fn only_the_domain_itself_has_soa_and_ns_records() {
+    let mut catalog = Catalog::default();
+    catalog.instance("n1", "10.0.0.1", "consul", Status::Passing);
+    for record_type in [RecordType::SOA, RecordType::NS] {
+        let of_domain = lookup(&catalog.state, &Settings::default(), "CONSUL.", record_type);
+        assert_eq!(of_domain.answers[0].record_type(), record_type);
+        for (name, code) in [
+            ("service.consul.", ResponseCode::NoError),
+            ("dc1.consul.", ResponseCode::NoError),
+            ("consul.service.consul.", ResponseCode::NoError),
+            ("n1.node.consul.", ResponseCode::NoError),
+            ("none.service.consul.", ResponseCode::NXDomain),
+        ] {
+            let query = with_edns(question(name, record_type), 1232);
+            let (response, _) = ask(&catalog.state, &Settings::default(), &query, Transport::Udp);
+            assert_eq!((response.metadata.response_code, response.answers.len()), (code, 0), "{name}");
+            assert_eq!(response.authorities[0].record_type(), RecordType::SOA, "{name}");
+        }
+    }
+}
+
+#[test]
 fn aliases_within_our_domain_are_followed_but_not_for_ever() {
     let mut catalog = Catalog::default();
     catalog.instance("n1", "10.0.0.1", "web", Status::Passing);

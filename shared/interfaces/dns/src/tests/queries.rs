@@ -84,7 +84,7 @@ fn names_and_times_to_live() {
     }
     let got = look("plain.query.consul.", RecordType::AAAA);
     assert_eq!((got.metadata.response_code, got.answers.len()), (ResponseCode::NoError, 0));
-    assert_eq!(look("db.query.consul.", RecordType::SOA).answers.len(), 1);
+    assert_eq!(look("db.query.consul.", RecordType::SOA).answers.len(), 0);
     let got = lookup(&State::default(), &settings, "plain.query.consul.", RecordType::A);
     assert_eq!(got.metadata.response_code, ResponseCode::ServFail);
 }
