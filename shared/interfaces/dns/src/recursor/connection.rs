@@ -1,7 +1,14 @@
 //! The connection to one recursor, which all queries over TCP, TLS or HTTPS share.
 //!
-//! A recursor may answer the queries of a connection in order, as dnsmasq does, so one silent name holds back all later ones. A query on
-//! a silent connection is therefore sent again: first on a new shared connection, and then on one of its own.
+//! A recursor may answer the queries of a connection in order, as dnsmasq does, so slow names hold back all later ones. A query that has
+//! waited for some time is therefore sent again:
+//!
+//! | its connection | the query goes |
+//! |---|---|
+//! | answers other queries, in their order | to a connection of its own |
+//! | answers other queries, in any order | nowhere: its name is slow |
+//! | is silent, and has kept the order so far | to a new shared connection, and from there to one of its own |
+//! | is silent, and has not kept the order | to a new shared connection, only in case the first one is dead |
 
 use std::{
     io,
@@ -18,6 +25,7 @@ use futures_util::{
 };
 use lictor_config::dns::Recursor;
 use lictor_net::outbound::system_roots;
+use lictor_telemetry::log_interval::LogInterval;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
     net::TcpStream,
@@ -81,12 +89,23 @@ struct Attempt<'a> {
     patience: Duration,
     broken: u8,
     silent: u8,
+    /// Whether it waits for its response, however long that takes.
+    is_last: bool,
+}
+
+/// Why a query may have no response yet.
+enum Delay {
+    /// No query gets one.
+    Silence,
+    /// It waits behind others.
+    Queue,
 }
 
 impl Connection {
     /// Sends a query. Takes at most `limit`.
     pub async fn ask(&self, recursor: &Recursor, query: &ForwardedQuery, limit: Duration) -> io::Result<RawResponse> {
-        let first = Attempt { recursor, query, patience: PATIENCE.min(limit / 4), broken: 0, silent: 0 };
+        let first =
+            Attempt { recursor, query, patience: PATIENCE.min(limit / 4), broken: 0, silent: 0, is_last: false };
         timeout(limit, self.send(first)).await?
     }
 
@@ -101,10 +120,10 @@ impl Connection {
 
         let result = tokio::select! {
             result = &mut response => result,
-            () = established.silence(attempt.patience) => {
+            delay = established.delay(attempt.patience), if !attempt.is_last => {
                 // Nothing holds back the first query of a connection. Any other may still get its response here.
                 if !is_first {
-                    let repeated = self.send(Attempt { silent: attempt.silent + 1, ..attempt });
+                    let repeated = self.repeat(attempt, &established, delay).boxed();
                     return Ok(select_ok([response.err_into().boxed(), repeated]).await?.0);
                 }
                 response.await
@@ -116,6 +135,20 @@ impl Connection {
             Err(QueryError::Connection(_)) if broken < MAX_BROKEN => self.send(Attempt { broken, ..attempt }).await,
             result => Ok(result?),
         }
+    }
+
+    async fn repeat(&self, attempt: Attempt<'_>, former: &Arc<Established>, delay: Delay) -> io::Result<RawResponse> {
+        static REPORTS: LogInterval = LogInterval::seconds(3600);
+
+        if let Delay::Silence = delay {
+            return self.send(Attempt { silent: attempt.silent + 1, is_last: former.is_concurrent(), ..attempt }).await;
+        }
+        if REPORTS.is_over() {
+            tracing::info!(recursor = %attempt.recursor.address, "DNS: recursor answers in order; using further connections");
+        }
+        // The recursor still works on the queries that have moved, so new ones must not queue behind them.
+        self.shared.lock().await.take_if(|shared| Arc::ptr_eq(shared, former));
+        self.send_alone(attempt).await
     }
 
     async fn send_alone(&self, attempt: Attempt<'_>) -> io::Result<RawResponse> {
@@ -193,15 +226,26 @@ impl Established {
         result
     }
 
-    /// Returns when no query has got a response for some time. Further queries then avoid the connection, until one arrives.
-    async fn silence(&self, patience: Duration) {
+    /// Whether the recursor is known to work on several queries at once.
+    fn is_concurrent(&self) -> bool {
+        match &self.protocol {
+            Protocol::Dns(pipeline) => pipeline.has_changed_order(),
+            Protocol::Https(_) => true,
+        }
+    }
+
+    /// Returns when a query may be held back. After a silence, further queries avoid the connection until a response arrives.
+    async fn delay(&self, patience: Duration) -> Delay {
         // Opening takes at least one round trip.
         let patience = patience + self.open_time.min(2 * patience);
         loop {
             let responses = self.responses.load(Relaxed);
             sleep(patience).await;
             if self.responses.load(Relaxed) == responses {
-                return self.is_unusable.store(true, Relaxed);
+                self.is_unusable.store(true, Relaxed);
+                return Delay::Silence;
+            } else if !self.is_concurrent() {
+                return Delay::Queue;
             }
         }
     }
@@ -224,7 +268,11 @@ async fn connect(recursor: &Recursor) -> io::Result<(Protocol, BoxFuture<'static
     let socket = Either::Right(Box::new(TlsConnector::from(Arc::new(tls)).connect(name, socket).await?));
     let Some(path) = &recursor.https_path else { return pipeline(socket) };
 
-    let (client, driver) = HttpsClient::new(socket, host, path).await?;
+    let authority = match recursor.address.port() {
+        443 => host.to_string(),
+        port => format!("{host}:{port}"),
+    };
+    let (client, driver) = HttpsClient::new(socket, &authority, path).await?;
     Ok((Protocol::Https(client), driver))
 }
 

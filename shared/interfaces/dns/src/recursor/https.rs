@@ -38,8 +38,8 @@ impl From<h2::Error> for QueryError {
 
 impl HttpsClient {
     /// Also returns the future that drives the connection.
-    pub async fn new(socket: Socket, host: &str, path: &str) -> io::Result<(Self, BoxFuture<'static, ()>)> {
-        let url = format!("https://{host}{path}").parse().map_err(io::Error::other)?;
+    pub async fn new(socket: Socket, authority: &str, path: &str) -> io::Result<(Self, BoxFuture<'static, ()>)> {
+        let url = format!("https://{authority}{path}").parse().map_err(io::Error::other)?;
         let mut builder = http2_client();
         builder.initial_max_send_streams(INITIAL_STREAMS).max_header_list_size(MAX_HEADER_BYTES);
         let (requests, connection) = builder.handshake(socket).await.map_err(io::Error::other)?;

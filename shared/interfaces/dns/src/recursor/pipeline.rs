@@ -2,7 +2,15 @@
 //!
 //! The multiplexer of `hickory-resolver` is not used, because it drops each response with a record that it cannot decode.
 
-use std::{collections::HashMap, io, net::SocketAddr};
+use std::{
+    collections::HashMap,
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use futures_util::{StreamExt, future::BoxFuture};
 use hickory_proto::op::SerialMessage;
@@ -21,6 +29,7 @@ const MAX_QUERIES: usize = 2 * MAX_IN_FLIGHT;
 
 pub(super) struct Pipeline {
     queries: mpsc::Sender<OpenQuery>,
+    has_changed_order: Arc<AtomicBool>,
 }
 
 struct OpenQuery {
@@ -32,7 +41,14 @@ impl Pipeline {
     /// Also returns the future that drives the connection. It ends when the pipeline is dropped or the connection closes.
     pub fn new(socket: Socket, peer: SocketAddr) -> (Self, BoxFuture<'static, ()>) {
         let (queries, receiver) = mpsc::channel(MAX_QUERIES);
-        (Self { queries }, Box::pin(drive(socket, peer, receiver)))
+        let has_changed_order = Arc::<AtomicBool>::default();
+        let driver = Box::pin(drive(socket, peer, receiver, has_changed_order.clone()));
+        (Self { queries, has_changed_order }, driver)
+    }
+
+    /// Whether a response has overtaken that of an earlier query.
+    pub fn has_changed_order(&self) -> bool {
+        self.has_changed_order.load(Relaxed)
     }
 
     pub async fn ask(&self, query: &ForwardedQuery) -> Result<RawResponse, QueryError> {
@@ -43,12 +59,18 @@ impl Pipeline {
     }
 }
 
-async fn drive(socket: Socket, peer: SocketAddr, mut queries: mpsc::Receiver<OpenQuery>) {
+async fn drive(
+    socket: Socket,
+    peer: SocketAddr,
+    mut queries: mpsc::Receiver<OpenQuery>,
+    has_changed_order: Arc<AtomicBool>,
+) {
     let (mut responses, mut writer) =
         TcpStream::from_stream_with_buffer_size(AsyncIoTokioAsStd(socket), peer, MAX_QUERIES);
     let mut open = HashMap::<u16, OpenQuery>::new();
     // IDs ascend, so that a late response meets no new query.
     let mut id = 0_u16;
+    let mut responses_so_far = 0_u16;
     loop {
         tokio::select! {
             next = queries.recv() => {
@@ -64,6 +86,8 @@ async fn drive(socket: Socket, peer: SocketAddr, mut queries: mpsc::Receiver<Ope
             }
             response = responses.next() => {
                 let Some(Ok(response)) = response else { return };
+                responses_so_far = responses_so_far.wrapping_add(1);
+                has_changed_order.fetch_or(!response.bytes().starts_with(&responses_so_far.to_be_bytes()), Relaxed);
                 deliver(response.bytes(), &mut open);
             }
         }

@@ -1,6 +1,6 @@
 //! Recursors that behave oddly, on real sockets.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, pin::pin};
 
 use futures_util::future::join_all;
 use hickory_proto::{
@@ -58,7 +58,8 @@ async fn udp_recursor(oddity: Oddity) -> SocketAddr {
     address
 }
 
-/// A recursor that takes this many connections, and answers the queries of each in order. It never gets past the name `silent`.
+/// A recursor that takes this many connections, and answers the queries of each in order. It never gets past the name `silent`,
+/// and needs a fifth of a second for `slow`.
 async fn tcp_recursor(connections: usize, oddity: Oddity) -> Recursor {
     async fn serve(mut socket: TcpStream, oddity: Oddity) -> std::io::Result<()> {
         loop {
@@ -66,6 +67,8 @@ async fn tcp_recursor(connections: usize, oddity: Oddity) -> Recursor {
             socket.read_exact(&mut packet).await?;
             if packet.windows(6).any(|bytes| bytes == b"silent") {
                 std::future::pending::<()>().await;
+            } else if packet.windows(4).any(|bytes| bytes == b"slow") {
+                tokio::time::sleep(Duration::from_millis(200)).await;
             }
             let response = respond(&packet, oddity);
             socket.write_u16(response.len().try_into().unwrap()).await?;
@@ -139,6 +142,52 @@ async fn silent_names_hold_back_no_other() {
         _ = join_all((0..5).map(|_| connection.ask(&recursor, &silent, LIMIT))) => panic!("no response in time"),
         response = connection.ask(&recursor, &sound, LIMIT) => assert!(response.unwrap().is_conclusive()),
     }
+}
+
+#[tokio::test]
+async fn slow_names_do_not_queue_behind_each_other() {
+    let recursor = tcp_recursor(1000, |_| {}).await;
+    let connection = Connection::default();
+    let slow = query("slow.");
+    // One after the other, they would take 24 seconds.
+    let responses = join_all((0..120).map(|_| connection.ask(&recursor, &slow, LIMIT))).await;
+    assert_eq!(responses.iter().flatten().count(), 120);
+}
+
+#[tokio::test]
+async fn a_recursor_that_changes_the_order_gets_a_slow_name_at_most_twice() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let recursor = Recursor::from(listener.local_addr().unwrap());
+    let (count, counted) = tokio::sync::watch::channel(0);
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = listener.accept().await {
+            let count = count.clone();
+            tokio::spawn(async move {
+                while let Ok(length) = socket.read_u16().await {
+                    let mut packet = vec![0; length.into()];
+                    socket.read_exact(&mut packet).await.unwrap();
+                    if packet.windows(6).any(|bytes| bytes == b"silent") {
+                        count.send_modify(|count| *count += 1);
+                        continue;
+                    }
+                    let response = respond(&packet, |_| {});
+                    socket.write_u16(response.len().try_into().unwrap()).await.unwrap();
+                    socket.write_all(&response).await.unwrap();
+                }
+            });
+        }
+    });
+
+    let connection = Connection::default();
+    let [silent, sound] = ["silent.", "sound."].map(query);
+    let mut silent = pin!(join_all((0..10).map(|_| connection.ask(&recursor, &silent, LIMIT / 4))));
+    tokio::select! {
+        biased;
+        _ = &mut silent => panic!("no response in time"),
+        response = connection.ask(&recursor, &sound, LIMIT) => assert!(response.is_ok()),
+    }
+    silent.await;
+    assert!((10..=20).contains(&*counted.borrow()), "{}", *counted.borrow());
 }
 
 #[tokio::test]
