@@ -76,8 +76,12 @@ impl Key {
             Err(_) => {
                 let certificate = CertificateDer::from_pem_slice(text.as_bytes())
                     .map_err(|_| "not a PUBLIC KEY or CERTIFICATE in PEM")?;
-                let parsed = ParsedCertificate::try_from(&certificate).map_err(|_| "invalid certificate")?;
-                parsed.subject_public_key_info()
+                match ParsedCertificate::try_from(&certificate) {
+                    Ok(parsed) => parsed.subject_public_key_info(),
+                    // As in Consul, the content decides, and not the label.
+                    Err(_) if unwrap_key(&certificate).is_some() => certificate.to_vec().into(),
+                    Err(_) => return Err("invalid certificate"),
+                }
             }
         };
         let public = unwrap_key(&info).ok_or("unsupported key type (supported: RSA, P-256, P-384, Ed25519)")?;

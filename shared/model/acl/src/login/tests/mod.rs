@@ -206,6 +206,14 @@ fn a_certificate_stands_for_its_key() {
 }
 
 #[test]
+fn a_key_may_have_the_label_of_a_certificate() {
+    let issuer = Issuer::of("ES256");
+    let mut config = config(&issuer, "ES256");
+    config["JWTValidationPubKeys"] = json!([issuer.pem().replace("PUBLIC KEY", "CERTIFICATE")]);
+    assert_eq!(reason(method(&config).identify(&issuer.sign(&claims()), NO_KEYS, now())), "accepted");
+}
+
+#[test]
 fn keys_are_for_what_they_say() {
     let issuer = Issuer::of("ES256");
     let other = Issuer::of("ES256");
