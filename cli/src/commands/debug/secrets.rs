@@ -4,26 +4,12 @@
 //! users put into node metadata. If a key's name looks like that of a secret, all strings below it become [`HIDDEN`].
 //! When in doubt, strings are hidden; booleans and numbers are kept.
 
+use lictor_base::secrets::is_secret_name;
 use lictor_net::outbound::without_passwords;
 use serde_json::Value;
 
 /// The replacement for a secret, as in Consul.
 const HIDDEN: &str = "hidden";
-/// Parts of the names of secrets, in lower case.
-const NAMES: [&str; 12] = [
-    "token",
-    "secret",
-    "passw",
-    "passphrase",
-    "pwd",
-    "credential",
-    "encrypt",
-    "private",
-    "key",
-    "auth",
-    "cookie",
-    "dsn",
-];
 /// Marks a URL, which may contain a password under any key: `scheme://user:password@host`.
 const SCHEME_END: &str = "://";
 
@@ -45,11 +31,6 @@ fn hide(value: &mut Value, is_secret: bool) {
         }
         _ => {}
     }
-}
-
-fn is_secret_name(name: &str) -> bool {
-    let name = name.to_lowercase();
-    NAMES.iter().any(|part| name.contains(part))
 }
 
 fn has_password(text: &str) -> bool {

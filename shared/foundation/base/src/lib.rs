@@ -12,6 +12,7 @@ pub mod network;
 pub mod path_names;
 pub mod query;
 pub mod reason;
+pub mod secrets;
 pub mod suggestion;
 pub mod tasks;
 pub mod text;

@@ -626,6 +626,10 @@ mod tests {
                 json!({"name": "hello", "checks": [{"ttl": "1s"}, {"ttl": 10}]}),
                 r#"service "hello": check 2: ttl: time: missing unit in duration "10" (try "10s")"#,
             ),
+            (
+                json!({"name": "a", "3c9e770f-aaaa-4bbb-8ccc-0123456789ab": 1}),
+                r#"service "a": unknown key "..." (remove it)"#,
+            ),
             (json!({"name": "hello", "prot": 1}), r#"service "hello": unknown key "prot" (did you mean "port"?)"#),
             (
                 json!({"name": "hello", "check": {"ttl": "1s", "Timeuot": "1s"}}),

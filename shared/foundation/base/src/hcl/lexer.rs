@@ -1,6 +1,7 @@
 //! Splits HCL into tokens for the parser. Comments and white space are skipped.
 
 use super::{DEPTH_MAX, SyntaxError, text};
+use crate::secrets::without_random_words;
 
 /// Maximum length of a number, in bytes.
 const NUMBER_BYTES_MAX: usize = 512;
@@ -100,7 +101,7 @@ impl<'a> Lexer<'a> {
         SyntaxError {
             line: before.matches('\n').count() + 1,
             column: before[line_start..].chars().count() + 1,
-            problem: problem.into(),
+            problem: without_random_words(&problem.into()),
         }
     }
 

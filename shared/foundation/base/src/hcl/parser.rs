@@ -8,6 +8,7 @@ use super::{
     parse_json,
     repeats::{JsonWithRepeats, Repeats},
 };
+use crate::secrets::{is_secret_name, without_quoted};
 
 /// A parser with one token of lookahead.
 pub struct Parser<'a> {
@@ -85,17 +86,28 @@ impl<'a> Parser<'a> {
             }
         };
 
+        match self.item_value(&first, depth) {
+            Ok(value) => Ok((first, value)),
+            Err(error) if is_secret_name(&first) => {
+                Err(SyntaxError { problem: without_quoted(&error.problem, |text| text == first), ..error })
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What follows the first key of an item.
+    fn item_value(&mut self, first: &str, depth: usize) -> Result<Value, SyntaxError> {
         let mut labels = Vec::new();
         loop {
             let (token, offset) = self.take()?;
             match token {
-                Token::Symbol('=') if labels.is_empty() => return Ok((first, self.value(depth)?)),
+                Token::Symbol('=') if labels.is_empty() => return self.value(depth),
                 Token::Symbol('{') => {
                     let mut value = self.object(offset, depth + 1 + labels.len())?;
                     for label in labels.into_iter().rev() {
                         value = Value::Object(Map::from_iter([(label, value)]));
                     }
-                    return Ok((first, value));
+                    return Ok(value);
                 }
                 Token::Text(label) | Token::Word(label) if depth + labels.len() < DEPTH_MAX => labels.push(label),
                 token => {

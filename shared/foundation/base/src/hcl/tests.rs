@@ -143,3 +143,19 @@ proptest! {
         prop_assert_eq!(parse(&printed), Ok(map), "{}", printed);
     }
 }
+
+#[test]
+fn errors_quote_no_secrets() {
+    for text in [
+        "acl { tokens { default = hidden } }",
+        "acl_token = 7hidden",
+        "auto_config { invitation = hidden }",
+        r#"encrypt "a" = hidden"#,
+        "node_name = hidden70-aaaa-4bbb-8ccc-0123456789ab",
+        "hidden70-aaaa-4bbb-8ccc-0123456789ab",
+    ] {
+        let error = parse(text).unwrap_err().to_string();
+        assert!(!error.contains("hidden"), "{text}: {error}");
+    }
+    assert!(parse("datacenter = east").unwrap_err().problem.ends_with(r#"(write text in quotes: "east")"#));
+}

@@ -12,6 +12,7 @@ use std::{cell::RefCell, collections::BTreeMap, fmt, time::Duration};
 use lictor_base::{
     boolean,
     duration::{self, DurationError},
+    secrets::without_random_words,
     suggestion::nearest,
 };
 use serde_json::{Map, Value};
@@ -389,10 +390,9 @@ impl<'a> Fields<'a> {
             None => "remove it".into(),
         };
         let what = if is_body { "field" } else { "key" };
-        Err(DefinitionError {
-            path: Vec::new(),
-            problem: Problem::Unknown { what, written: (*written).into(), advice },
-        })
+        // A token may stand in the place of a key. A long name has underscores.
+        let written = Vec::from_iter(written.split('_').map(without_random_words)).join("_");
+        Err(DefinitionError { path: Vec::new(), problem: Problem::Unknown { what, written, advice } })
     }
 }
 
