@@ -5,16 +5,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::files::{Identity, identity};
+use crate::{
+    files::{Identity, identity},
+    timed_files,
+};
 
 /// Differs after a file was written or replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStamp(Identity);
 
 impl FileStamp {
-    /// Follows links. Returns `None` if the file is missing.
+    /// Follows links. Returns `None` if the file is missing or [hangs](timed_files).
     pub fn of(path: impl AsRef<Path>) -> Option<Self> {
-        identity(path.as_ref()).ok().map(Self)
+        timed_files::access(path.as_ref(), identity).ok().map(Self)
     }
 }
 

@@ -6,6 +6,7 @@
 #[cfg(not(any(target_os = "linux", target_os = "macos", windows)))]
 compile_error!("Lictor supports only Linux, macOS and Windows: on this system, use a container or a virtual machine");
 
+pub mod blocking;
 pub mod children;
 pub mod datagrams;
 pub mod durable_files;
@@ -21,6 +22,7 @@ pub mod signals;
 pub mod sockets;
 pub mod syslog;
 mod thread_safe;
+pub mod timed_files;
 pub mod unix_sockets;
 pub mod user;
 #[cfg(windows)]

@@ -6,7 +6,7 @@
 //! and [`create_directory`] do that themselves. After [`create`], [`create_new`] and [`open_or_create`], the caller must call
 //! [`sync_directory`] if the file must survive a power loss.
 //!
-//! These functions block.
+//! These functions block. Those that sync let the [other tasks](crate::blocking) of their thread continue.
 
 pub mod recorder;
 
@@ -18,8 +18,8 @@ use std::{
 };
 
 use self::recorder::{Operation, record};
-use crate::files;
 pub use crate::files::{create_private as create_new, open_private as open_or_create};
+use crate::{blocking::blocking, files};
 
 /// Creates an empty file, or truncates an existing one.
 pub fn create(path: &Path) -> io::Result<File> {
@@ -49,6 +49,10 @@ pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
 /// # Errors
 /// As [`replace`], and any error of `write`.
 pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    blocking(|| write_and_rename(path, write))
+}
+
+fn write_and_rename(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let temporary = temporary_path(path);
     // A file left behind by a crash may have other permissions.
     remove_if_present(&temporary)?;
@@ -68,14 +72,14 @@ pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>
 
 /// Renames a file within its directory. Durable on return; the content must already be synced.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
-    files::rename(from, to)?;
+    blocking(|| files::rename(from, to))?;
     record(|| Operation::Rename(from.to_owned(), to.to_owned()));
     sync_directory(parent(to))
 }
 
 /// Removes a file if it exists. Durable on return: the file does not reappear after a power loss.
 pub fn remove(path: &Path) -> io::Result<()> {
-    if !remove_if_present(path)? {
+    if !blocking(|| remove_if_present(path))? {
         return Ok(());
     }
     record(|| Operation::Remove(path.to_owned()));
@@ -84,7 +88,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
 
 /// Creates a directory and any missing parents. Durable on return.
 pub fn create_directory(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
+    if blocking(|| path.is_dir()) {
         return Ok(());
     }
     let above = parent(path);
@@ -115,7 +119,7 @@ pub fn open_directory(path: &Path) -> io::Result<()> {
 
 /// Makes the creation, renaming and removal of a directory's entries durable.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
-    files::sync_directory(path)?;
+    blocking(|| files::sync_directory(path))?;
     record(|| Operation::SyncDirectory(path.to_owned()));
     Ok(())
 }
