@@ -1,9 +1,9 @@
 //! The files that configure the resolvers of this host. They are read again after a change.
 
-use std::{env, fs, io, path::Path, sync::Arc};
+use std::{env, io, path::Path, sync::Arc};
 
 use lictor_base::text_file;
-use lictor_sys::{file_stamp::FileStamp, resolver::servers_of_interfaces};
+use lictor_sys::{blocking::blocking, file_stamp::FileStamp, resolver::servers_of_interfaces, timed_files};
 use parking_lot::Mutex;
 
 use super::{Hosts, ScopedAddress, name_servers::NameServers};
@@ -36,10 +36,12 @@ impl HostFiles {
             return Arc::new(Self { servers: NameServers::parse(&lines.join("\n")), ..Self::default() });
         }
 
-        let stamps = FILES.map(FileStamp::of);
-        let mut last = LAST.lock();
-        last.take_if(|files| files.stamps != stamps);
-        last.get_or_insert_with(|| Arc::new(Self::read(stamps))).clone()
+        blocking(|| {
+            let stamps = FILES.map(FileStamp::of);
+            let mut last = LAST.lock();
+            last.take_if(|files| files.stamps != stamps);
+            last.get_or_insert_with(|| Arc::new(Self::read(stamps))).clone()
+        })
     }
 
     fn read(stamps: [Option<FileStamp>; 3]) -> Self {
@@ -80,11 +82,11 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 
 /// As [`read_text`], but keeps the bytes that are not UTF-8.
 pub fn read_text_bytes(path: &Path) -> io::Result<Vec<u8>> {
-    let file = fs::metadata(path)?;
+    let file = timed_files::metadata(path)?;
     if !file.is_file() || file.len() > MAX_FILE_BYTES {
         return Err(io::Error::other(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20)));
     }
-    Ok(decode(fs::read(path)?))
+    Ok(decode(timed_files::read(path)?))
 }
 
 fn decode(bytes: Vec<u8>) -> Vec<u8> {

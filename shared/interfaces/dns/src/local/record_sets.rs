@@ -8,7 +8,7 @@ use super::zone_file::{Problem, ZoneRecord};
 use crate::files::FileError;
 
 /// A signed zone is served like an unsigned one.
-const SIGNATURE_TYPES: [RecordType; 4] =
+pub(super) const SIGNATURE_TYPES: [RecordType; 4] =
     [RecordType::RRSIG, RecordType::NSEC, RecordType::NSEC3, RecordType::NSEC3PARAM];
 
 /// The records of one name and type. They have one TTL (RFC 2181, section 5.2).
@@ -50,7 +50,8 @@ impl RecordSets {
 
     fn add(&mut self, record: &ZoneRecord, run: usize) -> Result<(), FileError> {
         let ZoneRecord { record_type, ttl, .. } = *record;
-        let sets = self.by_name.entry(record.name.clone()).or_default();
+        // Most names have one set.
+        let sets = self.by_name.entry(record.name.clone()).or_insert_with(|| Vec::with_capacity(1));
         let index = sets.iter().position(|set| set.record_type == record_type).unwrap_or(sets.len());
         if index == sets.len() {
             sets.push(Set { record_type, ttl, data: HashSet::new(), run });
@@ -63,6 +64,10 @@ impl RecordSets {
             set.ttl = ttl;
         }
         match &record.data {
+            // A transfer of a zone ends with its SOA record again.
+            Some(data) if record_type == RecordType::SOA && !set.data.is_empty() && !set.data.contains(data) => {
+                self.skipped.get_or_insert_with(|| record.place.error(Problem::SecondSoa));
+            }
             Some(data) => _ = set.data.insert(data.clone()),
             None => _ = self.skipped.get_or_insert_with(|| record.place.error(Problem::Unsupported)),
         }

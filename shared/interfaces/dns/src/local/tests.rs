@@ -23,7 +23,7 @@ $ttl 1m
        A   10.0.0.1
 mail 7 A   10.0.0.2
 mail 7 A   10.0.0.2
-my_db  a   10.0.0.3
+my_db  [AGE:3600001] a 10.0.0.3
 www    CNAME @
 shop   CNAME my_web.service.consul.
 key    TXT ( "v=1; a (b)"
@@ -110,6 +110,9 @@ fn other_names_are_left_to_the_recursors() {
 #[test]
 fn a_broken_zone_is_refused_with_its_line() {
     let long_text = format!("a TXT {}", "x".repeat(256));
+    let many_labels = format!("$GENERATE 1-65535 {}$ A 10.0.0.1", "a.".repeat(115));
+    let long_template = format!("$GENERATE 1-2 a TXT {}", "${0,255}".repeat(10_000));
+    let many_words = format!("a TXT {}", "b ".repeat(300_000));
     for (text, line, expected) in [
         ("\na A 10.0.0.256", 3, "\"10.0.0.256\" is not an IPv4 address"),
         ("a", 2, "ends too early"),
@@ -120,7 +123,11 @@ fn a_broken_zone_is_refused_with_its_line() {
         ("a A 10.0.0.1 10.0.0.2", 2, "too many words"),
         (r"a TXT \256", 2, "three digits up to 255"),
         (r"a A \# 3 0a0000", 2, "does not fit the type A"),
-        ("$GENERATE 0-2000000000 a$ A 10.0.0.1", 2, "more than 64 MiB"),
+        ("$GENERATE 0-2000000000 a$ A 10.0.0.1", 2, "more than 1024 MiB of memory"),
+        (&many_labels, 2, "more than 1024 MiB of memory"),
+        (&long_template, 2, "longer than any can be"),
+        (&many_words, 2, "longer than any can be"),
+        ("export CONSUL_HTTP_TOKEN=3c9e770f-aaaa-4bbb-8ccc-0123456789ab", 2, r#""..." is not"#),
         ("$GENERATE 1-2 a${0,999999} A 10.0.0.1", 2, "not a template"),
         ("$TTL soon", 2, "soon"),
         ("$INCLUDE other", 2, "cannot read other"),
@@ -141,6 +148,7 @@ fn a_record_that_cannot_be_served_is_skipped_and_named() {
         ("other. SOA a b 1 2 3 4 5", "zone:2: other. is outside"),
         ("a KEY ZONE|HOST DNSSEC 8 AwEAAQ==", "zone:2: this type"),
         ("a APL 1:10.0.0.0/8", "zone:2: this type"),
+        ("@ SOA ns hostmaster 1 3600 600 86400 60\n@ SOA a b 1 2 3 4 5", "zone:3: the zone has a second SOA"),
     ] {
         let skipped = zone(&format!("{SOA}{text}")).unwrap().1.unwrap().to_string();
         assert!(skipped.starts_with(expected), "{skipped}");

@@ -3,7 +3,11 @@
 //! An index of the names decides beforehand which name answers. The library would scan the zone for each negative answer, apply wildcards
 //! to existing names, and answer NXDOMAIN for a type that a wildcard lacks, after which musl discards the other type, too.
 
-use std::{collections::HashMap, path::Path, sync::Arc};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    path::Path,
+    sync::Arc,
+};
 
 use futures_util::FutureExt;
 use hickory_proto::{
@@ -64,8 +68,10 @@ impl Zone {
     fn add(&mut self, name: Name, mut sets: Vec<Set>) {
         // A query for any type gets the first set.
         sets.sort_by_key(|set| set.data.is_empty());
-        for ancestor in self.up_to_origin(&name) {
-            self.types.entry(ancestor).or_default();
+        // A known name has its ancestors already.
+        for labels in (self.origin().iter().len()..name.iter().len()).rev() {
+            let Entry::Vacant(ancestor) = self.types.entry(name.trim_to(labels)) else { break };
+            ancestor.insert(Vec::new());
         }
         self.types.insert(name.clone(), sets.iter().map(|set| set.record_type).collect());
 

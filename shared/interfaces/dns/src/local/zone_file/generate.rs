@@ -1,6 +1,6 @@
 //! The ranges and templates of BIND's `$GENERATE`.
 
-use super::{Problem, words::Word};
+use super::{MAX_ENTRY_BYTES, Problem, words::Word};
 
 /// No name or text is longer.
 const MAX_WIDTH: usize = 255;
@@ -24,6 +24,9 @@ pub(super) fn expand(template: Word<'_>, number: u32) -> Result<Vec<u8>, Problem
     let mut expanded = Vec::new();
     let mut rest = template.bytes.iter().copied().peekable();
     while let Some(byte) = rest.next() {
+        if expanded.len() > MAX_ENTRY_BYTES {
+            return Err(Problem::TooLong);
+        }
         match byte {
             // The result is split into words again, and this quote then counts.
             b'\\' if template.is_quoted && rest.peek() == Some(&b'"') => {}

@@ -1,8 +1,10 @@
 //! Reads a zone file as BIND does (RFC 1035, section 5), with `$ORIGIN`, `$TTL`, `$INCLUDE` and `$GENERATE`.
 //!
 //! `words` splits the text, and `values` reads one word. `types` lists the `fields` of each type of record; `location` and `parameters`
-//! are the two complex ones. The parser of `hickory-proto` names no line, lacks most types, and decodes escapes wrongly.
+//! are the two complex ones. `budget` limits the size.
+//! The parser of `hickory-proto` names no line, lacks most types, and decodes escapes wrongly.
 
+mod budget;
 mod fields;
 mod generate;
 mod location;
@@ -19,9 +21,13 @@ use std::{
 use hickory_proto::rr::{Name, RData, RecordType};
 use lictor_base::reason::system_reason;
 use lictor_net::resolve::read_text_bytes;
-use lictor_sys::file_stamp::FileStamps;
+use lictor_sys::{file_stamp::FileStamps, timed_files};
 
-use self::words::{Entries, Entry, Word, Words};
+use self::{
+    budget::Budget,
+    words::{Entries, Entry, Word, Words},
+};
+use super::record_sets::SIGNATURE_TYPES;
 use crate::files::FileError;
 
 /// The TTL of a record that neither has one nor follows one.
@@ -30,9 +36,11 @@ const DEFAULT_TTL: u32 = 3600;
 const MAX_DEPTH: usize = 16;
 /// Limit on the text that a zone includes or generates, in bytes.
 const MAX_ADDED_BYTES: usize = 64 << 20;
-/// What an included file and a generated record count for in addition to their text.
+/// What an included file counts for in addition to its text.
 const FILE_BYTES: usize = 1024;
-const RECORD_BYTES: usize = 32;
+/// The longest data of a record has 65,535 bytes. Each may be written as an escape, or as two words.
+const MAX_ENTRY_BYTES: usize = 8 << 16;
+const MAX_ENTRY_WORDS: usize = 4 << 16;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {
@@ -52,6 +60,12 @@ pub(crate) enum Problem {
     TooDeep,
     #[error("$INCLUDE and $GENERATE add more than {} MiB (split the zone)", MAX_ADDED_BYTES >> 20)]
     TooLarge,
+    #[error("the zone would need more than {} MiB of memory (correct the range of $GENERATE, or use a name server)", budget::MAX_BYTES >> 20)]
+    TooManyRecords,
+    #[error("the record is longer than any can be (close its parentheses, or shorten it)")]
+    TooLong,
+    #[error("the zone has a second SOA record (remove one of them)")]
+    SecondSoa,
     #[error("the zone has no SOA record (begin with `@ SOA ns hostmaster 1 3600 600 86400 60`)")]
     NoSoa,
     #[error("{0} is outside the zone (correct the name, or the key in dns_config.zone_files)")]
@@ -91,7 +105,15 @@ pub(super) fn parse(
     text: &[u8],
     stamps: &mut FileStamps,
 ) -> Result<Vec<ZoneRecord>, FileError> {
-    let mut reader = Reader { path, records: Vec::new(), default_ttl: None, added_bytes: 0, stamps };
+    let mut reader = Reader {
+        zone: origin,
+        path,
+        records: Vec::new(),
+        default_ttl: None,
+        added_bytes: 0,
+        budget: Budget::default(),
+        stamps,
+    };
     let place = Place { path: path.into(), line: 0 };
     reader.read_file(text, Scope { place, origin: origin.clone(), owner: origin.clone(), depth: 0 })?;
     Ok(reader.records)
@@ -99,11 +121,13 @@ pub(super) fn parse(
 
 /// The state that all files of a zone share.
 struct Reader<'a> {
+    zone: &'a Name,
     /// The zone's main file.
     path: &'a Path,
     records: Vec<ZoneRecord>,
     default_ttl: Option<u32>,
     added_bytes: usize,
+    budget: Budget,
     stamps: &'a mut FileStamps,
 }
 
@@ -174,7 +198,7 @@ impl Reader<'_> {
         let candidates =
             [written.clone(), self.path.with_file_name(&written), scope.place.path.with_file_name(&written)];
         candidates.iter().for_each(|path| self.stamps.add(path.clone()));
-        let path = candidates.into_iter().find(|path| path.exists()).unwrap_or(written);
+        let path = candidates.into_iter().find(|path| !is_missing(path)).unwrap_or(written);
         let text = read_text_bytes(&path).map_err(|reason| Problem::Include(path.clone(), reason))?;
         self.count(text.len() + FILE_BYTES)?;
 
@@ -189,7 +213,7 @@ impl Reader<'_> {
         let head = read_head(words)?;
         let data = words.take()?;
 
-        self.count(range.len().saturating_mul(RECORD_BYTES))?;
+        self.budget.check_room(range.len())?;
         for number in range {
             let name = generate::expand(name, number)?;
             let data = generate::expand(data, number)?;
@@ -209,6 +233,11 @@ impl Reader<'_> {
     fn add(&mut self, name: Name, head: Head, words: Words<'_>, scope: &Scope) -> Result<(), Problem> {
         let Head { ttl, record_type } = head;
         let data = types::read_data(record_type, words, &scope.origin)?;
+        if data.is_some() && !SIGNATURE_TYPES.contains(&record_type) && self.zone.zone_of(&name) {
+            self.budget.add(&name, record_type)?;
+        } else {
+            self.budget.add_skipped()?;
+        }
 
         // Without `$TTL`, the previous record's counts (RFC 1035), or for the whole zone the minimum of a first SOA without one.
         let ttl = match (ttl.or(self.default_ttl), self.records.last(), &data) {
@@ -222,12 +251,19 @@ impl Reader<'_> {
     }
 }
 
+/// A file that hangs may exist, so no other one takes its place.
+fn is_missing(path: &Path) -> bool {
+    timed_files::metadata(path).is_err_and(|error| error.kind() != std::io::ErrorKind::TimedOut)
+}
+
 fn read_head(words: &mut Words<'_>) -> Result<Head, Problem> {
     let mut ttl = None;
     loop {
         let word = words.take()?;
         if ttl.is_none() && word.begins_with_digit() {
             ttl = Some(word.ttl()?);
+        } else if word.bytes.starts_with(b"[AGE:") {
+            // Windows DNS exports the time of a record's last refresh.
         } else if !word.is("IN") && !word.is("CLASS1") {
             return Ok(Head { ttl, record_type: types::by_name(word)? });
         }

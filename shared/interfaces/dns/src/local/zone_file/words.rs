@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use super::Problem;
+use lictor_base::secrets::excerpt;
+
+use super::{MAX_ENTRY_WORDS, Problem};
 
 /// Text that was copied from a web page has it in place of spaces.
 const NO_BREAK_SPACE: &[u8] = "\u{a0}".as_bytes();
@@ -44,7 +46,7 @@ impl<'a> Word<'a> {
     }
 
     fn excerpt(self) -> String {
-        self.text().chars().take(80).collect()
+        excerpt(&self.text())
     }
 }
 
@@ -97,7 +99,9 @@ impl<'a> Entries<'a> {
         let mut entry = Entry { is_indented: space_length(self.rest) > 0, words: Vec::new() };
         let mut depth = 0_usize;
         while let Some(&first) = self.rest.first() {
-            if !ends_word(self.rest) {
+            if entry.words.len() > MAX_ENTRY_WORDS {
+                return Err(Problem::TooLong);
+            } else if !ends_word(self.rest) {
                 entry.words.push(Word::plain(self.advance_to(ends_word)));
                 continue;
             }
