@@ -59,6 +59,10 @@ impl Batch {
         }
     }
 
+    pub fn take_fallback(&mut self) -> Option<&'static str> {
+        None
+    }
+
     pub fn exchanges(&mut self) -> impl Iterator<Item = Exchange<'_>> {
         let Self { question, received, answer, .. } = self;
         received.as_ref().map(|(length, peer)| Exchange { question: &question[..*length], peer, answer }).into_iter()

@@ -209,7 +209,11 @@ impl Worker {
     fn receive(&mut self) -> io::Result<Option<usize>> {
         let waits = if self.is_first { Waits::Yes } else { Waits::No };
         while !self.socket.is_stopping.load(Relaxed) {
-            let error = match self.batch.receive(&self.socket.socket, waits) {
+            let received = self.batch.receive(&self.socket.socket, waits);
+            if let Some(missing) = self.batch.take_fallback().filter(|_| self.is_first) {
+                tracing::info!(missing, "DNS: this system lacks a fast path; using the slower one");
+            }
+            let error = match received {
                 Ok(received) => return Ok(Some(received)),
                 Err(error) => error,
             };

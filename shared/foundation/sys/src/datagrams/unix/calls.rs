@@ -68,6 +68,20 @@ impl Calls {
     }
 }
 
+/// Whether the kernel knows `UDP_SEGMENT`. Linux before 4.18 ignores it in a message, and would send joined answers as one datagram.
+pub(super) fn splits_messages(socket: BorrowedFd<'_>) -> bool {
+    /// From `linux/udp.h`.
+    const UDP_SEGMENT: libc::c_int = 103;
+
+    let mut size: libc::c_int = 0;
+    let mut length = size_of_val(&size) as libc::socklen_t;
+    // SAFETY: the system writes at most `length` bytes.
+    let result = unsafe {
+        libc::getsockopt(socket.as_raw_fd(), libc::IPPROTO_UDP, UDP_SEGMENT, (&raw mut size).cast(), &raw mut length)
+    };
+    result == 0
+}
+
 /// Makes a call for each message until one fails. Like the calls of Linux, it reports only a failure of the first.
 fn one_by_one(messages: &mut [Message], call: impl Fn(usize, &mut libc::msghdr) -> isize) -> io::Result<usize> {
     for (position, message) in messages.iter_mut().enumerate() {

@@ -4,7 +4,7 @@
 //! Answers of the same length for the same peer leave as one message, which the kernel splits into datagrams
 //! (`UDP_SEGMENT`, udp(7)). A message costs about as much as a datagram, so clients that send many questions from
 //! one socket are answered with less CPU time. Where the kernel or the route does not support this, each
-//! answer is a message.
+//! answer is a message. Where a sandbox refuses the calls for batches, each message is a call.
 //!
 //! The module needs `unsafe`, because no safe wrapper for `recvmmsg` and `sendmmsg` is sufficient. `rustix` has
 //! no `recvmmsg`. `nix` uses the same control data for all messages of a `sendmmsg`, so a socket bound to a
@@ -35,11 +35,13 @@ use rustix::{
     event::{PollFd, PollFlags, poll},
     io::Errno,
 };
+use socket2::SockRef;
 
 use super::{BATCH, Exchange, Waits};
 
 /// The longest answer that is joined with others. Longer ones may need fragments, which joined answers cannot have.
 const JOINED_BYTES: usize = 1232;
+const MIN_SEND_BUFFER_BYTES: usize = 1 << 16;
 
 /// Received datagrams and their answers, in reusable buffers.
 #[derive(Debug)]
@@ -51,8 +53,10 @@ pub struct Batch {
     slots: Vec<Slot>,
     /// The number of datagrams in the last batch.
     received: usize,
-    /// Whether answers may be joined at all.
-    joins: bool,
+    /// Whether answers may be joined at all. `None` until the kernel was asked.
+    joins: Option<bool>,
+    /// What the system lacks, until [`Self::take_fallback`] has returned it.
+    fallback: Option<&'static str>,
     /// Whether answers of this batch may be joined: not if the kernel has refused that.
     can_join: bool,
     /// The capacity in bytes that an answer's buffer keeps between batches.
@@ -81,7 +85,8 @@ impl Batch {
             question_bytes,
             slots: (0..BATCH).map(|_| Slot::default()).collect(),
             received: 0,
-            joins: calls != Calls::Portable,
+            joins: (calls == Calls::Portable).then_some(false),
+            fallback: None,
             can_join: true,
             answer_bytes,
         }
@@ -90,7 +95,23 @@ impl Batch {
     /// Sends each answer as a separate message.
     #[must_use]
     pub fn without_joining(self) -> Self {
-        Self { joins: false, ..self }
+        Self { joins: Some(false), ..self }
+    }
+
+    /// The name of a feature that the system has turned out to lack. Batches then cost more CPU time.
+    pub fn take_fallback(&mut self) -> Option<&'static str> {
+        self.fallback.take()
+    }
+
+    /// Returns whether the call should be repeated.
+    fn fall_back_after(&mut self, error: &io::Error, call: &'static str) -> bool {
+        let is_refused = self.calls != Calls::Portable
+            && matches!(error.raw_os_error(), Some(libc::EINVAL | libc::ENOSYS | libc::EOPNOTSUPP | libc::EPERM));
+        if is_refused {
+            self.calls = Calls::Portable;
+            self.fallback = Some(call);
+        }
+        is_refused
     }
 
     /// The datagrams of the last batch.
@@ -110,7 +131,11 @@ impl Batch {
     /// Those of `recvmmsg(2)`; [`io::ErrorKind::WouldBlock`] if there are no datagrams in time.
     pub fn receive(&mut self, socket: &UdpSocket, waits: Waits) -> io::Result<usize> {
         self.received = 0;
-        self.can_join = self.joins;
+        self.can_join = *self.joins.get_or_insert_with(|| {
+            let splits = calls::splits_messages(socket.as_fd());
+            self.fallback = (!splits).then_some("UDP_SEGMENT");
+            splits
+        });
         let mut vectors = empty_vectors();
         let mut headers = empty_headers();
         let questions = self.questions.chunks_mut(self.question_bytes);
@@ -128,7 +153,10 @@ impl Batch {
         // SAFETY: each header points to its own part of `questions` and to the address and
         // control data of its own slot, with their true lengths. These and `vectors` are
         // neither moved nor used otherwise until the call returns.
-        let count = unsafe { self.calls.receive(socket.as_fd(), &mut headers, waits) }?;
+        let count = match unsafe { self.calls.receive(socket.as_fd(), &mut headers, waits) } {
+            Err(error) if self.fall_back_after(&error, "recvmmsg") => return self.receive(socket, waits),
+            received => received?,
+        };
 
         for (slot, header) in self.slots.iter_mut().zip(&headers).take(count) {
             slot.length = (header.msg_len as usize).min(self.question_bytes);
@@ -178,6 +206,9 @@ impl Batch {
                     let is_sent = |index: &usize| messages[..sent].contains(&leaders[*index]);
                     (0..self.received).filter(is_sent).for_each(|index| self.slots[index].answer.clear());
                 }
+                // The other errors may concern only one peer.
+                Err(error)
+                    if error.raw_os_error() == Some(libc::ENOSYS) && self.fall_back_after(&error, "sendmmsg") => {}
                 Err(_) if headers[0].msg_hdr.msg_iovlen > 1 => self.can_join = false,
                 Err(error) => {
                     self.slots[messages[0]].answer.clear();
@@ -208,6 +239,12 @@ impl Batch {
 /// Prepares a blocking socket for batches. [`Waits::Yes`] then waits at most for `limit`.
 pub fn prepare(socket: &UdpSocket, limit: Duration) -> io::Result<()> {
     socket.set_read_timeout(Some(limit))?;
+    // macOS sends no datagram that is larger than this buffer, which has 9,216 bytes by default.
+    let options = SockRef::from(socket);
+    if options.send_buffer_size()? < MIN_SEND_BUFFER_BYTES {
+        options.set_send_buffer_size(MIN_SEND_BUFFER_BYTES)?;
+    }
+
     let address = socket.local_addr()?;
     if address.ip().is_unspecified() {
         enable_packet_info(socket.as_fd(), address.is_ipv6())?;

@@ -185,3 +185,53 @@ fn a_socket_that_is_shut_down_ends_the_wait(calls: Calls) {
         assert!(waiting.join().expect("no panic"), "more than nothing was received");
     });
 }
+
+/// Lets one system call of this thread fail from now on (seccomp(2)).
+#[cfg(target_os = "linux")]
+fn refuse(call: libc::c_long, error: libc::c_int) {
+    let step =
+        |code: u32, skipped_otherwise, k| libc::sock_filter { code: code as u16, jt: 0, jf: skipped_otherwise, k };
+    let mut steps = [
+        step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, 0, 0),
+        step(libc::BPF_JMP | libc::BPF_JEQ, 1, call as u32),
+        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ERRNO | error as u32),
+        step(libc::BPF_RET, 0, libc::SECCOMP_RET_ALLOW),
+    ];
+    let program = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
+    let [no, yes]: [libc::c_ulong; 2] = [0, 1];
+    // SAFETY: the program has its true length, and the kernel copies it.
+    unsafe {
+        assert_eq!(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, yes, no, no, no), 0);
+        assert_eq!(
+            libc::prctl(libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER as libc::c_ulong, &raw const program),
+            0
+        );
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_system_without_a_fast_path_gets_the_slow_one() {
+    for (call, error, missing) in [
+        (libc::SYS_recvmmsg, libc::EINVAL, "recvmmsg"),
+        (libc::SYS_sendmmsg, libc::ENOSYS, "sendmmsg"),
+        (libc::SYS_getsockopt, libc::ENOPROTOOPT, "UDP_SEGMENT"),
+    ] {
+        let on_that_system = std::thread::spawn(move || {
+            let (socket, address) = server("127.0.0.1:0");
+            let client = client(address);
+            refuse(call, error);
+            client.send(b"one").unwrap();
+            client.send(b"two").unwrap();
+
+            let mut batch = Batch::new(64, 64);
+            assert_eq!(receive(&mut batch, &socket), 2);
+            batch.exchanges().for_each(|exchange| exchange.answer.extend(exchange.question));
+            assert!(missing != "UDP_SEGMENT" || batch.leaders()[..2] == [0, 1], "answers are joined");
+            batch.send(&socket).unwrap();
+            assert_eq!([heard(&client), heard(&client)], [b"one", b"two"]);
+            assert_eq!([batch.take_fallback(), batch.take_fallback()], [Some(missing), None]);
+        });
+        on_that_system.join().unwrap();
+    }
+}

@@ -33,7 +33,7 @@ pub fn unbound_retransmissions(socket: &Socket) -> io::Result<()> {
     set_tcp_option(socket, TCP_RTO_MAX_MS, 120_000)
 }
 
-/// The time since the peer's last packet, if it has not answered a retransmission or a probe.
+/// The time since the peer's last packet, if it has not answered a retransmission or two probes.
 pub fn silence(socket: &Socket) -> Option<Duration> {
     let mut length = mem::size_of::<libc::tcp_info>() as libc::socklen_t;
     // SAFETY: zeros are a valid value, and the system writes at most `length` bytes. After an error, the zeros remain.
@@ -48,7 +48,8 @@ pub fn silence(socket: &Socket) -> Option<Duration> {
         );
         info
     };
-    let is_unanswered = info.tcpi_retransmits > 0 || info.tcpi_probes > 0;
+    // The next probe may be minutes away, so the loss of one proves nothing.
+    let is_unanswered = info.tcpi_retransmits > 0 || info.tcpi_probes > 1;
     is_unanswered.then(|| Duration::from_millis(info.tcpi_last_ack_recv.min(info.tcpi_last_data_recv).into()))
 }
 
