@@ -1,6 +1,6 @@
 //! The server role of a node: Raft, the RPC port, the watch fan-out and the leader's tasks.
 
-use std::{collections::BTreeMap, io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_acl::Authority;
@@ -10,7 +10,7 @@ use lictor_config::{Config, RoleConfig};
 use lictor_doctor::Notices;
 use lictor_gossip::Pool;
 use lictor_net::tls::Tls;
-use lictor_node::{ConnectionProbe, JoinTargets, NodeContext, Role, RoleError, StartCheck};
+use lictor_node::{ConnectionProbe, DataDirLock, JoinTargets, NodeContext, Role, RoleError, StartCheck};
 use lictor_proto::{client::Client, metering::Metered, origin::Origin, trace_spans::TracedService};
 use lictor_registry::view::{Reader, Writer};
 use tokio::net::TcpListener;
@@ -63,6 +63,8 @@ pub struct ServerRole {
     raft_threads: Option<Threads>,
     /// Locks the directory until the process ends.
     data_dir: Option<DataDir>,
+    /// Until `prepare` opens the directory.
+    lock: Option<DataDirLock>,
 }
 
 /// What a server needs in order to stop.
@@ -121,15 +123,20 @@ impl Role for ServerRole {
         StartCheck { load_config: |flags| Ok(Config::load(&flags)?), check_data }
     }
 
+    fn lock(&mut self, data_dir: &Path) -> Result<(), RoleError> {
+        self.lock = Some(DataDir::lock(data_dir)?);
+        Ok(())
+    }
+
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
         let address = SocketAddr::new(config.listen.bind, config.listen.server);
         let listener = grpc::listen(address).map_err(|reason| BindError { address, reason })?;
 
-        let (raft_id, node_id) = match &config.data_dir {
+        let (raft_id, node_id) = match self.lock.take() {
             None => (new_raft_id(), config.node_id.unwrap_or_else(Uuid::new_v4)),
-            Some(path) => {
-                let data_dir = DataDir::open(path, &owner(config))?;
-                last_seen::check(path, config.rejoin_age_max, Time::now())?;
+            Some(lock) => {
+                let data_dir = DataDir::open(lock, &owner(config))?;
+                last_seen::check(data_dir.path(), config.rejoin_age_max, Time::now())?;
 
                 let ids = (data_dir.identity().raft_id, data_dir.identity().node_id);
                 if let Some(id) = data_dir.cluster()? {

@@ -51,7 +51,6 @@ async fn run(mut flags: AgentFlags) -> anyhow::Result<()> {
     if config.traces.is_some() {
         config.ignored.push("traces (`lictor agent` has them)".into());
     }
-    let level = lictor_node::logging::start(&config.log)?;
-    let ended = lictor_node::run(flags, config, level, Box::<SidecarRole>::default(), None, sockets).await;
+    let ended = lictor_node::run(flags, config, Box::<SidecarRole>::default(), None, sockets).await;
     ended.map_err(anyhow::Error::from_boxed)
 }

@@ -1,13 +1,13 @@
 //! The sidecar role of a node: a watch stream from a server updates the view, and writes go to the leader.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use lictor_backend::{Backend, PoolSize, handshake_backoff::HandshakeBackoff};
 use lictor_base::{backoff::slowdown, cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
-use lictor_node::{ConnectionProbe, Enrolled, NodeContext, Role, RoleError, StartCheck};
+use lictor_node::{ConnectionProbe, DataDirLock, Enrolled, LockError, NodeContext, Role, RoleError, StartCheck};
 use lictor_proto::{client::Client, origin::Origin};
 use rand::seq::IteratorRandom;
 use tokio::{
@@ -31,6 +31,8 @@ const REJOIN_INTERVAL: Duration = Duration::from_secs(1);
 pub struct SidecarRole {
     enrollment: Option<Enrollment>,
     renewals: Option<Arc<Renewals>>,
+    /// Held until the process ends.
+    lock: Option<Result<DataDirLock, LockError>>,
 }
 
 #[async_trait]
@@ -43,7 +45,19 @@ impl Role for SidecarRole {
         StartCheck { load_config: load_for_next_start, check_data: |config| Ok(identity::check(config)?) }
     }
 
+    fn lock(&mut self, data_dir: &Path) -> Result<(), RoleError> {
+        self.lock = match DataDirLock::acquire(data_dir) {
+            Err(error @ LockError::InUse(_)) => return Err(error.into()),
+            // A sidecar runs without a usable directory.
+            result => Some(result),
+        };
+        Ok(())
+    }
+
     async fn enroll(&mut self, config: &Config) -> Result<Enrolled, RoleError> {
+        if let Some(Err(error)) = &self.lock {
+            tracing::warn!(%error, "cannot lock the data directory");
+        }
         self.enrollment = Enrollment::begin(config).await?;
         let Some(enrollment) = &self.enrollment else { return Ok(without_enrollment(config)) };
         Ok(Enrolled {

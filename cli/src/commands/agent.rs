@@ -15,12 +15,11 @@ use crate::{linux_parts::PROFILER, trace_exporter::Exporter};
 pub async fn run(mut flags: AgentFlags) -> anyhow::Result<ExitCode> {
     let sockets = lictor_node::inherit_sockets();
     let config = lictor_sidecar::load_config(&mut flags)?;
-    let level = lictor_node::logging::start(&config.log)?;
     let exporter = config.traces.as_ref().map(|settings| Exporter::start(settings, &config)).transpose()?;
 
     let role: Box<dyn lictor_node::Role> =
         if config.is_server() { Box::<ServerRole>::default() } else { Box::<SidecarRole>::default() };
-    let result = lictor_node::run(flags, config, level, role, PROFILER, sockets).await;
+    let result = lictor_node::run(flags, config, role, PROFILER, sockets).await;
 
     if let Some(exporter) = exporter {
         exporter.stop().await;

@@ -4,7 +4,7 @@
 //! `lictor_watch` implements watches, also for those in an agent's configuration. Without a handler the command prints
 //! the current state and exits, as in Consul.
 
-use std::{io, process::ExitCode, time::Duration};
+use std::{io, ops::ControlFlow, process::ExitCode, time::Duration};
 
 use anyhow::{Context, anyhow};
 use clap::Args;
@@ -15,7 +15,10 @@ use lictor_api_client::{
 };
 use lictor_base::{error_phrases::PERMISSION_DENIED, path_names::check_names};
 use lictor_net::outbound::Outbound;
-use lictor_sys::children::shell;
+use lictor_sys::{
+    children::shell,
+    signals::{Signal, Signals},
+};
 use lictor_terminal::{format::indented, warning::warn};
 use lictor_watch::{
     Changes, Handler, HandlerError, Post, QueryError, QueryResponse, Source, Subject, WAIT_MINUTES, WatchParameters,
@@ -110,24 +113,24 @@ pub async fn run(flags: WatchFlags, out: &mut impl io::Write) -> anyhow::Result<
 
     let mut changes = Changes::new(WatchSource(agent.with_timeout(QUERY_TIMEOUT)), subject);
     let outbound = Outbound::default();
-    let watching = async {
-        loop {
-            let change = changes.next(warn_of_failure).await;
-            let handled = match &handler {
-                None => return Ok(write!(out, "{}", indented(&change.document)?)?),
-                Some(handler) => handler.handle_in_terminal(&change, &outbound).await,
-            };
-            match handled {
-                // The failure is not fatal: the server receives the next change.
-                Err(error @ HandlerError::Server { .. }) => warn_of_failure(error.to_string()),
-                other => other?,
-            }
+    // Without a handler, other signals must end the command even while its output is stalled.
+    let mut signals = if handler.is_some() { Signals::termination() } else { Signals::listen(&[Signal::Interrupt]) }?;
+    loop {
+        let change = tokio::select! {
+            change = changes.next(warn_of_failure) => change,
+            _ = signals.next() => return Ok(ExitCode::SUCCESS),
+        };
+        let Some(handler) = &handler else {
+            write!(out, "{}", indented(&change.document)?)?;
+            return Ok(ExitCode::SUCCESS);
+        };
+        match handler.handle_in_terminal(&change, &outbound, async { _ = signals.next().await }).await {
+            Ok(ControlFlow::Continue(())) => {}
+            Ok(ControlFlow::Break(())) => return Ok(ExitCode::SUCCESS),
+            // The failure is not fatal: the server receives the next change.
+            Err(error @ HandlerError::Server { .. }) => warn_of_failure(error.to_string()),
+            Err(error) => return Err(error.into()),
         }
-    };
-
-    tokio::select! {
-        result = watching => result.map(|()| ExitCode::SUCCESS),
-        stopped = tokio::signal::ctrl_c() => Ok(stopped.map(|()| ExitCode::SUCCESS)?),
     }
 }
 

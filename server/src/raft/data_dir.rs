@@ -10,13 +10,15 @@
 //! changes from format 3 to format 4 when it gets one.
 
 use std::{
-    fs::{self, File, TryLockError},
-    io,
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use lictor_base::cluster::ClusterId;
-use lictor_node::node_id::{self, NodeIdError};
+use lictor_node::{
+    DataDirLock, LockError,
+    node_id::{self, NodeIdError},
+};
 use lictor_registry::{level::ClusterLevel, model::NodeName};
 use lictor_sys::{durable_files, files::is_desktop_metadata};
 use serde::{Deserialize, Serialize};
@@ -40,12 +42,11 @@ pub(super) const DAMAGE_REMEDY: &str = "move this server's data directory aside 
 const IDENTITY: &str = "server.json";
 /// The subdirectory that holds the log and the state.
 pub(super) const RAFT_DIR: &str = "raft";
-const LOCK: &str = "lock";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys
 /// and registrations remain valid. (`server.new` is the former name of `server.json.new`.)
 const ALLOWED_ENTRIES: [&str; 11] = [
-    LOCK,
+    DataDirLock::FILE,
     "server.json.new",
     "server.new",
     "lost+found",
@@ -91,12 +92,8 @@ pub enum DataDirError {
     /// A file or directory cannot be read or written.
     #[error("data directory: {path}: {reason}", path = path.display())]
     Io { path: PathBuf, reason: io::Error },
-    /// Another process has locked the directory.
-    #[error(
-        "data directory {path} is in use by another process; stop it or set another -data-dir",
-        path = .0.display()
-    )]
-    InUse(PathBuf),
+    #[error(transparent)]
+    Lock(#[from] LockError),
     /// The directory has a format that this version does not read.
     #[error(
         "{path}: format is \"{found}\", but this server's is \"{FORMAT_WITH_LEVEL}\"; use the version of Lictor that wrote it, or set \
@@ -169,35 +166,26 @@ pub enum DataDirError {
 /// A locked data directory. Dropping the value releases the lock.
 #[derive(Debug)]
 pub struct DataDir {
-    path: PathBuf,
+    lock: DataDirLock,
     identity: Identity,
-    _lock: Lock,
-}
-
-/// A locked file.
-#[derive(Debug)]
-struct Lock(File);
-
-impl Drop for Lock {
-    fn drop(&mut self) {
-        // Closing is not enough: a child process that is being started has a copy of the descriptor.
-        let _ = self.0.unlock();
-    }
 }
 
 impl DataDir {
-    /// Opens and locks the directory for `owner`. Creates it if it does not exist, otherwise checks its identity.
-    ///
-    /// # Errors
-    /// [`DataDirError`]. In that case nothing has changed, except that an empty directory and its lock file may exist.
-    pub fn open(path: &Path, owner: &Owner) -> Result<Self, DataDirError> {
-        durable_files::create_directory(path).map_err(|reason| io_error(path, reason))?;
-        let file = path.join(IDENTITY);
-        if !file.exists() {
+    /// Creates the directory if it does not exist, and locks it. A directory of something else is left alone.
+    pub fn lock(path: &Path) -> Result<DataDirLock, DataDirError> {
+        if path.is_dir() && !path.join(IDENTITY).exists() {
             refuse_foreign(path)?;
         }
+        Ok(DataDirLock::acquire(path)?)
+    }
 
-        let lock = lock(path)?;
+    /// Checks the identity of the directory, or gives it that of `owner`.
+    ///
+    /// # Errors
+    /// [`DataDirError`]. In that case nothing has changed.
+    pub fn open(lock: DataDirLock, owner: &Owner) -> Result<Self, DataDirError> {
+        let path = lock.directory();
+        let file = path.join(IDENTITY);
         // Entries that an earlier process left must be durable before this one relies on them.
         durable_files::sync_directory(path).map_err(|reason| io_error(path, reason))?;
         let mut identity = match fs::read(&file) {
@@ -224,7 +212,7 @@ impl DataDir {
         if node_id::load(path).ok().flatten() != Some(identity.node_id) {
             node_id::save(path, identity.node_id)?;
         }
-        Ok(Self { path: path.to_owned(), identity, _lock: lock })
+        Ok(Self { lock, identity })
     }
 
     /// Fails if [`Self::open`] would refuse the identity of the directory. Changes nothing, and needs no lock.
@@ -239,12 +227,12 @@ impl DataDir {
     }
 
     pub fn path(&self) -> &Path {
-        &self.path
+        self.lock.directory()
     }
 
     /// The ID of the cluster that the server has joined; `None` before it has learned one.
     pub fn cluster(&self) -> Result<Option<ClusterId>, DataDirError> {
-        let file = self.path.join(RAFT_DIR).join(CLUSTER_FILE);
+        let file = self.path().join(RAFT_DIR).join(CLUSTER_FILE);
         let remedy =
             |error: io::Error| io::Error::other(format!("{error}; remove the file, and the server restores it"));
         ClusterId::load(&file).map_err(|error| io_error(&file, remedy(error)))
@@ -257,7 +245,7 @@ impl DataDir {
 
     /// The file that stores the directory's level.
     pub fn level_file(&self) -> LevelFile {
-        LevelFile { path: self.path.join(IDENTITY), identity: self.identity.clone() }
+        LevelFile { path: self.path().join(IDENTITY), identity: self.identity.clone() }
     }
 }
 
@@ -283,17 +271,6 @@ impl LevelFile {
 /// A random Raft ID, for a new directory or a server without one. Never 0.
 pub fn new_raft_id() -> u64 {
     rand::random_range(1..=u64::MAX)
-}
-
-fn lock(path: &Path) -> Result<Lock, DataDirError> {
-    let file = path.join(LOCK);
-    let opened = durable_files::open_or_create(&file, File::options().write(true));
-    let opened = opened.map_err(|reason| io_error(&file, reason))?;
-    match opened.try_lock() {
-        Ok(()) => Ok(Lock(opened)),
-        Err(TryLockError::WouldBlock) => Err(DataDirError::InUse(path.to_owned())),
-        Err(TryLockError::Error(reason)) => Err(io_error(&file, reason)),
-    }
 }
 
 /// Checks that a directory without an identity is new: it contains only files from [`ALLOWED_ENTRIES`], and archives.
@@ -380,6 +357,10 @@ mod tests {
 
     use super::*;
 
+    fn open_for(path: &Path, owner: &Owner) -> Result<DataDir, DataDirError> {
+        DataDir::open(DataDir::lock(path)?, owner)
+    }
+
     fn owner() -> Owner {
         Owner { node_id: None, name: "one".into(), datacenter: "dc1".into() }
     }
@@ -387,18 +368,18 @@ mod tests {
     #[test]
     fn a_directory_keeps_its_identity() {
         let dir = tempfile::tempdir().unwrap();
-        let first = DataDir::open(dir.path(), &owner()).unwrap().identity().clone();
-        let again = DataDir::open(dir.path(), &owner()).unwrap();
+        let first = open_for(dir.path(), &owner()).unwrap().identity().clone();
+        let again = open_for(dir.path(), &owner()).unwrap();
         assert_eq!(*again.identity(), first);
         let other = tempfile::tempdir().unwrap();
-        assert_ne!(DataDir::open(other.path(), &owner()).unwrap().identity().raft_id, first.raft_id);
+        assert_ne!(open_for(other.path(), &owner()).unwrap().identity().raft_id, first.raft_id);
     }
 
     #[test]
     fn an_identity_survives_a_power_loss() {
         let above = tempfile::tempdir().unwrap();
         let dir = above.path().join("data");
-        let open = || drop(DataDir::open(&dir, &owner()).unwrap());
+        let open = || drop(open_for(&dir, &owner()).unwrap());
         let created = recorder::operations(open);
         assert_eq!(recorder::unsynced(&created), [].into());
         assert!(created.contains(&Operation::Rename(dir.join("server.json.new"), dir.join(IDENTITY))));
@@ -409,10 +390,10 @@ mod tests {
     #[test]
     fn only_one_process_holds_it() {
         let dir = tempfile::tempdir().unwrap();
-        let held = DataDir::open(dir.path(), &owner()).unwrap();
-        assert!(matches!(DataDir::open(dir.path(), &owner()), Err(DataDirError::InUse(_))));
+        let held = open_for(dir.path(), &owner()).unwrap();
+        assert!(matches!(open_for(dir.path(), &owner()), Err(DataDirError::Lock(LockError::InUse(_)))));
         drop(held);
-        DataDir::open(dir.path(), &owner()).unwrap();
+        open_for(dir.path(), &owner()).unwrap();
     }
 
     #[test]
@@ -422,19 +403,19 @@ mod tests {
             ("node_id", Owner { node_id: Some(Uuid::from_u128(7)), ..owner() }),
         ];
         let dir = tempfile::tempdir().unwrap();
-        let identity = DataDir::open(dir.path(), &owner()).unwrap().identity().clone();
+        let identity = open_for(dir.path(), &owner()).unwrap().identity().clone();
         for (field, other) in cases {
-            let error = DataDir::open(dir.path(), &other).unwrap_err().to_string();
+            let error = open_for(dir.path(), &other).unwrap_err().to_string();
             assert!(error.contains("server.json") && error.contains(field) && error.contains("-data-dir"), "{error}");
         }
-        assert_eq!(*DataDir::open(dir.path(), &owner()).unwrap().identity(), identity);
+        assert_eq!(*open_for(dir.path(), &owner()).unwrap().identity(), identity);
     }
 
     #[test]
     fn a_renamed_server_keeps_its_ids() {
         let dir = tempfile::tempdir().unwrap();
-        let first = DataDir::open(dir.path(), &owner()).unwrap().identity().clone();
-        let renamed = DataDir::open(dir.path(), &Owner { name: "two".into(), ..owner() }).unwrap().identity().clone();
+        let first = open_for(dir.path(), &owner()).unwrap().identity().clone();
+        let renamed = open_for(dir.path(), &Owner { name: "two".into(), ..owner() }).unwrap().identity().clone();
         assert_eq!(renamed, Identity { name: "two".into(), ..first });
     }
 
@@ -445,10 +426,10 @@ mod tests {
         let file = dir.path().join("node-id");
         let owner = Owner { node_id: None, ..owner() };
         fs::write(&file, "mine").unwrap();
-        assert!(DataDir::open(dir.path(), &owner).unwrap_err().to_string().contains("\"mine\" is not a node ID"));
+        assert!(open_for(dir.path(), &owner).unwrap_err().to_string().contains("\"mine\" is not a node ID"));
         for content in [format!("{id}\n"), Uuid::new_v4().to_string(), String::new()] {
             fs::write(&file, content).unwrap();
-            assert_eq!(DataDir::open(dir.path(), &owner).unwrap().identity().node_id, id);
+            assert_eq!(open_for(dir.path(), &owner).unwrap().identity().node_id, id);
             assert_eq!(node_id::load(dir.path()).unwrap(), Some(id));
         }
     }
@@ -463,7 +444,7 @@ mod tests {
         for (content, expected) in cases {
             let dir = tempfile::tempdir().unwrap();
             fs::write(dir.path().join(IDENTITY), content).unwrap();
-            let error = DataDir::open(dir.path(), &owner()).unwrap_err().to_string();
+            let error = open_for(dir.path(), &owner()).unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
             assert_eq!(fs::read_to_string(dir.path().join(IDENTITY)).unwrap(), content);
         }
@@ -472,7 +453,7 @@ mod tests {
     #[test]
     fn a_directory_of_a_later_level_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let open = || DataDir::open(dir.path(), &owner());
+        let open = || open_for(dir.path(), &owner());
         open().unwrap().level_file().store(ClusterLevel::SUPPORTED).unwrap();
         assert_eq!(open().unwrap().level_file().initial(), Some(ClusterLevel::SUPPORTED));
 
@@ -498,7 +479,7 @@ mod tests {
             let path = dir.path().join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, "").unwrap();
-            assert_eq!(DataDir::open(dir.path(), &owner()).is_ok(), is_accepted, "{file}");
+            assert_eq!(open_for(dir.path(), &owner()).is_ok(), is_accepted, "{file}");
             assert!(path.exists());
         }
     }
@@ -507,7 +488,7 @@ mod tests {
     fn raft_data_without_an_identity_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::create_dir(dir.path().join(RAFT_DIR)).unwrap();
-        assert!(matches!(DataDir::open(dir.path(), &owner()), Err(DataDirError::MissingIdentity(_))));
+        assert!(matches!(open_for(dir.path(), &owner()), Err(DataDirError::MissingIdentity(_))));
     }
 
     #[test]
@@ -518,8 +499,8 @@ mod tests {
         }
         let other = tempfile::tempdir().unwrap();
         fs::write(other.path().join("letter.txt"), "").unwrap();
-        DataDir::open(dir.path(), &owner()).unwrap();
-        let error = DataDir::open(other.path(), &owner()).unwrap_err().to_string();
+        open_for(dir.path(), &owner()).unwrap();
+        let error = open_for(other.path(), &owner()).unwrap_err().to_string();
         assert!(error.contains("letter.txt") && error.contains("-data-dir"), "{error}");
         assert_eq!(fs::read_dir(other.path()).unwrap().count(), 1);
     }

@@ -6,13 +6,14 @@
 
 mod changed_files;
 mod checkups;
+mod data_dir_lock;
 mod debug_config;
 mod first_contact;
 mod handover;
 mod hints;
 mod leader_link;
 mod leaderless;
-pub mod logging;
+mod logging;
 mod membership;
 mod metric_sinks;
 pub mod node_id;
@@ -29,7 +30,7 @@ mod task_groups;
 mod tokens;
 mod usage_reports;
 
-use std::{collections::BTreeMap, error::Error, sync::Arc};
+use std::{collections::BTreeMap, error::Error, path::Path, sync::Arc};
 
 use async_trait::async_trait;
 use lictor_acl::Authority;
@@ -44,6 +45,7 @@ use uuid::Uuid;
 
 pub use self::{
     checkups::ConnectionProbe,
+    data_dir_lock::{DataDirLock, LockError},
     handover::inherit_sockets,
     logging::file::LogFileError,
     membership::{
@@ -115,6 +117,12 @@ pub trait Role: Send {
 
     /// Tries the next start, for `lictor doctor`.
     fn start_check(&self) -> StartCheck;
+
+    /// Takes the data directory for the life of the role. It is the first step of a start.
+    ///
+    /// # Errors
+    /// Another process has it, or the role cannot use it.
+    fn lock(&mut self, data_dir: &Path) -> Result<(), RoleError>;
 
     /// Gets the certificates and settings that the servers issue to this node, if it requests any. Waits for a server
     /// if necessary.

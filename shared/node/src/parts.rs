@@ -6,7 +6,8 @@
 
 use std::{collections::BTreeMap, error::Error, iter::successors};
 
-use lictor_config::{Config, ConfigError};
+use lictor_base::secrets::without_quoted;
+use lictor_config::{Config, ConfigError, is_setting_name};
 use lictor_dns::{FileEffect, FileKind, LoadedSettings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,17 +112,7 @@ pub(crate) fn by_part(faults: &[Fault]) -> impl Iterator<Item = (Part, String)> 
 /// The text of an error for a finding. Findings leave the host, and an error in the settings may quote a secret.
 pub(crate) fn without_secrets(error: &(dyn Error + 'static)) -> String {
     let text = error.to_string();
-    if !error.is::<ConfigError>() {
-        return text;
-    }
-
-    // Only what looks like the name of a setting stays.
-    let is_name =
-        |quoted: &str| quoted.len() == 1 || quoted.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'_' | b'.'));
-    let text = text.replace(r"\\", "/").replace("\\\"", "'");
-    let pieces =
-        text.split('"').enumerate().map(|(index, piece)| if index % 2 == 0 || is_name(piece) { piece } else { "..." });
-    pieces.collect::<Vec<_>>().join("\"")
+    if error.is::<ConfigError>() { without_quoted(&text, is_setting_name) } else { text }
 }
 
 #[cfg(test)]
@@ -141,7 +132,7 @@ mod tests {
 
     #[test]
     fn findings_quote_no_values() {
-        let problem = r#""acl_token": found "3c9e-77\"0f" or "https://a:b@c""#.into();
+        let problem = r#""acl_token": found "3c9e-77\"0f" or "lowercase""#.into();
         let error = ConfigError::File { path: "a.hcl".into(), problem };
         assert_eq!(without_secrets(&error), r#"a.hcl: "acl_token": found "..." or "...""#);
     }

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lictor_sys::{files::check_writable_file, process::may_run_this_program};
+use lictor_sys::{files::check_writable_file, process::may_run_this_program, timed_files};
 
 /// Why the file cannot be created.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ impl PidFile {
         if let Some(pid) = read_pid(&path).filter(|pid| *pid != std::process::id() && may_run_this_program(*pid)) {
             return Err(PidFileError::InUse { path, pid });
         }
-        fs::write(&path, format!("{}\n", std::process::id()))
+        timed_files::access(&path, |path| fs::write(path, format!("{}\n", std::process::id())))
             .map_err(|reason| PidFileError::Unwritable { path, reason })?;
         self.is_written = true;
         Ok(())
@@ -54,14 +54,15 @@ impl PidFile {
 
     /// Fails if the file could not be written.
     pub fn check(path: &Path) -> Result<(), PidFileError> {
-        check_writable_file(path).map_err(|reason| PidFileError::Unwritable { path: path.into(), reason })
+        timed_files::access(path, check_writable_file)
+            .map_err(|reason| PidFileError::Unwritable { path: path.into(), reason })
     }
 }
 
 impl Drop for PidFile {
     fn drop(&mut self) {
         if read_pid(&self.path) == Some(std::process::id())
-            && let Err(error) = fs::remove_file(&self.path)
+            && let Err(error) = timed_files::access(&self.path, |path| fs::remove_file(path))
         {
             tracing::warn!(%error, file = %self.path.display(), "cannot remove the PID file");
         }
@@ -69,7 +70,7 @@ impl Drop for PidFile {
 }
 
 fn read_pid(path: &Path) -> Option<u32> {
-    fs::read_to_string(path).ok()?.trim().parse().ok()
+    timed_files::access(path, |path| fs::read_to_string(path)).ok()?.trim().parse().ok()
 }
 
 #[cfg(test)]

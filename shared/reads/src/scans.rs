@@ -8,10 +8,7 @@ use std::sync::LazyLock;
 
 use lictor_base::tasks::background_threads;
 use lictor_net::limits::{Claimant, Turn, Turns};
-use tokio::{
-    runtime::{Handle, RuntimeFlavor},
-    task::block_in_place,
-};
+use lictor_sys::blocking::blocking;
 
 static TURNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(background_threads(), background_threads()));
 
@@ -23,10 +20,7 @@ pub async fn run_if<T>(is_large: bool, claimant: Claimant, read: impl FnOnce() -
 /// Waits for a turn, and runs `scan` while other tasks continue on another thread.
 pub async fn run<T>(claimant: Claimant, scan: impl FnOnce() -> T) -> T {
     let _turn = turn(claimant).await;
-    match Handle::current().runtime_flavor() {
-        RuntimeFlavor::MultiThread => block_in_place(scan),
-        _ => scan(),
-    }
+    blocking(scan)
 }
 
 /// Waits until one of the processors for scans is free.

@@ -12,7 +12,7 @@ use std::{
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lictor_acl::{Credential, invitation::Invitation};
 use lictor_net::tls::{Issued, OwnCertificate};
-use lictor_sys::durable_files;
+use lictor_sys::{durable_files, timed_files};
 use ring::digest::{SHA256, digest};
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -73,8 +73,13 @@ impl Enrolled {
 
     /// Writes the file, durably.
     pub fn store(&self, data_dir: &Path) -> io::Result<()> {
-        durable_files::create_directory(data_dir)?;
-        durable_files::replace(&data_dir.join(FILE), serde_json::to_vec(self)?)
+        let content = serde_json::to_vec(self)?;
+        let data_dir = data_dir.to_owned();
+        // The certificate must be renewed also while the disk hangs.
+        timed_files::access(&data_dir.join(FILE), move |path| {
+            durable_files::create_directory(&data_dir)?;
+            durable_files::replace(path, content)
+        })
     }
 
     /// Whether half of the certificate's life is over, or the clock was set back so that its age is unknown.

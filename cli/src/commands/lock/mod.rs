@@ -5,9 +5,8 @@
 //! has its own key next to it (`semaphore`). The session (`session`) has a short TTL and is renewed. The lock is lost
 //! when the session ends, or when the agent cannot be reached for too long.
 //!
-//! Limitation: if this program itself is killed with SIGKILL, the child continues without the lock.
+//! Whatever ends this program ends the child first, or on Linux at the same moment.
 
-mod child;
 mod mutex;
 mod semaphore;
 mod session;
@@ -15,18 +14,22 @@ mod store;
 
 use std::{
     io::{self, Write},
-    process::ExitCode,
+    process::{ExitCode, Stdio},
     time::Duration,
 };
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use lictor_api_client::target::{self, HttpFlags};
 use lictor_base::duration;
-use lictor_sys::signals::Signals;
+use lictor_process::Job;
+use lictor_sys::{
+    children::{self, shell},
+    signals::Signals,
+};
 use lictor_terminal::warning::warn;
 
-use self::{child::Child, mutex::Mutex, semaphore::Semaphore, session::Session, store::Store};
+use self::{mutex::Mutex, semaphore::Semaphore, session::Session, store::Store};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -37,8 +40,9 @@ Examples:
   Give up after a minute; exit code 2 if the program fails:
     lictor lock -timeout=1m -child-exit-code service/backup ./backup.sh
 
-The program runs with CONSUL_LOCK_HELD=true in its environment. If the lock is lost, it receives SIGTERM, and SIGKILL
-after five seconds. Exit code 1: the lock was not acquired in time, or it was lost.";
+The program runs with CONSUL_LOCK_HELD=true in its environment. If the lock is lost or this command is ended, it
+receives SIGTERM, and SIGKILL after five seconds.
+Exit code 1: the lock was not acquired in time, or it was lost.";
 
 /// Time limit for the cleanup after a failed acquisition.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -221,7 +225,9 @@ async fn run_child(
     log: &impl Fn(&str),
 ) -> anyhow::Result<ChildOutcome> {
     log("Starting handler");
-    let mut child = Child::start(&flags.child, flags.shell, flags.pass_stdin)?;
+    // A suspended command would lose the lock while its job runs.
+    lictor_sys::signals::ignore_suspension();
+    let mut child = start_job(flags)?;
     let lost = tokio::select! {
         exit = child.wait() => {
             let exit = exit?;
@@ -237,13 +243,27 @@ async fn run_child(
         _ = signals.next() => None,
     };
 
-    log(if lost.is_some() { "Lock lost, killing child" } else { "Shutdown triggered, killing child" });
     // Keep the session alive until the child has exited.
     tokio::select! {
         exit = child.terminate() => exit?,
         _ = session.keep_alive(), if lost.is_none() => child.terminate().await?,
     }
+    // Only now, because the output may be stalled.
+    log(if lost.is_some() { "Lock lost, killing child" } else { "Shutdown triggered, killing child" });
     Ok(lost.map_or(ChildOutcome::Interrupted, ChildOutcome::LockLost))
+}
+
+fn start_job(flags: &LockFlags) -> anyhow::Result<Job> {
+    let words = if flags.shell { shell(flags.child.join(" ")) } else { flags.child.clone() };
+    let (program, arguments) = words.split_first().context("no program given")?;
+    let mut command = children::command(program, arguments);
+    command.env("CONSUL_LOCK_HELD", "true");
+    let started = if flags.pass_stdin {
+        Job::start_in_terminal(command.stdin(Stdio::inherit()))
+    } else {
+        Job::start(command.stdin(Stdio::null()))
+    };
+    started.with_context(|| format!("Error executing handler: {program}"))
 }
 
 fn acquire_timeout(flags: &LockFlags) -> anyhow::Result<Option<Duration>> {

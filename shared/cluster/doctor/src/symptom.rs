@@ -55,6 +55,8 @@ pub enum SymptomKind {
     Token,
     Proxy,
     Kubernetes,
+    Log,
+    Gossip,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,

@@ -84,6 +84,7 @@ pub use self::{
     key_rounds::{KeyringChange, KeyringReport},
     keyring::{GossipKey, KeyError, Keyring, KeyringError},
     member::{Member, MemberStatus, RecordError},
+    transport::ReservedPort,
     user_event::{EventError, UserEvent},
 };
 use self::{
@@ -197,6 +198,11 @@ impl Pool {
     /// The number of [`Pool::members`], without copying them.
     pub fn member_count(&self) -> usize {
         self.shared.lock().table.all().filter(|record| !record.facts.pruned).count()
+    }
+
+    /// The addresses of the live members that answer probes only over TCP.
+    pub fn members_without_udp(&self) -> Vec<SocketAddr> {
+        self.shared.lock().members_without_udp()
     }
 
     /// The number of members that are alive, with this one.

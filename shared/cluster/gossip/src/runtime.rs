@@ -139,7 +139,7 @@ impl Shared {
             for (address, packet) in output.packets {
                 GOSSIP_UDP_SENT.increase(packet.len() as u64);
                 // UDP is unreliable anyway, so a full send buffer needs no special handling.
-                if let Err(error) = socket.try_send_to(&packet, address) {
+                if let Err(error) = socket.try_send_to(&packet, in_family_of(self.local_address, address)) {
                     tracing::debug!(%address, %error, "cannot send gossip packet");
                 }
             }
@@ -158,6 +158,14 @@ impl Shared {
                 }
             });
         }
+    }
+}
+
+/// Unlike Linux, Windows refuses a plain IPv4 address on a socket of both families.
+fn in_family_of(own: SocketAddr, peer: SocketAddr) -> SocketAddr {
+    match (own, peer) {
+        (SocketAddr::V6(_), SocketAddr::V4(peer)) => SocketAddr::new(peer.ip().to_ipv6_mapped().into(), peer.port()),
+        _ => peer,
     }
 }
 

@@ -49,6 +49,18 @@ pub(super) async fn bind(address: SocketAddr) -> Result<(UdpSocket, TcpListener)
     }
 }
 
+/// Keeps the port of a pool that starts later from other processes, until it is dropped.
+pub struct ReservedPort {
+    _sockets: (UdpSocket, TcpListener),
+}
+
+impl ReservedPort {
+    /// Fails where the pool would.
+    pub async fn bind(address: SocketAddr) -> Result<Self, PoolError> {
+        Ok(Self { _sockets: bind(address).await? })
+    }
+}
+
 fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = sockets::bind_udp(address)?;
     socket.set_nonblocking(true)?;

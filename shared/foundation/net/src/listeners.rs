@@ -8,24 +8,22 @@ use std::{
     io::{self, ErrorKind},
     net::{SocketAddr, UdpSocket},
     path::{Path, PathBuf},
-    pin::pin,
     time::Duration,
 };
 
 use lictor_sys::{
     sockets::{self, Socket, Type},
+    timed_files,
     unix_sockets::{self, UnixListener},
 };
 use tokio::{
     net::TcpListener,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 
 /// How long systemd may take to close its descriptor of a socket that is no longer used.
 const RELEASE_LIMIT: Duration = Duration::from_secs(2);
 const RELEASE_PAUSE: Duration = Duration::from_millis(10);
-/// Resolvers give up on a server after five seconds.
-const HOLD_LIMIT: Duration = Duration::from_secs(2);
 /// The queues of a socket that waits for the next process, or for a busy server.
 /// `net.core.somaxconn` and `net.core.rmem_max` limit them.
 pub(crate) const QUEUED_CONNECTIONS: u16 = 4096;
@@ -57,7 +55,7 @@ impl Drop for HeldSocket {
     fn drop(&mut self) {
         if let (Address::Unix(path), Owner::Agent) = (&self.address, self.owner) {
             // The file may already have been removed.
-            let _ = fs::remove_file(path);
+            let _ = timed_files::access(path, |path| fs::remove_file(path));
         }
     }
 }
@@ -74,7 +72,7 @@ enum Address {
 impl Address {
     fn of(socket: &Socket) -> Self {
         let ip = socket.local_addr().ok().and_then(|address| address.as_socket());
-        let path = || unix_sockets::path_of(socket).filter(|path| path.exists());
+        let path = || unix_sockets::path_of(socket).filter(|path| timed_files::metadata(path).is_ok());
         match (socket.r#type(), sockets::is_listening(socket), ip) {
             (Ok(Type::DGRAM), _, Some(address)) => Self::Udp(address),
             (Ok(Type::STREAM), true, Some(address)) => Self::Tcp(address),
@@ -152,15 +150,14 @@ impl Listeners {
         self.sockets.iter().find(is_available).map(|socket| socket.owner)
     }
 
-    /// Awaits a step of the start that may take any time. If it takes longer than clients should wait, the sockets of the previous
-    /// process close, so that clients are refused.
-    pub async fn hold_during<T>(&mut self, step: impl Future<Output = T>) -> T {
-        let mut step = pin!(step);
-        if let Ok(result) = timeout(HOLD_LIMIT, &mut step).await {
-            return result;
-        }
+    /// Makes the sockets available again, as if they were inherited. Their clients wait meanwhile.
+    pub fn release_all(&mut self) {
+        self.sockets.iter_mut().for_each(|socket| socket.is_used = false);
+    }
+
+    /// Closes the sockets of the previous process that nothing listens on, so that their clients are refused.
+    pub fn close_unused_of_agent(&mut self) {
         self.close_unused_if(|socket| socket.owner == Owner::Agent);
-        step.await
     }
 
     /// Closes the inherited sockets that nothing listens on.
@@ -275,18 +272,20 @@ mod tests {
         assert!(!path.exists());
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn clients_are_refused_during_a_slow_start() {
+    #[tokio::test]
+    async fn a_used_socket_outlasts_the_others_and_is_used_again() {
+        let any_port = "127.0.0.1:0".parse().unwrap();
         let mut first = Listeners::default();
-        let address = first.tcp("127.0.0.1:0".parse().unwrap()).await.unwrap().local_addr().unwrap();
+        let used = first.tcp(any_port).await.unwrap().local_addr().unwrap();
+        let unused = first.tcp(any_port).await.unwrap().local_addr().unwrap();
         let mut next = handed_over(first);
-        for (time, is_held) in [(HOLD_LIMIT / 2, true), (HOLD_LIMIT * 2, false)] {
-            let connects = async {
-                sleep(time).await;
-                net::TcpStream::connect(address).is_ok()
-            };
-            assert_eq!(next.hold_during(connects).await, is_held);
-        }
+        next.tcp(used).await.unwrap();
+
+        next.close_unused_of_agent();
+        assert!(net::TcpStream::connect(unused).is_err());
+        let _waiting = net::TcpStream::connect(used).unwrap();
+        next.release_all();
+        next.tcp(used).await.unwrap().accept().await.unwrap();
     }
 
     #[tokio::test]

@@ -1,7 +1,9 @@
-//! Runs the child processes of checks and watches. The caller interprets the result.
+//! Runs the child processes of checks, watches and locks. The caller interprets the result.
 //!
 //! A process whose output is captured gets its own process group, so that cancelling
-//! the run also kills its descendants.
+//! the run also kills its descendants. A [`Job`] shares the output of a command.
+
+mod job;
 
 use std::{
     collections::VecDeque,
@@ -13,12 +15,18 @@ use std::{
 
 use bytes::Bytes;
 use lictor_base::reason::system_reason;
-use lictor_sys::children::{self, OutputPipe, ProcessGroup};
+use lictor_sys::{
+    blocking::blocking,
+    children::{self, OutputPipe, ProcessGroup},
+    timed_files,
+};
 use tokio::{
     io::AsyncWriteExt,
     process::{Child, ChildStdin, Command},
     time::{sleep, timeout},
 };
+
+pub use self::job::Job;
 
 /// Size of the read buffer, in bytes.
 const READ_SIZE: usize = 4096;
@@ -75,8 +83,12 @@ impl Running {
     pub fn start(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usize) -> Result<Self, ProcessError> {
         let (name, mut command) = build_command(command, &given)?;
         let failed = |error: io::Error| ProcessError::new(&name, error);
+        // A start waits until the program is loaded. A child that hangs before that would also keep all sockets of this process open.
+        if name.contains(path::is_separator) {
+            timed_files::check_responds(name.as_ref()).map_err(failed)?;
+        }
         let output_pipe = OutputPipe::attach(&mut command).map_err(failed)?;
-        let (mut child, group) = ProcessGroup::spawn(&mut command).map_err(failed)?;
+        let (mut child, group) = blocking(|| ProcessGroup::spawn(&mut command)).map_err(failed)?;
         // The command holds the write end of the pipe, which must close when the process ends.
         drop(command);
 
@@ -174,21 +186,30 @@ pub async fn run(command: &[impl AsRef<OsStr>], given: ProcessInput, limit: usiz
     Ok(Finished { status, output: running.output() })
 }
 
-/// Runs a command until it ends, with this process's output and in its process group, so that Ctrl-C reaches both.
-/// Dropping the future kills the command.
+/// Runs a command as a [`Job`] that may use the terminal. Returns `None` if `stop` has resolved first, after the job has ended.
 ///
 /// # Errors
 /// The command cannot be started.
-pub async fn run_in_terminal(command: &[impl AsRef<OsStr>], given: ProcessInput) -> Result<ExitStatus, ProcessError> {
+pub async fn run_in_terminal(
+    command: &[impl AsRef<OsStr>],
+    given: ProcessInput,
+    stop: impl Future<Output = ()>,
+) -> Result<Option<ExitStatus>, ProcessError> {
     let (name, mut command) = build_command(command, &given)?;
-    let mut child = command.spawn().map_err(|error| ProcessError::new(&name, error))?;
-    let mut standard_input = child.stdin.take();
+    let failed = |error| ProcessError::new(&name, error);
+    let mut job = Job::start_in_terminal(&mut command).map_err(failed)?;
+    let mut standard_input = job.child.stdin.take();
     let mut input = given.input;
-    let status = tokio::select! {
-        status = child.wait() => status,
-        () = write_input(&mut standard_input, &mut input) => child.wait().await,
+    let ended = async {
+        tokio::select! {
+            status = job.wait() => status,
+            () = write_input(&mut standard_input, &mut input) => job.wait().await,
+        }
     };
-    status.map_err(|error| ProcessError::new(&name, error))
+    tokio::select! {
+        status = ended => status.map(Some).map_err(failed),
+        () = stop => job.terminate().await.map(|()| None).map_err(failed),
+    }
 }
 
 /// Why a program has not run, in the wording of Go.
@@ -352,6 +373,6 @@ mod tests {
     async fn a_process_need_not_read() {
         let given = || ProcessInput { input: vec![b'1'; 10_000_000].into(), ..ProcessInput::default() };
         assert!(run(&["true"], given(), 1).await.unwrap().status.success());
-        assert!(run_in_terminal(&["true"], given()).await.unwrap().success());
+        assert!(run_in_terminal(&["true"], given(), std::future::pending()).await.unwrap().unwrap().success());
     }
 }

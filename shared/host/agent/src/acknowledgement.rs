@@ -68,7 +68,8 @@ impl Agent {
             self.inner.local().rely_on_journal(group);
         }
         // During the wait, another call may have set the file aside, or the commit may have made it dispensable.
-        if !is_committed || matches!(saved, Err(SaveError::Outdated(_))) {
+        let is_hung = matches!(saved, Err(SaveError::Hung(_)));
+        if (!is_committed && !is_hung) || matches!(saved, Err(SaveError::Outdated(_))) {
             saved = saver.save().await;
         }
 

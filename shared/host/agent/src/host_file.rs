@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_registry::model::Index;
-use lictor_sys::durable_files;
+use lictor_sys::{durable_files, timed_files};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use uuid::Uuid;
@@ -79,9 +79,14 @@ impl HostFile {
         let mut changed = content.clone();
         change(&mut changed);
         if changed != *content {
-            content.clone_from(&changed);
-            let path = self.path.clone();
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write(&path, &changed)).await {
+            let written = changed.clone();
+            // The results of checks wait behind this.
+            let result = timed_files::access(&self.path, move |path| write(path, &written));
+            // After a hang, the next update writes again.
+            if !matches!(&result, Err(error) if error.kind() == io::ErrorKind::TimedOut) {
+                *content = changed;
+            }
+            if let Err(error) = result {
                 report(&self.path, &error);
             }
         }

@@ -34,6 +34,9 @@ use crate::{
 const BACKGROUND_DELAY: Duration = Duration::from_secs(1);
 /// How long a slow disk may keep a change from the servers.
 const SAVE_AHEAD_LIMIT: Duration = Duration::from_secs(1);
+/// How long a caller waits for a disk that hangs, and how long a stop does.
+const SAVE_LIMIT: Duration = Duration::from_secs(20);
+const LAST_SAVE_LIMIT: Duration = Duration::from_secs(5);
 /// How long outdated lines stay in the file. They may have the tokens of deregistered services.
 const COMPACTION_DELAY: Duration = Duration::from_secs(60);
 
@@ -50,6 +53,8 @@ pub(super) enum SaveError {
     /// The file has an older state.
     #[error("{0}")]
     Outdated(Arc<io::Error>),
+    #[error("the disk has not responded within {0:?}")]
+    Hung(Duration),
     #[error("this agent is stopping")]
     Stopping,
 }
@@ -66,7 +71,12 @@ impl Saver {
     /// Returns when the file has all changes made before the call.
     pub(super) async fn save(&self) -> Result<(), SaveError> {
         self.save_soon();
-        self.shared.ask().await.unwrap_or(Err(SaveError::Stopping))
+        let saved = timeout(SAVE_LIMIT, self.shared.ask()).await.map_err(|_| SaveError::Hung(SAVE_LIMIT))?;
+        saved.unwrap_or(Err(SaveError::Stopping))
+    }
+
+    async fn save_last(&self, reason: WriteReason) -> Result<(), SaveError> {
+        timeout(LAST_SAVE_LIMIT, self.writer.write(reason)).await.unwrap_or(Err(SaveError::Hung(LAST_SAVE_LIMIT)))
     }
 
     /// Saves before a change goes to the servers, which must get it even if the disk fails or hangs.
@@ -230,7 +240,7 @@ impl Agent {
         }
 
         self.inner.local().suspend_containers();
-        match saver.writer.write(WriteReason::Compaction).await {
+        match saver.save_last(WriteReason::Compaction).await {
             Err(error) if self.inner.local().has_registrations() => {
                 tracing::error!(%error, "not leaving the pool: cannot save registrations");
                 false
@@ -252,7 +262,7 @@ impl Agent {
 
     async fn save_at_end(&self, reason: WriteReason) {
         if let Some(saver) = self.inner.saver.get()
-            && let Err(error) = saver.writer.write(reason).await
+            && let Err(error) = saver.save_last(reason).await
         {
             tracing::warn!(%error, "cannot save registrations for the restart");
         }

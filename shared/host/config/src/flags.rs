@@ -1,5 +1,6 @@
 //! The flags of `agent`, by Consul's names.
 
+use lictor_sys::timed_files;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgAction, Args};
@@ -256,11 +257,20 @@ impl AgentFlags {
 
     /// The files that would be read now. A path that cannot be listed is returned unchanged.
     pub fn present_files(&self) -> Vec<PathBuf> {
-        let listed = |path| match file::list(path, self.format()) {
-            Ok(files) => files.into_iter().map(|(file, _)| file).collect(),
-            Err(_) => vec![path.to_owned()],
+        let format = self.format();
+        let listed = |path| match timed_files::access(path, move |path| Ok(file::list(path, format))) {
+            Ok(Ok(files)) => files.into_iter().map(|(file, _)| file).collect(),
+            _ => vec![path.to_owned()],
         };
         self.files().flat_map(listed).collect()
+    }
+
+    /// Fails if loading the configuration would hang. A start waits instead.
+    pub fn check_files_respond(&self) -> Result<(), ConfigError> {
+        for path in self.present_files() {
+            timed_files::check_responds(&path).map_err(|reason| ConfigError::Unreadable { path, reason })?;
+        }
+        Ok(())
     }
 
     /// The problem of the first file that is named but ignored because of its extension.

@@ -100,6 +100,9 @@ macro_rules! settings {
         }
 
         impl Partial {
+            /// The keys of each setting of the table, separated by spaces.
+            pub const KEYS: &[&str] = &[$($($keys,)*)*];
+
             /// Merges a later layer into this one.
             pub fn then(self, later: Self) -> Self {
                 Self {

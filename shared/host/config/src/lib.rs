@@ -62,6 +62,7 @@ pub use self::{
     flags::AgentFlags,
     late_addresses::{EmptyTemplate, LateAddresses},
     layer::Values,
+    origins::is_setting_name,
     reload::needs_restart,
     sections::{
         acl::Acl,

@@ -40,3 +40,9 @@ impl Origins {
         error
     }
 }
+
+/// Whether a word is the key of a setting or of a stanza, alone or with the stanzas around it.
+pub fn is_setting_name(word: &str) -> bool {
+    let mut keys = Partial::KEYS.iter().flat_map(|keys| keys.split(' '));
+    keys.any(|key| key == word || key.split('.').any(|part| part == word))
+}

@@ -10,6 +10,7 @@ use lictor_base::consul_version::{Change, ConsulVersion, UnknownVersion};
 use lictor_cloud_join::Source;
 use lictor_reads::{MAX_CACHED_SERVICES, RemoteService};
 use lictor_registry::{model::AGENTLESS_NODE, model::Locality, state::Protection};
+use lictor_sys::timed_files;
 use uuid::Uuid;
 
 use super::{
@@ -305,7 +306,7 @@ fn log(given: &Partial) -> Resolved<Log> {
 fn log_file(given: &Partial) -> Resolved<Option<LogFile>> {
     let Some(written) = given.log_file.as_deref() else { return Ok(None) };
     let mut path = PathBuf::from(written);
-    if written.ends_with(is_separator) || path.is_dir() {
+    if written.ends_with(is_separator) || timed_files::metadata(&path).is_ok_and(|found| found.is_dir()) {
         path.push(LOG_FILE_NAME);
     } else if path.extension().is_none() {
         path.set_extension("log");

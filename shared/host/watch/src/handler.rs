@@ -2,7 +2,7 @@
 //!
 //! Changes are handled one at a time; the watch continues when the handler has finished.
 
-use std::{collections::BTreeMap, process::ExitStatus, str::FromStr, time::Duration};
+use std::{collections::BTreeMap, ops::ControlFlow, process::ExitStatus, str::FromStr, time::Duration};
 
 use bytes::Bytes;
 use http::{
@@ -94,14 +94,23 @@ impl Handler {
         }
     }
 
-    /// Handles one change. A program writes to the output of this process.
-    pub async fn handle_in_terminal(&self, change: &Change, outbound: &Outbound) -> Result<(), HandlerError> {
+    /// Handles one change. A program writes to the output of this process. If `stop` resolves first, it ends the program, and breaks.
+    pub async fn handle_in_terminal(
+        &self,
+        change: &Change,
+        outbound: &Outbound,
+        stop: impl Future<Output = ()>,
+    ) -> Result<ControlFlow<()>, HandlerError> {
         match self {
             Self::Program(command) => {
-                let status = lictor_process::run_in_terminal(command, process_input(change)).await;
-                ensure_success(status.map_err(HandlerError::Process)?)
+                let status = lictor_process::run_in_terminal(command, process_input(change), stop).await;
+                let Some(status) = status.map_err(HandlerError::Process)? else { return Ok(ControlFlow::Break(())) };
+                ensure_success(status).map(ControlFlow::Continue)
             }
-            Self::Server(post) => post.send(change, outbound).await,
+            Self::Server(post) => tokio::select! {
+                sent = post.send(change, outbound) => sent.map(ControlFlow::Continue),
+                () = stop => Ok(ControlFlow::Break(())),
+            },
         }
     }
 }
@@ -209,7 +218,7 @@ mod tests {
         ] {
             for handled in [
                 handler.handle(&change, &Outbound::default()).await,
-                handler.handle_in_terminal(&change, &Outbound::default()).await,
+                handler.handle_in_terminal(&change, &Outbound::default(), std::future::pending()).await.map(drop),
             ] {
                 let error = handled.err().map(|error| error.to_string());
                 assert_eq!(error.is_some(), expected.is_some(), "{error:?}");

@@ -65,9 +65,14 @@ impl DnsInterface {
 
     /// Adds the names of the catalog.
     pub fn with_catalog(self: &Arc<Self>, reads: Arc<Reads>) -> Arc<Responder> {
-        let responder = Arc::new(Responder::new(self.clone(), reads));
+        let responder = Arc::new(Responder::new(self.clone(), reads, self.tasks.clone()));
         self.responder.get_or_init(|| Arc::downgrade(&responder));
         responder
+    }
+
+    /// A responder for the time before [`Self::with_catalog`], whose sockets are served until `tasks` stop.
+    pub fn before_catalog(self: &Arc<Self>, reads: Arc<Reads>, tasks: &Tasks) -> Arc<Responder> {
+        Arc::new(Responder::new(self.clone(), reads, tasks.clone()))
     }
 
     /// Answers further queries with these settings.

@@ -78,10 +78,10 @@ impl Outcome {
 }
 
 impl Responder {
-    pub(crate) fn new(interface: Arc<DnsInterface>, reads: Arc<Reads>) -> Self {
+    pub(crate) fn new(interface: Arc<DnsInterface>, reads: Arc<Reads>, tasks: Tasks) -> Self {
         let capacity = |per_client| Capacity::new(ExceededLimit::DnsQueries, 2 * per_client, per_client);
         Self {
-            tasks: interface.tasks.clone(),
+            tasks,
             interface,
             reads,
             proxy: ArcSwap::default(),

@@ -9,27 +9,16 @@
 //! the connection. `forwarded_for` is present if the request has `X-Forwarded-For`, which any client can set. Secrets are
 //! never logged (`redaction`), and neither is the query string, because it may contain one.
 //!
-//! A writer thread takes the lines from a bounded queue, so a slow disk does not delay requests. Lines that do not fit
-//! in the queue are dropped, counted in `lictor_audit_lost_total` and reported in the log. The file is rotated like the
+//! A writer thread takes the lines from a bounded queue, so a slow disk does not delay requests. If the queue is
+//! full, its oldest lines are dropped, counted in `lictor_audit_lost_total` and reported in the log. The file is rotated like the
 //! log file (`audit.sink`: `path`, `rotate_bytes`, `rotate_duration`, `rotate_max_files`).
 
-use std::{
-    io::Write,
-    net::IpAddr,
-    sync::{
-        atomic::{AtomicBool, Ordering::Relaxed},
-        mpsc::{SyncSender, TrySendError, sync_channel},
-    },
-    thread,
-};
+use std::{io::Write, net::IpAddr};
 
 use lictor_base::time::{Time, moment};
-use lictor_telemetry::metrics::AUDIT_LOST;
+use lictor_telemetry::{log_interval::LogInterval, log_queue::LogQueue, metrics::AUDIT_LOST};
 use serde::Serialize;
 use uuid::Uuid;
-
-/// Capacity of the queue, in lines.
-const QUEUE: usize = 8192;
 
 /// One request to record.
 #[derive(Debug, Serialize)]
@@ -62,8 +51,7 @@ struct Line<'a> {
 /// Writes requests to the audit log.
 #[derive(Debug)]
 pub struct Audit {
-    lines: SyncSender<Vec<u8>>,
-    is_losing: AtomicBool,
+    lines: LogQueue,
 }
 
 impl Audit {
@@ -72,32 +60,32 @@ impl Audit {
     /// # Errors
     /// The thread cannot be created.
     pub fn start(mut file: impl Write + Send + 'static) -> std::io::Result<Self> {
-        let (lines, queue) = sync_channel::<Vec<u8>>(QUEUE);
-        thread::Builder::new().name("audit".into()).spawn(move || {
-            for line in queue {
-                if let Err(error) = file.write_all(&line) {
-                    tracing::error!(%error, "cannot write the audit log");
-                    AUDIT_LOST.increment();
-                }
+        let lines = LogQueue::start("audit", move |line| {
+            if let Err(error) = file.write_all(line) {
+                tracing::error!(%error, "cannot write the audit log");
+                AUDIT_LOST.increment();
             }
         })?;
-        Ok(Self { lines, is_losing: AtomicBool::new(false) })
+        Ok(Self { lines })
     }
 
     /// Queues a line for this request. Never blocks.
     pub fn record(&self, entry: Entry<'_>) {
+        static REPORTS: LogInterval = LogInterval::seconds(60);
+
         let line = Line { time: moment(Time::now()), entry };
         let Ok(mut text) = serde_json::to_vec(&line) else { return };
         text.push(b'\n');
-        match self.lines.try_send(text) {
-            Ok(()) => self.is_losing.store(false, Relaxed),
-            Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
-                AUDIT_LOST.increment();
-                if !self.is_losing.swap(true, Relaxed) {
-                    tracing::error!("audit log entries lost: the disk is too slow");
-                }
-            }
+        let dropped = self.lines.push(text);
+        AUDIT_LOST.increase(dropped);
+        if dropped > 0 && REPORTS.is_over() {
+            tracing::error!("audit log entries lost: the disk is too slow");
         }
+    }
+
+    /// Blocks until the queue is empty, unless the disk is slow.
+    pub fn flush(&self) {
+        self.lines.flush();
     }
 }
 

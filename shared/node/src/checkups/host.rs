@@ -1,7 +1,7 @@
 //! The symptoms of the host's disk and resolver. Reading them may block.
 
 use std::{
-    fs, io,
+    io,
     net::{IpAddr, SocketAddr},
     path::Path,
     sync::Arc,
@@ -10,8 +10,8 @@ use std::{
 use lictor_base::reason::system_reason;
 use lictor_config::{Config, dns};
 use lictor_doctor::{Symptom, SymptomKind};
-use lictor_net::resolve::{DNS_PORT, RESOLVER_FILE, listed_servers};
-use lictor_sys::{files::check_writable_directory, host};
+use lictor_net::resolve::{DNS_PORT, RESOLVER_FILE, listed_servers, read_text};
+use lictor_sys::{files::check_writable_directory, host, timed_files};
 
 /// A disk is nearly full with less than a tenth and less than this many bytes free. At a tenth of that, it is an error.
 const ENOUGH_BYTES: u64 = 5 << 30;
@@ -26,7 +26,7 @@ pub(super) fn symptoms(config: &Config, dns: &dns::Settings, journal_error: Opti
 }
 
 fn unwritable(directory: &Path, journal_error: Option<Arc<io::Error>>) -> Option<Symptom> {
-    let error = check_writable_directory(directory).err().map(Arc::new).or(journal_error)?;
+    let error = timed_files::access(directory, check_writable_directory).err().map(Arc::new).or(journal_error)?;
     let remedy = "Remove the cause. Until then, changes of registrations may fail, or be undone by a restart";
     let symptom = Symptom::error(SymptomKind::Disk, "Data directories cannot be written", remedy);
     Some(symptom.with(format!("{}: {}", directory.display(), system_reason(&error))))
@@ -38,14 +38,14 @@ fn resolver(config: &Config, dns: &dns::Settings) -> Option<Symptom> {
         return None;
     }
 
-    let file = fs::read_to_string(RESOLVER_FILE).ok()?;
+    let file = read_text(RESOLVER_FILE.as_ref()).ok()?;
     let summary = "Hosts resolve only the registry's names: resolv.conf names only the agent, which has no recursor";
     let remedy = "Set `recursors` to the DNS servers of your network";
     names_only(&file, &config.listen.dns).then(|| Symptom::warning(SymptomKind::Resolver, summary, remedy))
 }
 
 fn disk(directory: &Path) -> Option<Symptom> {
-    let disk = host::disk(directory).ok()?;
+    let disk = timed_files::access(directory, host::disk).ok()?;
     let enough = ENOUGH_BYTES.min(disk.total / 10);
     let percent = (disk.free * 100).checked_div(disk.total).filter(|_| disk.free < enough)?;
 

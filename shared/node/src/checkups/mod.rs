@@ -31,7 +31,7 @@ use tokio::{
 pub(crate) use self::next_start::NextStart;
 pub use self::probes::ConnectionProbe;
 use self::probes::Probes;
-use super::leader_link::LeaderLink;
+use super::{leader_link::LeaderLink, logging::Logger};
 
 /// The time between two examinations. Only a changed result is sent immediately.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -44,6 +44,7 @@ pub(super) struct Examiner {
     pub dns: Arc<DnsInterface>,
     pub notices: Notices,
     pub link: LeaderLink,
+    pub logger: Logger,
 }
 
 impl Examiner {
@@ -133,11 +134,27 @@ impl Examiner {
         }
         symptoms.extend(recursors(&self.dns));
         symptoms.extend(dns_files(&self.dns));
+        symptoms.extend(stalled_logs(&self.logger));
+        symptoms.extend(blocked_udp(context));
         symptoms.extend(notices);
 
         let settings = settings::compared(config, &self.dns.settings());
         Checkup { node: config.node_name.clone(), symptoms, settings, ..Checkup::default() }.bounded()
     }
+}
+
+fn stalled_logs(logger: &Logger) -> Option<Symptom> {
+    let stalled = logger.stalled_outputs();
+    let remedy = "Repair the log collector or the disk. Until then, the agents drop their oldest lines; `lictor monitor` has all";
+    (!stalled.is_empty()).then(|| Symptom::warning(SymptomKind::Log, "Logs take no lines", remedy).with(list(&stalled)))
+}
+
+fn blocked_udp(context: &Context) -> Option<Symptom> {
+    let pools = context.wan.iter().chain([&context.members]);
+    let members: Vec<_> = pools.flat_map(|pool| pool.members_without_udp()).collect();
+    let remedy = "Open the gossip ports for UDP too, in both directions. Until then, news of members and failures spreads slowly";
+    let symptom = Symptom::warning(SymptomKind::Gossip, "Members answer gossip over TCP, but not over UDP", remedy);
+    (!members.is_empty()).then(|| symptom.with(list(&members)))
 }
 
 fn recursors(dns: &DnsInterface) -> impl Iterator<Item = Symptom> {

@@ -14,11 +14,11 @@ use lictor_base::{
     tasks::{Tasks, detached},
     ticks::next_tick,
 };
-use lictor_config::{AgentFlags, Config, LateAddresses, LogFile};
+use lictor_config::{AgentFlags, Config, ConfigError, LateAddresses, LogFile};
 use lictor_dns::{DnsInterface, LoadedSettings};
 use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_net::tls::Tls;
-use lictor_sys::{file_stamp::FileStamps, sockets};
+use lictor_sys::{file_stamp::FileStamps, sockets, timed_files};
 use tokio::sync::{Mutex, watch};
 
 use crate::{
@@ -108,6 +108,7 @@ impl NextStart {
     }
 
     fn load_config(&self, current: &Arc<Config>) -> Result<Arc<Config>, RoleError> {
+        self.flags.check_files_respond()?;
         // A pipe can be read only once.
         let has_pipe = self.flags.present_files().iter().any(|path| path.exists() && !path.is_file() && !path.is_dir());
         if has_pipe { Ok(current.clone()) } else { (self.role.load_config)(self.flags.clone()).map(Arc::new) }
@@ -142,6 +143,10 @@ impl NextStart {
     }
 
     fn try_stored_data(&self, config: &Config) -> Result<(), RoleError> {
+        if let Some(path) = &config.data_dir {
+            timed_files::check_responds(path)
+                .map_err(|reason| ConfigError::Unreadable { path: path.clone(), reason })?;
+        }
         (self.role.check_data)(config)?;
         keyring::check(config)?;
         own_tokens(config)?;
@@ -195,7 +200,9 @@ fn bind_both(address: SocketAddr) -> io::Result<()> {
 
 /// Needs only the directory, because systemd may create the socket.
 fn try_socket_path(path: &Path) -> Result<(), UnusableAddress> {
-    path.with_file_name(".").metadata().map(drop).map_err(|error| UnusableAddress(path.display().to_string(), error))
+    timed_files::metadata(&path.with_file_name("."))
+        .map(drop)
+        .map_err(|error| UnusableAddress(path.display().to_string(), error))
 }
 
 fn symptom(part: Part, config: &Config) -> Symptom {

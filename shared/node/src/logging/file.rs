@@ -12,15 +12,14 @@ use std::{
 };
 
 use lictor_config::LogFile;
-use lictor_sys::{durable_files, files::check_writable_file};
-use parking_lot::Mutex;
+use lictor_sys::{durable_files, files::check_writable_file, timed_files};
 
 /// Why the log file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("-log-file: cannot write to {}: {reason} (give an existing, writable directory)", path.display())]
 pub struct LogFileError {
-    path: PathBuf,
-    reason: io::Error,
+    pub(super) path: PathBuf,
+    pub(super) reason: io::Error,
 }
 
 /// The current log file. Each `write` must contain complete lines.
@@ -33,14 +32,15 @@ pub struct RotatingFile {
 impl RotatingFile {
     /// Opens the file for appending.
     pub fn open(settings: LogFile) -> Result<Self, LogFileError> {
-        let current =
-            OpenFile::open(&settings.path).map_err(|reason| LogFileError { path: settings.path.clone(), reason })?;
+        let opened = timed_files::access(&settings.path, OpenFile::open);
+        let current = opened.map_err(|reason| LogFileError { path: settings.path.clone(), reason })?;
         Ok(Self { settings, current })
     }
 
     /// Fails if the file could not be opened.
     pub fn check(settings: &LogFile) -> Result<(), LogFileError> {
-        check_writable_file(&settings.path).map_err(|reason| LogFileError { path: settings.path.clone(), reason })
+        let checked = timed_files::access(&settings.path, check_writable_file);
+        checked.map_err(|reason| LogFileError { path: settings.path.clone(), reason })
     }
 
     fn is_rotation_due(&self, more: usize) -> bool {
@@ -78,37 +78,6 @@ impl Write for RotatingFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.current.file.flush()
-    }
-}
-
-/// A log file that drops its lines until it can be opened.
-pub struct OptionalFile {
-    settings: LogFile,
-    file: Mutex<Option<RotatingFile>>,
-}
-
-impl OptionalFile {
-    /// [`Self::open`] repeats and reports a failure to open it.
-    pub fn new(settings: LogFile) -> Self {
-        Self { file: Mutex::new(RotatingFile::open(settings.clone()).ok()), settings }
-    }
-
-    pub fn open(&self) -> Result<(), LogFileError> {
-        if self.file.lock().is_none() {
-            let opened = RotatingFile::open(self.settings.clone())?;
-            *self.file.lock() = Some(opened);
-        }
-        Ok(())
-    }
-}
-
-impl Write for &OptionalFile {
-    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        self.file.lock().as_mut().map_or(Ok(()), |file| file.write_all(lines)).map(|()| lines.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.lock().as_mut().map_or(Ok(()), Write::flush)
     }
 }
 

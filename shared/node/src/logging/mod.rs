@@ -1,8 +1,9 @@
 //! Writes log events to standard output and, optionally, to a file (`log_file`), one line per event, in Consul's format
 //! (`TIME [INFO] module: message: key=value`) or as JSON, and to the local syslog (`syslog`). The level can change at
-//! runtime.
+//! runtime. No event waits for an `output`.
 
 pub(crate) mod file;
+mod output;
 mod syslog;
 
 use std::{
@@ -11,8 +12,11 @@ use std::{
     sync::Arc,
 };
 
-use lictor_config::Log;
-use lictor_telemetry::monitor::{Monitor, Record};
+use lictor_config::{Log, LogFile};
+use lictor_telemetry::{
+    metrics::LogOutput,
+    monitor::{Monitor, Record},
+};
 use tracing::{Event, Subscriber, level_filters::LevelFilter};
 use tracing_subscriber::{
     Layer, Registry,
@@ -25,57 +29,89 @@ use tracing_subscriber::{
 };
 
 use self::{
-    file::{LogFileError, OptionalFile},
+    file::{LogFileError, RotatingFile},
+    output::Output,
     syslog::SyslogLayer,
 };
 
 #[derive(Debug, thiserror::Error)]
-#[error("enable_syslog: cannot open a socket: {0}")]
-pub struct SyslogError(io::Error);
-
-/// Changes the log level at runtime.
-#[derive(Clone)]
-pub struct Level {
-    handle: Handle<Targets, Registry>,
-    monitor: Monitor,
-    file: Option<Arc<OptionalFile>>,
+pub enum LogError {
+    #[error("enable_syslog: cannot open a socket: {0}")]
+    Syslog(io::Error),
+    #[error("cannot start the thread of the log: {0}")]
+    Thread(io::Error),
 }
 
-impl Level {
+/// The log of this process. Clones share it.
+#[derive(Clone)]
+pub struct Logger {
+    handle: Handle<Targets, Registry>,
+    monitor: Monitor,
+    stdout: Arc<Output>,
+    file: Option<(LogFile, Arc<Output>)>,
+}
+
+impl Logger {
+    /// Must be called once, before the first event.
+    pub fn start(log: &Log) -> Result<Self, LogError> {
+        let (filter, handle) = reload::Layer::new(filter(&log.level));
+        let stdout = Output::new("standard output", LogOutput::Stdout);
+        stdout.start(io::stdout()).map_err(LogError::Thread)?;
+        let file = log.file.clone().map(|settings| (settings, Output::new("the log file", LogOutput::File)));
+
+        let mut outputs = vec![lines(log.json, io::stdout().is_terminal(), stdout.clone())];
+        outputs.extend(file.clone().map(|(_, output)| lines(log.json, false, output)));
+        let syslog = log.syslog.clone().map(SyslogLayer::open).transpose().map_err(LogError::Syslog)?;
+        outputs.extend(syslog.map(SyslogLayer::boxed));
+
+        let logger = Self { handle, monitor: Monitor::default(), stdout, file };
+        // The next attempt reports a failure.
+        drop(logger.open_file());
+        // Another initialisation in the same process (in tests) has no effect.
+        let _ =
+            tracing_subscriber::registry().with(outputs.with_filter(filter)).with(logger.monitor.layer()).try_init();
+        if let Some(settings) = &log.syslog {
+            syslog::check(settings);
+        }
+        Ok(logger)
+    }
+
     /// Streams log events to HTTP clients, at any level.
     pub fn monitor(&self) -> Monitor {
         self.monitor.clone()
     }
 
     /// Opens the log file, if there is one and it is not open yet.
-    pub(crate) fn open_file(&self) -> Result<(), LogFileError> {
-        self.file.as_deref().map_or(Ok(()), OptionalFile::open)
+    pub fn open_file(&self) -> Result<(), LogFileError> {
+        match &self.file {
+            Some((settings, output)) if !output.is_started() => {
+                let started = output.start(RotatingFile::open(settings.clone())?);
+                started.map_err(|reason| LogFileError { path: settings.path.clone(), reason })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Sets the level, by Consul's name.
-    pub fn set(&self, level: &str) {
+    pub fn set_level(&self, level: &str) {
         if let Err(error) = self.handle.reload(filter(level)) {
             tracing::warn!(%error, "cannot change the log level");
         }
     }
-}
 
-/// Initialises logging. Must be called once, before the first event.
-pub fn start(log: &Log) -> Result<Level, SyslogError> {
-    let (filter, handle) = reload::Layer::new(filter(&log.level));
-    let file = log.file.clone().map(OptionalFile::new).map(Arc::new);
-    let mut outputs = vec![lines(log.json, io::stdout().is_terminal(), io::stdout)];
-    outputs.extend(file.clone().map(|file| lines(log.json, false, file)));
-    let syslog = log.syslog.clone().map(SyslogLayer::open).transpose().map_err(SyslogError)?;
-    outputs.extend(syslog.map(SyslogLayer::boxed));
-
-    let monitor = Monitor::default();
-    // Another initialisation in the same process (in tests) has no effect.
-    let _ = tracing_subscriber::registry().with(outputs.with_filter(filter)).with(monitor.layer()).try_init();
-    if let Some(settings) = &log.syslog {
-        syslog::check(settings);
+    /// The names of the outputs that take no lines.
+    pub fn stalled_outputs(&self) -> Vec<&'static str> {
+        self.outputs().filter(|output| output.is_stalled()).map(|output| output.name).collect()
     }
-    Ok(Level { handle, monitor, file })
+
+    /// Blocks until the outputs have all events so far, unless they are stalled or slow.
+    pub fn flush(&self) {
+        self.outputs().for_each(|output| output.drain());
+    }
+
+    fn outputs(&self) -> impl Iterator<Item = &Arc<Output>> {
+        self.file.iter().map(|(_, output)| output).chain([&self.stdout])
+    }
 }
 
 /// Writes one line per event.

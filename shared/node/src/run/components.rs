@@ -26,6 +26,7 @@ use crate::{
     hints::HintExchange,
     leader_link::LeaderLink,
     leaderless,
+    logging::Logger,
     membership::{
         coordinates,
         pools::{Identity, Pools},
@@ -222,7 +223,13 @@ impl Components<'_> {
         Interfaces { config: self.config, tls: self.tls, http, local_http: self.interface.clone(), dns }
     }
 
-    pub fn examiner(&self, context: Arc<Context>, dns: Arc<DnsInterface>, link: LeaderLink) -> Examiner {
+    pub fn examiner(
+        &self,
+        context: Arc<Context>,
+        dns: Arc<DnsInterface>,
+        link: LeaderLink,
+        logger: Logger,
+    ) -> Examiner {
         Examiner {
             config: self.config.clone(),
             context,
@@ -230,6 +237,7 @@ impl Components<'_> {
             dns,
             notices: self.notices.clone(),
             link,
+            logger,
         }
     }
 }

@@ -38,7 +38,7 @@ impl Running {
                 self.tls.retry_left_out();
                 part.faults(self.tls.left_out())
             }
-            Part::LogFile => part.faults(self.level.open_file().err()),
+            Part::LogFile => part.faults(self.logger.open_file().err()),
             Part::PidFile => part.faults(self.pid_file.as_mut().and_then(|file| file.write().err())),
             // DNS and the agent start these by themselves.
             Part::HostsFile | Part::RecursorsFile | Part::Zone => part.select(dns_faults(&self.dns.files())),

@@ -51,7 +51,9 @@ impl Running {
                 None
             }
             Signal::Interrupt => Some(StopReason::Requested { leave: !config.skip_leave_on_interrupt, reply: None }),
-            Signal::Terminate => Some(StopReason::Requested { leave: config.leave_on_terminate, reply: None }),
+            Signal::Terminate | Signal::Quit => {
+                Some(StopReason::Requested { leave: config.leave_on_terminate, reply: None })
+            }
             Signal::Restart => Some(StopReason::Restart),
         }
     }

@@ -12,7 +12,7 @@ use crate::{
     notify::{Notifier, State},
     parts::{Fault, Part, dns_faults, without_secrets},
     settings::{agentless_settings, check_supported},
-    tokens::own_tokens,
+    tokens::own_tokens_in_time,
 };
 
 impl Running {
@@ -27,6 +27,8 @@ impl Running {
         }
         self.notices.set(SymptomKind::Reload, result.as_ref().err().map(symptom));
         self.retry_left_out().await;
+        // Its caller may look for the result in the log.
+        self.logger.flush();
         notifier.report(State::Ready);
         result
     }
@@ -45,10 +47,11 @@ impl Running {
     }
 
     async fn load_and_apply(&mut self) -> Result<(), RoleError> {
+        self.configs.flags.check_files_respond()?;
         let new = Config::load(&self.configs.flags)?;
         check_supported(&new)?;
         let certificates = self.tls.read(&new.tls)?;
-        let tokens = own_tokens(&new)?;
+        let tokens = own_tokens_in_time(&new)?;
         let dns = LoadedSettings::read(self.configs.started.dns.reloaded(&new.dns));
         self.refuse_new(Part::ClientCertificates.faults(certificates.errors()))?;
         self.refuse_new(dns_faults(&dns))?;
@@ -70,7 +73,7 @@ impl Running {
         self.agent.set_docker_socket(new.docker.socket.clone());
         self.containers.set(new.docker.clone());
         self.agentless.reload(&agentless_settings(&new));
-        self.level.set(&new.log.level);
+        self.logger.set_level(&new.log.level);
         self.serving.apply(&new.service_proxy, sockets);
 
         for setting in needs_restart(&self.configs.started, &new) {

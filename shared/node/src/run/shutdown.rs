@@ -8,7 +8,7 @@ use std::time::Duration;
 use lictor_gossip::MemberStatus;
 use lictor_http::control::Reply;
 
-use super::Running;
+use super::{Running, deadline};
 use crate::{RoleError, membership::rejoin_addresses};
 
 /// Time limit for tasks to end.
@@ -39,6 +39,8 @@ impl Running {
             }
         }
 
+        let failure = result.as_ref().err().map(RoleError::to_string);
+        deadline::exit_after(deadline::UNTIL_ROLE_STOPS, self.logger.clone(), failure);
         drop(self.serving.listeners);
         if !self.groups.shutdown(DRAIN_LIMIT).await {
             tracing::warn!(limit = ?DRAIN_LIMIT, "some tasks did not stop in time");
@@ -48,6 +50,7 @@ impl Running {
         }
 
         self.role.stop().await;
+        self.audit.inspect(|audit| audit.flush());
         tracing::info!("stopped");
         result
     }

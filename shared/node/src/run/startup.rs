@@ -24,7 +24,7 @@ use crate::{
     Enrolled, Role, RoleError, TakeProfile,
     checkups::NextStart,
     first_contact,
-    logging::{Level, file::RotatingFile},
+    logging::{Logger, file::RotatingFile},
     membership::{
         duplicates,
         pools::{Identity, Pools},
@@ -32,7 +32,7 @@ use crate::{
     metric_sinks,
     pid_file::PidFile,
     settings::{check_supported, own_tags},
-    sockets::{Serving, Sockets},
+    sockets::{Reservation, Serving, Sockets},
     task_groups::TaskGroups,
     tokens::own_tokens,
 };
@@ -41,35 +41,31 @@ use crate::{
 pub(super) struct Startup {
     pub flags: AgentFlags,
     pub config: Config,
-    pub level: Level,
+    pub logger: Logger,
     pub role: Box<dyn Role>,
     pub profiler: Option<TakeProfile>,
-    /// Sends requests to the main loop.
-    pub control: Control,
 }
 
-/// Returns when the node serves its clients. It then owns the `listeners`.
-pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result<Running, RoleError> {
-    let Startup { flags, config, level, mut role, profiler, control } = startup;
+/// Returns when the node serves its clients. It then owns the `listeners`. `control` sends requests to the main loop.
+pub(super) async fn start(startup: Startup, control: Control, listeners: &mut Listeners) -> Result<Running, RoleError> {
+    let Startup { flags, config, logger, mut role, profiler } = startup;
 
     // Prepare the process. Look at the data directory before any phase writes to it.
-    duplicates::check_before_enrollment(&config)?;
-    let pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
-    raise_descriptors();
-    set_bound_address(config.listen.bind);
+    let pid_file = prepare_process(&config)?;
     let data_dir_was_used = config.data_dir.as_deref().is_some_and(lictor_agent::was_used);
     let groups = TaskGroups::default();
     let tasks = &groups.node;
     let dns = start_dns(&config, &groups.dns);
 
-    // Enroll with the servers. The future is boxed because it is large for the stack of a debug build.
+    // Enroll with the servers, which cannot be undone. The future is boxed because it is large for the stack of a debug build.
+    check_supported(&config)?;
+    let has_inherited_sockets = !listeners.is_empty();
+    let reservation = Reservation::take(&config, &dns, listeners).await?;
     let enrolling = Box::pin(enroll(role.as_mut(), flags, config, &dns));
-    let FinalSettings { flags, config, tls } = listeners.hold_during(enrolling).await?;
+    let FinalSettings { flags, config, tls } = reservation.hold_during(enrolling, listeners).await?;
     duplicates::check_stored(&config)?;
 
     // Bind the sockets and open the role's data, so that errors appear before the node joins a pool.
-    check_supported(&config)?;
-    let has_inherited_sockets = !listeners.is_empty();
     let sockets = Sockets::bind(&config, &tls, listeners).await?;
     let identity = prepare_role(role.as_mut(), &config).await?;
     tls.start(tasks);
@@ -108,7 +104,8 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     // Build the interfaces.
     let reads = node.start_reads(&servers);
     let agentless = node.start_agentless(&agent, &reads, &servers);
-    let process = ProcessHandles { control, monitor: level.monitor(), profiler, audit: start_audit_log(&config)? };
+    let audit = start_audit_log(&config)?;
+    let process = ProcessHandles { control, monitor: logger.monitor(), profiler, audit: audit.clone() };
     let responder = dns.with_catalog(reads.clone());
     let http = node.open_http(reads, &agent, agentless.clone(), &responder, &servers, process);
     metric_sinks::start(&config.telemetry, &http, tasks);
@@ -126,7 +123,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let current = watch::Sender::new(config.clone());
     let left_out = watch::Sender::default();
     let binding_lock = Arc::default();
-    let examiner = node.examiner(http, dns.clone(), servers.leader_link);
+    let examiner = node.examiner(http, dns.clone(), servers.leader_link, logger.clone());
     examiner.start(role.connection_probe(), responder, current.subscribe(), tasks);
     let next_start = NextStart {
         flags: flags.clone(),
@@ -144,7 +141,7 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
     let configs = Configs { flags, started: config, current };
     Ok(Running {
         configs,
-        level,
+        logger,
         role,
         tls,
         pools,
@@ -157,10 +154,20 @@ pub(super) async fn start(startup: Startup, listeners: &mut Listeners) -> Result
         watches,
         groups,
         authority,
+        audit,
         notices,
         pid_file,
         left_out,
     })
+}
+
+/// Returns the PID file, if the settings name one.
+fn prepare_process(config: &Config) -> Result<Option<PidFile>, RoleError> {
+    duplicates::check_before_enrollment(config)?;
+    let pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
+    raise_descriptors();
+    set_bound_address(config.listen.bind);
+    Ok(pid_file)
 }
 
 /// Starts the recursors and the local names, which the agent's own lookups may need from now on.
@@ -188,10 +195,12 @@ async fn enroll(
     if settings != flags.issued_settings {
         flags.issued_settings = settings;
         config = Config::load(&flags)?;
+        check_supported(&config)?;
         dns.apply(LoadedSettings::read_changed(config.dns.clone(), &[&dns.files()]));
     }
 
     config.tls.verify_server_hostname |= must_verify_servers;
+    config.tls.wait_for_essential_files();
     let tls = Tls::open_issued(&config.tls, certificates)?;
     Ok(FinalSettings { flags, config: Arc::new(config), tls })
 }
@@ -204,6 +213,8 @@ async fn prepare_role(role: &mut dyn Role, config: &Config) -> Result<Identity, 
 
 fn start_audit_log(config: &Config) -> Result<Option<Arc<Audit>>, RoleError> {
     let Some(file) = config.audit.clone() else { return Ok(None) };
+    // The start cannot do without it, so it waits for a slow mount.
+    drop(file.path.metadata());
     Ok(Some(Arc::new(Audit::start(RotatingFile::open(file)?)?)))
 }
 

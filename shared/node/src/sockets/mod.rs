@@ -2,6 +2,7 @@
 //! is served as soon as it can.
 
 mod ports;
+mod reservation;
 
 use std::{mem, net::SocketAddr, sync::Arc};
 
@@ -15,7 +16,10 @@ use lictor_net::{listeners::Listeners, tls::Tls};
 use lictor_proxy::Proxy;
 
 use self::ports::Bound;
-pub(crate) use self::ports::{Port, cluster_addresses};
+pub(crate) use self::{
+    ports::{Port, cluster_addresses},
+    reservation::Reservation,
+};
 use crate::{
     parts::{Fault, Need, Part},
     service_proxy,
@@ -40,10 +44,21 @@ pub(super) struct Interfaces<'a> {
 impl Sockets {
     /// Fails only if the node cannot do without a port.
     pub async fn bind(config: &Config, tls: &Arc<Tls>, listeners: &mut Listeners) -> Result<Self, Fault> {
+        let sockets = Self::bind_some(Port::all(config), config, tls, listeners).await;
+        listeners.close_unused();
+        sockets
+    }
+
+    async fn bind_some(
+        wanted: Vec<Port>,
+        config: &Config,
+        tls: &Arc<Tls>,
+        listeners: &mut Listeners,
+    ) -> Result<Self, Fault> {
         // The ports between agents are bound later, and no other may take their place.
         let mut ports = Vec::new();
         let mut reserved = Vec::new();
-        for port in Port::all(config) {
+        for port in wanted {
             match port.check_reserved(config) {
                 Ok(()) => ports.push(port),
                 Err(fault) => reserved.push((port, fault)),
@@ -51,7 +66,6 @@ impl Sockets {
         }
         let mut sockets = Self::bind_each(ports, tls, listeners).await;
         sockets.failed.extend(reserved);
-        listeners.close_unused();
 
         for (_, fault) in &sockets.failed {
             let has_other_address = sockets.bound.iter().any(|(port, _)| port.part() == fault.part);

@@ -3,8 +3,12 @@
 //! Foca probes with UDP packets, directly and through other members. If the direct response is late, this module also
 //! requests the member's description over TCP, in parallel with the indirect probes. If the response comes from the
 //! same identity, foca receives it as the response to its probe. This module never declares a member failed.
+//! It reports the members whose packets are lost for good.
 
-use std::net::SocketAddr;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use foca::{Codec, Header, Message, ProbeNumber};
 
@@ -14,6 +18,9 @@ use crate::{
     wire::{PoolState, Request},
 };
 
+/// After this many answers over TCP without any packet from a member, UDP counts as blocked.
+const ANSWERS_WITHOUT_UDP: u8 = 3;
+
 /// The current probe.
 #[derive(Debug, Default)]
 pub(crate) struct TcpProbe {
@@ -22,6 +29,8 @@ pub(crate) struct TcpProbe {
     /// The probe for which a request over TCP is in progress.
     over_tcp: Option<(Identity, ProbeNumber)>,
     probing: bool,
+    /// The answers of each member over TCP since its last packet.
+    answers_over_tcp: BTreeMap<SocketAddr, u8>,
 }
 
 impl TcpProbe {
@@ -36,6 +45,7 @@ impl TcpProbe {
     /// Records a packet that foca receives.
     pub fn received(&mut self, mut packet: &[u8]) {
         let Ok(header) = CheckedCodec.decode_header(&mut packet) else { return };
+        self.answers_over_tcp.remove(&header.src.address);
         let answered = match header.message {
             Message::Ack(number) => Some((header.src, number)),
             Message::ForwardedAck { origin, probe_number } => Some((origin, probe_number)),
@@ -87,5 +97,21 @@ impl Protocol {
         if let Err(error) = handled {
             tracing::debug!(%error, "probe response over TCP ignored");
         }
+
+        let answers = self.tcp_probe.answers_over_tcp.entry(address).or_default();
+        *answers = answers.saturating_add(1);
+        if *answers == ANSWERS_WITHOUT_UDP {
+            tracing::warn!(%address, "member answers over TCP, but not over UDP");
+        }
+    }
+
+    /// Also forgets the members that are no longer alive.
+    pub(crate) fn members_without_udp(&mut self) -> Vec<SocketAddr> {
+        let answers = &mut self.tcp_probe.answers_over_tcp;
+        if !answers.is_empty() {
+            let alive: BTreeSet<_> = self.foca.iter_members().map(|member| member.id().address).collect();
+            answers.retain(|address, _| alive.contains(address));
+        }
+        answers.iter().filter(|(_, count)| **count >= ANSWERS_WITHOUT_UDP).map(|(address, _)| *address).collect()
     }
 }

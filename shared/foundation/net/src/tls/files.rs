@@ -7,6 +7,7 @@ use std::{
 
 use lictor_base::text_file;
 use lictor_sys::files::{Identity, identity, is_exposed};
+use lictor_sys::timed_files;
 use rustls::{
     RootCertStore,
     pki_types::{
@@ -55,7 +56,7 @@ pub fn key(source: &Source) -> Result<PrivateKeyDer<'static>, TlsError> {
 
 pub fn warn_of_exposed_keys(settings: &Settings) {
     for source in settings.interfaces().flat_map(|interface| &interface.pair).map(|pair| &pair.key) {
-        if is_exposed(&source.path).unwrap_or(false) {
+        if timed_files::access(&source.path, is_exposed).unwrap_or(false) {
             let path = source.path.display();
             tracing::warn!(setting = source.key, %path, "private key is readable by other users (run chmod 600, or icacls on Windows)");
         }
@@ -104,8 +105,11 @@ fn certificates_in(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Err
 
 fn files_in(source: &Source) -> Result<Vec<PathBuf>, TlsError> {
     let unreadable = |error: io::Error| TlsError::new(source, format!("cannot be read: {error}"));
-    let entries = fs::read_dir(&source.path).and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(unreadable)?;
-    let mut files: Vec<PathBuf> = entries.into_iter().map(|entry| entry.path()).filter(|path| path.is_file()).collect();
+    let list = |folder: &Path| {
+        let entries = fs::read_dir(folder)?.collect::<io::Result<Vec<_>>>()?;
+        Ok(entries.into_iter().map(|entry| entry.path()).filter(|path| path.is_file()).collect())
+    };
+    let mut files: Vec<PathBuf> = timed_files::access(&source.path, list).map_err(unreadable)?;
     files.sort();
     Ok(files)
 }
@@ -115,11 +119,11 @@ fn read(source: &Source, path: &Path) -> Result<Vec<u8>, TlsError> {
         let place = if path == source.path { String::new() } else { format!("{}: ", path.display()) };
         TlsError::new(source, format!("{place}cannot be read: {error}"))
     };
-    let metadata = fs::metadata(path).map_err(unreadable)?;
+    let metadata = timed_files::metadata(path).map_err(unreadable)?;
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
         return Err(TlsError::new(source, format!("is not a file of at most {} MiB", FILE_BYTES_MAX >> 20)));
     }
-    text_file::read(path).map_err(unreadable)
+    timed_files::access(path, |path| text_file::read(path)).map_err(unreadable)
 }
 
 /// A file and its version; `None` if the file does not exist.
@@ -146,6 +150,6 @@ pub fn stamps(interface: &Interface) -> Vec<Stamp> {
 }
 
 fn version(path: &Path) -> Option<FileVersion> {
-    let Identity { modified, size, inode, .. } = identity(path).ok()?;
+    let Identity { modified, size, inode, .. } = timed_files::access(path, identity).ok()?;
     Some(FileVersion { modified, size, inode })
 }

@@ -76,6 +76,13 @@ impl Interface {
     }
 }
 
+impl Interface {
+    fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        let pair = self.pair.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
+        pair.chain(&self.ca_file).chain(&self.ca_path).map(|source| &source.path)
+    }
+}
+
 impl Settings {
     /// Whether the RPC port accepts TLS, or connections to servers use it.
     pub fn secures_rpc(&self) -> bool {
@@ -88,11 +95,12 @@ impl Settings {
 
     /// The files and directories of all interfaces.
     pub fn paths(&self) -> impl Iterator<Item = &PathBuf> {
-        let sources = self.interfaces().flat_map(|interface| {
-            let pair = interface.pair.iter().flat_map(|pair| [&pair.certificate, &pair.key]);
-            pair.chain(&interface.ca_file).chain(&interface.ca_path)
-        });
-        sources.map(|source| &source.path)
+        self.interfaces().flat_map(Interface::paths)
+    }
+
+    /// Blocks until the files between agents respond, because a start cannot do without them. Reading them has a time limit.
+    pub fn wait_for_essential_files(&self) {
+        self.internal_rpc.paths().for_each(|path| drop(path.metadata()));
     }
 
     /// Whether changing these settings to `other` requires a restart.

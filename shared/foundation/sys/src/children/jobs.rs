@@ -43,7 +43,7 @@ impl ProcessGroup {
     }
 
     /// Sends Ctrl-Break. Where that is impossible, it kills the members.
-    pub fn stop(&self) {
+    pub fn stop(&mut self) {
         // SAFETY: the call takes only integers.
         let is_sent =
             self.console_group.is_some_and(|group| unsafe { GenerateConsoleCtrlEvent(CTRL_BREAK_EVENT, group) } != 0);

@@ -12,6 +12,8 @@ use tokio::{
     process::{Child, Command},
 };
 
+use super::process_table;
+
 /// The program and arguments that run a line in the user's shell.
 pub fn shell(line: String) -> Vec<String> {
     let shell = env::var("SHELL").ok().filter(|shell| !shell.is_empty());
@@ -35,32 +37,55 @@ pub fn ignore_terminal(command: &mut Command) {
     command.process_group(0);
 }
 
-/// A child and its descendants, except those that create their own group. Dropping it ends none of them.
+/// A child and its descendants, except those that create their own group. Dropping it ends none of them. Until then, on Linux, they end with
+/// this process.
 ///
 /// The system may reuse its ID after the child has been waited for. From then on, do not stop or kill it.
 #[derive(Debug)]
 pub struct ProcessGroup {
     leader: Pid,
     has_own_id: bool,
+    /// Without an own ID: the members at [`Self::stop`]. The end of their parents would hide them.
+    stopped: Vec<Pid>,
+    #[cfg(target_os = "linux")]
+    _tether: Option<super::tether::Tether>,
 }
 
 impl ProcessGroup {
     /// Starts a child that [ignores the terminal](ignore_terminal).
     pub fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
-        ignore_terminal(command);
-        let (child, group) = Self::spawn_in_terminal(command)?;
-        Ok((child, Self { has_own_id: true, ..group }))
+        Self::start(command, true)
     }
 
-    /// Starts a child that may read from the terminal. Its descendants are no members.
+    /// Starts a child that may read from the terminal. If this process has a terminal, the child's descendants are members only
+    /// on Linux, and outlast this process.
     pub fn spawn_in_terminal(command: &mut Command) -> io::Result<(Child, Self)> {
+        let has_terminal = fs::File::open("/dev/tty").is_ok();
+        Self::start(command, !has_terminal)
+    }
+
+    fn start(command: &mut Command, has_own_id: bool) -> io::Result<(Child, Self)> {
+        if has_own_id {
+            ignore_terminal(command);
+        }
         let child = command.spawn()?;
         let leader = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("a new child has an ID");
-        Ok((child, Self { leader, has_own_id: false }))
+        let group = Self {
+            leader,
+            has_own_id,
+            stopped: Vec::new(),
+            // A sandbox may lack the means.
+            #[cfg(target_os = "linux")]
+            _tether: super::tether::Tether::new(leader.as_raw_pid() * if has_own_id { -1 } else { 1 }).ok(),
+        };
+        Ok((child, group))
     }
 
     /// Asks the members to end.
-    pub fn stop(&self) {
+    pub fn stop(&mut self) {
+        if !self.has_own_id {
+            self.stopped = self.descendants();
+        }
         self.signal(Signal::TERM);
     }
 
@@ -70,8 +95,17 @@ impl ProcessGroup {
 
     fn signal(&self, signal: Signal) {
         // Fails only if no member is left.
-        let _ =
-            if self.has_own_id { kill_process_group(self.leader, signal) } else { kill_process(self.leader, signal) };
+        if self.has_own_id {
+            let _ = kill_process_group(self.leader, signal);
+        } else {
+            for member in [vec![self.leader], self.descendants()].concat() {
+                let _ = kill_process(member, signal);
+            }
+        }
+    }
+
+    fn descendants(&self) -> Vec<Pid> {
+        process_table::descendants_in_own_group(self.leader, &self.stopped)
     }
 
     /// Whether the child has ended. Unlike `Child::try_wait`, it keeps the group's ID.
@@ -80,19 +114,14 @@ impl ProcessGroup {
         !matches!(waitid(WaitId::Pid(self.leader), options), Ok(None))
     }
 
-    /// Whether a group of [`Self::spawn`] has members that are not zombies.
+    /// Whether members run. Ask when the child has ended.
     pub fn has_members(&self) -> bool {
-        if test_kill_process_group(self.leader) == Err(Errno::SRCH) {
-            return false;
+        if !self.has_own_id {
+            return !self.descendants().is_empty();
         }
-        let Ok(processes) = fs::read_dir("/proc") else { return true };
-        let group = self.leader.as_raw_nonzero().to_string();
-        processes.flatten().any(|process| {
-            let stat = fs::read_to_string(process.path().join("stat")).unwrap_or_default();
-            // Skip the name, which may contain any character. The next fields are state, parent and group.
-            let mut fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields).split(' ');
-            fields.next().is_some_and(|state| state != "Z") && fields.nth(1) == Some(group.as_str())
-        })
+        let probe = test_kill_process_group(self.leader);
+        probe != Err(Errno::SRCH)
+            && process_table::group(self.leader).map_or(probe.is_ok(), |members| !members.is_empty())
     }
 }
 

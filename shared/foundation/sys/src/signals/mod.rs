@@ -7,6 +7,7 @@ mod system;
 use std::{future::poll_fn, io, task::Poll};
 
 use self::system::Source;
+pub use self::system::ignore_suspension;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
@@ -16,6 +17,8 @@ pub enum Signal {
     Interrupt,
     /// SIGTERM. On Windows, the closing of the console.
     Terminate,
+    /// SIGQUIT. Windows has none.
+    Quit,
     /// SIGUSR2, the `RestartKillSignal` of the systemd unit. Windows has none.
     Restart,
 }
@@ -29,9 +32,11 @@ impl Signals {
         sources.collect::<io::Result<_>>().map(Self)
     }
 
-    /// Listens for the signals that ask a command to end.
+    /// Listens for the signals that ask a command to end. Under `nohup`, the end of the terminal does not, and children keep ignoring it too.
     pub fn termination() -> io::Result<Self> {
-        Self::listen(&[Signal::Interrupt, Signal::Terminate])
+        let mut signals = vec![Signal::Interrupt, Signal::Terminate];
+        signals.extend([Signal::Hangup, Signal::Quit].into_iter().filter(|signal| system::ends_process(*signal)));
+        Self::listen(&signals)
     }
 
     /// Waits for the next signal. Cancel-safe.

@@ -23,7 +23,7 @@ impl Source {
             Signal::Hangup => Self::Hangup(Control::new(&RELOAD)),
             Signal::Interrupt => Self::Interrupt(ctrl_c()?, ctrl_break()?, Control::new(&STOP)),
             Signal::Terminate => Self::Terminate(ctrl_close()?),
-            Signal::Restart => Self::Never,
+            Signal::Quit | Signal::Restart => Self::Never,
         })
     }
 
@@ -37,6 +37,13 @@ impl Source {
             Self::Never => false,
         }
     }
+}
+
+/// A console cannot suspend a process.
+pub fn ignore_suspension() {}
+
+pub(super) fn ends_process(signal: Signal) -> bool {
+    matches!(signal, Signal::Interrupt | Signal::Terminate)
 }
 
 /// A control of the service. One that arrives before the process listens is kept.

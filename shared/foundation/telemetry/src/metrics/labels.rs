@@ -33,6 +33,8 @@ labels! {
     WakeUp of WAKE_UPS { Changed, Unchanged }
     /// Whether a collector has accepted a span.
     SpanExport of SPANS { Sent, Lost }
+    /// The output that has lost a line.
+    LogOutput of LOG_LOST { Stdout, File }
     /// Why syslog has not accepted a line.
     SyslogLoss of SYSLOG_LOST { BufferFull, SocketClosed }
     /// The outcome of a request to another datacenter. It is refused if no server there answers, or too many are in progress.

@@ -126,6 +126,13 @@ pub static SPANS: Counter<2> = Counter::labelled(
 /// Metric sinks that get no metrics.
 pub static UNREACHABLE_SINKS: Gauge =
     Gauge::new("lictor_unreachable_metric_sinks", "Metric sinks (statsd, statsite, DogStatsD) that cannot be reached.");
+/// Counted through `LogOutput`.
+pub static LOG_LOST: Counter<2> = Counter::labelled(
+    "lictor_log_lost_total",
+    "Log lines that an output did not take in time, or refused.",
+    "output",
+    ["stdout", "file"],
+);
 /// Counted through `SyslogLoss`.
 pub static SYSLOG_LOST: Counter<2> = Counter::labelled(
     "lictor_syslog_lost_total",
@@ -454,6 +461,7 @@ pub fn read() -> Vec<Series> {
         HTTP_DENIED.read(),
         ISSUER_REQUESTS.read(),
         SPANS.read(),
+        LOG_LOST.read(),
         SYSLOG_LOST.read(),
         CLUSTER_REFUSALS.read(),
     ];

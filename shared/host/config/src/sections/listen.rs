@@ -33,13 +33,15 @@ pub(crate) const UNIX: &str = "unix://";
 /// The address of the RPC port and of gossip.
 pub(crate) fn bind_address(given: &Partial, dev: bool, host: Host) -> Resolved<IpAddr> {
     match &given.bind_addr {
-        Some(text) => {
-            let not_found = || ConfigError::setting("-bind", format!("{text}: this host has no such address"));
-            ip("-bind", text, host)?.ok_or_else(not_found)
-        }
+        Some(text) => required_ip("-bind", text, host),
         None if dev => Ok(Ipv4Addr::LOCALHOST.into()),
         None => Ok(Ipv4Addr::UNSPECIFIED.into()),
     }
+}
+
+fn required_ip(setting: &'static str, text: &str, host: Host) -> Resolved<IpAddr> {
+    ip(setting, text, host)?
+        .ok_or_else(|| ConfigError::setting(setting, format!("{text}: this host has no such address")))
 }
 
 /// Parses an address. `None` if a template finds no address on this host.
@@ -105,17 +107,11 @@ pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host)
         let port = port(setting, given, default)?;
         port.ok_or_else(|| ConfigError::setting(setting, "this port cannot be disabled (give 1 to 65535)"))
     };
-    let gossip_address = |setting, given: &Option<SmolStr>| {
-        let address = given.as_deref().map(|text| ip(setting, text, host)).transpose()?;
-        Ok::<_, ConfigError>(address.flatten().unwrap_or(bind))
-    };
+    let gossip_address = |setting, given| written(given).map_or(Ok(bind), |text| required_ip(setting, text, host));
 
-    // An interface without addresses of its own listens on the client addresses.
+    // An interface without a setting of its own listens on the client addresses. A template that finds nothing selects no other address.
     let client = host.expand("-client", given.client_addr.as_deref().unwrap_or("127.0.0.1"))?;
-    let addresses = |setting, given: &Option<SmolStr>| {
-        let text = given.as_deref().map(|text| host.expand(setting, text)).transpose()?;
-        Ok::<_, ConfigError>(text.filter(|text| !text.trim().is_empty()).unwrap_or_else(|| client.clone()))
-    };
+    let addresses = |setting, given| written(given).map_or(Ok(client.clone()), |text| host.expand(setting, text));
     let http = addresses("addresses.http", &given.http_addr)?;
     let dns = addresses("addresses.dns", &given.dns_addr)?;
     let grpc = addresses("addresses.grpc", &given.grpc_addr)?;
@@ -166,6 +162,11 @@ pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host)
         grpc_tls: sockets("addresses.grpc_tls", &grpc_tls, grpc_tls_port)?,
         grpc_tls_is_wanted,
     })
+}
+
+/// An empty text counts as no setting.
+fn written(given: &Option<SmolStr>) -> Option<&str> {
+    given.as_deref().filter(|text| !text.trim().is_empty())
 }
 
 /// Validates a port. `None` if the interface is disabled (zero or less, as in Consul).

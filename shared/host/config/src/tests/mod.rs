@@ -626,6 +626,15 @@ fn load_on(host: Host, arguments: &[&str]) -> Result<Config, String> {
 }
 
 #[test]
+fn a_template_that_finds_nothing_opens_no_port_elsewhere() {
+    let load = |setting: &str| load_on(host(two_interfaces), &["-bind=10.0.0.7", "-client=10.0.0.7", setting]);
+    let config = load(r#"-hcl=addresses { http = "{{ GetInterfaceIP \"eth9\" }}" dns = "" }"#).unwrap();
+    assert_eq!((config.listen.http, config.listen.dns), (vec![], vec![([10, 0, 0, 7], 8600).into()]));
+    let error = load(r#"-serf-lan-bind={{ GetInterfaceIP "eth9" }}"#).unwrap_err();
+    assert!(error.ends_with("this host has no such address"), "{error}");
+}
+
+#[test]
 fn addresses_may_be_templates_or_interfaces() {
     let eth0 = "{{ GetInterfaceIP \"eth0\" }}";
     let given = ["-bind", eth0, "-client", "127.0.0.1 {{ GetInterfaceIP \"eth1\" }}", "-retry-join", eth0];

@@ -12,6 +12,7 @@ use lictor_net::{
     listeners::{Listeners, Owner},
     tls::{IncomingConnection, Port, Tls},
 };
+use lictor_sys::timed_files;
 use lictor_sys::unix_sockets::{self, UnixListener, UnixStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::either::Either;
@@ -53,11 +54,12 @@ pub async fn bind_path(
 ) -> Result<UnixListener, BindError> {
     let failed = |source| BindError::PathFailed { path: path.into(), source };
     let inherited = listeners.inherited(path);
-    match fs::symlink_metadata(path) {
+    match timed_files::access(path, |path| fs::symlink_metadata(path)) {
         Ok(_) if inherited.is_some() => {}
         Ok(found) if !unix_sockets::is_socket(&found) => return Err(BindError::NoSocket(path.into())),
         Ok(_) if unix_sockets::is_served(path) => return Err(BindError::PathInUse(path.into())),
         Ok(_) => fs::remove_file(path).map_err(failed)?,
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(failed(error)),
         Err(_) => {}
     }
 

@@ -37,9 +37,9 @@ pub const SECTIONS: &[Section] = &[
         title: "Addresses",
         intro: "Addresses can be templates in Consul's template language (go-sockaddr), without variables and loops: \
                 `{{ GetInterfaceIP \"eth0\" }}`, `{{ GetPrivateIP }}`, `{{ GetAllInterfaces | include \"network\" \
-                \"10.0.0.0/8\" | attr \"address\" }}`. If a template has no result, the setting counts as not set; \
-                for `bind_addr`, this is an error. Tagged addresses are the addresses that the node advertises for \
-                certain networks.",
+                \"10.0.0.0/8\" | attr \"address\" }}`. If a template has no result, a port for clients stays closed \
+                until it has one, and an advertised address counts as not set. For the ports between agents, this is \
+                an error. Tagged addresses are the addresses that the node advertises for certain networks.",
         rows: ADDRESSES,
     },
     Section {

@@ -25,6 +25,7 @@ use lictor_registry::{
     model::{AccessToken, Index, Policy, Role, Secret, timeline::Cause},
     state::{AccessRow, State, Topic},
 };
+use lictor_sys::timed_files;
 use uuid::Uuid;
 
 pub(crate) use self::{
@@ -191,7 +192,7 @@ pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<An
     .await?;
 
     if let (Some(dir), Some(_)) = (&context.settings.data_dir, reset)
-        && let Err(error) = fs::remove_file(dir.join(RESET_FILE))
+        && let Err(error) = timed_files::access(&dir.join(RESET_FILE), |path| fs::remove_file(path))
     {
         tracing::warn!(%error, "{RESET_FILE} is no longer needed, but cannot be removed: delete it");
     }
@@ -217,7 +218,8 @@ fn bootstrap_secret(context: &Context, request: &Request) -> Result<Option<Secre
 }
 
 fn reset_index(context: &Context) -> Option<Index> {
-    let text = text_file::read_to_string(context.settings.data_dir.as_ref()?.join(RESET_FILE)).ok()?;
+    let path = context.settings.data_dir.as_ref()?.join(RESET_FILE);
+    let text = timed_files::access(&path, |path| text_file::read_to_string(path)).ok()?;
     text.trim().parse().ok().map(Index)
 }
 
