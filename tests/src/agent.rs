@@ -194,6 +194,11 @@ impl Agent {
         self
     }
 
+    /// The token of the test's own requests.
+    pub fn token(&self) -> Option<&'static str> {
+        self.token
+    }
+
     /// Sends this token with the test's own requests to the agent.
     #[must_use]
     pub fn with_token(mut self, token: &'static str) -> Self {

@@ -31,6 +31,7 @@ pub mod cluster;
 pub mod command;
 pub mod conformance;
 pub mod containers;
+pub mod dead_disk;
 pub mod debian;
 pub mod dns;
 pub mod doctor;

@@ -3,6 +3,7 @@
 mod abuse;
 mod agent;
 mod bad_input;
+mod children;
 mod configuration_files;
 mod containers;
 mod docker;

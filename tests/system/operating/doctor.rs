@@ -1,7 +1,7 @@
 //! Causes each finding of `lictor doctor`. Those about certificates and failing backups are with the tests of these features,
 //! and those about broken hosts in `probes`.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use lictor_tests::{child, cluster::Cluster, doctor, former, installed, namespaces::enter_test, tier};
 
@@ -124,4 +124,16 @@ fn faults_of_a_host_are_found() {
     doctor::wait_for_none(&server, " disk ");
     fs::write(data.join("filler"), vec![0; 91 << 20]).unwrap();
     doctor::wait_for(&server, &[("warning disk open", "% free"), ("error backup open", "the server needs the last")]);
+}
+
+#[test]
+fn blocked_udp_is_named() {
+    if !lictor_tests::namespaces::enter_test() {
+        return;
+    }
+    let cluster = lictor_tests::cluster::Cluster::init(1, 1);
+    let host = &cluster.sidecars[0];
+    lictor_tests::namespaces::drop_on_loopback("ipproto udp dport 8301");
+    doctor::wait_for(&cluster.servers[0], &[("warning gossip", &host.address(8301).to_string())]);
+    host.wait_for_log("member answers over TCP, but not over UDP", Duration::from_secs(40));
 }

@@ -1,6 +1,8 @@
 //! No optional part keeps an agent from starting, and no fault waits for its next start unnoticed.
 
+mod hanging;
 mod next_start;
+mod one_owner;
 mod optional_parts;
 mod tokens;
 

@@ -1,4 +1,4 @@
-//! Breaks each optional part in turn, at a reload and at a start. Each row has its own host.
+//! Breaks each optional part in turn, at a reload and at a start. Each row has its own host. `hanging` lets the same parts hang.
 
 use std::{
     fs,
@@ -23,23 +23,23 @@ use serde_json::json;
 
 use super::*;
 
-const PORT: u16 = 9000;
+pub(super) const PORT: u16 = 9000;
 /// An address that a bridge gets late.
 const BRIDGE: &str = "192.0.2.7";
 const LATE_ADDRESS: &str = "10.9.0.1";
 
-struct Row {
-    part: &'static str,
+pub(super) struct Row {
+    pub part: &'static str,
     /// With placeholders for the host's address, `PORT`, `BRIDGE` and the folder of [`Cause::MissingFolder`].
     settings: &'static str,
-    cause: Cause,
+    pub cause: Cause,
     /// Otherwise a reload leaves the setting to the next start.
     is_reloaded: bool,
-    works: fn(&Agent) -> bool,
+    pub works: fn(&Agent) -> bool,
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum Cause {
+pub(super) enum Cause {
     /// A file is in the place of the folder.
     MissingFolder,
     BusyPort,
@@ -48,7 +48,7 @@ enum Cause {
     MissingService,
 }
 
-const ROWS: [Row; 14] = [
+pub(super) const ROWS: [Row; 14] = [
     Row {
         part: "the address of a template",
         settings: r#"addresses { grpc = "OWN {{ GetInterfaceIP \"late0\" }}" }"#,
@@ -165,7 +165,15 @@ const ROWS: [Row; 14] = [
     },
 ];
 
-fn folder(host: &Agent) -> PathBuf {
+impl Row {
+    pub fn configure(&self, host: &Agent) {
+        let settings = self.settings.replace("PORT", &PORT.to_string()).replace("BRIDGE", BRIDGE);
+        let settings = settings.replace("OWN", &host.address(0).ip().to_string());
+        host.write_file("part.hcl", &settings.replace("FOLDER", folder(host).to_str().unwrap()));
+    }
+}
+
+pub(super) fn folder(host: &Agent) -> PathBuf {
     host.directory().join("folder")
 }
 
@@ -181,9 +189,8 @@ fn ip(arguments: &str) {
     succeeded(child::command("ip").args(arguments.split(' ')));
 }
 
-fn create_folder(folder: &Path) {
+pub(super) fn create_folder(folder: &Path) {
     let certified = rcgen::generate_simple_self_signed(["host.test".into()]).unwrap();
-    fs::remove_file(folder).unwrap();
     fs::create_dir(folder).unwrap();
     for (name, text) in [
         ("hosts", "10.0.0.8 printer"),
@@ -201,10 +208,7 @@ fn break_and_repair(row: &Row, cluster: &Cluster, name: &str) {
     let mut host = cluster.files().invite(name).with_config_directory().started();
     let other_program = (row.cause == Cause::BusyPort).then(|| TcpListener::bind(host.address(PORT)).unwrap());
     fs::write(folder(&host), "").unwrap();
-    let mut settings = row.settings.replace("PORT", &PORT.to_string()).replace("BRIDGE", BRIDGE);
-    settings =
-        settings.replace("OWN", &host.address(0).ip().to_string()).replace("FOLDER", folder(&host).to_str().unwrap());
-    host.write_file("part.hcl", &settings);
+    row.configure(&host);
 
     assert_eq!(reload(&host).is_err(), row.is_reloaded, "{}", row.part);
     wait::until(&format!("the doctor warns of {}", row.part), WITHIN, || {
@@ -226,7 +230,10 @@ fn break_and_repair(row: &Row, cluster: &Cluster, name: &str) {
     }
 
     match row.cause {
-        Cause::MissingFolder => create_folder(&folder(&host)),
+        Cause::MissingFolder => {
+            fs::remove_file(folder(&host)).unwrap();
+            create_folder(&folder(&host));
+        }
         Cause::BusyPort => drop(other_program),
         Cause::MissingAddress => ip(&format!("address add {BRIDGE} dev lo")),
         Cause::MissingInterface => {
