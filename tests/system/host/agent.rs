@@ -42,6 +42,19 @@ fn files_add_and_remove_services() {
 }
 
 #[test]
+fn a_reload_warns_only_if_it_has_no_file_to_read() {
+    for (setting, warns) in [("", true), (r#"dns_config { hosts_file = "/dev/null" }"#, false)] {
+        let output = Agent::dev("node-a").argument(format!("-hcl={setting}")).started().command(&["reload"]);
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("reads no configuration files"),
+            warns,
+            "{setting}"
+        );
+    }
+}
+
+#[test]
 fn a_reload_with_a_bad_file_changes_nothing_and_says_so() {
     let agent = Agent::dev("node-a").with_config_directory();
     agent.write_file("one.json", r#"{"service": {"name": "one", "port": 1001}}"#);

@@ -9,6 +9,7 @@ use lictor_doctor::{Symptom, SymptomKind};
 use super::Running;
 use crate::{
     RoleError,
+    changed_files::named_files,
     notify::{Notifier, State},
     parts::{Fault, Part, dns_faults, without_secrets},
     settings::{agentless_settings, check_supported},
@@ -40,7 +41,10 @@ impl Running {
         let pending = needs_restart(&self.configs.started, &current).into_iter();
         let mut warnings: Vec<String> =
             pending.map(|setting| format!("{name} needs a restart to apply {setting}")).collect();
-        if self.configs.flags.files().next().is_none() {
+        let has_other_files = named_files(&self.configs.flags, &current).next().is_some()
+            || current.dns.hosts_file.is_some()
+            || current.dns.recursors_file.is_some();
+        if self.configs.flags.files().next().is_none() && !has_other_files {
             warnings.push(format!("{name} reads no configuration files (start it with -config-dir)"));
         }
         warnings
