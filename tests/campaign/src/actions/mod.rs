@@ -72,6 +72,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::Upgrade => upgrades::upgrade(installation, step),
         Action::RollBack => upgrades::roll_back(installation, step),
         Action::FinishUpgrade => upgrades::finish(installation, datacenter),
+        Action::SecondStart => processes::second_start(installation, step),
         Action::Reload => processes::reload(installation, step),
         Action::Isolate => network::isolate(installation, step),
         Action::CutFromServers | Action::Reset => network::cut_from_servers(installation, step),

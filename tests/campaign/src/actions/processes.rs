@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lictor_tests::wait;
+use lictor_tests::{command::attempt, wait};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -92,6 +92,22 @@ pub fn reload(installation: &mut Installation, step: Step) -> Performed {
         node.write_settings(&installation.settings(node))?;
         installation.nodes[at].signal(Signal::HUP);
         Ok(())
+    })
+}
+
+pub fn second_start(installation: &mut Installation, step: Step) -> Performed {
+    for_intact_targets(installation, step, |installation, at| {
+        installation.wait_for_http(at)?;
+        let node = &installation.nodes[at];
+        // The sidecars of 0.4.0 take no lock.
+        if node.runs_previous_release {
+            return Ok(());
+        }
+        let command = [vec!["timeout".into(), "30".into()], installation.command(node)?].concat();
+        match attempt(&mut node.command(&command, &installation.clock_of(node)?)) {
+            Err(error) if error.contains("in use") => Ok(()),
+            result => Err(Oracle::Processes.violated(format!("a second process of {}: {result:?}", node.name))),
+        }
     })
 }
 

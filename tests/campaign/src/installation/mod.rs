@@ -213,12 +213,18 @@ impl Installation {
         let node = &self.nodes[at];
         node.write_settings(&self.settings(node))?;
         environment.extend(self.clock_of(node)?);
-        let mut command = self.programs.agent(node)?;
-        command.extend(self.folder(node).into_iter().flat_map(|folder| ["-config-dir".into(), folder]));
+        let command = self.command(node)?;
         self.timeline().members[at].address = (node.fault != Some(Fault::ForeignDisk)).then(|| node.address());
         self.nodes[at].start(&command, &environment);
         self.timeline().end(|trouble| [Trouble::Down(at), Trouble::Frozen(at)].contains(&trouble));
         Ok(())
+    }
+
+    /// The program of an agent, and its first arguments.
+    pub fn command(&self, node: &Node) -> Result<Vec<PathBuf>, String> {
+        let mut command = self.programs.agent(node)?;
+        command.extend(self.folder(node).into_iter().flat_map(|folder| ["-config-dir".into(), folder]));
+        Ok(command)
     }
 
     /// The environment that gives an agent the time of the installation.

@@ -4,7 +4,7 @@ use std::{
     fs,
     net::Ipv4Addr,
     path::{Path, PathBuf},
-    process::ExitStatus,
+    process::{Command, ExitStatus},
     sync::Arc,
 };
 
@@ -138,12 +138,18 @@ impl Node {
         write(&self.directory.join("settings.json"), format!("{settings:#}"))
     }
 
-    /// Starts `command`, which is the program and its first arguments, with the latest settings.
-    pub fn start(&mut self, command: &[PathBuf], environment: &[(&str, String)]) {
+    /// Runs `command`, which is the program and its first arguments, on its host with the latest settings.
+    pub fn command(&self, command: &[PathBuf], environment: &[(&str, String)]) -> Command {
         let mut inside = child::command("nsenter");
         inside.arg(format!("--net={}", self.host.namespace)).args(["--", "env"]);
         inside.args(environment.iter().map(|(name, value)| format!("{name}={value}")));
         inside.args(command).arg("-config-file").arg(self.directory.join("settings.json"));
+        inside
+    }
+
+    /// Starts [`Self::command`] as its agent.
+    pub fn start(&mut self, command: &[PathBuf], environment: &[(&str, String)]) {
+        let mut inside = self.command(command, environment);
         inside.args(self.next_flags.drain(..));
         self.process = Some(Process::start(&self.name, &self.directory, &mut inside));
     }

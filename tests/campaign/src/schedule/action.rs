@@ -77,6 +77,8 @@ pub enum Action {
     FinishUpgrade,
     /// SIGUSR2 and start, as `systemctl restart` does: a sidecar does not leave
     RestartInPlace,
+    /// Start a second process with the target's settings, which must exit
+    SecondStart,
     /// Reload the configuration
     Reload,
     /// Cut the power of all agents for four days. Sidecars start a pause before the servers (needs init-files and libfaketime)
