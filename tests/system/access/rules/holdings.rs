@@ -58,7 +58,7 @@ const SHARED: [(&str, &str); 11] = [
 /// The fields with secrets. Hosts get a digest of the first, a placeholder for the second, and the third of their own checks.
 const WITHHELD: [&str; 3] = ["token.secret", "query.token", "check.runs"];
 /// The files of the data directory, with the secrets that each may have.
-const FILES: [(&str, &str); 8] = [
+const FILES: [(&str, &str); 9] = [
     ("agent.json", "the key of this host's checks"),
     ("acl-tokens.json", "this agent's tokens"),
     ("registrations.journal", "this host's checks, and the tokens of its registrations"),
@@ -67,6 +67,7 @@ const FILES: [(&str, &str); 8] = [
     ("gossip/lan.members", "none"),
     ("cluster-id", "none"),
     ("node-id", "none"),
+    ("lock", "none"),
 ];
 /// Each secret that no other host may have contains this.
 const SECRET: &str = "5ec2e7ed";
