@@ -126,10 +126,10 @@ fn no_chain_of_crates_is_too_long() {
 
 /// The crates that Cargo compiles for these arguments, each with its features.
 fn compiled(arguments: &[&str]) -> BTreeSet<String> {
-    let text = cargo(
-        &[&["tree", "--locked", "--manifest-path=../Cargo.toml", "--prefix=none", "--format={p} {f}"], arguments]
-            .concat(),
-    );
+    // Without a target, the tree merges a macro's dependency with the program's, and omits the dependencies of one.
+    let target = format!("--target={}-unknown-linux-gnu", std::env::consts::ARCH);
+    let tree = ["tree", "--locked", "--manifest-path=../Cargo.toml", &target, "--prefix=none"];
+    let text = cargo(&[&tree[..], &["--format={p} {f}"], arguments].concat());
     text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
 }
 
