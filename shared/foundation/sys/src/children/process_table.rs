@@ -11,9 +11,9 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Returns `None` for a zombie.
+    /// Returns `None` for a zombie, and for a process that is being reaped, whose group is -1.
     fn parse(stat: &str) -> Option<Self> {
-        let pid = |text: &str| Pid::from_raw(text.parse().ok()?);
+        let pid = |text: &str| text.parse().ok().filter(|id| *id > 0).and_then(Pid::from_raw);
         // The name in parentheses may contain any character.
         let (id, _) = stat.split_once(' ')?;
         let mut fields = stat.rsplit_once(") ")?.1.split(' ');
@@ -39,4 +39,18 @@ pub(super) fn descendants_in_own_group(ancestor: Pid, known: &[Pid]) -> Vec<Pid>
         found.push(others.swap_remove(position).id);
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_running_process_has_an_entry() {
+        let entry = Entry::parse("7 (a) b) S 0 5 5").unwrap();
+        assert_eq!([Some(entry.id), entry.parent, Some(entry.group)], [7, 0, 5].map(Pid::from_raw));
+        for stat in ["7 (sh) Z 1 5 5", "7 (sh) X 0 -1 -1"] {
+            assert!(Entry::parse(stat).is_none(), "{stat}");
+        }
+    }
 }
