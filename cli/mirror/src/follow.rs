@@ -177,9 +177,7 @@ impl<D: Domain> Follower<D> {
         };
 
         if indexes.consul == 0 {
-            let (consul, lictor) =
-                tokio::try_join!(registries.consul.changed(D::WATCHED, 0), registries.lictor.changed(D::WATCHED, 0))?;
-            *indexes = Pair { consul, lictor };
+            *indexes = Self::present_indexes(registries).await?;
             return Ok(());
         }
 
@@ -199,12 +197,18 @@ impl<D: Domain> Follower<D> {
                 indexes.lictor = index?;
                 indexes.consul = registries.consul.changed(D::WATCHED, 0).await?;
             }
-            Ok(()) = self.shared.interruptions.changed() => {}
-            () = due => {}
+            Ok(()) = self.shared.interruptions.changed() => *indexes = Self::present_indexes(registries).await?,
+            () = due => *indexes = Self::present_indexes(registries).await?,
             () = idle => {}
         }
         self.shared.progress.set_idle(D::NAME, false);
         Ok(())
+    }
+
+    async fn present_indexes(registries: &Pair<Registry>) -> anyhow::Result<Pair<u64>> {
+        let (consul, lictor) =
+            tokio::try_join!(registries.consul.changed(D::WATCHED, 0), registries.lictor.changed(D::WATCHED, 0))?;
+        Ok(Pair { consul, lictor })
     }
 
     /// The items of one side, read again if its index has changed.

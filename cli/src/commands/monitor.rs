@@ -8,6 +8,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_sys::signals::{Signal, Signals};
 use lictor_terminal::text::{self, paragraph};
 
 const EXAMPLES: &str = "\
@@ -37,10 +38,11 @@ pub async fn run(flags: MonitorFlags, out: &mut impl io::Write) -> anyhow::Resul
     let query = query.maybe("logjson", flags.log_json.then_some("true"));
     let mut log =
         target::single_agent(&flags.http).await?.stream(query.as_str()).await.context("Error starting monitor")?;
+    let mut signals = Signals::listen(&[Signal::Interrupt])?;
     loop {
         let piece = tokio::select! {
             piece = log.next() => piece,
-            stopped = tokio::signal::ctrl_c() => return Ok(stopped.map(|()| ExitCode::SUCCESS)?),
+            _ = signals.next() => return Ok(ExitCode::SUCCESS),
         };
         let Ok(Some(lines)) = piece else { break };
         out.write_all(&text::bytes(&lines, paragraph))?;
