@@ -162,8 +162,18 @@ groups:
             Otherwise check its network, port 8300 of the servers, its certificate and its token.
           runbook: docs/src/monitoring.md#lictorsidecarwithoutservers
 
+      - alert: LictorCopyLags
+        expr: lictor_leader_last_contact_seconds > 10 and lictor_leader_known == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind the leader."
+          description: >-
+            Its lookups may return failed instances. Check its link to the servers and, on a server, its disk.
+          runbook: docs/src/monitoring.md#lictorcopylags
+
       - alert: LictorCopyTooOld
-        expr: lictor_leader_known == 0 and lictor_leader_last_contact_seconds > 129600
+        expr: lictor_leader_last_contact_seconds > 129600
         for: 5m
         labels: {severity: critical}
         annotations:

@@ -282,6 +282,25 @@ tests:
       - expr: *firing
         eval_time: 50m
 
+  - name: 'LictorCopyLags'
+    interval: 1m
+    input_series:
+      - series: 'up{datacenter="dc1",instance="server-1",role="server",job="lictor"}'
+        values: '1x200'
+      - series: 'lictor_leader_known{datacenter="dc1",instance="server-1",role="server"}'
+        values: '1x60'
+      - series: 'lictor_leader_last_contact_seconds{datacenter="dc1",instance="server-1",role="server"}'
+        values: '0x9 60+60x9 0x40'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LictorCopyLags"}', value: 1}
+      - expr: *firing
+        eval_time: 30m
+
   - name: 'LictorUnsentServices'
     interval: 1m
     input_series:

@@ -11,15 +11,14 @@ use lictor_acl::Credential;
 use lictor_backend::{
     Request, Response,
     datacenters::Datacenters,
-    forward::{AskError, Forward, Servers, Timeouts},
+    forward::{AskError, Forward, ServerCondition, Servers, Timeouts},
 };
 use lictor_base::tasks::Tasks;
 use lictor_proto::client::Client;
 use lictor_registry::{
     level::Feature,
-    view::{Age, Contact, Reader},
+    view::{Contact, Reader},
 };
-use tokio::time::Instant;
 
 use crate::execute::Executor;
 
@@ -35,19 +34,12 @@ pub struct LocalServer {
     pub datacenters: Datacenters,
     /// How long its requests wait.
     pub timeouts: Timeouts,
-    /// The age of the state with which the server has started.
-    pub initial_age: Age,
 }
 
 /// Creates the backend from the server's own parts, its view (`reader`), and a client for the other servers.
 pub fn server_backend(own: LocalServer, client: Client, reader: Reader, tasks: &Tasks) -> ServerBackend {
     let timeouts = own.timeouts;
-    Forward::new(
-        ClusterServers { own, client, reader: reader.clone(), started: Instant::now() },
-        timeouts,
-        reader,
-        tasks,
-    )
+    Forward::new(ClusterServers { own, client, reader: reader.clone() }, timeouts, reader, tasks)
 }
 
 /// The servers of the cluster, as seen by this server.
@@ -55,7 +47,6 @@ pub struct ClusterServers {
     own: LocalServer,
     client: Client,
     reader: Reader,
-    started: Instant,
 }
 
 impl ClusterServers {
@@ -75,8 +66,11 @@ impl Servers for ClusterServers {
         self.own.executor.consensus.leader_changes()
     }
 
-    async fn leader_of(&self, _: &str) -> Result<Option<String>, AskError> {
-        Ok(self.leader())
+    async fn condition_of(&self, server: &str) -> Result<ServerCondition, AskError> {
+        if server == self.own.address {
+            return Ok(ServerCondition { leader: self.leader(), age: self.contact().age });
+        }
+        Ok(self.client.describe(server).await?.into())
     }
 
     fn is_relayed(&self) -> bool {
@@ -87,8 +81,12 @@ impl Servers for ClusterServers {
         self.reader.load().level().has(Feature::WriteIds)
     }
 
-    /// Only this server: no other one knows more about the leader than Raft reports here.
+    /// Only this server: no other one knows more about the leader than Raft reports here, unless that is stuck.
     fn candidates(&self) -> Vec<String> {
+        let consensus = &self.own.executor.consensus;
+        if consensus.is_stuck() && consensus.leader().is_none() {
+            return consensus.servers();
+        }
         vec![self.own.address.clone()]
     }
 
@@ -97,12 +95,7 @@ impl Servers for ClusterServers {
     }
 
     fn contact(&self) -> Contact {
-        let (known_leader, last) = self.own.executor.consensus.contact();
-        if let Some(last) = last {
-            return Contact::new(known_leader, last);
-        }
-        let silence = self.started.elapsed();
-        Contact { known_leader, silence, age: self.own.initial_age.after(silence) }
+        self.own.executor.consensus.contact()
     }
 
     async fn send_to(&self, server: &str, request: &mut Request, by: &Credential) -> Result<Response, AskError> {

@@ -2,8 +2,6 @@
 //!
 //! Implemented by `raft::RaftNode`, and by a single-node mock in tests of streams and forwarding.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use lictor_backend::{ServersChange, ServersReport, forward::AskError};
@@ -11,11 +9,12 @@ use lictor_registry::{
     command::{Command, Written},
     level::LevelRise,
     model::Index,
+    view::Contact,
 };
 use tokio_stream::wrappers::WatchStream;
 
 use crate::raft::{
-    AwaitedAt, Initiator, MembershipError, ProposeError, RaftNode, RaiseError, ReadError, ServerAddress,
+    AwaitedAt, DiskFault, Initiator, MembershipError, ProposeError, RaftNode, RaiseError, ReadError, ServerAddress,
 };
 
 /// A member of the Raft cluster.
@@ -54,13 +53,12 @@ pub trait Consensus: Send + Sync + 'static {
     /// The Raft IDs of all voters, which are unique across clusters. Empty if the server is in no cluster.
     fn server_ids(&self) -> Vec<u64>;
 
-    /// The time since the last contact with the leader: zero on the leader, `None` if there was no contact.
-    fn last_contact(&self) -> Option<Duration>;
+    /// Whether a leader is known, and the age of this server's view.
+    fn contact(&self) -> Contact;
 
-    /// Whether a leader is known, and [`Self::last_contact`]. Both are computed together
-    /// because every catalog read needs them.
-    fn contact(&self) -> (bool, Option<Duration>) {
-        (self.leader().is_some(), self.last_contact())
+    /// Whether this server's disk hangs. It then cannot store a vote, and learns of no new leader.
+    fn is_stuck(&self) -> bool {
+        false
     }
 
     /// The leader's report on all servers. With `any`, this server's own report, whether or not it is the leader.
@@ -116,13 +114,12 @@ impl Consensus for RaftNode {
         voters.map(|server| server.raft_id).collect()
     }
 
-    fn last_contact(&self) -> Option<Duration> {
-        Some(RaftNode::last_contact(self)).filter(|age| *age < Duration::MAX)
+    fn contact(&self) -> Contact {
+        RaftNode::contact(self)
     }
 
-    fn contact(&self) -> (bool, Option<Duration>) {
-        let (known_leader, age) = RaftNode::contact(self);
-        (known_leader, Some(age).filter(|age| *age < Duration::MAX))
+    fn is_stuck(&self) -> bool {
+        self.disk_fault() == Some(DiskFault::Hanging)
     }
 
     fn report(&self, any: bool) -> Result<ServersReport, AskError> {

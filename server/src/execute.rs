@@ -122,10 +122,12 @@ impl Executor {
     pub async fn execute(&self, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
         self.authorize(request, by).await?;
         match request {
-            Request::Write(command) => match self.admit(command, by, &self.begin_batch()).await? {
-                Some(written) => Ok(Response::Written(written)),
-                None => self.writes.write(command.clone()).await.map(Response::Written),
-            },
+            Request::Write(command) | Request::Commit(command) => {
+                match self.admit(command, by, &self.begin_batch()).await? {
+                    Some(written) => Ok(Response::Written(written)),
+                    None => self.writes.write(command.clone()).await.map(Response::Written),
+                }
+            }
             Request::Barrier => self.barrier().await.map(Response::Index),
             Request::Servers { any_server } => self.consensus.report(*any_server).map(Response::Servers),
             // The server's own handlers answer from its view and do not forward.
@@ -197,7 +199,7 @@ impl Executor {
             }
             // Nodes send barriers on their own behalf, which the Registry service checks. The HTTP interface
             // authorizes the requests that it answers, and `admit` the writes.
-            Request::Write(_) | Request::Barrier | Request::Fetch(_) => return Ok(()),
+            Request::Write(_) | Request::Commit(_) | Request::Barrier | Request::Fetch(_) => return Ok(()),
             Request::Servers { .. } => (Resource::Operator, Level::Read),
             Request::SaveArchive(_) | Request::RestoreArchive(_) => (Resource::Acl, Level::Write),
             Request::ChangeServers(_) | Request::FinishUpgrade => (Resource::Operator, Level::Write),

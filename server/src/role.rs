@@ -27,7 +27,7 @@ use crate::{
     grpc::{self, CallMemory, DirectRaft, PeerAuthorization, RegistryService, ServerParts},
     last_seen,
     leader::{
-        Duties, drains, leaving, reachability,
+        Duties, drains, hanging_disk, leaving, reachability,
         replication::Replicator,
         sessions::{self, SessionTimers},
         timeline,
@@ -170,6 +170,7 @@ impl Role for ServerRole {
         let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
         let raft = self.start_raft(settings, writer, fanout.clone(), tasks.clone()).await?;
+        state_age::start(config.data_dir.clone(), &reader.base(), raft.clone(), &tasks);
         tasks.spawn_loop("the check of the disk", disk_symptom::report(raft.clone(), notices.clone()));
 
         let server = ServerContext { config, address, cluster, pool, raft, reader, tls, authority, notices, tasks };
@@ -207,7 +208,6 @@ impl Role for ServerRole {
 
         // Background tasks.
         last_seen::start(server.config.data_dir.clone(), server.config.rejoin_age_max, &server.tasks);
-        state_age::start(server.config.data_dir.clone(), server.raft.clone(), &server.tasks);
         server.start_leader_tasks(timers, backend.clone());
         server.start_duties(expect, tags, stream_monitor, issues_certificates)?;
         Ok(backend)
@@ -222,8 +222,7 @@ impl Role for ServerRole {
     async fn hand_over(&mut self) {
         let Some(Running { raft, .. }) = &self.running else { return };
         // Without a majority there is no server to transfer leadership to.
-        let (confirmed, _) = raft.contact();
-        if raft.is_leader() && confirmed && raft.servers().len() > 1 {
+        if raft.is_leader() && raft.servers().len() > 1 {
             match tokio::time::timeout(HAND_OVER_LIMIT, raft.transfer_leadership(None)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "leadership transfer failed; the other servers will elect a \
@@ -304,14 +303,7 @@ impl ServerContext {
         let lookups = RemoteLookups { client, reader: reader.clone(), authority: authority.clone() };
         let datacenters = Datacenters::new(wan, lookups, tasks);
 
-        let initial_age = state_age::load(config.data_dir.as_deref(), &reader.base(), Time::now());
-        let local = LocalServer {
-            executor,
-            address: address.rpc.clone(),
-            datacenters,
-            timeouts: config.rpc_timeouts,
-            initial_age,
-        };
+        let local = LocalServer { executor, address: address.rpc.clone(), datacenters, timeouts: config.rpc_timeouts };
         Arc::new(server_backend(local, self.new_client(), reader.clone(), tasks))
     }
 
@@ -335,6 +327,7 @@ impl ServerContext {
     fn start_leader_tasks(&self, timers: Arc<SessionTimers>, backend: Arc<dyn Backend>) {
         let Self { config, raft, reader, tasks, .. } = self;
         reachability::start(raft.clone(), self.new_client().relayed(), tasks);
+        hanging_disk::start(raft.clone(), tasks);
         timeline::start(config, raft.clone(), reader.clone(), tasks);
         drains::start(raft.clone(), reader.clone(), tasks);
         sessions::start(timers, raft.clone(), reader.clone(), tasks);

@@ -1,4 +1,4 @@
-//! Stores the time of the last contact with a leader, so that a server that starts without one knows the age of its state.
+//! Stores when the view was last current, so that a server that starts without a leader knows the age of its state.
 //!
 //! The stored time may be too early, never too late: by [`INTERVAL`] after a crash, and by more if a release without this file
 //! has run since.
@@ -25,12 +25,7 @@ const PRECISION_MS: u64 = 1000;
 const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
 /// The age of the state that a server has loaded at its start.
-pub fn load(directory: Option<&Path>, state: &State, now: Time) -> Age {
-    if state.index() == Index(0) {
-        // An empty state answers nothing, and only a leader fills it.
-        return Age::Known(Duration::ZERO);
-    }
-
+fn load(directory: Option<&Path>, state: &State, now: Time) -> Age {
     let stored = directory.and_then(|directory| fs::read_to_string(directory.join(FILE)).ok()?.parse().ok());
     // Without the file: there was a leader when a check last changed its status.
     let last_change = || state.checks().map(|check| check.since.0).max();
@@ -42,8 +37,12 @@ pub fn load(directory: Option<&Path>, state: &State, now: Time) -> Age {
     }
 }
 
-/// Writes the file regularly, when the leader changes or is lost, and when the server stops.
-pub fn start(directory: Option<PathBuf>, raft: RaftNode, tasks: &Tasks) {
+/// Gives Raft the age of the loaded `state`. Then writes the file regularly, when the leader changes or is lost, and when the server stops.
+pub fn start(directory: Option<PathBuf>, state: &State, raft: RaftNode, tasks: &Tasks) {
+    if state.index() > Index(0) {
+        raft.set_initial_age(load(directory.as_deref(), state, Time::now()));
+    }
+
     let Some(directory) = directory else { return };
     let file = NoteFile {
         path: directory.join(FILE),
@@ -54,7 +53,7 @@ pub fn start(directory: Option<PathBuf>, raft: RaftNode, tasks: &Tasks) {
 
     let mut noted = 0;
     file.start("age of the state", tasks, move || {
-        let time = last_contact_ms(&raft)?;
+        let time = last_current_ms(&raft)?;
         if time.abs_diff(noted) >= PRECISION_MS {
             noted = time;
         }
@@ -62,9 +61,12 @@ pub fn start(directory: Option<PathBuf>, raft: RaftNode, tasks: &Tasks) {
     });
 }
 
-/// `None` if this process has had no contact.
-fn last_contact_ms(raft: &RaftNode) -> Option<u64> {
-    Time::now().0.checked_sub(raft.last_contact().as_millis().try_into().ok()?)
+/// `None` if this process has had no contact, or does not know the age.
+fn last_current_ms(raft: &RaftNode) -> Option<u64> {
+    match raft.contact().age {
+        age @ Age::Known(_) if raft.has_had_contact() => Time::now().0.checked_sub(age.reported_ms()),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

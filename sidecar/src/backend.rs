@@ -3,17 +3,20 @@
 //! `lictor_backend::forward` finds the leader, holds requests and retries; this module provides
 //! the list of servers. Lookups are answered from the view and never come here.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::stream::{BoxStream, StreamExt};
 use lictor_acl::Credential;
 use lictor_backend::{
     PoolSize, Request, Response,
-    forward::{AskError, Servers},
+    forward::{AskError, ServerCondition, Servers},
 };
 use lictor_proto::client::{Client, SparseView};
-use lictor_registry::{level::Feature, view::Contact};
+use lictor_registry::{
+    level::Feature,
+    view::{Age, Contact},
+};
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 
@@ -53,15 +56,16 @@ impl Servers for KnownServers {
         WatchStream::new(self.contact.leader_changes()).map(drop).boxed()
     }
 
-    async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError> {
-        match self.client.describe(server).await {
+    async fn condition_of(&self, server: &str) -> Result<ServerCondition, AskError> {
+        let leader = match self.client.describe(server).await {
             // Release 0.1.0 has no such request.
             Err(AskError::Unsent(_)) => match self.client.barrier(server).await {
-                Err(AskError::NotLeader { leader }) => Ok(leader),
-                confirmed => confirmed.map(|_| Some(server.to_owned())),
+                Err(AskError::NotLeader { leader }) => leader,
+                confirmed => confirmed.map(|_| Some(server.to_owned()))?,
             },
-            described => described.map(|heartbeat| Some(heartbeat.leader).filter(|leader| !leader.is_empty())),
-        }
+            described => return described.map(Into::into),
+        };
+        Ok(ServerCondition { leader, age: Age::Known(Duration::ZERO) })
     }
 
     fn is_relayed(&self) -> bool {
@@ -70,10 +74,6 @@ impl Servers for KnownServers {
 
     fn applies_once(&self) -> bool {
         self.contact.level().has(Feature::WriteIds)
-    }
-
-    fn followed(&self) -> Option<String> {
-        self.contact.followed().map(|server| server.to_string())
     }
 
     fn pool_size(&self) -> usize {

@@ -1,134 +1,140 @@
 //! The content of the last heartbeat: the leader, the servers, and the age of the view.
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
+use lictor_backend::forward::BETTER_SERVER_AGE;
 use lictor_proto::internal::Heartbeat;
 use lictor_registry::{
     level::ClusterLevel,
-    view::{Age, Contact},
+    view::{Age, AgeTracker, Confirmation, Contact, Reader, SenderClock},
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
 /// The state according to the last heartbeat. It is kept when all servers are lost, and ages.
-#[derive(Debug)]
 pub struct ServerContact {
     state: Mutex<HeartbeatState>,
+    reader: Reader,
     silence_limit: Duration,
     /// The leader's RPC address from the last heartbeat.
     leader: watch::Sender<Option<String>>,
 }
 
-#[derive(Debug)]
 struct HeartbeatState {
-    /// The time of the last contact with a leader, not counting `initial_age`.
+    /// The time of the last contact with a leader, not counting `initial_silence`.
     leader_at: Instant,
     /// How long before the start of this process that contact was.
-    initial_age: Duration,
-    /// A moment, and the age of the view at that moment. `None` before the first state.
-    age: Option<(Instant, Age)>,
-    /// The time of the last heartbeat, while a stream is open.
-    heartbeat_at: Option<Instant>,
-    /// The server of the current stream, once it has everything that the view has.
-    server: Option<SocketAddr>,
+    initial_silence: Duration,
+    view: AgeTracker,
+    stream: Stream,
     known_leader: bool,
     level: ClusterLevel,
     peers: Vec<String>,
 }
 
-impl HeartbeatState {
-    fn age(&self, now: Instant) -> Option<Age> {
-        self.age.map(|(at, age)| age.after(now - at))
-    }
+/// What holds only for the current stream.
+#[derive(Default)]
+struct Stream {
+    /// The time of its last heartbeat.
+    heartbeat_at: Option<Instant>,
+    clock: SenderClock,
+    /// Whether its indexes belong to a state that has not replaced the view yet.
+    has_other_lineage: bool,
+    /// Whether the view was young at one of its heartbeats.
+    has_kept_up: bool,
 }
 
 /// The most server addresses accepted from one heartbeat.
 const MAX_PEERS: usize = 64;
 
 impl ServerContact {
-    /// Creates an empty contact. After `silence_limit` without a heartbeat, no leader is known.
-    pub fn new(silence_limit: Duration) -> Self {
+    /// Creates an empty contact for this view. After `silence_limit` without a heartbeat, no leader is known.
+    pub fn new(reader: Reader, silence_limit: Duration) -> Self {
         let state = HeartbeatState {
             leader_at: Instant::now(),
-            initial_age: Duration::ZERO,
-            age: None,
-            heartbeat_at: None,
-            server: None,
+            initial_silence: Duration::ZERO,
+            view: AgeTracker::new(Instant::now()),
+            stream: Stream::default(),
             known_leader: false,
             level: ClusterLevel::V1,
             peers: Vec::new(),
         };
-        Self { state: Mutex::new(state), silence_limit, leader: watch::Sender::default() }
+        Self { state: Mutex::new(state), reader, silence_limit, leader: watch::Sender::default() }
     }
 
-    /// Sets the age of a view loaded from disk: the time since the last contact with a leader.
-    #[must_use]
-    pub fn with_initial_age(self, age: Duration) -> Self {
-        self.state().initial_age = age;
-        self.state().age = Some((Instant::now(), Age::Known(age)));
-        self
+    /// Sets the age of a view loaded from disk.
+    pub fn set_initial_age(&self, age: Age) {
+        let mut state = self.state();
+        state.initial_silence = age.assumed();
+        state.view.confirm(Confirmation { index: 0, at: Instant::now(), age }, 0);
     }
 
-    /// Records that the server of the current stream has everything that the view has.
-    pub fn follow(&self, server: SocketAddr) {
-        self.state().server = Some(server);
-    }
-
-    /// The server of the current stream, if it has reached the view and knows a leader. Otherwise it may be cut off
-    /// from the others.
-    pub fn followed(&self) -> Option<SocketAddr> {
-        let state = self.state();
-        state.server.filter(|_| state.known_leader)
+    /// Records whether the indexes in the stream's heartbeats belong to another lineage than the view.
+    pub fn expect_other_lineage(&self, is_other: bool) {
+        let mut state = self.state();
+        if is_other && !state.stream.has_other_lineage {
+            state.view.forget_waiting();
+        }
+        state.stream.has_other_lineage = is_other;
     }
 
     /// Stores a heartbeat.
     pub fn record(&self, heartbeat: Heartbeat) {
         let now = Instant::now();
         let mut state = self.state();
-        state.heartbeat_at = Some(now);
+        state.stream.heartbeat_at = Some(now);
         state.known_leader = heartbeat.known_leader;
         state.level = heartbeat.cluster_level();
+        if heartbeat.known_leader {
+            let leader_at = now.checked_sub(Duration::from_millis(heartbeat.leader_contact_ms)).unwrap_or(now);
+            state.leader_at = state.leader_at.max(leader_at);
+            state.initial_silence = Duration::ZERO;
+        }
+
+        // A server without a state, or one that refuses the stream, confirms nothing.
+        if heartbeat.index > 0 {
+            let at = state.stream.clock.sent_at(heartbeat.clock_ms, now);
+            let reached = self.reached(&state);
+            state.view.confirm(Confirmation { index: heartbeat.index, at, age: heartbeat.age() }, reached);
+            state.stream.has_kept_up |= reached > 0 && state.view.age(reached, now) < Age::Known(BETTER_SERVER_AGE);
+        }
 
         let leader = Some(heartbeat.leader).filter(|leader| !leader.is_empty());
         self.leader.send_if_modified(|known| std::mem::replace(known, leader.clone()) != leader);
         state.peers = heartbeat.servers;
         state.peers.truncate(MAX_PEERS);
-
-        if heartbeat.known_leader {
-            let leader_at = now.checked_sub(Duration::from_millis(heartbeat.leader_contact_ms)).unwrap_or(now);
-            state.leader_at = state.leader_at.max(leader_at);
-            state.initial_age = Duration::ZERO;
-        } else if heartbeat.index == 0 {
-            return;
-        }
-
-        let of_server = match heartbeat.leader_contact_ms {
-            // Servers up to 0.3.0 send this if they have had no leader since their start.
-            0 if !heartbeat.known_leader => Age::Unknown,
-            age_ms => Age::from_reported(Duration::from_millis(age_ms)),
-        };
-        // The view takes the server's state only if that is newer.
-        state.age = Some((now, state.age(now).map_or(of_server, |own| own.min(of_server))));
     }
 
     /// Records the end of the stream. No leader is known until another one is open.
     pub fn record_stream_end(&self) {
         let mut state = self.state();
-        state.heartbeat_at = None;
-        state.server = None;
+        if std::mem::take(&mut state.stream).has_other_lineage {
+            state.view.forget_waiting();
+        }
     }
 
     /// Whether a leader is known, and the age of the view.
     pub fn contact(&self) -> Contact {
-        let state = self.state();
+        let mut state = self.state();
         let now = Instant::now();
-        let is_recent = state.heartbeat_at.is_some_and(|heartbeat_at| now - heartbeat_at < self.silence_limit);
-        let silence = (now - state.leader_at).saturating_add(state.initial_age);
-        Contact {
-            known_leader: is_recent && state.known_leader,
-            silence,
-            age: state.age(now).unwrap_or(Age::Known(silence)),
-        }
+        let is_recent = state.stream.heartbeat_at.is_some_and(|heartbeat_at| now - heartbeat_at < self.silence_limit);
+        let silence = (now - state.leader_at).saturating_add(state.initial_silence);
+        let reached = self.reached(&state);
+        // The servers answer in place of a withheld view.
+        let age = if self.reader.is_withheld() { Age::Known(silence) } else { state.view.age(reached, now) };
+        Contact { known_leader: is_recent && state.known_leader, silence, age, has_undecided_writes: false }
+    }
+
+    /// How far the view has fallen behind. Zero until it has kept up with the current stream: a first copy takes as long from any server,
+    /// and a change of the server that has not helped is not repeated.
+    pub fn setback(&self) -> Duration {
+        let has_kept_up = self.state().stream.has_kept_up;
+        if has_kept_up { self.contact().age.assumed() } else { Duration::ZERO }
+    }
+
+    /// The index of the view, in the lineage of the stream.
+    fn reached(&self, state: &HeartbeatState) -> u64 {
+        if state.stream.has_other_lineage { 0 } else { self.reader.load().index().0 }
     }
 
     /// The leader's RPC address from the last heartbeat.
@@ -158,28 +164,45 @@ impl ServerContact {
 
 #[cfg(test)]
 mod tests {
+    use lictor_registry::{
+        model::Index,
+        state::Loader,
+        view::{self, Writer},
+    };
+    use tokio::time::advance;
+
     use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn known(seconds: u32) -> Age {
+        Age::Known(seconds * SECOND)
+    }
+
+    fn reach(view: &mut Writer, index: u64) {
+        view.replace(Loader::default().finish(Index(index)));
+    }
+
+    /// The view has the index 1.
+    fn contact_with_limit(silence_limit: Duration) -> (ServerContact, Writer) {
+        let (mut view, reader) = view::new();
+        reach(&mut view, 1);
+        (ServerContact::new(reader, silence_limit), view)
+    }
+
+    fn contact() -> (ServerContact, Writer) {
+        contact_with_limit(60 * SECOND)
+    }
 
     fn heartbeat(leader: &str, leader_contact_ms: u64) -> Heartbeat {
         let servers = vec!["a".into(), "b".into()];
         let known_leader = !leader.is_empty();
-        let leader = leader.into();
-        Heartbeat {
-            access: None,
-            index: 1,
-            leader,
-            known_leader,
-            servers,
-            leader_contact_ms,
-            server_ids: vec![1, 2],
-            instances: Some(0),
-            ..Heartbeat::default()
-        }
+        Heartbeat { index: 1, leader: leader.into(), known_leader, servers, leader_contact_ms, ..Heartbeat::default() }
     }
 
     #[test]
-    fn age_is_the_time_since_the_last_leader_contact() {
-        let contact = ServerContact::new(Duration::from_secs(60));
+    fn a_leader_is_known_while_the_stream_names_one() {
+        let (contact, _view) = contact();
         assert!(!contact.contact().known_leader);
         contact.record(heartbeat("a", 0));
         assert!(contact.contact().known_leader && contact.contact().silence < Duration::from_secs(30));
@@ -196,7 +219,8 @@ mod tests {
     #[test]
     fn stored_age_counts_until_the_first_leader_contact() {
         let hour = Duration::from_secs(3600);
-        let contact = ServerContact::new(Duration::from_secs(60)).with_initial_age(hour);
+        let (contact, _view) = contact();
+        contact.set_initial_age(Age::Known(hour));
         assert!(contact.contact().silence >= hour);
         contact.record(heartbeat("", 0));
         assert!(contact.contact().silence >= hour);
@@ -206,7 +230,6 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_state_from_a_server_without_a_leader_has_the_age_of_that_server() {
-        let known = |seconds| Age::Known(Duration::from_secs(seconds));
         for (stored_s, server_ms, expected) in [
             (None, 500_000, known(500)),
             (None, 0, Age::Unknown),
@@ -215,10 +238,8 @@ mod tests {
             (Some(7), 0, known(7)),
             (Some(900), 500_000, known(500)),
         ] {
-            let mut contact = ServerContact::new(Duration::from_secs(60));
-            if let Some(stored_s) = stored_s {
-                contact = contact.with_initial_age(Duration::from_secs(stored_s));
-            }
+            let (contact, _view) = contact();
+            stored_s.into_iter().for_each(|stored_s| contact.set_initial_age(known(stored_s)));
             contact.record(heartbeat("", server_ms));
             assert_eq!(contact.contact().age, expected, "{stored_s:?} {server_ms}");
             contact.record(heartbeat("a", 0));
@@ -226,23 +247,41 @@ mod tests {
         }
     }
 
-    #[test]
-    fn server_is_followed_while_it_reports_a_leader() {
-        let contact = ServerContact::new(Duration::from_secs(60));
-        let server = "127.0.0.1:8300".parse().unwrap();
-        contact.follow(server);
-        assert_eq!(contact.followed(), None);
-        for (leader, followed) in [("a", Some(server)), ("", None), ("a", Some(server))] {
-            contact.record(heartbeat(leader, 0));
-            assert_eq!(contact.followed(), followed);
-        }
+    #[tokio::test(start_paused = true)]
+    async fn a_heartbeat_that_overtakes_changes_or_was_delayed_is_no_progress() {
+        let (contact, mut view) = contact();
+        let sent = |index, second: u64| Heartbeat { index, clock_ms: Some(second * 1000), ..heartbeat("a", 0) };
+        contact.record(sent(1, 0));
+
+        advance(10 * SECOND).await;
+        contact.record(sent(2, 10));
+        assert_eq!((contact.contact().age, contact.setback()), (known(10), 10 * SECOND));
+        assert!(contact.contact().lags());
+
+        advance(10 * SECOND).await;
+        reach(&mut view, 2);
+        assert_eq!(contact.contact().age, known(10));
+        contact.record(sent(2, 12));
+        assert_eq!(contact.contact().age.reported().as_secs(), 7);
+
         contact.record_stream_end();
-        assert_eq!(contact.followed(), None);
+        assert_eq!(contact.setback(), Duration::ZERO, "the next server gets its time");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_index_of_another_lineage_counts_when_its_state_has_arrived() {
+        let (contact, _view) = contact();
+        contact.set_initial_age(known(100));
+        contact.expect_other_lineage(true);
+        contact.record(heartbeat("a", 0));
+        assert_eq!(contact.contact().age, known(100));
+        contact.expect_other_lineage(false);
+        assert_eq!(contact.contact().age, known(0));
     }
 
     #[test]
     fn silence_is_no_leader() {
-        let contact = ServerContact::new(Duration::ZERO);
+        let (contact, _view) = contact_with_limit(Duration::ZERO);
         contact.record(heartbeat("a", 0));
         assert!(!contact.contact().known_leader);
     }

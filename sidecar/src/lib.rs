@@ -1,7 +1,7 @@
 //! The sidecar: keeps a live copy of the catalog over one watch stream, and forwards requests to the leader.
 //!
 //! [`Sidecar::start`] returns the node's [`Backend`] and keeps its view up to date. `stream` follows
-//! one server at a time and switches to another when it falls silent. `round` orders the servers, and `adaptive_limits`
+//! one server at a time and switches to another when it falls silent or lags. `round` orders the servers, and `adaptive_limits`
 //! gives overloaded ones more time. `stream_decoder` applies the messages to the view, `contact` stores the heartbeats,
 //! and `backend` sends requests to the leader.
 //!
@@ -139,7 +139,7 @@ impl Sidecar {
         authority: Arc<Authority>,
         tasks: &Tasks,
     ) -> Arc<dyn Backend> {
-        let mut contact = ServerContact::new(settings.silence_limit);
+        let contact = Arc::new(ServerContact::new(writer.reader(), settings.silence_limit));
         let server_ids = Arc::new(ServerIds::default());
         let last_uses = LastUses::default();
         let policy = CopyPolicy::new(&settings.node, &settings.copy, settings.copy_limits, last_uses.clone());
@@ -149,7 +149,7 @@ impl Sidecar {
         }
 
         if let Some(last_known) = settings.last_known.take() {
-            contact = contact.with_initial_age(last_known.age);
+            contact.set_initial_age(last_known.age);
             server_ids.set(last_known.server_ids);
             last_uses.load(last_known.last_uses);
             last_known.access.into_iter().for_each(|access| refusal::follow_settings(&authority, access));
@@ -157,7 +157,6 @@ impl Sidecar {
             decoder.may_lack_fields = last_known.is_of_other_release;
         }
 
-        let contact = Arc::new(contact);
         let known = KnownServers::new(servers.clone(), contact.clone(), settings.pool_size.clone(), connect);
         let reader = decoder.writer.reader();
         if let Some(directory) = settings.data_dir.clone() {

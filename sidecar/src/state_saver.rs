@@ -2,14 +2,19 @@
 //!
 //! The file is written when something other than coordinates has changed, but at most every [`SPACING`]. A revoked
 //! permission and another lineage are written immediately, unless the file was just written. Without changes the file is
-//! written every [`REFRESH`], because it contains the time of the last contact with a leader. It is also written at a
+//! written every [`REFRESH`], because it contains the time at which the view was last current. It is also written at a
 //! clean shutdown. A write error is logged once and the write is retried.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, ServerSettings};
 use lictor_base::time::Time;
-use lictor_registry::{lineage::Position, model::Index, state::State, view::Reader};
+use lictor_registry::{
+    lineage::Position,
+    model::Index,
+    state::State,
+    view::{Age, Reader},
+};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -70,8 +75,7 @@ pub struct LastKnown {
     pub state: State,
     /// The Raft IDs of the cluster that it came from.
     pub server_ids: Vec<u64>,
-    /// The time since the last contact with a leader.
-    pub age: Duration,
+    pub age: Age,
     /// When the copied services and nodes were last used, if the state is partial.
     pub last_uses: Vec<LastUse>,
     /// The settings of the servers that it came from.
@@ -88,9 +92,9 @@ pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option
     let loaded = tokio::task::spawn_blocking(move || last_good::load(&directory, &datacenter)).await;
     match loaded {
         Ok(Ok((header, state))) => {
-            let age = Duration::from_millis(Time::now().0.saturating_sub(header.led_at.0));
-            let usable = age < max_age;
-            info!(path = %path.display(), index = header.index.0, ?age, usable, "loaded the stored state");
+            let age = age_since(header.led_at, Time::now());
+            let usable = age.assumed() < max_age;
+            info!(path = %path.display(), index = header.index.0, age = ?age.reported(), usable, "loaded the stored state");
             let Header { server_ids, last_uses, access, release, .. } = header;
             usable.then_some(LastKnown {
                 state,
@@ -110,6 +114,22 @@ pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option
             warn!(path = %path.display(), %error, "cannot read the stored state");
             None
         }
+    }
+}
+
+/// A time in the future shows that the clock was set back, as on a host that starts without a battery.
+fn age_since(led_at: Time, now: Time) -> Age {
+    match now.0.checked_sub(led_at.0) {
+        Some(age_ms) => Age::Known(Duration::from_millis(age_ms)),
+        None => Age::Assumed(Duration::ZERO),
+    }
+}
+
+/// The inverse of [`age_since`].
+fn led_at(age: Age, now: Time) -> Time {
+    match age {
+        Age::Assumed(_) => Time(u64::MAX),
+        Age::Known(_) | Age::Unknown => Time(now.0.saturating_sub(age.reported_ms())),
     }
 }
 
@@ -212,8 +232,9 @@ impl StateSaver {
 
     /// Writes the state if it has changed or was last written `refresh` ago. Returns whether it was due.
     async fn save_if_due(&mut self, refresh: Duration) -> bool {
-        let state = self.sources.reader.base();
+        // The age comes first, because it must also hold for the state.
         let contact = self.sources.contact.contact();
+        let state = self.sources.reader.base();
         let current = FileSummary::new(&state, &self.sources.authority);
         let due = self.written.as_ref().is_none_or(|written| {
             self.is_failing
@@ -227,13 +248,12 @@ impl StateSaver {
             return false;
         }
 
-        let led_at = Time(Time::now().0.saturating_sub(contact.age.reported_ms()));
         let Position { epoch, index } = state.position();
         let header = Header {
             server_ids: self.sources.server_ids.ids(),
             index,
             epoch,
-            led_at,
+            led_at: led_at(contact.age, Time::now()),
             last_uses: self.sources.last_uses.to_stored(),
             access: current.settings.as_deref().cloned(),
             ..self.header.clone()
@@ -262,6 +282,16 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_clock_that_was_set_back_makes_the_age_unknown() {
+        let stored = led_at(Age::Known(Duration::from_secs(1)), Time(5000));
+        assert_eq!(age_since(stored, Time(9000)), Age::Known(Duration::from_secs(5)));
+
+        let age = age_since(stored, Time(1000));
+        assert_eq!((age.reported(), age.assumed()), (Age::Unknown.reported(), Duration::ZERO));
+        assert_eq!(age_since(led_at(age, Time(1000)), Time(9000)), age, "also after the next restart");
+    }
+
     #[tokio::test]
     async fn a_failed_write_is_repeated_without_a_change() {
         let parent = tempfile::tempdir().unwrap();
@@ -269,8 +299,8 @@ mod tests {
         let (mut writer, reader) = view::new();
         let sources = StateSources {
             authority: Arc::new(Authority::open(reader.clone())),
+            contact: Arc::new(ServerContact::new(reader.clone(), SPACING)),
             reader,
-            contact: Arc::new(ServerContact::new(SPACING)),
             server_ids: Arc::default(),
             last_uses: LastUses::default(),
         };

@@ -6,8 +6,7 @@
 //! The next step depends on why a stream has ended ([`StreamEnd`]):
 //!
 //! - **The stream had worked.** A new round begins, in which its server comes last. There is no pause, unless
-//!   `adaptive_limits` asks for one. The sidecar also leaves a server that is silent or knows no leader while others
-//!   do.
+//!   `adaptive_limits` asks for one. The sidecar also leaves a server for better ones ([`Flaw`]).
 //! - **It failed early, or the server stayed behind the view.** The round continues. After a whole round of failures,
 //!   the pauses grow, with jitter.
 //! - **The server has another lineage.** Its log does not continue the view (`lictor_registry::lineage`). It is
@@ -20,7 +19,7 @@
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
-use lictor_backend::forward::{AskError, Router, SpareConnections};
+use lictor_backend::forward::{AskError, BETTER_SERVER_AGE, ProbeResult, Router, SpareConnections};
 use lictor_base::{backoff::Backoff, cluster::ClusterId};
 use lictor_proto::{
     DecodeError,
@@ -90,9 +89,36 @@ pub(super) enum StreamEnd {
     OtherLineage,
     #[error("the server belongs to another cluster")]
     OtherCluster,
-    /// Contains the servers that know a leader.
+    /// Contains the servers that work.
+    #[error("{0}")]
+    OthersAreBetter(Flaw, Vec<SocketAddr>),
+}
+
+/// Why other servers are better than the followed one.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Flaw {
     #[error("the server is silent or knows no leader, but others do")]
-    Leaderless(Vec<SocketAddr>),
+    Leaderless,
+    #[error("the server lags behind the leader, but others do not")]
+    Lagging,
+    #[error("the server's changes arrive late, and others respond much faster")]
+    SlowLink,
+}
+
+impl Flaw {
+    fn of(server: &String, probe: &ProbeResult, progress: &Progress, contact: &ServerContact) -> Option<Self> {
+        // On a narrow link, the answer to a probe waits behind the stream's data.
+        let is_receiving = progress.last().is_some_and(|last| last.elapsed() <= DURING_PROBE);
+        if probe.lagging.contains(server) {
+            Some(Self::Lagging)
+        } else if probe.has_better_than(server) && !is_receiving {
+            Some(Self::Leaderless)
+        } else if probe.has_quicker_than(server) && contact.setback() >= BETTER_SERVER_AGE {
+            Some(Self::SlowLink)
+        } else {
+            None
+        }
+    }
 }
 
 impl From<DecodeError> for StreamEnd {
@@ -104,7 +130,7 @@ impl From<DecodeError> for StreamEnd {
 impl StreamEnd {
     /// Whether a stream that ends this way after `duration` had worked.
     fn had_worked(&self, duration: Duration) -> bool {
-        (duration >= MIN_WORKING_STREAM && !self.is_behind()) || matches!(self, Self::Leaderless(_))
+        (duration >= MIN_WORKING_STREAM && !self.is_behind()) || matches!(self, Self::OthersAreBetter(..))
     }
 
     fn is_behind(&self) -> bool {
@@ -115,6 +141,8 @@ impl StreamEnd {
 /// The server of one stream.
 pub(super) struct FollowedServer {
     address: SocketAddr,
+    /// Whether it has had everything that the view has.
+    has_reached_view: bool,
     /// Since when its state has been older than the view.
     behind_since: Option<Instant>,
     /// The Raft IDs of its cluster; `None` before the first heartbeat that has them.
@@ -123,7 +151,7 @@ pub(super) struct FollowedServer {
 
 impl FollowedServer {
     pub(super) fn new(address: SocketAddr) -> Self {
-        Self { address, behind_since: None, server_ids: None }
+        Self { address, has_reached_view: false, behind_since: None, server_ids: None }
     }
 }
 
@@ -220,6 +248,7 @@ impl StreamTask {
             }
 
             self.contact.record_stream_end();
+            self.router.set_followed(None);
             self.settings.announcement.send_replace(None);
             if matches!(ended, StreamEnd::OtherLineage) {
                 self.defer_other_lineage(server).await;
@@ -267,8 +296,8 @@ impl StreamTask {
         }
 
         self.round.restart(Some(server));
-        if let StreamEnd::Leaderless(with_leader) = ended {
-            self.round.restrict_to(with_leader);
+        if let StreamEnd::OthersAreBetter(_, working) = ended {
+            self.round.restrict_to(working);
             // The others may have been recovered into a new lineage. Accept it without trying this server again, which
             // still has the view's lineage and would be preferred forever.
             self.round.may_end_in_other_lineage = self.contact.contact().silence >= LOST_QUORUM;
@@ -299,20 +328,18 @@ impl StreamTask {
         let better_servers = async {
             sleep(shortest_stay).await;
             loop {
-                let others = router.better_than(&address).await;
-                // On a narrow link, the answer to a probe waits behind the stream's data.
-                if progress.last().is_none_or(|last| last.elapsed() > DURING_PROBE) {
-                    return others;
+                let probe = router.next_probe().await;
+                if let Some(flaw) = Flaw::of(&address, &probe, &progress, &contact) {
+                    let working = probe.working.iter().filter_map(|other| other.parse().ok());
+                    return StreamEnd::OthersAreBetter(flaw, working.collect());
                 }
             }
         };
 
         tokio::select! {
             ended = self.follow_when_admitted(server) => ended,
-            others = better_servers => {
-                StreamEnd::Leaderless(others.iter().filter_map(|other| other.parse().ok()).collect())
-            }
-            never = recheck_when_silent(&router, &contact, silence) => match never {},
+            ended = better_servers => ended,
+            never = recheck_when_old(&router, &contact, silence) => match never {},
         }
     }
 
@@ -390,15 +417,16 @@ impl StreamTask {
             AppliedMessage::Progress => Ok(()),
             AppliedMessage::State => {
                 self.needs_whole_state = false;
-                self.remember_servers(server);
+                self.record_origin(server);
                 Ok(())
             }
             AppliedMessage::Heartbeat(heartbeat) => self.handle_heartbeat(*heartbeat, server),
         }
     }
 
-    /// Records the servers of the followed cluster, once the view is from there.
-    pub(super) fn remember_servers(&self, server: &FollowedServer) {
+    /// Records whether the view is from the followed cluster, and then the servers of that cluster.
+    pub(super) fn record_origin(&self, server: &FollowedServer) {
+        self.contact.expect_other_lineage(self.decoder.expects_other_lineage());
         if let Some(ids) = server.server_ids.as_ref().filter(|_| self.decoder.replacement.is_none()) {
             self.server_ids.set(ids.clone());
         }
@@ -432,7 +460,7 @@ impl StreamTask {
         self.decoder.writer.set_withheld(false);
         self.last_refusal = None;
 
-        self.remember_servers(server);
+        self.record_origin(server);
         if own_cluster.is_none()
             && let Some(cluster) = cluster
         {
@@ -441,6 +469,7 @@ impl StreamTask {
         self.publish_cluster_level(cluster, heartbeat.cluster_level());
 
         let server_index = Index(heartbeat.index);
+        let knows_leader = heartbeat.known_leader;
         let wants_everything = self.wants_everything(&heartbeat);
         self.settings.announcement.send_replace(Some(Announcement::of(server.address, &heartbeat)));
         self.contact.record(heartbeat);
@@ -449,7 +478,12 @@ impl StreamTask {
         if wants_everything != self.policy.copies_everything && server_index > Index(0) {
             return Err(StreamEnd::CopyModeChanged);
         }
-        self.check_lag(server, server_index)
+        self.check_lag(server, server_index)?;
+
+        // Without a leader, the server may be cut off from the others.
+        let serves_reads = server.has_reached_view && knows_leader;
+        self.router.set_followed(serves_reads.then(|| server.address.to_string()));
+        Ok(())
     }
 
     /// Records the Raft IDs in a heartbeat. The first heartbeat with IDs decides whether the view must be replaced.
@@ -491,7 +525,7 @@ impl StreamTask {
     fn check_lag(&mut self, server: &mut FollowedServer, server_index: Index) -> Result<(), StreamEnd> {
         // The index of another lineage is not comparable, and its state may take long to arrive.
         if server_index >= self.decoder.index() || (self.decoder.expects_other_lineage() && server_index > Index(0)) {
-            self.contact.follow(server.address);
+            server.has_reached_view = true;
             server.behind_since = None;
             self.streams_behind = 0;
             return Ok(());
@@ -568,12 +602,13 @@ pub(super) async fn next_message<T>(
     }
 }
 
-/// Makes the router probe the servers whenever no leader has been heard for `silence`: the followed server may have
-/// failed, or be cut off from the majority, or the cluster may have been recovered without it.
-async fn recheck_when_silent(router: &Router, contact: &ServerContact, silence: Duration) -> Infallible {
+/// Makes the router probe the servers whenever no leader has been heard for `silence`, or the view has fallen behind: the followed server
+/// may have failed, lag, or be cut off from the majority, or the cluster may have been recovered without it.
+async fn recheck_when_old(router: &Router, contact: &ServerContact, silence: Duration) -> Infallible {
     sleep(silence / 4).await;
     loop {
-        let remaining = silence.saturating_sub(contact.contact().silence);
+        let until_silent = silence.saturating_sub(contact.contact().silence);
+        let remaining = until_silent.min(BETTER_SERVER_AGE.saturating_sub(contact.setback()));
         if remaining.is_zero() {
             router.recheck();
         }

@@ -111,6 +111,8 @@ impl StreamTask {
             common_index: if has_all_fields { state.common_index().0 } else { 0 },
             service_prefixes: self.policy.prefixes().map(ToString::to_string).collect(),
             subscribe: subscriptions.collect(),
+            // The former stream may have taken this demand.
+            reach_index: self.decoder.writer.reader().index_waited_for().0,
             incremental_nodes: true,
             ..SubscribeRequest::default()
         }
@@ -177,7 +179,12 @@ impl StreamTask {
         subscriptions: &mut SubscriptionState,
         server: &mut FollowedServer,
     ) -> Result<(), StreamEnd> {
-        if let Some(heartbeat) = event.heartbeat {
+        if let Some(mut heartbeat) = event.heartbeat {
+            // A server before 0.5.0 names its own index, but sends that only with the next part, or after seconds.
+            let is_empty = event.parts.is_empty() && event.index == 0;
+            if heartbeat.clock_ms.is_none() && is_empty && self.decoder.index() > Index(0) {
+                heartbeat.index = heartbeat.index.min(self.decoder.index().0);
+            }
             self.handle_heartbeat(heartbeat, server)?;
         }
 
@@ -190,7 +197,7 @@ impl StreamTask {
         if event.index > 0 {
             let position = Position { epoch: decode_epoch(event.epoch), index: Index(event.index) };
             self.apply_parts(subscriptions, position, event.indexes.unwrap_or_default());
-            self.remember_servers(server);
+            self.record_origin(server);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 //! - [`mocks`] stand in for other servers, [`installed`] finds programs of the
 //!   operating system, and [`debian`] is a container to install packages in;
 //! - [`namespaces`] gives every agent its own host with a network that can be cut, if the kernel allows it;
+//! - [`hanging_syncs`] and [`dead_disk`] let disks hang;
 //! - [`large`] tests with many keys, [`cluster::fleet`] with many hosts, and [`former`] builds the previous release;
 //! - [`abuse`] attacks an agent while a normal client uses it;
 //! - [`mirror`] connects two registries with `lictor mirror`;
@@ -37,6 +38,7 @@ pub mod dns;
 pub mod doctor;
 pub mod former;
 pub mod former_tests;
+pub mod hanging_syncs;
 pub mod http;
 pub mod installed;
 pub mod kubernetes;

@@ -17,7 +17,7 @@ use std::{
     io::{BufRead, BufReader},
     net::Ipv4Addr,
     process::{Child, Command, ExitStatus, Stdio},
-    sync::{Mutex, Once},
+    sync::{Mutex, MutexGuard, Once, PoisonError},
     thread,
     time::{Duration, Instant},
 };
@@ -154,6 +154,13 @@ pub enum Packets {
     Rejected,
 }
 
+/// One way on the line of a host.
+#[derive(Clone, Copy, Debug)]
+pub enum Direction {
+    ToHost,
+    FromHost,
+}
+
 /// The line between a host and the router.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Line {
@@ -182,6 +189,8 @@ pub struct Network {
     pub hosts: Vec<Host>,
     /// The rules of the current cuts, as arguments for `ip rule`.
     cuts: Mutex<Vec<Vec<String>>>,
+    /// The commands of `tc` that widen the narrow lines again.
+    narrow_lines: Mutex<Vec<String>>,
     /// Empty if lines have no delay and no loss.
     lines: Vec<ImpairedLink>,
 }
@@ -198,7 +207,12 @@ impl Network {
             let written = fs::write(format!("/proc/sys/net/ipv4/{setting}"), value);
             written.unwrap_or_else(|error| panic!("the router's {setting}: {error}"));
         }
-        Self { hosts: (1..=count).map(make).collect(), cuts: Mutex::default(), lines: Vec::new() }
+        Self {
+            hosts: (1..=count).map(make).collect(),
+            cuts: Mutex::default(),
+            narrow_lines: Mutex::default(),
+            lines: Vec::new(),
+        }
     }
 
     /// Makes the line of every host slow. Packets between two hosts cross two lines, so they take twice the delay. This
@@ -232,7 +246,7 @@ impl Network {
         };
         let rule = format!("priority {PRIORITY} iif {} to {} {port} {action}", from.interface, to.address);
         let rule: Vec<String> = rule.split_whitespace().map(str::to_owned).collect();
-        let mut cuts = self.locked();
+        let mut cuts = locked(&self.cuts);
         if !cuts.contains(&rule) {
             ip(&[&["rule", "add"], &words(&rule)[..]].concat());
             cuts.push(rule);
@@ -276,19 +290,48 @@ impl Network {
         }
     }
 
-    /// Removes all cuts.
+    /// Limits the packets of one TCP port on a host's line to 1 Mbit/s from now on.
+    ///
+    /// # Panics
+    /// The limit cannot be set, or the line has one.
+    pub fn narrow(&self, host: usize, direction: Direction, port: u16) {
+        let host = &self.hosts[host];
+        let (namespace, device) = match direction {
+            Direction::ToHost => (String::new(), host.interface.as_str()),
+            Direction::FromHost => (format!("-netns {}", host.namespace.trim_start_matches("/run/netns/")), "eth0"),
+        };
+        tc(&format!("{namespace} qdisc add dev {device} root handle 1: htb"));
+        tc(&format!("{namespace} class add dev {device} parent 1: classid 1:1 htb rate 1mbit"));
+        tc(&format!("{namespace} qdisc add dev {device} parent 1:1 bfifo limit 100000"));
+        for end in ["sport", "dport"] {
+            let filter = format!("protocol ip u32 match ip {end} {port} 0xffff flowid 1:1");
+            tc(&format!("{namespace} filter add dev {device} parent 1: {filter}"));
+        }
+        locked(&self.narrow_lines).push(format!("{namespace} qdisc del dev {device} root"));
+    }
+
+    /// Removes all cuts, and the limits of narrow lines.
     ///
     /// # Panics
     /// A rule cannot be removed.
     pub fn heal(&self) {
-        for rule in self.locked().drain(..) {
+        for rule in locked(&self.cuts).drain(..) {
             ip(&[&["rule", "del"], &words(&rule)[..]].concat());
         }
+        locked(&self.narrow_lines).drain(..).for_each(|command| tc(&command));
     }
+}
 
-    fn locked(&self) -> std::sync::MutexGuard<'_, Vec<Vec<String>>> {
-        self.cuts.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-    }
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs the program that shapes traffic.
+///
+/// # Panics
+/// It fails.
+pub fn tc(arguments: &str) {
+    succeeded(Command::new("/sbin/tc").args(arguments.split_whitespace()));
 }
 
 fn words(rule: &[String]) -> Vec<&str> {

@@ -7,7 +7,7 @@ use std::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
@@ -24,7 +24,7 @@ use lictor_registry::{
     command::{Command, Outcome, Written},
     model::Index,
     state::{Change, ChangedTopics, Record, StateWithKeys},
-    view::{self, Reader, Writer},
+    view::{self, Contact, Reader, Writer},
 };
 use lictor_server::{
     backend::{LocalServer, server_backend},
@@ -80,6 +80,8 @@ pub struct Store {
     applied: Mutex<Applied>,
     pub reader: Reader,
     pub interface: LocalInterface,
+    /// Since when the server reports that it lacks changes.
+    pub stuck_since: Mutex<Option<Instant>>,
     fanout: Arc<Fanout>,
     port: ReservedPort,
 }
@@ -108,6 +110,7 @@ impl Store {
             applied: Mutex::new(Applied { state: StateWithKeys::default(), writer, untold: Vec::new() }),
             reader,
             interface: LocalInterface::default(),
+            stuck_since: Mutex::default(),
             fanout: Arc::new(Fanout::with_limits(ring, usize::MAX)),
             port: ReservedPort::free(),
         })
@@ -131,7 +134,6 @@ impl Store {
             address: self.port.address.to_string(),
             datacenters,
             timeouts: Timeouts::default(),
-            initial_age: lictor_registry::view::Age::Unknown,
         };
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
         let cluster = OwnCluster::default();
@@ -223,8 +225,9 @@ impl Consensus for Store {
         self.log.ids.clone()
     }
 
-    fn last_contact(&self) -> Option<Duration> {
-        Some(Duration::ZERO)
+    fn contact(&self) -> Contact {
+        let age = self.stuck_since.lock().unwrap().map_or(Duration::ZERO, |since| since.elapsed());
+        Contact::new(self.leader().is_some(), age)
     }
 
     fn report(&self, _: bool) -> Result<ServersReport, AskError> {

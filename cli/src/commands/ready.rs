@@ -2,7 +2,7 @@
 
 use std::{io, process::ExitCode, time::Duration};
 
-use anyhow::anyhow;
+use anyhow::{anyhow, bail};
 use clap::Args;
 use hyper::StatusCode;
 use lictor_api_client::{
@@ -16,11 +16,14 @@ use tokio::time::{Instant, sleep};
 
 const EXAMPLES: &str = "\
 A server is ready when it follows a leader and has caught up. A sidecar is ready when it can answer lookups, also without servers.
+A rollout needs -synced: a sidecar that its new settings cut off from the servers still answers lookups.
 The command needs no token. It exits with 2 if the agent is not ready, and with 1 if it does not answer.
 
 Examples:
-  Wait for the agent after its restart:
-    lictor ready -wait=5m";
+  Wait until the agent answers lookups:
+    lictor ready -wait=5m
+  After a restart, wait until the rollout may go on:
+    lictor ready -synced -wait=5m";
 
 const NOT_READY: u8 = 2;
 const PAUSE: Duration = Duration::from_millis(200);
@@ -33,6 +36,9 @@ pub struct ReadyFlags {
     /// Ask again until the agent answers and is ready, for at most this time, such as 30s
     #[arg(long, value_name = "TIME")]
     wait: Option<String>,
+    /// Also require a current view, gossip with a server, and that the servers have accepted the agent's registrations
+    #[arg(long)]
+    synced: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -41,13 +47,19 @@ pub async fn run(flags: ReadyFlags, out: &mut impl io::Write) -> anyhow::Result<
     let wait = flags.wait.as_deref().map_or(Ok(Duration::ZERO), duration::parse);
     let wait = wait.map_err(|problem| anyhow!("-wait: {}", problem.explain_for_flag()))?;
     let agent = target::single_agent(&flags.http).await?.with_timeout(RESPONSE_LIMIT);
+    let path = if flags.synced { "/v1/lictor/ready?synced" } else { "/v1/lictor/ready" };
 
     let began = Instant::now();
     let mut printed = None;
     loop {
-        let result = agent.get_response("/v1/lictor/ready").await;
+        let result = agent.get_response(path).await;
         let remaining = wait.saturating_sub(began.elapsed());
         let reason = match result {
+            Ok(response) if flags.synced && response.body != "synced" => {
+                bail!(
+                    "the agent is ready, but runs a release before 0.5.0, which ignores -synced: upgrade it, or omit the flag"
+                )
+            }
             Ok(_) => break,
             Err(ClientError::Status { status: StatusCode::SERVICE_UNAVAILABLE, reason, .. }) => reason,
             Err(

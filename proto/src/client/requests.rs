@@ -46,7 +46,9 @@ impl Client {
     ) -> BoxFuture<'a, Result<Response, AskError>> {
         // Each has its own box, so that a write does not copy the large futures of the others.
         match request {
-            Request::Write(command) => self.write(server, command, by).map_ok(Response::Written).boxed(),
+            Request::Write(command) | Request::Commit(command) => {
+                self.write(server, command, by).map_ok(Response::Written).boxed()
+            }
             Request::Barrier => self.barrier(server).map_ok(Response::Index).boxed(),
             Request::Servers { any_server } => self.servers(server, *any_server, by).map_ok(Response::Servers).boxed(),
             Request::Fetch(fetch) => self.fetch(server, fetch).map_ok(Response::Fetched).boxed(),

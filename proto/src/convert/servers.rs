@@ -1,10 +1,10 @@
-//! The leader's report on the servers.
+//! The leader's report on the servers, and what a server says about itself.
 
 use std::time::Duration;
 
-use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport};
+use lictor_backend::{ServerName, ServerReport, ServersChange, ServersReport, forward::ServerCondition};
 use lictor_base::time::Time;
-use lictor_registry::model::Index;
+use lictor_registry::{model::Index, view::Age};
 
 use super::{
     DecodeError,
@@ -67,6 +67,23 @@ impl TryFrom<internal::ServerReport> for ServerReport {
             stable_since: Time(server.stable_since_ms),
             support: server.support.map(Into::into),
         })
+    }
+}
+
+impl From<internal::Heartbeat> for ServerCondition {
+    fn from(heartbeat: internal::Heartbeat) -> Self {
+        Self { age: heartbeat.age(), leader: Some(heartbeat.leader).filter(|leader| !leader.is_empty()) }
+    }
+}
+
+impl internal::Heartbeat {
+    /// The age of the server's state when it made this heartbeat.
+    pub fn age(&self) -> Age {
+        match self.leader_contact_ms {
+            // Servers up to 0.3.0 send this if they have had no leader since their start.
+            0 if !self.known_leader => Age::Unknown,
+            age_ms => Age::from_reported(Duration::from_millis(age_ms)),
+        }
     }
 }
 

@@ -2425,7 +2425,7 @@ pub struct ServerReport {
     pub voter: bool,
     #[prost(bool, tag = "5")]
     pub leader: bool,
-    /// The time since the server last responded to the leader. Absent if it never did.
+    /// The time since the server last responded to the leader, or the age of its log if that lags. Absent if it never responded.
     #[prost(uint64, optional, tag = "6")]
     pub last_contact_ms: ::core::option::Option<u64>,
     /// The last log entry that the server is known to have.
@@ -2778,7 +2778,7 @@ pub struct Changes {
 /// Shows that the stream is alive.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Heartbeat {
-    /// The index of the server's last change. The watcher may not have received that change yet.
+    /// With this index, the watcher has everything of the server that concerns it. It may not have received that change yet.
     #[prost(uint64, tag = "1")]
     pub index: u64,
     /// The leader's RPC address. Empty if unknown.
@@ -2790,7 +2790,7 @@ pub struct Heartbeat {
     /// The RPC addresses of all voters.
     #[prost(string, repeated, tag = "4")]
     pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The time since the server's last contact with the leader. 0 on the leader.
+    /// The age of the server's state. 0 on the leader. Before 0.5.0, the time since the server's last contact with the leader.
     #[prost(uint64, tag = "5")]
     pub leader_contact_ms: u64,
     /// The Raft IDs of all voters.
@@ -2817,6 +2817,9 @@ pub struct Heartbeat {
     /// The fingerprint of the CAs of servers. A sidecar to which others were issued renews its certificate. 0 if there are none.
     #[prost(fixed64, tag = "13")]
     pub server_authorities: u64,
+    /// A reading of the server's monotonic clock, which shows how long the heartbeat was on its way. Absent before 0.5.0.
+    #[prost(uint64, optional, tag = "14")]
+    pub clock_ms: ::core::option::Option<u64>,
 }
 /// The settings of access control that also hold at sidecars.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -20,8 +20,8 @@ pub struct Freshness {
     /// registered, and the data may be out of date.
     #[prost(bool, tag = "1")]
     pub known_leader: bool,
-    /// The time since the last contact with the leader (on a sidecar: with a server that knows the
-    /// leader), in milliseconds.
+    /// The age of the data, in milliseconds: the time since the agent last had everything that the
+    /// leader had committed.
     #[prost(uint64, tag = "2")]
     pub last_contact_ms: u64,
 }

@@ -16,7 +16,7 @@ use lictor_archive::{
     write,
 };
 use lictor_backend::{Archive, BackendError, ByteStream, SaveOptions, forward::AskError};
-use lictor_registry::{state::StateWithKeys, view::Contact};
+use lictor_registry::state::StateWithKeys;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -38,8 +38,7 @@ impl ArchiveService {
             self.reader.reach(index).await;
         }
 
-        let (known_leader, last) = self.consensus.contact();
-        let contact = Contact::new(known_leader, last.unwrap_or(Duration::MAX));
+        let contact = self.consensus.contact();
         let state = self.reader.base_with_keys();
         let manifest = self.manifest();
         let warnings = if options.for_consul { report_omissions(state.clone()).await? } else { Vec::new() };

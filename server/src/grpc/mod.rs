@@ -60,7 +60,11 @@ use lictor_proto::{
     metering::{self, Meter},
 };
 use lictor_registry::{model::NodeName, view::Reader};
-use tokio::{net::TcpListener, sync::Semaphore, time::timeout};
+use tokio::{
+    net::TcpListener,
+    sync::Semaphore,
+    time::{Instant, timeout},
+};
 use tokio_util::sync::CancellationToken;
 use tonic::{
     Request, Response, Status, Streaming,
@@ -75,10 +79,7 @@ pub use self::{
 };
 use self::{direct::Dispatcher, pacer::Pacer, requests::split_head, series::Replies, watchers::WatcherEntry};
 use crate::{
-    backend::ServerBackend,
-    enrollment::EnrollmentService,
-    execute::Executor,
-    fanout::{Density, Fanout},
+    backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout,
     remote_client::name_cluster,
 };
 
@@ -144,6 +145,7 @@ struct Inner {
     init_permits: Semaphore,
     encoded_state: encoded_state::EncodedStateCache,
     encoded_parts: encoded_parts::EncodedPartCache,
+    started: Instant,
     tasks: Tasks,
 }
 
@@ -167,6 +169,7 @@ impl RegistryService {
             init_permits: Semaphore::new(MAX_INITS),
             encoded_state: encoded_state::EncodedStateCache::default(),
             encoded_parts: encoded_parts::EncodedPartCache::default(),
+            started: Instant::now(),
             tasks: tasks.clone(),
         };
         Self { inner: Arc::new(inner) }
@@ -425,17 +428,21 @@ impl Inner {
 
     fn heartbeat(&self, resumption: internal::Resumption, is_first: bool) -> Heartbeat {
         let leader = self.executor.consensus.leader();
+        // The age comes first, because it must also hold for the index.
+        let age = self.backend.contact().age;
+        let state = self.reader.load();
         Heartbeat {
             access: is_first.then(|| self.executor.authority.settings().for_sidecars().into()),
-            index: self.fanout.newest(Density::Dense).borrow().0,
+            index: state.index().0,
             known_leader: leader.is_some(),
             leader: leader.unwrap_or_default(),
             servers: self.executor.consensus.servers(),
             server_ids: self.executor.consensus.server_ids(),
-            leader_contact_ms: self.backend.contact().age.reported_ms(),
-            instances: Some(self.reader.load().instance_count() as u64),
+            leader_contact_ms: age.reported_ms(),
+            clock_ms: self.started.elapsed().as_millis().try_into().ok(),
+            instances: Some(state.instance_count() as u64),
             cluster: encode_cluster(self.cluster.get()),
-            level: self.reader.load().level().0,
+            level: state.level().0,
             resumption: resumption.into(),
             sidecar_authority: self.enrollment.as_ref().map(|service| service.fingerprint()).unwrap_or_default(),
             server_authorities: self.enrollment.as_ref().map_or(0, |service| service.server_authorities_fingerprint()),

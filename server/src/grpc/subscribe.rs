@@ -238,6 +238,10 @@ impl Subscriber {
                 self.sent_index = state.index();
                 self.progress_at = now + PROGRESS_INTERVAL;
             }
+            // Later changes of this state do not concern the subscriber, so it is current without their index.
+            if let Some(heartbeat) = event.heartbeat.as_mut().filter(|heartbeat| heartbeat.index <= state.index().0) {
+                heartbeat.index = self.sent_index.0;
+            }
             self.sent = Some(state);
         }
 

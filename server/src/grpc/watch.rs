@@ -37,7 +37,7 @@ use tokio::{
 };
 use tokio_stream::wrappers;
 use tonic::Status;
-use tracing::{Instrument, debug, debug_span};
+use tracing::{Instrument, debug, debug_span, warn};
 
 use super::{Inner, resumption::StreamStart, watchers::WatcherEntry};
 use crate::fanout::{ChangesAfter, Density};
@@ -75,6 +75,8 @@ pub struct WatchStream {
     density: Density,
     /// The index up to which the watcher has everything. `None` while a whole state is being sent.
     cursor: Option<Index>,
+    /// Whether the watcher has got a whole state, and has not caught up since.
+    is_after_whole_state: bool,
     /// Whether the first heartbeat, which reports how the stream begins, has been sent.
     has_begun: bool,
 }
@@ -92,7 +94,10 @@ impl Stream for WatchStream {
         };
         self.has_begun = true;
         match &event {
-            Some(Event::InitDone(done)) => self.cursor = Some(Index(done.index)),
+            Some(Event::InitDone(done)) => {
+                self.cursor = Some(Index(done.index));
+                self.is_after_whole_state = true;
+            }
             Some(Event::Heartbeat(heartbeat)) => self.note_heartbeat(heartbeat),
             _ => {}
         }
@@ -122,6 +127,7 @@ impl WatchStream {
                 self.due_index = self.due_index.max(index);
             }
             if cursor >= self.due_index {
+                self.is_after_whole_state = false;
                 return Poll::Pending;
             }
 
@@ -131,7 +137,12 @@ impl WatchStream {
                     let sparse_after = (self.density == Density::Sparse).then_some(cursor.0);
                     return Poll::Ready(Event::Changes(Changes { changes: encoded, sparse_after }));
                 }
-                ChangesAfter::TooOld { floor } => {
+                ChangesAfter::TooOld { mut floor } => {
+                    if self.is_after_whole_state {
+                        warn!(node = %self.node, "host needs another copy of the catalog; if this repeats, its link is too slow");
+                        // A state that other streams share may be nearly as old as the ring's floor.
+                        floor = floor.max(self.due_index);
+                    }
                     self.cursor = None;
                     // The channel has room, because the previous request was answered. If the
                     // second task has ended, `messages` ends as well.
@@ -193,6 +204,7 @@ pub(super) fn start(
         has_sparse_view: request.has_sparse_view,
         density: Density::Dense,
         cursor,
+        is_after_whole_state: false,
         has_begun: false,
     }
 }

@@ -16,12 +16,13 @@
 //!
 //! All these commands are idempotent, so consecutive leaders may propose the same ones.
 //!
-//! Separate tasks run `drains`, `reachability`, `replication`, `sessions`, `timeline` and `upgrade`.
+//! Separate tasks run `drains`, `hanging_disk`, `reachability`, `replication`, `sessions`, `timeline` and `upgrade`.
 
 pub mod access;
 mod bootstrap;
 pub mod drains;
 pub mod formation;
+pub mod hanging_disk;
 mod identity;
 pub mod leaving;
 mod proofs;

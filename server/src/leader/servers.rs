@@ -169,7 +169,7 @@ fn quorum(voters: usize) -> usize {
 }
 
 /// The server to remove, if any. The pool must report it as failed, and the others must keep a
-/// majority and at least [`Autopilot::min_quorum`] voters. In addition, its removal must improve fault
+/// majority and at least [`Autopilot::min_quorum`] voters. In addition, the removal of all failed voters must improve fault
 /// tolerance, or it must have been gone for ten minutes. A non-voter is removed after ten minutes.
 pub fn dead(report: &ServersReport, members: &[Member], autopilot: &Autopilot, now: Time) -> Option<Uuid> {
     if !autopilot.cleanup_dead_servers {
@@ -181,14 +181,19 @@ pub fn dead(report: &ServersReport, members: &[Member], autopilot: &Autopilot, n
         // A server that is not in the pool, or is there under another ID, may still be joining.
         member.is_some_and(|member| member.status == MemberStatus::Failed) && !is_alive(server, ANSWERS_WITHIN)
     };
+    let failed_voters = report.servers.iter().filter(failed).filter(|server| server.voter).count();
+    let min_voters = autopilot.min_quorum as usize;
     let removable = |server: &&ServerReport| {
         let (alive, voters) = count_voters_without(server.node_id, report, ANSWERS_WITHIN);
         if !server.voter {
             return gone_for(server, now) >= DEAD_AFTER;
         }
         let fault_tolerance = |voters: usize| alive.checked_sub(quorum(voters));
-        let keeps_quorum = fault_tolerance(voters).is_some() && voters >= autopilot.min_quorum as usize;
-        keeps_quorum && (fault_tolerance(voters) > fault_tolerance(voters + 1) || gone_for(server, now) >= DEAD_AFTER)
+        let keeps_quorum = fault_tolerance(voters).is_some() && voters >= min_voters;
+        // Of five voters, only the second removal improves it.
+        let remaining = (voters + 1 - failed_voters).max(min_voters);
+        let improves = fault_tolerance(remaining) > fault_tolerance(voters + 1);
+        keeps_quorum && (improves || gone_for(server, now) >= DEAD_AFTER)
     };
 
     report.servers.iter().filter(failed).find(removable).map(|server| server.node_id)
@@ -254,6 +259,7 @@ mod tests {
         let keeps = Autopilot { cleanup_dead_servers: false, ..Autopilot::default() };
         let default = Autopilot::default();
         let wants_three = Autopilot { min_quorum: 3, ..Autopilot::default() };
+        let wants_four = Autopilot { min_quorum: 4, ..Autopilot::default() };
         for (answers, autopilot, gone_for, removed) in [
             (&[true, true, false][..], &default, Duration::ZERO, None),
             (&[true, true, false], &default, long, Some(3)),
@@ -261,8 +267,10 @@ mod tests {
             (&[true, true, false], &keeps, long, None),
             (&[true, true, true, false], &default, Duration::ZERO, Some(4)),
             (&[true, true, true, false], &wants_three, Duration::ZERO, Some(4)),
-            (&[true, true, true, false, false], &default, Duration::ZERO, None),
-            (&[true, true, true, false, false], &default, long, Some(4)),
+            (&[true, true, true, true, false], &default, Duration::ZERO, None),
+            (&[true, true, true, false, false], &default, Duration::ZERO, Some(4)),
+            (&[true, true, true, false, false], &wants_four, Duration::ZERO, None),
+            (&[true, true, true, false, false], &wants_four, long, Some(4)),
             (&[true, false], &default, long, Some(2)),
             (&[true, true, true], &default, long, None),
         ] {

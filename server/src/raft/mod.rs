@@ -19,6 +19,7 @@
 //! | `snapshot` | the state as it is sent to another server |
 //! | `catch_ups` | the log entries that servers need after a snapshot |
 //! | `network` | client and server side of Raft's RPCs, on the port that sidecars use, too |
+//! | `contact` | the contact with a leader, and the age of the view |
 //! | `admission` | refuses servers of another cluster or lineage, and candidates that lack committed entries |
 //! | `levels` | the cluster levels that this server and its peers support |
 //! | `data_dir` | identity, format and lock of the data directory |
@@ -33,6 +34,7 @@
 mod admission;
 mod catch_ups;
 mod command_metrics;
+mod contact;
 pub mod data_dir;
 mod election_hold;
 mod environment;

@@ -1,12 +1,11 @@
 //! How current the view must be for a read.
 //!
 //! A stale read uses the view as it is. Other reads ask the leader for its index (a read barrier) and wait until the view
-//! has reached it. Without a leader, they use the last view, while the last contact is not older than
+//! has reached it. Without a leader, or if the view lags, they use it as it is, while it is not older than
 //! [`Settings::max_stale`](crate::Settings::max_stale). Only a consistent read fails in this case.
 
 use std::time::Duration;
 
-use http::HeaderMap;
 use lictor_backend::{BackendError, forward::RETRY_PAUSE};
 use lictor_registry::{
     model::Index,
@@ -26,7 +25,7 @@ pub enum Mode {
     Leader,
     /// As `Leader`, confirmed by a quorum.
     Consistent,
-    /// This node's current view (`?stale`, `?max_stale=`), if the last contact with the leader is recent enough.
+    /// This node's current view (`?stale`, `?max_stale=`), if it is not older than that.
     Stale(Option<Duration>),
     /// This node's current view, with the headers of a cached response (`?cached`).
     Cached,
@@ -76,16 +75,8 @@ impl Consistency {
 /// How current the data of an answer is.
 #[derive(Clone, Copy, Debug)]
 pub struct Freshness {
-    /// The last contact with a leader.
     pub contact: Contact,
     pub consistency: Consistency,
-}
-
-/// A server's contact with its leader, according to its response.
-pub(crate) fn contact_of(headers: &HeaderMap) -> Contact {
-    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let last_ms = text("x-consul-lastcontact").and_then(|text| text.parse().ok()).unwrap_or_default();
-    Contact::new(text("x-consul-knownleader") != Some("false"), Duration::from_millis(last_ms))
 }
 
 impl Reads {

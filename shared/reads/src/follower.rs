@@ -5,11 +5,9 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use http::HeaderMap;
 use lictor_acl::Credential;
-use lictor_backend::{Backend, BackendError, Fetch};
+use lictor_backend::{Backend, BackendError, Fetch, contact_of};
 use lictor_base::backoff::Backoff;
 use tokio::time::{Instant, sleep_until, timeout};
-
-use crate::consistency::contact_of;
 
 /// A server adds up to this fraction to the duration of a blocking query: 1/16.
 pub const JITTER_PART: u32 = 16;

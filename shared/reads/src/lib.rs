@@ -66,8 +66,7 @@ pub struct Settings {
     pub node_name: String,
     /// Whether this node is a server, whose view has everything.
     pub is_server: bool,
-    /// How long after the last contact with a leader lookups are still answered (`discovery_max_stale`). Zero: never
-    /// without a leader.
+    /// Up to which age a view that is not current answers lookups (`discovery_max_stale`).
     pub max_stale: Duration,
     /// How long a read that needs a leader waits for one (`rpc_hold_timeout`).
     pub leader_wait: Duration,

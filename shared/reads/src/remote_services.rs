@@ -13,7 +13,7 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, Credential, Rights};
-use lictor_backend::{Backend, Fetch};
+use lictor_backend::{Backend, Fetch, contact_of};
 use lictor_base::{error_phrases::refuses_token, query::encode, tasks::Tasks};
 use lictor_consul_json::{remote, translate::translate};
 use lictor_registry::{model::Index, state::Instance, view::Contact};
@@ -26,7 +26,6 @@ use tokio::{
 
 use crate::{
     FollowError, Followed, Follower, Mode, Pace, Reads, Settings,
-    consistency::contact_of,
     copy_terms::{self, CopyTerms},
 };
 
@@ -113,7 +112,7 @@ struct Content {
     /// `None` before the first response.
     rows: Option<Arc<[CachedInstance]>>,
     index: u64,
-    /// When the datacenter last confirmed the rows, and its own last contact with a leader at that time.
+    /// When the datacenter last confirmed the rows, and how current its server was at that time.
     confirmed: Option<(Instant, Contact)>,
     /// Whether the last query succeeded.
     is_reachable: bool,
@@ -129,7 +128,8 @@ impl Content {
     fn contact(&self) -> Contact {
         let Some((at, contact)) = self.confirmed else { return Contact::new(false, Duration::MAX) };
         let silence = at.elapsed();
-        Contact { known_leader: self.is_reachable && contact.known_leader, silence, age: contact.age.after(silence) }
+        let known_leader = self.is_reachable && contact.known_leader;
+        Contact { known_leader, silence, age: contact.age.after(silence), ..contact }
     }
 }
 
@@ -198,7 +198,9 @@ impl CachedService {
         let index = Index(content.index.max(1));
         let mut contact = content.contact();
         contact.known_leader &= !is_lost;
-        let rows = content.rows.clone().filter(|_| !contact.is_too_old(self.max_stale))?;
+        // The copy also ages while its blocking query waits.
+        let is_followed = contact.known_leader && content.confirmed.is_some_and(|(_, response)| response.is_current());
+        let rows = content.rows.clone().filter(|_| is_followed || !contact.is_too_old(self.max_stale))?;
         Some(CachedInstances { rows, rights, index, contact })
     }
 

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use lictor_backend::{
     Backend, BackendError, Fetch,
     coalesce::{Coalesce, SharedRequest},
+    contact_of,
 };
 use parking_lot::Mutex;
 
-use crate::{Reads, consistency::contact_of, lookup::MAX_BYTES};
+use crate::{Reads, lookup::MAX_BYTES};
 
 /// The lookups in progress, by path and by the secret of the token.
 pub(crate) type SharedLookups = Mutex<HashMap<(String, String), Weak<Coalesce<ServerLookup>>>>;

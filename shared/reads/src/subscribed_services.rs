@@ -5,6 +5,7 @@ use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lictor_acl::Credential;
+use lictor_backend::contact_of;
 use lictor_consul_json::{remote, translate::translate};
 use lictor_registry::{model::Index, state::Instance};
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ use serde_json::value::RawValue;
 use tokio::{sync::watch, time::sleep};
 use tracing::debug;
 
-use crate::{FollowError, Follower, LookupError, Pace, Reads, RemoteService, consistency::contact_of};
+use crate::{FollowError, Follower, LookupError, Pace, Reads, RemoteService};
 
 const PACE: Pace = Pace {
     wait: Duration::from_secs(60),

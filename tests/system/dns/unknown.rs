@@ -48,6 +48,20 @@ fn a_restarted_server_and_its_sidecar_know_the_age_of_the_state() {
 }
 
 #[test]
+fn a_server_that_has_crashed_does_not_deny_its_last_registration() {
+    let mut cluster = Cluster::start(2, 0);
+    let registration = json!({"Node": "external", "Address": "127.0.7.1", "Service": {"Service": "last"}});
+    cluster.servers[0].http().put("/v1/catalog/register", &registration).unwrap();
+    cluster.kill_servers();
+
+    let server = &mut cluster.servers[0];
+    server.start();
+    expect(server, SERVERS, NoError);
+    let code = server.dns().ask(Transport::Udp, "last.service.consul", RecordType::A).unwrap().metadata.response_code;
+    assert_ne!(code, NXDomain);
+}
+
+#[test]
 fn a_host_that_has_missed_its_removal_stops_answering() {
     let mut cluster = Cluster::init(1, 1);
     let mut host = cluster.sidecars.remove(0);

@@ -2,14 +2,19 @@
 
 use std::time::Duration;
 
-use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, command::succeeded, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, command::succeeded, former, wait};
+use rustix::process::Signal;
 
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// The exit code, and the last line of the output.
 fn ready(agent: &Agent, wait: &str) -> String {
+    ready_with(agent, &["-wait", wait])
+}
+
+fn ready_with(agent: &Agent, flags: &[&str]) -> String {
     let mut command = child::command(binary::path("lictor"));
-    command.args(["ready", "-wait", wait, "-http-addr", &agent.address(agent.ports.http).to_string()]);
+    command.arg("ready").args(flags).args(["-http-addr", &agent.address(agent.ports.http).to_string()]);
     let output = command.output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     format!("{} {}", output.status.code().unwrap(), text.lines().last().unwrap())
@@ -59,4 +64,37 @@ fn a_removed_host_is_not_ready_and_probes_use_no_rate() {
         let found = ready(&cluster.sidecars[0], "0s");
         wait::ensure(found.starts_with("2 "), || found)
     });
+}
+
+#[test]
+fn the_gate_stops_a_rollout_that_cuts_a_host_off() {
+    let mut cluster = Cluster::init_with(&binary::path("lictor"), 1, 1, Agent::with_config_directory);
+    cluster.agents().for_each(|agent| assert_eq!(ready_with(agent, &["-synced", "-wait=30s"]), "0 Ready"));
+
+    let host = &mut cluster.sidecars[0];
+    let unknown = "5ec2e700-0000-4000-8000-000000000001";
+    for (settings, expected) in [
+        (format!(r#"service {{ name = "web" token = "{unknown}" }}"#), "2 Not ready: the servers refuse registrations"),
+        (format!(r#"acl {{ tokens {{ agent = "{unknown}" }} }}"#), "2 Not ready: no leader answers this agent"),
+        (String::new(), "0 Ready"),
+    ] {
+        host.write_file("rollout.hcl", &settings);
+        host.signal(Signal::USR2);
+        host.wait_for_end();
+        host.start();
+        assert_eq!(ready(host, "30s"), "0 Ready", "{settings}");
+        wait::until(expected, LIMIT, || {
+            let found = ready_with(host, &["-synced"]);
+            assert!(found != "0 Ready" || found == expected, "{settings}");
+            wait::ensure(found.starts_with(expected), || found)
+        });
+    }
+}
+
+#[test]
+fn the_gate_is_not_passed_by_a_release_that_ignores_it() {
+    let Some(former) = former::find() else { return };
+    let agent = Agent::dev("former").of_program(&former).started();
+    let found = ready_with(&agent, &["-synced", "-wait=30s"]);
+    assert!(found.starts_with("1 ") && found.contains("ignores -synced"), "{found}");
 }

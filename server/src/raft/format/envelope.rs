@@ -5,6 +5,7 @@
 //! | 0.1.0 | the Raft ID of the target, the body | the body |
 //! | 0.2.0 | a [`Sender`] | the last entry that the server knows to be committed |
 //! | 0.3.0 | a [`LevelClaim`] | the same |
+//! | 0.5.0 | a [`Stamp`] | |
 
 use bytes::Bytes;
 use lictor_registry::{level::ClusterLevel, lineage::Lineage};
@@ -47,12 +48,22 @@ impl LevelClaim {
     }
 }
 
+/// When a leader has sent a request, and whether it could know what was committed then (see `contact`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Stamp {
+    /// A reading of its monotonic clock.
+    pub clock_ms: u64,
+    /// The time since a majority has confirmed it, or 0 within its lease.
+    pub age_ms: u64,
+}
+
 /// The parts that follow a body.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Trailer<T> {
     /// The part about the sender's log. `None` from release 0.1.0.
     pub log: Option<T>,
     pub levels: LevelClaim,
+    pub stamp: Option<Stamp>,
 }
 
 pub(crate) fn encode_request(
@@ -60,8 +71,9 @@ pub(crate) fn encode_request(
     body: &impl Serialize,
     sender: &Sender,
     levels: LevelClaim,
+    stamp: Stamp,
 ) -> postcard::Result<Bytes> {
-    encode(&(target, body, sender, levels))
+    encode(&(target, body, sender, levels, stamp))
 }
 
 pub(crate) fn encode_response(
@@ -83,21 +95,25 @@ pub(crate) fn decode_target(request: &[u8]) -> postcard::Result<u64> {
 
 pub(crate) fn decode_request<T: DeserializeOwned>(request: &[u8]) -> postcard::Result<(T, Trailer<Sender>)> {
     let ((_target, body), rest) = postcard::take_from_bytes::<(u64, T)>(request)?;
-    Ok((body, decode_trailer(rest)?))
+    let (trailer, rest) = decode_trailer(rest)?;
+    let stamp = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
+    Ok((body, Trailer { stamp, ..trailer }))
 }
 
 pub(crate) fn decode_response<T: DeserializeOwned>(response: &[u8]) -> postcard::Result<(T, Trailer<Option<LogId>>)> {
     let (body, rest) = postcard::take_from_bytes(response)?;
-    Ok((body, decode_trailer(rest)?))
+    Ok((body, decode_trailer(rest)?.0))
 }
 
-fn decode_trailer<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<Trailer<T>> {
+/// Decodes the parts that requests and responses share, and returns the remaining bytes.
+fn decode_trailer<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<(Trailer<T>, &[u8])> {
     if bytes.is_empty() {
-        return Ok(Trailer { log: None, levels: LevelClaim::implied(ClusterLevel::V1) });
+        return Ok((Trailer { log: None, levels: LevelClaim::implied(ClusterLevel::V1), stamp: None }, bytes));
     }
     let (log, rest) = postcard::take_from_bytes(bytes)?;
-    let levels = if rest.is_empty() { LevelClaim::implied(ClusterLevel::V2) } else { postcard::from_bytes(rest)? };
-    Ok(Trailer { log: Some(log), levels })
+    let (levels, rest) =
+        if rest.is_empty() { (LevelClaim::implied(ClusterLevel::V2), rest) } else { postcard::take_from_bytes(rest)? };
+    Ok((Trailer { log: Some(log), levels, stamp: None }, rest))
 }
 
 /// Postcard cannot skip fields that a later version adds to a lineage.

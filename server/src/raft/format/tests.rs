@@ -158,20 +158,27 @@ fn the_levels_follow_the_bytes_of_0_2_0() {
     let claim = LevelClaim { program: ClusterLevel(4), data: ClusterLevel(3), cluster: ClusterLevel(2), holds: true };
     let followed = |name, rest: &[u8]| [&recorded(name), rest].concat();
     let body = || AppendRequest::from(append_request());
-    assert_eq!(encode_request(2, &body(), &sender, claim).unwrap(), followed("whole-request", &[4, 3, 2, 1]));
+    let stamp = Stamp { clock_ms: 9, age_ms: 8 };
+    assert_eq!(
+        encode_request(2, &body(), &sender, claim, stamp).unwrap(),
+        followed("whole-request", &[4, 3, 2, 1, 9, 8])
+    );
     assert_eq!(
         encode_response(&AppendResponse::Success, committed, claim).unwrap(),
         followed("whole-response", &[4, 3, 2, 1])
     );
 
-    // From 0.2.0, from 0.3.0, and from a release that has added more.
-    for (rest, levels) in
-        [(&[][..], LevelClaim::implied(ClusterLevel::V2)), (&[4, 3, 2, 1], claim), (&[4, 3, 2, 1, 9], claim)]
-    {
+    // From 0.2.0, from 0.3.0, from 0.5.0, and from a release that has added more.
+    for (rest, levels, stamp) in [
+        (&[][..], LevelClaim::implied(ClusterLevel::V2), None),
+        (&[4, 3, 2, 1], claim, None),
+        (&[4, 3, 2, 1, 9, 8], claim, Some(stamp)),
+        (&[4, 3, 2, 1, 9, 8, 7], claim, Some(stamp)),
+    ] {
         let request = decode_request(&followed("whole-request", rest));
-        assert_eq!(request, Ok((body(), Trailer { log: Some(sender.clone()), levels })));
+        assert_eq!(request, Ok((body(), Trailer { log: Some(sender.clone()), levels, stamp })));
         let response = decode_response(&followed("whole-response", rest));
-        assert_eq!(response, Ok((AppendResponse::Success, Trailer { log: Some(committed), levels })));
+        assert_eq!(response, Ok((AppendResponse::Success, Trailer { log: Some(committed), levels, stamp: None })));
     }
     let (_, oldest) = decode_response::<AppendResponse>(&recorded("append-success")).unwrap();
     assert_eq!(oldest.levels.program, ClusterLevel::V1);

@@ -4,7 +4,7 @@
 //! immediately, appends a job to the queue, and wakes the writer. The writer takes the whole queue, persists it in
 //! **one** commit and then completes the jobs in order, so all waiting callers share one fsync. Entries, votes,
 //! truncation and purge go through the same queue, because Raft's safety depends on their order. `save_committed`
-//! is called before every apply and only records the index, which is written with the next commit.
+//! is called before every apply and only records the index, which is written with the next commit, or after a pause.
 //!
 //! Reads come from the in-memory tail, which holds every entry that is not yet durable and up
 //! to 1024 recent ones. Only a restart or a follower that is far behind reads the journal.
@@ -56,6 +56,8 @@ use super::{Entry, LogId, Membership, TypeConfig, Vote, election_hold::ElectionH
 
 /// The most bytes of entries in one replication request. A single larger entry is still sent.
 const REQUEST_BYTES: usize = 1 << 20;
+/// With this many bytes of entries on their way to the disk, a leader takes no more proposals.
+const MAX_UNSTORED_BYTES: usize = 64 << 20;
 
 /// Called with the reason when the log cannot be written. Ends the process.
 type OnFailure = Box<dyn Fn(String) + Send>;
@@ -94,11 +96,21 @@ struct Log {
     last: Option<LogId>,
     tail: Tail,
     queue: VecDeque<Job>,
+    /// The entries in the queue, and those that the writer has taken from it.
+    queued: Unstored,
+    in_commit: Unstored,
     closed: bool,
     failure: Option<String>,
     /// Commits since the start.
     commits: u64,
     sync_times: SyncTimes,
+}
+
+/// Entries that are not durable yet.
+#[derive(Default)]
+struct Unstored {
+    first_index: Option<u64>,
+    bytes: usize,
 }
 
 /// One change to the log and the caller to notify.
@@ -147,6 +159,19 @@ impl LogReader {
 
     pub fn disk_fault(&self) -> Option<DiskFault> {
         self.shared.lock().sync_times.fault(Instant::now())
+    }
+
+    /// Whether so many entries wait for the disk that a leader must take no more. The other servers may commit them without it.
+    pub fn is_full(&self) -> bool {
+        let log = self.shared.lock();
+        log.queued.bytes + log.in_commit.bytes >= MAX_UNSTORED_BYTES
+    }
+
+    /// The index of the first entry that is committed, but not durable here.
+    pub fn first_unstored_commit(&self) -> Option<u64> {
+        let log = self.shared.lock();
+        let first = log.in_commit.first_index.or(log.queued.first_index)?;
+        (first <= log.committed?.index()).then_some(first)
     }
 
     /// The number of commits since the start.
@@ -304,6 +329,8 @@ impl Shared {
             last,
             tail: Tail::new(last.map_or(0, |id| id.index() + 1)),
             queue: VecDeque::new(),
+            queued: Unstored::default(),
+            in_commit: Unstored::default(),
             closed: false,
             failure: None,
             commits: 0,
@@ -481,6 +508,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let copies = entries.clone();
         self.shared.queue(LogOperation::Append(entries), OnDurable::Flushed(callback), |log| {
             for entry in copies {
+                log.queued.first_index.get_or_insert(entry.index());
+                log.queued.bytes += recent_entries::bytes(&entry);
                 log.last = Some(entry.log_id());
                 log.tail.push(entry);
             }

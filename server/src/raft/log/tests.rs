@@ -282,6 +282,40 @@ async fn failed_commit_fails_all_callers_permanently() {
     assert!(log.blocking_append([entry(1, 2)]).await.is_err());
 }
 
+#[tokio::test]
+async fn the_commit_index_becomes_durable_without_a_further_entry() {
+    let disk = FaultyDisk::default();
+    let mut log = open_disk(&disk, Box::new(|reason| panic!("{reason}")));
+    log.blocking_append([entry(1, 0)]).await.unwrap();
+    log.save_committed(Some(log_id(1, 0))).await.unwrap();
+
+    let after_power_loss = || Journal::open(Arc::new(disk.cut(|| false))).unwrap().metadata().committed;
+    let deadline = Instant::now() + std::time::Duration::from_secs(30);
+    while after_power_loss() != Some(log_id(1, 0)) {
+        assert!(Instant::now() < deadline);
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+}
+
+#[tokio::test]
+async fn entries_count_as_unstored_until_their_commit_ends() {
+    // Without a writer, as if the disk hung.
+    let (shared, mut journal) = Shared::open(Arc::new(FaultyDisk::default())).unwrap();
+    let mut log = LogStore { shared: shared.clone(), writer: None };
+    let reader = log.reader();
+    log.append(megabytes(0..1), IOFlushed::noop()).await.unwrap();
+    let batch = writer::take_batch(&mut shared.lock());
+    assert_eq!((reader.first_unstored_commit(), reader.is_full()), (None, false));
+
+    log.append(megabytes(1..32), IOFlushed::noop()).await.unwrap();
+    log.save_committed(Some(log_id(1, 31))).await.unwrap();
+    assert_eq!((reader.first_unstored_commit(), reader.is_full()), (Some(0), true));
+
+    writer::store(&mut journal, &batch).unwrap();
+    writer::complete_batch(&shared, batch);
+    assert_eq!((reader.first_unstored_commit(), reader.is_full()), (Some(1), false));
+}
+
 /// The files of a log, sorted by name.
 fn files(path: &Path) -> Vec<PathBuf> {
     let mut files: Vec<_> = fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).collect();

@@ -4,14 +4,17 @@
 //! be broken, and a retried fsync may succeed although the kernel has dropped the pages. So every waiting caller
 //! gets the error, the store rejects further changes, and the process ends with a message that states the reason.
 
-use std::{collections::VecDeque, io};
+use std::{collections::VecDeque, io, time::Duration};
 
 use lictor_telemetry::metrics::RAFT_LOG_WRITE_SECONDS;
 use openraft::entry::RaftEntry;
 use tokio::time::Instant;
 
-use super::{Job, Log, LogId, LogOperation, OnFailure, Shared, journal::Journal};
+use super::{Job, Log, LogId, LogOperation, OnFailure, Shared, Unstored, journal::Journal};
 use crate::raft::fail_point::FailPoint;
+
+/// The commit index waits this long for an entry to be written with. A server that restarts without a leader applies no more than it.
+const COMMIT_INDEX_DELAY: Duration = Duration::from_secs(1);
 
 /// Everything that one commit makes durable.
 pub(super) struct Batch {
@@ -63,13 +66,21 @@ fn next_batch(shared: &Shared) -> Option<Batch> {
         if log.closed {
             return None;
         }
-        shared.wake.wait(&mut log);
+
+        // A new commit index wakes nobody.
+        let expects_commit_index = log.committed_moved || log.committed < log.last;
+        if !expects_commit_index {
+            shared.wake.wait(&mut log);
+        } else if shared.wake.wait_for(&mut log, COMMIT_INDEX_DELAY).timed_out() && log.committed_moved {
+            return Some(take_batch(&mut log));
+        }
     }
 }
 
 /// Takes all queued jobs, and the commit index if it has changed.
 pub(super) fn take_batch(log: &mut Log) -> Batch {
     log.sync_times.begin(Instant::now());
+    log.in_commit = std::mem::take(&mut log.queued);
     let moved = std::mem::take(&mut log.committed_moved);
     let committed = log.committed.filter(|_| moved);
     Batch { jobs: std::mem::take(&mut log.queue), committed }
@@ -79,6 +90,7 @@ pub(super) fn take_batch(log: &mut Log) -> Batch {
 pub(super) fn complete_batch(shared: &Shared, batch: Batch) {
     let mut log = shared.lock();
     log.commits += 1;
+    log.in_commit = Unstored::default();
     log.sync_times.end(Instant::now());
     for job in &batch.jobs {
         if let LogOperation::Vote(vote) = job.operation {

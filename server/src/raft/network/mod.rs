@@ -23,7 +23,7 @@ pub use self::{
 pub(super) use self::{
     last_append::LastAppend,
     peer::{CallError, Peers},
-    service::{Contact, Server},
+    service::Server,
 };
 
 use super::format::{self, decode_request};

@@ -56,6 +56,7 @@ use crate::raft::{
     RaftSettings, ServerAddress, TypeConfig, Vote,
     admission::Admission,
     catch_ups::CatchUps,
+    contact::LeaderContact,
     environment, format,
     levels::{Levels, TooOld},
     snapshot::{Snapshot, SnapshotData},
@@ -86,6 +87,7 @@ pub(in crate::raft) struct Peers {
     heartbeat: Duration,
     admission: Arc<Admission>,
     levels: Arc<Levels>,
+    contact: Arc<LeaderContact>,
     log: Arc<PeerLog>,
     pub catch_ups: Arc<CatchUps>,
     channels: Arc<Mutex<BTreeMap<String, Channel>>>,
@@ -113,14 +115,20 @@ enum DirectState {
 }
 
 impl Peers {
-    /// Creates the clients of the server with these settings.
-    pub fn new(settings: &RaftSettings, admission: Arc<Admission>, levels: Arc<Levels>, runtime: Handle) -> Self {
+    /// Creates the clients of the server with these settings. Their connections are served by the current runtime.
+    pub fn new(
+        settings: &RaftSettings,
+        admission: Arc<Admission>,
+        levels: Arc<Levels>,
+        contact: Arc<LeaderContact>,
+    ) -> Self {
         Self {
             id: settings.raft_id,
             append_limit: settings.append_limit(),
             heartbeat: settings.heartbeat(),
             admission,
             levels,
+            contact,
             log: Arc::default(),
             catch_ups: Arc::default(),
             channels: Arc::default(),
@@ -130,7 +138,7 @@ impl Peers {
             snapshot_probe_limits: Arc::default(),
             tls: settings.tls.clone(),
             datacenter: settings.datacenter.as_str().into(),
-            runtime,
+            runtime: Handle::current(),
         }
     }
 
@@ -340,8 +348,8 @@ impl Peer {
     }
 
     fn request(&self, body: impl Serialize) -> Result<Bytes, CallError> {
-        format::encode_request(self.target, &body, &self.peers.admission.sender(), self.peers.levels.own())
-            .map_err(internal)
+        let Peers { admission, levels, contact, .. } = &self.peers;
+        format::encode_request(self.target, &body, &admission.sender(), levels.own(), contact.stamp()).map_err(internal)
     }
 
     fn response<A: DeserializeOwned>(&self, answer: Result<Bytes, Status>) -> Result<A, CallError> {

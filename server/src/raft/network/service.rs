@@ -22,7 +22,6 @@ use openraft::{
     async_runtime::WatchReceiver,
     raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteResponse},
 };
-use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::Semaphore,
@@ -43,6 +42,7 @@ use super::{
 use crate::raft::{
     LogId, ServerAddress, SnapshotMeta, TypeConfig, Vote,
     admission::Admission,
+    contact::LeaderContact,
     environment,
     format::{self, LevelClaim, Sender, Trailer},
     levels::Levels,
@@ -60,32 +60,6 @@ const QUICK_APPEND: Duration = Duration::from_millis(100);
 /// How long a part of a request stands for the heartbeats that wait behind it.
 pub(super) const PART_AS_HEARTBEAT: Duration = Duration::from_secs(2);
 
-/// The time of the last contact with a leader or, as the leader, with a majority.
-#[derive(Debug)]
-pub(in crate::raft) struct Contact(Mutex<Option<Instant>>);
-
-impl Contact {
-    /// No contact yet.
-    pub fn never() -> Self {
-        Self(Mutex::new(None))
-    }
-
-    /// The time since the last contact; `None` before the first one.
-    pub fn age(&self) -> Option<Duration> {
-        self.0.lock().map(|at| at.elapsed())
-    }
-
-    /// Records a contact `age` ago, unless a later one is known.
-    pub fn record(&self, age: Duration) {
-        let mut last = self.0.lock();
-        *last = Instant::now().checked_sub(age).max(*last);
-    }
-
-    fn record_now(&self) {
-        *self.0.lock() = Some(Instant::now());
-    }
-}
-
 /// The gRPC service that other servers call. Served on the RPC port.
 #[derive(Clone)]
 pub struct RaftService {
@@ -98,7 +72,7 @@ pub(in crate::raft) struct Server {
     pub address: ServerAddress,
     pub raft: Raft<TypeConfig, Machine>,
     pub log: LogReader,
-    pub contact: Arc<Contact>,
+    pub contact: Arc<LeaderContact>,
     pub leader_connection: Arc<LatestConnection>,
     pub admission: Arc<Admission>,
     pub levels: Arc<Levels>,
@@ -143,7 +117,7 @@ impl Server {
 
     /// Notes that a further part of a leader's request has arrived.
     pub(super) fn note_part(&self) {
-        self.contact.record_now();
+        self.contact.record_message();
         self.log.election_hold().extend(PART_AS_HEARTBEAT);
     }
 
@@ -238,9 +212,13 @@ impl Server {
         let leader = request.vote;
         let entries = request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id));
         self.admit(&leader, &trailer, entries.collect::<Vec<_>>()).await?;
+        let is_deposed = self.admission.is_deposed(&leader);
+        if !is_deposed {
+            self.contact.confirm_commit(leader, request.leader_commit, trailer.stamp);
+        }
         if !request.entries.is_empty() {
             self.follow_level(&leader, trailer.levels).await?;
-        } else if !self.admission.is_deposed(&leader) {
+        } else if !is_deposed {
             // A heartbeat brings nothing of the new level. If it waited for a slow disk, the leader would lose its lease.
             self.levels.begin_raising_data(trailer.levels.data).await;
         }
@@ -249,7 +227,7 @@ impl Server {
         let began = Instant::now();
         let answer = self.append_unless_repeated(request, began).await?;
         if !matches!(answer, Err(AppendError::HigherVote(_))) {
-            self.contact.record_now();
+            self.contact.record_message();
             self.admission.note_committed(committed);
             if began.elapsed() < QUICK_APPEND {
                 self.log.election_hold().release();
@@ -297,7 +275,7 @@ impl Server {
         let too_slow = |_| Status::deadline_exceeded("the rest of the snapshot did not arrive");
         while let Some(piece) = timeout(PIECE_LIMIT, pieces.message()).await.map_err(too_slow)?? {
             receiving = blocking(move || receiving.push(&piece).map_err(rejected).map(|()| receiving)).await?;
-            self.contact.record_now();
+            self.contact.record_message();
         }
 
         let expected = meta.clone();

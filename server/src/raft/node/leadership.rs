@@ -2,7 +2,10 @@
 
 use std::{sync::atomic::Ordering, time::Duration};
 
-use lictor_registry::model::Index;
+use lictor_registry::{
+    model::Index,
+    view::{Age, Contact},
+};
 use lictor_telemetry::metrics::{
     RAFT_APPLIED_INDEX, RAFT_CLUSTER_LEVEL, RAFT_LAST_INDEX, RAFT_LEADS, RAFT_OLDEST_READER, RAFT_SNAPSHOT_INDEX,
     RAFT_TERM, consul,
@@ -26,6 +29,15 @@ use crate::raft::{ServerAddress, TypeConfig};
 /// The further time for the election after a transfer. With syncs of 2 s, it takes 8 s. The operator's request ends after 30 s.
 const SLOW_ELECTION_LIMIT: Duration = Duration::from_secs(20);
 
+/// The leader according to openraft.
+struct ReportedLeader {
+    id: Option<u64>,
+    /// The time since it was last in contact or, being this server, confirmed by a majority.
+    silence: Option<Duration>,
+    /// Whether it is this server, and has applied everything that its predecessors have committed.
+    has_applied_own_entry: bool,
+}
+
 impl RaftNode {
     /// The Raft ID and address of the current leader, if one was confirmed recently (see the module).
     pub fn leader(&self) -> Option<(u64, ServerAddress)> {
@@ -45,10 +57,14 @@ impl RaftNode {
         self.inner.leader.subscribe()
     }
 
-    /// The time since the last contact with the leader: zero on a confirmed leader,
-    /// [`Duration::MAX`] before the first contact.
-    pub fn last_contact(&self) -> Duration {
-        self.contact().1
+    /// Whether this process has had any contact with a leader or, as the leader, with a majority.
+    pub fn has_had_contact(&self) -> bool {
+        self.inner.contact.silence().is_some()
+    }
+
+    /// Sets the age of the state with which the server has started.
+    pub fn set_initial_age(&self, age: Age) {
+        self.inner.contact.confirm_view(age);
     }
 
     /// Transfers leadership to the voter `to`, or to the one with the most complete log.
@@ -101,31 +117,40 @@ impl RaftNode {
         }
     }
 
-    /// Whether there is a confirmed leader, and the time since the last contact
-    /// ([`Self::last_contact`]). Both are computed together because every catalog read needs them.
-    pub fn contact(&self) -> (bool, Duration) {
-        let (reported, age) = self.reported_leader();
-        let leader = self.unless_expired(reported, age);
-        let own = leader == Some(self.id());
+    /// Whether there is a confirmed leader, and the age of the view. That of a confirmed leader is zero.
+    pub fn contact(&self) -> Contact {
+        let reported = self.reported_leader();
+        let leader = self.unless_expired(&reported);
+        if leader.is_some() && reported.has_applied_own_entry {
+            return Contact::new(true, Duration::ZERO);
+        }
+
+        let contact = &self.inner.contact;
         // A server that has just been elected has not been confirmed yet.
-        let last = if own { Some(Duration::ZERO) } else { age.or_else(|| self.inner.contact.age()) };
-        (leader.is_some(), last.unwrap_or(Duration::MAX))
+        let silence = reported.silence.or_else(|| contact.silence());
+        let has_unapplied_entries =
+            || self.inner.log.last().is_some_and(|last| last.index > self.inner.reader.load().log_index());
+        Contact {
+            known_leader: leader.is_some(),
+            silence: silence.unwrap_or_else(|| contact.since_start()),
+            age: contact.age(),
+            has_undecided_writes: silence.is_none() && has_unapplied_entries(),
+        }
     }
 
     /// openraft's leader, if it was in contact or, being this server, confirmed by a majority recently.
     fn leader_id(&self) -> Option<u64> {
-        let (leader, age) = self.reported_leader();
-        self.unless_expired(leader, age)
+        self.unless_expired(&self.reported_leader())
     }
 
-    fn unless_expired(&self, leader: Option<u64>, age: Option<Duration>) -> Option<u64> {
+    fn unless_expired(&self, reported: &ReportedLeader) -> Option<u64> {
         let settings = &self.inner.settings;
-        let is_recent = if leader? == self.id() {
-            age? <= settings.lease() || self.is_followed_slowly()
+        let is_recent = if reported.id? == self.id() {
+            reported.silence? <= settings.lease() || self.is_followed_slowly()
         } else {
-            age? <= settings.leader_limit()
+            reported.silence? <= settings.leader_limit()
         };
-        leader.filter(|_| is_recent)
+        reported.id.filter(|_| is_recent)
     }
 
     /// Whether a majority still follows this leader, although heartbeats wait behind a large request. If it counted as lost,
@@ -144,33 +169,35 @@ impl RaftNode {
             .all(|voters| voters.iter().filter(follows).count() > voters.len() / 2)
     }
 
-    /// openraft's leader, and the time since it was last in contact or confirmed by a majority.
-    fn reported_leader(&self) -> (Option<u64>, Option<Duration>) {
-        let (leader, alone) = {
+    fn reported_leader(&self) -> ReportedLeader {
+        let (id, vote, is_alone) = {
             let metrics = self.inner.raft.server_metrics();
             let metrics = metrics.borrow_watched();
             let voters = metrics.membership_config.membership().get_joint_config();
-            (metrics.current_leader, voters.iter().flatten().all(|voter| *voter == self.id()))
+            (metrics.current_leader, metrics.vote, voters.iter().flatten().all(|voter| *voter == self.id()))
         };
-        let age = match leader {
-            Some(leader) if leader == self.id() && alone => Some(Duration::ZERO),
-            Some(leader) if leader == self.id() => {
-                let confirmed = self.inner.raft.data_metrics().borrow_watched().last_quorum_acked;
-                confirmed.map(|confirmed| confirmed.elapsed())
-            }
-            _ => return (leader, self.inner.contact.age()),
-        };
-        // openraft forgets the confirmation when this server stops leading.
-        if let Some(age) = age {
-            self.inner.contact.record(age);
+        if id != Some(self.id()) {
+            return ReportedLeader { id, silence: self.inner.contact.silence(), has_applied_own_entry: false };
         }
-        (leader, age)
+
+        let (confirmed, applied) = {
+            let metrics = self.inner.raft.data_metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.last_quorum_acked, metrics.last_applied)
+        };
+        let silence = if is_alone { Some(Duration::ZERO) } else { confirmed.map(|confirmed| confirmed.elapsed()) };
+        let has_applied_own_entry = applied.is_some_and(|applied| applied.leader_id == vote.leader_id);
+        // openraft forgets the confirmation when this server stops leading.
+        if let Some(silence) = silence {
+            self.inner.contact.record_majority(silence, has_applied_own_entry);
+        }
+        ReportedLeader { id, silence, has_applied_own_entry }
     }
 
     /// If this server is openraft's leader, the time since a majority last confirmed it.
     fn confirmation_age(&self) -> Option<Duration> {
-        let (leader, age) = self.reported_leader();
-        age.filter(|_| leader == Some(self.id()))
+        let reported = self.reported_leader();
+        reported.silence.filter(|_| reported.id == Some(self.id()))
     }
 
     /// Counts a change of this server's Raft state for Consul's metrics.
@@ -256,8 +283,8 @@ impl RaftNode {
         let Some(former) = checked_index.replace(index) else { return };
 
         let idle_pause = self.inner.settings.lease() / 2;
-        let (_, age) = self.reported_leader();
-        let has_leader = self.inner.leader.borrow().is_some() && age.is_some_and(|age| age < idle_pause);
+        let silence = self.reported_leader().silence;
+        let has_leader = self.inner.leader.borrow().is_some() && silence.is_some_and(|silence| silence < idle_pause);
         if has_leader && former == index {
             let _ = timeout(idle_pause, self.inner.reader.reach(Index(index.0 + 1))).await;
         } else {

@@ -48,11 +48,12 @@ pub use self::{
 use super::{
     RaftService, ServerAddress, TypeConfig,
     admission::Admission,
+    contact::LeaderContact,
     environment,
     levels::Levels,
     log::{DiskFault, LogReader},
     machine::Machine,
-    network::{Contact, LastAppend, Peers, Server},
+    network::{LastAppend, Peers, Server},
     store::StateStore,
 };
 
@@ -67,7 +68,7 @@ struct Inner {
     raft: Raft<TypeConfig, Machine>,
     log: LogReader,
     store: Arc<StateStore>,
-    contact: Arc<Contact>,
+    contact: Arc<LeaderContact>,
     leader_connection: Arc<LatestConnection>,
     admission: Arc<Admission>,
     levels: Arc<Levels>,
@@ -80,6 +81,7 @@ struct Inner {
     leader: watch::Sender<Option<u64>>,
     membership_lock: Mutex<()>,
     stability: report::Stability,
+    log_ages: report::LogAges,
     /// Whether `shutdown` was called. openraft reports the failure of its state machine as an ordinary stop.
     is_stopping: AtomicBool,
 }
@@ -202,6 +204,11 @@ impl RaftNode {
 
     pub fn disk_fault(&self) -> Option<DiskFault> {
         self.inner.log.disk_fault()
+    }
+
+    /// The index of the first entry that a majority has committed, although this server has not stored it yet.
+    pub fn first_unstored_commit(&self) -> Option<u64> {
+        self.inner.log.first_unstored_commit()
     }
 
     pub fn term(&self) -> u64 {

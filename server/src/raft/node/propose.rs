@@ -3,6 +3,8 @@
 //! openraft's core receives a batch as one message, writes it with one sync and sends it to
 //! each follower in one request, so an additional command costs little more than its bytes.
 
+use std::time::Duration;
+
 use futures_util::StreamExt;
 use lictor_registry::command::{Command, Written};
 use lictor_telemetry::{
@@ -13,7 +15,7 @@ use openraft::{
     errors::RaftError,
     raft::{WriteOption, WriteResponse, WriteResult},
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{ProposeError, RaftNode, errors, level::CatchUp};
 use crate::raft::{
@@ -24,6 +26,8 @@ use crate::raft::{
 pub(super) const IN_FLIGHT_KIB: usize = 64 << 10;
 /// The minimum weight of a command in KiB. Limits the number of commands in flight to 4096.
 const MIN_WEIGHT_KIB: usize = 16;
+/// How often a proposal checks whether the log has room again.
+const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 type Outcome = Result<Written, ProposeError>;
 
@@ -110,6 +114,13 @@ impl RaftNode {
             Ok(permits) => permits,
             Err(error) => return outcomes.resize(count, stopped(&error)),
         };
+
+        while self.inner.log.is_full() {
+            if !self.is_leader() {
+                return outcomes.resize(count, Err(ProposeError::NotLeader { leader: None }));
+            }
+            sleep(ROOM_PAUSE).await;
+        }
 
         let mut writes = match self.inner.raft.client_write_many(proposals, WriteOption::default()).await {
             Ok(writes) => writes,

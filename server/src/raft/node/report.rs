@@ -1,6 +1,7 @@
 //! The leader's report on each server, for operators.
 //!
-//! The leader checks with every heartbeat which servers respond, so the report can state since when.
+//! The leader checks with every heartbeat which servers follow it, so the report can state since when. A server whose log lags counts as
+//! silent, although it answers heartbeats: it confirms no write.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -9,9 +10,14 @@ use std::{
 
 use lictor_backend::{ServerReport, ServersReport};
 use lictor_base::time::Time;
-use lictor_registry::{level::LevelRise, model::Index};
-use openraft::{Instant, async_runtime::WatchReceiver, type_config::alias::LogIdOf};
+use lictor_registry::{
+    level::LevelRise,
+    model::Index,
+    view::{Age, AgeTracker, Confirmation, Contact},
+};
+use openraft::{Instant as _, async_runtime::WatchReceiver, type_config::alias::LogIdOf};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::RaftNode;
 use crate::raft::TypeConfig;
@@ -45,6 +51,28 @@ impl Stability {
 
     fn since(&self, id: u64) -> Option<Time> {
         self.since.lock().get(&id).map(|(_, since)| *since)
+    }
+}
+
+/// The ages of the followers' logs. Empty unless this server is the leader.
+#[derive(Default)]
+pub(super) struct LogAges(Mutex<BTreeMap<u64, AgeTracker>>);
+
+impl LogAges {
+    /// Records the commit index, and the last index that each follower has stored. Removes servers that are not listed.
+    fn note(&self, committed: u64, stored: &BTreeMap<u64, u64>, now: Instant) {
+        let mut trackers = self.0.lock();
+        trackers.retain(|id, _| stored.contains_key(id));
+        for (id, stored) in stored {
+            let confirmation = Confirmation { index: committed, at: now, age: Age::Known(Duration::ZERO) };
+            trackers.entry(*id).or_insert_with(|| AgeTracker::new(now)).confirm(confirmation, *stored);
+        }
+    }
+
+    /// The age of a follower's log if it lags, and otherwise zero.
+    fn lag(&self, id: u64, stored: u64, now: Instant) -> Duration {
+        let age = self.0.lock().get_mut(&id).map(|tracker| tracker.age(stored, now).assumed());
+        age.filter(|age| *age >= Contact::LAG_LIMIT).unwrap_or_default()
     }
 }
 
@@ -84,21 +112,36 @@ impl RaftNode {
         }
     }
 
-    /// Records which servers respond to this leader.
+    /// Records which servers follow this leader.
     pub(super) fn note_stability(&self) {
         let limit = self.inner.settings.leader_limit();
+        let committed = self.inner.log.vote_and_committed().1.map_or(0, |id| id.index);
+        self.inner.log_ages.note(committed, &self.stored_indexes(), Instant::now());
+
         let contacts = if self.is_leader() { self.contacts() } else { BTreeMap::new() };
         let answering: Vec<_> =
             contacts.into_iter().map(|(id, contact)| (id, contact.is_some_and(|age| age <= limit))).collect();
         self.inner.stability.note(&answering, Time::now());
     }
 
-    /// The time since each server last responded to this leader.
+    /// The last index that each follower has confirmed to this leader.
+    fn stored_indexes(&self) -> BTreeMap<u64, u64> {
+        let metrics = self.inner.raft.data_metrics();
+        let metrics = metrics.borrow_watched();
+        let followers = metrics.replication.iter().flatten().filter(|(id, _)| **id != self.id());
+        followers.map(|(id, matched)| (*id, matched.map_or(0, |matched| matched.index))).collect()
+    }
+
+    /// The time since each server last responded to this leader, or the age of its log if that lags.
     fn contacts(&self) -> BTreeMap<u64, Option<Duration>> {
-        let metrics = self.inner.raft.data_metrics().borrow_watched().clone();
-        let answered = |id: u64| metrics.heartbeat.as_ref().and_then(|all| all.get(&id).copied().flatten());
+        let heartbeats = self.inner.raft.data_metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
+        let stored = self.stored_indexes();
         let contact = |id: u64| {
-            if id == self.id() { Some(Duration::ZERO) } else { answered(id).map(|at| at.elapsed()) }
+            if id == self.id() {
+                return Some(Duration::ZERO);
+            }
+            let silence = heartbeats.get(&id).copied().flatten()?.elapsed();
+            Some(silence.max(self.inner.log_ages.lag(id, *stored.get(&id)?, Instant::now())))
         };
         self.servers().iter().map(|server| (server.raft_id, contact(server.raft_id))).collect()
     }
@@ -107,6 +150,19 @@ impl RaftNode {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_log_lags_when_it_lacks_a_commit_for_long() {
+        let ages = LogAges::default();
+        let start = Instant::now();
+        for (second, committed, stored, lag_s) in
+            [(0, 7, 7, 0), (60, 7, 7, 0), (61, 8, 7, 0), (66, 8, 7, 6), (67, 9, 8, 0), (99, 9, 9, 0)]
+        {
+            let now = start + Duration::from_secs(second);
+            ages.note(committed, &[(2, stored)].into(), now);
+            assert_eq!(ages.lag(2, stored, now).as_secs(), lag_s, "second {second}");
+        }
+    }
 
     #[test]
     fn a_server_is_stable_since_it_last_changed() {

@@ -19,12 +19,13 @@ use super::{Inner, LatestConnection, RaftNode, RaftSettings, StartError, propose
 use crate::raft::{
     ChangeSink,
     admission::Admission,
+    contact::LeaderContact,
     data_dir::{DAMAGE_REMEDY, RAFT_DIR},
     environment,
     levels::Levels,
     log::LogStore,
     machine::Machine,
-    network::{Contact, Peers},
+    network::Peers,
     recovery,
     store::{StateStore, Stored},
 };
@@ -63,8 +64,8 @@ impl RaftNode {
         let admission = Admission::new(&settings, directory.as_deref(), reader.clone(), log.reader(), recovered);
         let admission = Arc::new(admission);
         let levels = Arc::new(Levels::new(&settings, reader.clone(), tasks.clone()));
-        let runtime = Handle::current();
-        let peers = Peers::new(&settings, admission.clone(), levels.clone(), runtime.clone());
+        let contact = Arc::new(LeaderContact::new(reader.clone(), settings.lease()));
+        let peers = Peers::new(&settings, admission.clone(), levels.clone(), contact.clone());
         let raft = Raft::new(settings.raft_id, Arc::new(config), peers.clone(), log, machine);
         let raft = raft.await.map_err(|error| StartError::Storage(error.to_string()))?;
 
@@ -73,18 +74,19 @@ impl RaftNode {
             raft,
             log: log_reader,
             store,
-            contact: Arc::new(Contact::never()),
+            contact,
             leader_connection: Arc::new(LatestConnection::none()),
             admission,
             levels,
             tasks: tasks.clone(),
-            runtime,
+            runtime: Handle::current(),
             peers,
             reader,
             in_flight: Semaphore::new(IN_FLIGHT_KIB),
             leader: watch::Sender::new(None),
             membership_lock: Mutex::default(),
             stability: super::report::Stability::default(),
+            log_ages: super::report::LogAges::default(),
             is_stopping: false.into(),
         };
         let node = Self { inner: Arc::new(inner) };

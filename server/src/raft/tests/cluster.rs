@@ -192,7 +192,7 @@ async fn a_server_alone_keeps_nothing_on_disk() {
     let index = server.write("a").await;
     assert!(server.node.read_index().await.unwrap() >= index);
     assert!(server.has("a"));
-    assert_eq!(server.node.last_contact(), Duration::ZERO);
+    until("its view is current", || server.node.contact().age.reported().is_zero()).await;
     server.stop().await;
 }
 
@@ -207,7 +207,7 @@ async fn three_servers_agree_and_outlive_their_leader() {
     let index = running[0].node.read_index().await.unwrap();
     within(running[1].view.reach(index)).await;
     assert!(running[1].has("n19"));
-    until("the leader was heard recently", || running[1].node.last_contact() < Duration::from_secs(1)).await;
+    until("the view was confirmed recently", || running[1].node.contact().age.reported().as_secs() < 1).await;
 
     running.remove(0).stop().await;
     until("a new leader", || running.iter().any(|server| server.node.is_leader())).await;
@@ -234,7 +234,7 @@ async fn elections_do_not_lose_the_time_of_the_last_contact() {
     until("all have heard the leader", || running.iter().all(|server| server.has("a"))).await;
     let watch = async {
         loop {
-            assert!(running.iter().all(|server| server.node.last_contact() < Duration::MAX));
+            assert!(running.iter().all(|server| server.node.has_had_contact()));
             tokio::task::yield_now().await;
         }
     };

@@ -60,7 +60,7 @@ impl Backend for CountedBackend {
             {
                 return Box::pin(self.fetch(fetch, by)).await;
             }
-            Request::Write(ref command) => self.count_write(command, by),
+            Request::Write(ref command) | Request::Commit(ref command) => self.count_write(command, by),
             Request::Fetch(_) | Request::Barrier => {}
             _ => self.usage.spend_read(self.authority.accessor(by), "", 0),
         }

@@ -53,6 +53,8 @@ struct Inner {
     next: u64,
     contact: Contact,
     barriers: usize,
+    /// Committed commands that the view gets at the next barrier.
+    delayed: Vec<Command>,
 }
 
 impl Fake {
@@ -60,7 +62,7 @@ impl Fake {
     pub fn new() -> Arc<Self> {
         let (writer, reader) = view::new();
         let contact = Contact::new(true, Duration::ZERO);
-        let inner = Inner { writer, next: FIRST_INDEX, contact, barriers: 0 };
+        let inner = Inner { writer, next: FIRST_INDEX, contact, barriers: 0, delayed: Vec::new() };
         Arc::new(Self {
             reader,
             server: LocalInterface::default(),
@@ -124,6 +126,11 @@ impl Fake {
         Written { index, outcome: applied.outcome }
     }
 
+    /// Simulates a view that lags: it gets this command when a read waits for it.
+    pub fn apply_at_barrier(&self, command: Command) {
+        self.inner.lock().unwrap().delayed.push(command);
+    }
+
     /// Simulates the loss of the leader; `last` is the time since the last contact.
     pub fn lose_leader(&self, last: Duration) {
         self.inner.lock().unwrap().contact = Contact::new(false, last);
@@ -146,6 +153,8 @@ impl Fake {
 
     fn barrier(&self) -> Result<Index, BackendError> {
         self.inner.lock().unwrap().barriers += 1;
+        let delayed = std::mem::take(&mut self.inner.lock().unwrap().delayed);
+        delayed.iter().for_each(|command| _ = self.apply(command));
         if self.contact().known_leader { Ok(self.reader.load().index()) } else { Err(BackendError::NoLeader) }
     }
 
@@ -223,7 +232,7 @@ impl Fake {
 impl Backend for Fake {
     async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError> {
         match request {
-            Request::Write(command) => self.write(&command, by).map(Response::Written),
+            Request::Write(command) | Request::Commit(command) => self.write(&command, by).map(Response::Written),
             Request::Barrier => self.barrier().map(Response::Index),
             Request::Servers { .. } => self.servers().map(Response::Servers),
             Request::Fetch(fetch) => self.fetch(fetch).await.map(Response::Fetched),

@@ -24,7 +24,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Sends a request to the servers. The server that executes it authorizes it with the credential `by`.
     async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError>;
 
-    /// How current this node's view is: whether a leader is known, and the time since the last contact with one.
+    /// How current this node's view is: whether a leader is known, and the view's age.
     fn contact(&self) -> Contact;
 
     /// The leader's RPC address, `ip:port`, if known.

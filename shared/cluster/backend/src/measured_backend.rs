@@ -22,7 +22,7 @@ pub struct MeasuredBackend(pub Arc<dyn Backend>);
 impl Backend for MeasuredBackend {
     async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError> {
         let (name, seconds, total) = match request {
-            Request::Write(_) => ("write", &WRITE_SECONDS, &WRITES),
+            Request::Write(_) | Request::Commit(_) => ("write", &WRITE_SECONDS, &WRITES),
             Request::Barrier => ("barrier", &BARRIER_SECONDS, &BARRIERS),
             _ => return counted(self.0.send(request, by).await),
         };

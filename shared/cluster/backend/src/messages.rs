@@ -43,7 +43,7 @@ pub struct ServerReport {
     pub address: String,
     pub voter: bool,
     pub leader: bool,
-    /// Time since the server last answered the leader: zero for the leader, `None` if it never answered.
+    /// Time since the server last answered the leader, or the age of its log if that lags. Zero for the leader, `None` if it never answered.
     pub last_contact: Option<Duration>,
     /// The term of the last log entry that the server is known to have.
     pub last_term: u64,
@@ -92,6 +92,13 @@ impl Fetch {
         let mut parameters = self.path_and_query.split(['?', '&']).skip(1);
         parameters.any(|parameter| parameter.strip_prefix("index=").is_some_and(|index| index != "0"))
     }
+}
+
+/// How current a server's data was, according to the headers of its response.
+pub fn contact_of(headers: &HeaderMap) -> Contact {
+    let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+    let last_ms = text("x-consul-lastcontact").and_then(|text| text.parse().ok()).unwrap_or_default();
+    Contact::new(text("x-consul-knownleader") != Some("false"), Duration::from_millis(last_ms))
 }
 
 /// The response to a [`Fetch`].

@@ -25,6 +25,8 @@ const FINISH_LIMIT: Duration = Duration::from_secs(600);
 pub enum Request {
     /// Propose a command. The response is [`Response::Written`].
     Write(Command),
+    /// As `Write`, without waiting for this node's view.
+    Commit(Command),
     /// Determine the index that a read must reach. The response is [`Response::Index`].
     Barrier,
     /// List the servers. The response is [`Response::Servers`].
@@ -123,7 +125,7 @@ impl Request {
     /// Returns how the request is sent.
     pub fn delivery(&self) -> Delivery {
         match self {
-            Self::Write(command) => Delivery::Write { idempotent: command.is_idempotent() },
+            Self::Write(command) | Self::Commit(command) => Delivery::Write { idempotent: command.is_idempotent() },
             Self::Barrier => Delivery::Barrier,
             Self::Renew(_) => Delivery::Read { any_server: false },
             Self::Servers { any_server } => Delivery::Read { any_server: *any_server },
@@ -145,6 +147,7 @@ impl Request {
             Self::Fetch(fetch) => !fetch.is_self_monitoring(),
             Self::SaveArchive(_) | Self::RestoreArchive(_) => true,
             Self::Write(_)
+            | Self::Commit(_)
             | Self::Barrier
             | Self::Servers { .. }
             | Self::Renew(_)
@@ -174,6 +177,11 @@ impl dyn Backend + '_ {
     /// [`BackendError`]. After `TimedOut` the outcome is unknown.
     pub async fn write(&self, command: Command, by: &Credential) -> Result<Written, BackendError> {
         content!(self.send(Request::Write(command), by).await?, Written)
+    }
+
+    /// As `write`, but returns as soon as the leader has applied the command. This node's view may lag for any time.
+    pub async fn commit(&self, command: Command, by: &Credential) -> Result<Written, BackendError> {
+        content!(self.send(Request::Commit(command), by).await?, Written)
     }
 
     /// Returns the index that this node's view must reach to have every acknowledged write. A quorum confirms it.

@@ -57,6 +57,7 @@ pub enum SymptomKind {
     Kubernetes,
     Log,
     Gossip,
+    Lag,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,

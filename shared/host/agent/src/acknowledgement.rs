@@ -22,7 +22,7 @@ use super::{
 };
 
 /// How long a change waits for the servers before the journal suffices.
-const COMMIT_WAIT: Duration = Duration::from_secs(1);
+pub(super) const COMMIT_WAIT: Duration = Duration::from_secs(1);
 /// How long a change waits for the servers if there is no journal.
 const COMMIT_LIMIT: Duration = Duration::from_secs(10);
 /// How often a waiting call checks whether there is still a leader.
@@ -47,8 +47,8 @@ impl Agent {
             return Err(AgentError::NotCommitted(COMMIT_LIMIT));
         }
 
-        // After a commit, the view may still show an earlier change of the group on top of it.
-        let may_be_hidden = outcome == Some(CommitOutcome::Committed) && self.inner.unsent.load(Ordering::Relaxed) > 0;
+        // After a commit, the view may lag, or still show an earlier change of the group on top of it.
+        let may_be_hidden = outcome == Some(CommitOutcome::Committed) && self.inner.has_overlay.load(Ordering::Relaxed);
         if outcome.is_none() || may_be_hidden {
             self.wait_until_visible(&commit.group).await;
         }

@@ -42,7 +42,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -97,6 +97,15 @@ pub enum OfflineRegistrations {
     Queue,
     /// Reject it.
     Refuse,
+}
+
+/// Whether the servers have an agent's registrations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyncState {
+    /// Later changes may be on their way.
+    Synced,
+    Unsent,
+    Rejected,
 }
 
 /// The configuration of an agent.
@@ -197,6 +206,10 @@ struct Inner {
     without_servers: OfflineRegistrations,
     /// The number of groups with changes that could not be sent to the servers.
     unsent: AtomicUsize,
+    /// Whether the view may show other rows of this node than the servers have committed.
+    has_overlay: AtomicBool,
+    /// Whether the servers have had the whole table, at some moment since the start or since their last outage.
+    has_synced: AtomicBool,
     /// The groups with a change that is acknowledged before its commit. `sync` takes them, and shows them in the view.
     overdue: Mutex<BTreeSet<Key>>,
     reader: Reader,
@@ -265,6 +278,8 @@ impl Agent {
                 sync_interval: settings.sync_interval,
                 without_servers: settings.without_servers,
                 unsent: AtomicUsize::new(0),
+                has_overlay: AtomicBool::new(false),
+                has_synced: AtomicBool::new(false),
                 overdue: Mutex::default(),
                 reader,
                 backend,
@@ -356,6 +371,16 @@ impl Agent {
     /// The checks registered here, by ID, with their current status and output. Their indexes are 0 or outdated.
     pub fn checks(&self) -> Vec<Arc<Check>> {
         self.inner.local().checks.values().map(|check| check.row.clone()).collect()
+    }
+
+    pub fn sync_state(&self) -> SyncState {
+        if !self.inner.local().rejections.is_empty() {
+            SyncState::Rejected
+        } else if self.inner.has_synced.load(Ordering::Relaxed) {
+            SyncState::Synced
+        } else {
+            SyncState::Unsent
+        }
     }
 
     /// Why the servers have rejected the last write of the service with this ID, with the remedy.

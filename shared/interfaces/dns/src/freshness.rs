@@ -1,9 +1,8 @@
 //! Whether the view is current enough to answer DNS queries. DNS responses cannot state their age, so data
 //! that is too old must not be returned.
 //!
-//! The view is too old if there is no leader and the last
-//! contact with one is longer ago than `discovery_max_stale`. Queries for our names then get SERVFAIL, as before the
-//! first contact. Queries for other names are still sent to the recursors. The settings `allow_stale` and `max_stale`
+//! The view is too old if it lags or has no leader, and its age exceeds `discovery_max_stale`. Queries for our names then get SERVFAIL,
+//! as before the first contact. Queries for other names are still sent to the recursors. The settings `allow_stale` and `max_stale`
 //! of `dns_config` concern reads from the leader, which this DNS interface never does.
 
 use std::time::{Duration, Instant};
@@ -14,13 +13,19 @@ use lictor_reads::Reads;
 /// How long a [`CachedFreshness`] is valid. DNS may answer this much longer than HTTP.
 const CACHE_TIME: Duration = Duration::from_millis(100);
 
-/// Whether DNS may read nothing, and no leader confirms that. The agent has then lost its tokens or its enrollment, or applies
-/// `down_policy`, and cannot tell whether a name exists.
-pub(super) fn is_locked_out(reads: &Reads) -> bool {
+/// Whether a name that DNS does not find may exist all the same. Without a leader, that has two causes:
+///
+/// - DNS may read nothing. The agent has then lost its tokens or its enrollment, or applies `down_policy`.
+/// - The end of a server's log may have the registration.
+pub(super) fn may_miss_names(reads: &Reads) -> bool {
+    let contact = reads.backend.contact();
+    if contact.known_leader {
+        return false;
+    }
     let sees_nothing = |rights: &Rights| !rights.sees_any_node() && !rights.sees_any_service();
-    reads.authority.is_enabled()
-        && !reads.backend.contact().known_leader
-        && reads.authority.dns_caller().is_some_and(|caller| sees_nothing(&caller.rights))
+    let is_locked_out =
+        reads.authority.is_enabled() && reads.authority.dns_caller().is_some_and(|caller| sees_nothing(&caller.rights));
+    is_locked_out || contact.has_undecided_writes
 }
 
 /// Caches the result for a caller that checks often and already knows the time.
@@ -30,12 +35,12 @@ pub(super) struct CachedFreshness {
 }
 
 impl CachedFreshness {
-    /// Whether the view is too old or DNS is locked out, as determined at most [`CACHE_TIME`] ago.
+    /// Whether the view is too old or may miss names, as determined at most [`CACHE_TIME`] ago.
     pub fn bypasses_cache(&mut self, reads: &Reads, now: Instant) -> bool {
         match self.last_check {
             Some((at, bypasses)) if now.saturating_duration_since(at) < CACHE_TIME => bypasses,
             _ => {
-                let bypasses = reads.is_too_old() || is_locked_out(reads);
+                let bypasses = reads.is_too_old() || may_miss_names(reads);
                 self.last_check = Some((now, bypasses));
                 bypasses
             }

@@ -18,7 +18,7 @@ use crate::{
     DnsInterface,
     answer::QueryContext,
     client::Client,
-    freshness::is_locked_out,
+    freshness::may_miss_names,
     handler::{IncompleteAnswer, Step, Transport, Wait, evaluate_query},
     options, other_datacenters,
     partial_view::MissingData,
@@ -149,7 +149,7 @@ impl Responder {
             &self.empty_state
         } else {
             context.rights = self.rights();
-            context.is_locked_out = context.rights.is_some() && is_locked_out(&self.reads);
+            context.may_miss_names = may_miss_names(&self.reads);
             &view
         };
 

@@ -354,7 +354,7 @@ endpoints! {
     // Diagnosis and upgrades
     GET "/v1/lictor/ready" => ready::ready, Open,
         Local "Whether this agent is ready: a server has caught up with a leader, and a sidecar can answer lookups."
-        => [200: Text, 503: Text];
+        query "synced" => [200: Text, 503: Text];
     GET "/v1/lictor/process" => diagnostics::process, Open,
         Local "A random ID of this agent's process. It shows whether two addresses lead to the same agent." => [200: Text];
     GET "/v1/lictor/why/" "{name}" => why::explain, CheckedByHandler,

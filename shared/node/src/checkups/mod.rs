@@ -23,6 +23,7 @@ use lictor_doctor::{Checkup, Notices, REPEAT, Receipt, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
 use lictor_reads::destination::Resolver;
+use lictor_registry::view::Contact;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -31,7 +32,7 @@ use tokio::{
 pub(crate) use self::next_start::NextStart;
 pub use self::probes::ConnectionProbe;
 use self::probes::Probes;
-use super::{leader_link::LeaderLink, logging::Logger};
+use super::{leader_link::LeaderLink, leaderless::lags_for_long, logging::Logger};
 
 /// The time between two examinations. Only a changed result is sent immediately.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -126,6 +127,7 @@ impl Examiner {
 
         symptoms.extend(other_clusters::symptom(context));
         symptoms.extend(duplicates::symptom(&context.members));
+        symptoms.extend(lag(self.link.backend.contact()));
         symptoms.extend(refused_registrations(&context.agent.rejections()));
         symptoms.extend(context.agentless.denial().map(refused_checker));
         if config.is_server() && config.backup.is_none() {
@@ -141,6 +143,11 @@ impl Examiner {
         let settings = settings::compared(config, &self.dns.settings());
         Checkup { node: config.node_name.clone(), symptoms, settings, ..Checkup::default() }.bounded()
     }
+}
+
+fn lag(contact: Contact) -> Option<Symptom> {
+    let remedy = "Check their links to the servers, and the disks of servers. Until then, their lookups may return failed instances";
+    lags_for_long(contact).then(|| Symptom::error(SymptomKind::Lag, "Agents lag behind the leader", remedy))
 }
 
 fn stalled_logs(logger: &Logger) -> Option<Symptom> {

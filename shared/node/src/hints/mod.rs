@@ -1,4 +1,4 @@
-//! Keeps lookups right while this node has no leader: it tells the gossip pool which of its instances have failed, and gives the
+//! Keeps lookups right while this node's view follows no leader: it tells the gossip pool which of its instances have failed, and gives the
 //! view the failures of other hosts (`discovery_hints`). `lictor_registry::state::hints` defines their effect.
 //!
 //! Hosts find the servers again one by one, and the servers need time to revise their own verdicts. So an outage is followed by

@@ -1,4 +1,4 @@
-//! Decides when an outage begins, and when its recovery ends. Pure: the caller passes the time.
+//! Decides when an outage begins, and when its recovery ends. A view that lags has an outage too. Pure: the caller passes the time.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ impl Outages {
         now: Instant,
     ) -> Option<(Phase, OutageIndexes)> {
         let elapsed = now - std::mem::replace(&mut self.observed_at, now);
-        if contact.known_leader {
+        if contact.is_current() {
             self.lost_at = None;
             self.phase = Phase::Recovery;
             self.time_with_leader += elapsed;
@@ -116,6 +116,19 @@ mod tests {
         assert_eq!(after(&[(1, Some(3600))], 5), None);
         assert_eq!(after(&[(1, Some(3600)), (2, Some(3601))], 5), Some((Phase::Outage, Some(2), None)));
         assert_eq!(after(&[(1, None), (5, Some(4))], 5), Some((Phase::Outage, Some(5), None)));
+    }
+
+    #[test]
+    fn a_view_that_lags_has_an_outage() {
+        let start = Instant::now();
+        let mut outages = Outages::new(start);
+        for (second, age_s, expected) in
+            [(1, 1, None), (2, 2, None), (9, 9, Some(Phase::Outage)), (10, 1, Some(Phase::Recovery))]
+        {
+            let contact = Contact::new(true, Duration::from_secs(age_s));
+            let phase = outages.observe(contact, Index(1), 5, start + Duration::from_secs(second));
+            assert_eq!(phase.map(|(phase, _)| phase), expected, "second {second}");
+        }
     }
 
     #[test]

@@ -34,7 +34,9 @@ struct Servers;
 impl Backend for Servers {
     async fn send(&self, request: Request, _: &Credential) -> Result<Response, BackendError> {
         match request {
-            Request::Write(_) => Ok(Response::Written(Written { index: Index(100), outcome: Outcome::Done })),
+            Request::Write(_) | Request::Commit(_) => {
+                Ok(Response::Written(Written { index: Index(100), outcome: Outcome::Done }))
+            }
             Request::Barrier => Ok(Response::Index(Index(1))),
             Request::Servers { .. } => Ok(Response::Servers(ServersReport::default())),
             Request::Renew(_) => Err(BackendError::NoLeader),

@@ -7,7 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 
 use super::{FAILED_PROBE_TTL, PROBE_LIMIT, RemoteServers, SILENCE, breaker::Breaker, probe};
-use crate::{BackendError, Fetch, Fetched, forward::AskError};
+use crate::{BackendError, Fetch, Fetched, contact_of, forward::AskError};
 
 /// The most requests of one client that neither a response nor a probe has confirmed. A probe behind a longer burst would time out, and
 /// open the breaker for all clients.
@@ -30,7 +30,7 @@ pub(super) struct DatacenterConnection {
     blocking: Turns,
     short: Turns,
     breaker: Mutex<Breaker>,
-    /// The server that answered the last request.
+    /// The server that answered the last request with current data.
     preferred: Mutex<Option<String>>,
     /// The result of the last probe. Locked during a probe, so that concurrent
     /// callers wait for it and share its result.
@@ -109,7 +109,9 @@ impl DatacenterConnection {
             let server = remaining.remove(position);
             let unanswered = match self.ask_one(remote, servers, &server, fetch, &mut turn).await {
                 Ok(answered) => {
-                    *self.preferred() = Some(server);
+                    // After an answer from old data, the next request tries a random server.
+                    let is_old = answered.as_ref().is_ok_and(|fetched| !contact_of(&fetched.headers).is_current());
+                    *self.preferred() = Some(server).filter(|_| !is_old);
                     return Ok(answered);
                 }
                 Err(unanswered) => unanswered,

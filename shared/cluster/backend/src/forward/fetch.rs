@@ -1,6 +1,7 @@
 //! Forwards HTTP requests to a server. Any server can answer, since each one ensures the requested consistency itself.
 //! The leader is the fastest choice. If stale data is allowed, the server that this node follows comes first: it has
-//! everything that the view has, and waits for this node's other writes.
+//! everything that the view has, and waits for this node's other writes. A blocking query moves with the view's stream, because only
+//! that stream shows whether its server is current.
 //!
 //! If a server does not answer, the request is sent to another one. Because it may be a long blocking query, its own
 //! timeout applies, not that of a write. A request that must be executed at
@@ -51,7 +52,18 @@ impl<S: Servers> Route<S> {
         loop {
             let followed = prefers_followed.then(|| self.followed(&tried)).flatten();
             let server = followed.or_else(|| self.choose(any_server, &tried)).ok_or(BackendError::NoServers)?;
-            let error = match timeout_at(deadline, self.attempt(&server, request, &Credential::none())).await {
+            let nobody = Credential::none();
+            let result = tokio::select! {
+                biased;
+                result = timeout_at(deadline, self.attempt(&server, request, &nobody)) => result,
+                () = self.router.follows_other_than(&server), if prefers_followed && is_blocking && !once => {
+                    deadline = Instant::now() + limit;
+                    hold_end = Instant::now() + self.timeouts.hold;
+                    tried = FailedAttempts::default();
+                    continue;
+                }
+            };
+            let error = match result {
                 Err(_) => return Err(BackendError::Failed(format!("no server responded within {limit:?}"))),
                 Ok(Ok(response)) => return Ok(response),
                 Ok(Err(AskError::Rejected(reason))) => return Err(BackendError::Failed(reason)),

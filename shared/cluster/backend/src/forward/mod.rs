@@ -1,7 +1,7 @@
 //! Forwards requests to the leader, for sidecars and for servers that do not lead.
 //!
 //! [`Forward`] is the [`Backend`] of both roles. They differ in [`Servers`], which lists the servers and sends a request
-//! to a given server. `router` decides which server gets requests, and `route` selects one for each attempt. `deliver`
+//! to a given server. `router` decides which server gets requests, by a `probe` of all, and `route` selects one for each attempt. `deliver`
 //! repeats requests according to their [`Delivery`](crate::Delivery), and `fetch` does so for HTTP requests.
 //! `write_ids` makes writes repeatable, and `spare_connections` closes unused connections.
 //!
@@ -12,6 +12,7 @@
 
 mod deliver;
 mod fetch;
+mod probe;
 mod route;
 mod router;
 mod spare_connections;
@@ -33,7 +34,11 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use self::route::Route;
-pub use self::{router::Router, spare_connections::SpareConnections};
+pub use self::{
+    probe::{BETTER_SERVER_AGE, ProbeResult, ServerCondition},
+    router::Router,
+    spare_connections::SpareConnections,
+};
 use crate::{
     Backend, BackendError, Request, Response,
     coalesce::{Coalesce, SharedRequest},
@@ -131,19 +136,14 @@ pub trait Servers: Send + Sync + 'static {
     /// Yields when [`Self::leader`] may have changed.
     fn leader_changes(&self) -> BoxStream<'static, ()>;
 
-    /// Asks `server` for the leader that it knows. The caller sets the time limit.
-    async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError>;
+    /// Asks `server` about itself. The caller sets the time limit.
+    async fn condition_of(&self, server: &str) -> Result<ServerCondition, AskError>;
 
     /// Whether a follower passes this node's requests on to the leader.
     fn is_relayed(&self) -> bool;
 
     /// Whether all servers apply a write with an ID at most once. They do in a cluster that has an ID.
     fn applies_once(&self) -> bool;
-
-    /// The RPC address of the server from which the node's view is being updated, if any.
-    fn followed(&self) -> Option<String> {
-        None
-    }
 
     /// How many nodes use these servers in the same way. The more there are, the more each slows down after failures.
     fn pool_size(&self) -> usize {
@@ -231,9 +231,10 @@ impl<S: Servers> Forward<S> {
 #[async_trait]
 impl<S: Servers> Backend for Forward<S> {
     async fn send(&self, mut request: Request, by: &Credential) -> Result<Response, BackendError> {
+        let waits_for_view = !matches!(request, Request::Commit(_));
         let response = match request {
             Request::Barrier => Response::Index(self.shared_barrier().await?),
-            Request::Write(command) => {
+            Request::Write(command) | Request::Commit(command) => {
                 let seen = self.reader.base().index();
                 self.route.write(command, by, seen).await?
             }
@@ -244,7 +245,7 @@ impl<S: Servers> Backend for Forward<S> {
 
         // After a change, wait until this node's view shows it.
         let (index, limit) = match &response {
-            Response::Written(written) => (written.index, REACH_LIMIT),
+            Response::Written(written) if waits_for_view => (written.index, REACH_LIMIT),
             Response::Restored(restored) => (restored.index, RESTORE_REACH_LIMIT),
             _ => return Ok(response),
         };

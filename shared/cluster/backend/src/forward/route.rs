@@ -144,7 +144,7 @@ impl<S: Servers> Route<S> {
 
     /// The server that this node follows, unless the request has failed there.
     pub(super) fn followed(&self, tried: &FailedAttempts) -> Option<String> {
-        self.servers.followed().filter(|server| !tried.avoids(server))
+        self.router.followed.borrow().clone().filter(|server| !tried.avoids(server))
     }
 
     /// Selects the next server in turn, whether it leads or not.

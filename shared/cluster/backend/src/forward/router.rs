@@ -3,28 +3,23 @@
 //! The target is the leader that the role or a server has named last. If a request stays unanswered, or a caller asks
 //! for a recheck, one probe asks all servers for their leader. If the leader does not answer but a follower knows it,
 //! that follower becomes the target and relays. Requests in flight and a sidecar's stream leave a server that the probe
-//! has found silent or without a leader.
+//! has found silent, lagging or without a leader.
 //!
-//! In a large pool, a probe waits longer if all servers are slow, and probes in a row have growing pauses. Otherwise, slow servers would get
-//! probes from all nodes all the time, and the quickest server would get all their streams and requests.
+//! In a large pool, probes in a row have growing pauses. Otherwise, slow servers would get probes from all nodes all the time.
 
-use std::{collections::HashMap, time::Duration};
+use std::time::Duration;
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
-use lictor_base::backoff::{Backoff, slowdown};
+use futures_util::StreamExt;
+use lictor_base::backoff::Backoff;
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep},
 };
 
-use super::{Servers, SpareConnections};
+use super::{ProbeResult, Servers, SpareConnections, probe::probe};
 
 /// A request that is unanswered for this long starts a probe.
 pub(super) const STALL: Duration = Duration::from_millis(300);
-/// A server that does not answer a probe within this time is silent.
-const PROBE_LIMIT: Duration = Duration::from_millis(400);
-/// In a large pool, it must also be this many times as slow as the quickest server.
-const SLOWNESS_FACTOR: u32 = 4;
 /// The shortest pause between two probes.
 const PROBE_PAUSE: Duration = Duration::from_millis(200);
 /// The time until the next probe if the last one has found a silent server, or a relay is needed.
@@ -34,33 +29,13 @@ const QUICK_PROBES: u32 = 3;
 /// After this time without a probe, probes are quick again.
 const QUIET_PERIOD: Duration = Duration::from_secs(4);
 
-#[derive(Clone, Debug, Default)]
-pub(super) struct ProbeResult {
-    /// The servers that know a leader.
-    working: Vec<String>,
-    /// Those that know none.
-    leaderless: Vec<String>,
-    /// Those that did not answer, while others did.
-    pub silent: Vec<String>,
-}
-
-impl ProbeResult {
-    /// Whether the server is silent or knows no leader.
-    pub fn is_unusable(&self, server: &String) -> bool {
-        self.silent.contains(server) || self.leaderless.contains(server)
-    }
-
-    /// Whether other servers work, and this one does not.
-    pub fn has_better_than(&self, server: &String) -> bool {
-        !self.working.is_empty() && self.is_unusable(server)
-    }
-}
-
 /// What a node knows about the way to the leader.
 #[derive(Debug, Default)]
 pub struct Router {
     pub(super) target: watch::Sender<Option<String>>,
     pub(super) last_probe: watch::Sender<ProbeResult>,
+    /// The server from which the node's view is being updated.
+    pub(super) followed: watch::Sender<Option<String>>,
     recheck: Notify,
     spare_connections: SpareConnections,
 }
@@ -71,15 +46,27 @@ impl Router {
         self.recheck.notify_one();
     }
 
-    /// Waits for a probe that finds `server` silent or without a leader, and returns the servers that work.
-    pub async fn better_than(&self, server: &String) -> Vec<String> {
+    /// Returns the result of the next probe that ends.
+    pub async fn next_probe(&self) -> ProbeResult {
         let mut last_probe = self.last_probe.subscribe();
+        // The sender is a part of `self`.
+        let _ = last_probe.changed().await;
+        last_probe.borrow().clone()
+    }
+
+    /// Names the server that gets stale reads, because it has everything that the view has.
+    pub fn set_followed(&self, server: Option<String>) {
+        self.followed.send_if_modified(|followed| std::mem::replace(followed, server) != *followed);
+    }
+
+    /// Returns when the node begins to follow another server than this one.
+    pub(super) async fn follows_other_than(&self, server: &String) {
+        let mut followed = self.followed.subscribe();
         loop {
             // The sender is a part of `self`.
-            let _ = last_probe.changed().await;
-            let last_probe = last_probe.borrow_and_update();
-            if last_probe.has_better_than(server) {
-                return last_probe.working.clone();
+            let _ = followed.changed().await;
+            if followed.borrow_and_update().as_ref().is_some_and(|followed| followed != server) {
+                return;
             }
         }
     }
@@ -132,35 +119,17 @@ impl Router {
 
     /// Updates the target. Returns false if the probe must be repeated after [`RECHECK`].
     async fn probe(&self, servers: &impl Servers) -> bool {
-        let asked = servers.candidates();
         let changes = self.target.subscribe();
-        let answers = ask_all(servers, &asked).await;
+        let result = probe(servers).await;
 
-        let mut result = ProbeResult::default();
-        let mut leader = None;
-        for server in asked {
-            match answers.get(&server).cloned() {
-                Some(Some(named)) => {
-                    leader = Some(named).filter(|named| *named == server || !servers.is_relayed()).or(leader);
-                    result.working.push(server);
-                }
-                Some(None) => result.leaderless.push(server),
-                None => result.silent.push(server),
-            }
-        }
-        if result.working.is_empty() && result.leaderless.is_empty() {
-            // This node may be the slow one.
-            result.silent.clear();
-        }
-
-        let needs_relay = leader.is_none() && !result.working.is_empty();
+        let needs_relay = result.leader.is_none() && !result.working.is_empty();
         let relay = || {
             let current = self.target.borrow().clone().filter(|target| result.working.contains(target));
             current.or_else(|| Some(result.working[rand::random_range(0..result.working.len())].clone()))
         };
         // A leader named during the probe is newer than its result.
         if !changes.has_changed().unwrap_or(false)
-            && let Some(target) = if needs_relay { relay() } else { leader }
+            && let Some(target) = if needs_relay { relay() } else { result.leader.clone() }
         {
             self.set_target(target);
         }
@@ -170,23 +139,4 @@ impl Router {
         self.spare_connections.restart_timer();
         is_settled
     }
-}
-
-/// The leaders that these servers name, without the servers that do not answer in time.
-async fn ask_all(servers: &impl Servers, asked: &[String]) -> HashMap<String, Option<String>> {
-    let start = Instant::now();
-    let mut limit = PROBE_LIMIT * slowdown(servers.pool_size());
-    let mut pending = FuturesUnordered::new();
-    for server in asked {
-        pending.push(async move { (server, servers.leader_of(server).await) });
-    }
-
-    let mut answers = HashMap::new();
-    while let Ok(Some((server, answer))) = timeout_at(start + limit, pending.next()).await {
-        if let Ok(leader) = answer {
-            answers.insert(server.clone(), leader);
-            limit = (start.elapsed() * SLOWNESS_FACTOR).clamp(PROBE_LIMIT, limit);
-        }
-    }
-    answers
 }

@@ -21,7 +21,6 @@ const FORGOTTEN: Index = Index(999);
 #[derive(Default)]
 struct Scripted {
     leader: Option<String>,
-    followed: Option<String>,
     all: Vec<String>,
     answers: Mutex<VecDeque<Result<u64, AskError>>>,
     asked: Mutex<Vec<String>>,
@@ -55,10 +54,11 @@ impl Servers for Scripted {
         Box::pin(futures_util::stream::pending())
     }
 
-    async fn leader_of(&self, server: &str) -> Result<Option<String>, AskError> {
+    async fn condition_of(&self, server: &str) -> Result<ServerCondition, AskError> {
         *self.probes.lock().unwrap() += 1;
         let leader = self.probed.clone().filter(|_| !self.frozen.iter().any(|frozen| frozen == server));
-        leader.map(Some).ok_or(AskError::Unknown("no answer".into()))
+        let leader = leader.ok_or(AskError::Unknown("no answer".into()))?;
+        Ok(ServerCondition { leader: Some(leader), age: view::Age::Known(Duration::ZERO) })
     }
 
     fn is_relayed(&self) -> bool {
@@ -67,10 +67,6 @@ impl Servers for Scripted {
 
     fn applies_once(&self) -> bool {
         self.applies_once
-    }
-
-    fn followed(&self) -> Option<String> {
-        self.followed.clone()
     }
 
     fn pool_size(&self) -> usize {
@@ -245,11 +241,30 @@ async fn unanswered_request_is_sent_to_another_server() {
 #[tokio::test(start_paused = true)]
 async fn stale_reads_go_to_the_followed_server() {
     let servers = scripted(Some("a"), &["a", "b"], vec![Ok(1), Ok(1), Ok(1), unsent(), Ok(1)]);
-    let forward = forward_to(Scripted { followed: Some("b".into()), ..servers });
+    let forward = forward_to(servers);
+    forward.router().set_followed(Some("b".into()));
     for (any_server, expected) in [(true, "b"), (true, "b"), (false, "a"), (true, "a")] {
         let fetch = Fetch { any_server, limit: Duration::from_secs(5), ..Fetch::default() };
         assert_eq!(forward.fetch(fetch).await.unwrap().body, expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_blocking_stale_read_moves_with_the_stream() {
+    let forward =
+        forward_to(Scripted { frozen: vec!["b".into()], ..scripted(Some("a"), &["a", "b", "c"], vec![Ok(1)]) });
+    forward.router().set_followed(Some("b".into()));
+    let path_and_query = "/v1/kv/a?stale&index=5".into();
+    let fetch = Fetch { path_and_query, any_server: true, limit: Duration::from_secs(60), ..Fetch::default() };
+    let change_server = async {
+        for followed in [None, Some("b"), Some("c")] {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            forward.router().set_followed(followed.map(Into::into));
+        }
+    };
+    let (fetched, ()) = tokio::join!(forward.fetch(fetch), change_server);
+    assert_eq!(fetched.unwrap().body, "c");
+    assert_eq!(asked(&forward), ["b", "c"]);
 }
 
 #[tokio::test(start_paused = true)]

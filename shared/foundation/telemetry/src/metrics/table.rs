@@ -343,7 +343,7 @@ pub const GOSSIP_MEMBERS: &str = "lictor_gossip_members";
 pub const VIEW_INDEX: &str = "lictor_view_index";
 /// Whether a leader is known.
 pub const KNOWS_LEADER: &str = "lictor_leader_known";
-/// Time since the last contact with a leader.
+/// The age of this node's view.
 pub const LAST_CONTACT: &str = "lictor_leader_last_contact_seconds";
 /// Nodes, services and instances in this node's view.
 pub const VIEW_ROWS: &str = "lictor_view_rows";

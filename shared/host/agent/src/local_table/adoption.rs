@@ -54,6 +54,14 @@ impl LocalTable {
         self.provisional.extend(row_keys(self).difference(&before).cloned());
     }
 
+    /// The checks that adoption will keep with their status, because they have a result and are certainly registered here.
+    pub(crate) fn own_results(&self) -> impl Iterator<Item = &Check> {
+        let is_certain = |key: &Key| !self.provisional.contains(&RowKey::check(key.clone()));
+        let known =
+            self.checks.iter().filter(move |(key, check)| check.has_result && check.status_is_known && is_certain(key));
+        known.map(|(_, check)| &*check.row)
+    }
+
     fn adopt_rows(&mut self, state: &State, now: Instant) {
         self.adopt_rows_of(&self.node.name.clone(), state, now);
         // The host was renamed, and the registry still has its old name.

@@ -8,43 +8,44 @@
 //! - by a *full comparison* of the table with the view. That runs periodically, and shortly after this node's rows
 //!   change in the view, because another client may have changed them.
 //!
-//! Nothing is written before *adoption*, which restores the registrations of an earlier process as soon as a leader has
-//! responded and the view is current. An earlier write would deregister them. Nothing is written either while the view
-//! lacks this agent's last write, because a comparison would find the same differences again.
+//! No registration is written before *adoption*, which restores those of an earlier process as soon as a leader has
+//! responded and the view is current. An earlier write would deregister them. The results of checks never wait for the view:
+//! see `catch_up` for the time before adoption, and `unseen` for the time after it.
 //!
 //! `queue` starts the writes and handles their results, `write` executes one, and `retry` has the delays. `overlay`
-//! shows uncommitted changes in this node's view. `restart` has adoption, and the checkpoint for the next process.
+//! shows the changes that this node's view lacks. `restart` has adoption, and the checkpoint for the next process.
 
+mod catch_up;
 mod overlay;
 mod queue;
 mod restart;
 mod retry;
+mod unseen;
 mod write;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     mem,
+    sync::atomic::Ordering,
     time::Duration,
 };
 
 use lictor_acl::Credential;
-use lictor_backend::forward::REACH_LIMIT;
 use lictor_registry::{
+    level::ClusterLevel,
     model::{Index, Key},
     state::{State, Topic},
 };
 use lictor_telemetry::metrics::UNSENT_GROUPS;
-use tokio::{
-    task::JoinSet,
-    time::{Instant, timeout},
-};
+use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use self::{
     overlay::Overlay,
     queue::FinishedWrite,
-    retry::{OUTAGE_WAIT_MAX, RetryDelay, backoff},
+    retry::RetryDelay,
+    unseen::{CommittedWrite, UnseenWrites},
 };
 use crate::{Agent, local_table::LocalTable};
 
@@ -89,11 +90,13 @@ struct AntiEntropy {
     delays: BTreeMap<Key, RetryDelay>,
     /// Set from a write without a response until a successful one. The delay applies to all groups.
     outage: Option<RetryDelay>,
-    /// The index of this agent's last write, which the view must reach before the next one; 0: no need to wait.
-    written_index: Index,
+    /// Set while the view lacks a write of this agent.
+    unseen: Option<UnseenWrites>,
 
     /// The index of the view at the last pass.
     view_index: Index,
+    /// The index of this node's rows at the last pass, and the level, which decides what the servers store of them.
+    own_rows: (Index, ClusterLevel),
     /// How often the view had been replaced at the last pass.
     replacements: u64,
     /// Whether a leader was known at the last pass.
@@ -126,8 +129,9 @@ impl AntiEntropy {
             unanswered: BTreeMap::new(),
             delays: BTreeMap::new(),
             outage: None,
-            written_index: Index(0),
+            unseen: None,
             view_index: Index(0),
+            own_rows: (Index(0), ClusterLevel::V1),
             replacements,
             has_leader: true,
             token: Credential::none(),
@@ -139,12 +143,13 @@ impl AntiEntropy {
         let inner = self.agent.inner.clone();
         let own_node = inner.reader.wait_for(&Topic::Node(inner.node.name.key()));
         let access = inner.authority.changes();
-        let current_view = wait_for_current_view(&self.agent);
+        let current_view = catch_up::current_view(self.agent.clone(), self.adopted);
         tokio::pin!(current_view);
 
         self.adopt_last_known();
         loop {
-            // Subscribes before the pass, so that no change is missed during it.
+            // Subscribes before the pass, so that no change is missed during it. These events only wake the loop: several may
+            // occur together, so the pass finds out what has changed.
             let own_rows_changed = own_node.next();
             let access_changed = access.next();
             self.pass();
@@ -152,38 +157,56 @@ impl AntiEntropy {
                 self.checkpoint().await;
             }
 
-            let view_is_behind = self.view_is_behind();
+            let unseen_index = self.unseen.as_ref().map(|unseen| unseen.index);
             let wake_at = self.checkpoint_at.into_iter().fold(self.next_wakeup(), Instant::min);
             tokio::select! {
                 () = inner.changed.notified() => {}
                 () = access_changed => {}
-                () = own_rows_changed => {
-                    self.next_full_comparison = self.next_full_comparison.min(Instant::now() + COMPARISON_DELAY);
-                }
-                () = inner.reader.reach(self.written_index), if view_is_behind => {}
+                () = own_rows_changed => {}
+                () = inner.reader.reach(unseen_index.unwrap_or_default()), if unseen_index.is_some() => {}
                 () = tokio::time::sleep_until(wake_at) => {}
-                () = &mut current_view, if !self.adopted || view_is_behind => {
-                    // A current view that lacks the last write will never get it: the servers have lost it.
-                    self.written_index = Index(0);
+                early_results = &mut current_view, if !self.adopted || unseen_index.is_some() => {
+                    // A current view that lacks a write will never get it: the servers have lost it.
+                    self.forget_unseen();
                     if !self.adopted {
                         self.adopt();
                     }
+                    early_results.committed().for_each(|(group, write)| self.record_commit(&group, &write));
+                    current_view.set(catch_up::current_view(self.agent.clone(), self.adopted));
                 }
                 Some(done) = self.writes.join_next() => {
                     self.finish_write(done);
                     // Only a barrier that begins after the write can show that it is lost.
-                    current_view.set(wait_for_current_view(&self.agent));
+                    current_view.set(catch_up::current_view(self.agent.clone(), self.adopted));
                 }
             }
         }
     }
 
+    /// Records a committed write, unless the view has it.
+    fn record_commit(&mut self, group: &Key, write: &CommittedWrite) {
+        let inner = &self.agent.inner;
+        if self.unseen.is_none() && inner.reader.load().index() >= write.index {
+            return;
+        }
+        self.unseen.get_or_insert_with(|| UnseenWrites::after(inner.reader.base())).add(group.clone(), write);
+        inner.has_overlay.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns to the view alone, and compares all groups: it may have the changes of other clients, or lack a lost write.
+    fn forget_unseen(&mut self) {
+        self.unseen = None;
+        self.next_full_comparison = Instant::now();
+        self.overlay.is_stale = true;
+    }
+
     /// Queues groups, starts the writes that may start now, and updates the overlay. Never waits.
     fn pass(&mut self) {
         let inner = self.agent.inner.clone();
+        self.observe_own_rows();
         let base = inner.reader.base();
+        self.observe_view(&base);
         let now = Instant::now();
-        self.observe_view(&base, now);
         self.observe_leader(now);
         self.overlay.is_stale |= !inner.overdue().is_empty();
 
@@ -193,11 +216,15 @@ impl AntiEntropy {
         self.observe_servers_secret(&local, &base, now);
 
         let is_backing_off = self.outage.is_some_and(|outage| outage.until > now);
-        if self.is_ready(now) && !self.view_is_behind() && !is_backing_off {
+        if self.is_ready(now) && !is_backing_off {
+            let registry = self.unseen.as_ref().map_or(&base, |unseen| &unseen.state).clone();
             if self.next_full_comparison <= now {
-                self.queue_all_differences(&local, &base, now);
+                self.queue_all_differences(&local, &registry, now);
             }
-            self.start_writes(&mut local, &base, now);
+            self.start_writes(&mut local, &registry, now);
+            if self.queued.is_empty() && self.in_flight.is_empty() {
+                inner.has_synced.store(true, Ordering::Relaxed);
+            }
         }
 
         self.update_overlay(&local, &base, now);
@@ -207,21 +234,25 @@ impl AntiEntropy {
         }
     }
 
-    fn observe_view(&mut self, base: &State, now: Instant) {
-        if self.replacements != base.replacements() {
-            self.replacements = base.replacements();
-            // The registry may have lost this agent's writes, and their indexes mean nothing in it.
-            self.written_index = Index(0);
-            self.next_full_comparison = now;
-            self.overlay.is_stale = true;
+    /// Schedules a full comparison if this node's rows have changed.
+    fn observe_own_rows(&mut self) {
+        let inner = &self.agent.inner;
+        let state = inner.reader.load();
+        let own_rows = (state.index_of(&Topic::Node(inner.node.name.key())), state.level());
+        if mem::replace(&mut self.own_rows, own_rows) != own_rows {
+            self.next_full_comparison = self.next_full_comparison.min(Instant::now() + COMPARISON_DELAY);
+        }
+    }
+
+    fn observe_view(&mut self, base: &State) {
+        // A replaced registry may have lost this agent's writes, and their indexes mean nothing in it.
+        let is_replaced = mem::replace(&mut self.replacements, base.replacements()) != base.replacements();
+        if is_replaced || self.unseen.as_ref().is_some_and(|unseen| base.index() >= unseen.index) {
+            self.forget_unseen();
         }
 
         self.overlay.is_stale |= base.index() != self.view_index;
         self.view_index = base.index();
-        if self.view_is_behind() {
-            // The write may be lost, so all groups are compared when the view has caught up.
-            self.next_full_comparison = now;
-        }
     }
 
     /// Ends the backoff of an outage when a leader is known again.
@@ -265,11 +296,6 @@ impl AntiEntropy {
         self.outage.is_some() || !self.has_leader
     }
 
-    /// Whether the view lacks this agent's last write.
-    fn view_is_behind(&self) -> bool {
-        self.view_index < self.written_index
-    }
-
     /// The time of the next pass if no event comes first.
     fn next_wakeup(&self) -> Instant {
         let now = Instant::now();
@@ -279,7 +305,7 @@ impl AntiEntropy {
             let retry = self.outage.map(|outage| outage.until).filter(|until| *until > now);
             return retry.map_or(wakeup, |retry| retry.min(wakeup));
         }
-        if self.view_is_behind() || !self.is_ready(now) {
+        if !self.is_ready(now) {
             return now + POLL_INTERVAL;
         }
         if !self.in_flight.is_empty() {
@@ -290,21 +316,5 @@ impl AntiEntropy {
 
         let delays = self.queued.iter().filter_map(|group| self.delays.get(group));
         delays.map(|delay| delay.until).fold(self.next_full_comparison, Instant::min)
-    }
-}
-
-/// Resolves when a leader has responded and the view is up to date with it. Retries without limit.
-fn wait_for_current_view(agent: &Agent) -> impl Future<Output = ()> + use<> {
-    let inner = agent.inner.clone();
-    async move {
-        for tries in 1_u32.. {
-            match inner.backend.barrier().await {
-                Ok(index) if timeout(REACH_LIMIT, inner.reader.reach(index)).await.is_ok() => return,
-                // The view may now have another lineage, which does not reach the index.
-                Ok(_) => continue,
-                Err(error) => tracing::debug!(%error, "cannot read this node's registrations yet"),
-            }
-            tokio::time::sleep(backoff(tries, OUTAGE_WAIT_MAX)).await;
-        }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! While the servers cannot be reached, it has all unwritten groups, so that lookups on this node include the results
 //! of its checks. While they are only slow, it has the *overdue* groups, whose change is acknowledged before its
-//! commit. A group leaves the overlay when the servers have sent the same state, or have rejected it.
+//! commit. While the view lags, it has the groups with `unseen` writes. A group leaves the overlay when the servers have sent the same state, or have rejected it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,13 +43,17 @@ impl Overlay {
 impl AntiEntropy {
     /// Whether the overlay has commands, or may get some.
     pub(super) fn needs_overlay(&self) -> bool {
-        self.is_offline() || !self.overlay.commands.is_empty() || !self.agent.inner.overdue().is_empty()
+        self.is_offline()
+            || self.unseen.is_some()
+            || !self.overlay.commands.is_empty()
+            || !self.agent.inner.overdue().is_empty()
     }
 
     /// Adds the changes that the servers do not have, and removes the others.
     pub(super) fn update_overlay(&mut self, local: &LocalTable, base: &State, now: Instant) {
         if !self.needs_overlay() {
             self.agent.inner.unsent.store(0, Ordering::Relaxed);
+            self.agent.inner.has_overlay.store(false, Ordering::Relaxed);
             return;
         }
         if !self.overlay.is_stale || now < self.overlay.next_update {
@@ -63,17 +67,24 @@ impl AntiEntropy {
             return self.prepare_overlay_for_first_state(overdue, local, now);
         }
 
-        let unsent: BTreeMap<Key, Vec<Command>> = self
+        let commands: BTreeMap<Key, Vec<Command>> = self
             .overlay_groups(&overdue)
             .into_iter()
             .map(|group| (group.clone(), self.overlay_commands(group, local, base, now)))
             .filter(|(_, commands)| !commands.is_empty())
             .collect();
-        self.agent.inner.unsent.store(unsent.len(), Ordering::Relaxed);
-        if unsent != self.overlay.commands {
-            self.agent.inner.reader.set_pending(unsent.values().flatten().cloned().collect(), Time::now());
-            self.overlay.commands = unsent;
+        let inner = &self.agent.inner;
+        let unsent = commands.keys().filter(|group| !self.is_unseen(group) || !local.is_committed(group));
+        inner.unsent.store(unsent.count(), Ordering::Relaxed);
+        inner.has_overlay.store(!commands.is_empty() || self.unseen.is_some(), Ordering::Relaxed);
+        if commands != self.overlay.commands {
+            inner.reader.set_pending(commands.values().flatten().cloned().collect(), Time::now());
+            self.overlay.commands = commands;
         }
+    }
+
+    fn is_unseen(&self, group: &Key) -> bool {
+        self.unseen.as_ref().is_some_and(|unseen| unseen.groups.contains(group))
     }
 
     /// Without any state from the servers, the view stays empty. The overlay gets the acknowledged changes anyway,
@@ -90,6 +101,7 @@ impl AntiEntropy {
     /// The groups that belong in the overlay if they differ from the view's base.
     fn overlay_groups<'a>(&'a self, overdue: &'a BTreeSet<Key>) -> BTreeSet<&'a Key> {
         let mut groups: BTreeSet<&Key> = self.overlay.commands.keys().chain(overdue).collect();
+        groups.extend(self.unseen.iter().flat_map(|unseen| &unseen.groups));
         if self.is_offline() {
             groups.extend(self.queued.iter().chain(self.in_flight.keys()));
         }
@@ -101,8 +113,8 @@ impl AntiEntropy {
     fn overlay_commands(&self, group: &Key, local: &LocalTable, base: &State, now: Instant) -> Vec<Command> {
         let commands = local.commands(group, base, now);
         // A change may undo one whose write is on its way. That write must not appear in the view when it arrives.
-        let undoes_write =
-            commands.is_empty() && self.in_flight.get(group) == Some(&InFlight::Superseded) && !is_node_group(group);
+        let is_on_its_way = self.in_flight.get(group) == Some(&InFlight::Superseded) || self.is_unseen(group);
+        let undoes_write = commands.is_empty() && is_on_its_way && !is_node_group(group);
         if undoes_write { local.unconditional_commands(group, now) } else { commands }
     }
 

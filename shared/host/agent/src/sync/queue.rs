@@ -1,7 +1,7 @@
 //! The queue of groups to write: starts their writes, and handles the results.
 //!
-//! Groups are written concurrently, with one write per group at a time. The comparison uses only the state received
-//! from the servers (the view's base), without this node's overlay.
+//! Groups are written concurrently, with one write per group at a time. The comparison uses the state received
+//! from the servers (the view's base) and the `unseen` writes, without this node's overlay.
 //!
 //! | result of a write | what follows |
 //! |---|---|
@@ -12,24 +12,27 @@
 //! A group is also committed when the servers turn out to have the wanted state. A commit notifies the callers that
 //! wait for it (`acknowledgement`).
 
-use std::{fmt::Display, time::Duration};
+use std::{fmt::Display, sync::atomic::Ordering, time::Duration};
 
 use lictor_acl::Credential;
 use lictor_backend::BackendError;
-use lictor_registry::{
-    command::Command,
-    model::{Index, Key},
-    state::State,
+use lictor_registry::{command::Command, model::Key, state::State};
+use tokio::{
+    task::JoinError,
+    time::{Instant, timeout},
 };
-use tokio::{task::JoinError, time::Instant};
 
 use super::{
     AntiEntropy, InFlight,
     restart::CHECKPOINT_DELAY,
     retry::{OUTAGE_WAIT_MAX, REFUSED_WAIT_MAX, RetryDelay},
+    unseen::CommittedWrite,
     write::{GroupWrite, WriteError},
 };
-use crate::local_table::{LocalTable, is_node_group};
+use crate::{
+    acknowledgement::COMMIT_WAIT,
+    local_table::{LocalTable, is_node_group},
+};
 
 /// Maximum number of concurrent writes.
 const WRITES_IN_FLIGHT: usize = 64;
@@ -44,7 +47,7 @@ pub(super) struct FinishedWrite {
     group: Key,
     /// The group's token when the write began.
     token: Credential,
-    result: Result<Index, WriteError>,
+    result: Result<CommittedWrite, WriteError>,
 }
 
 impl AntiEntropy {
@@ -111,12 +114,20 @@ impl AntiEntropy {
         let agent = self.agent.clone();
         let token = local.token(&group);
         let concerns_container = local.is_or_was_from_container(&group, base);
+        let is_view_current = self.unseen.is_none();
         self.writes.spawn(async move {
             // No caller waits for the journal here, and after a crash an older journal would undo the write.
             if concerns_container && let Some(saver) = agent.inner.saver.get() {
                 saver.save_ahead().await;
             }
-            FinishedWrite { group, token, result: write.send(&agent).await }
+            let result = write.send(&agent).await;
+            // The view usually has the write a moment later, which saves the overlay.
+            if let Ok(committed) = &result
+                && is_view_current
+            {
+                let _ = timeout(COMMIT_WAIT, agent.inner.reader.reach(committed.index)).await;
+            }
+            FinishedWrite { group, token, result }
         });
     }
 
@@ -148,7 +159,7 @@ impl AntiEntropy {
         self.overlay.is_stale = true;
 
         match result {
-            Ok(index) => self.record_success(group, index, is_superseded),
+            Ok(write) => self.record_success(group, &write, is_superseded),
             Err(WriteError::Refused(refusal)) => self.delay_rejected(group, &token, &refusal),
             Err(WriteError::Denied(denial)) => {
                 let remedy = if self.agent.inner.local().is_from_container(&group) {
@@ -166,8 +177,8 @@ impl AntiEntropy {
         }
     }
 
-    fn record_success(&mut self, group: Key, index: Index, is_superseded: bool) {
-        self.written_index = self.written_index.max(index);
+    fn record_success(&mut self, group: Key, write: &CommittedWrite, is_superseded: bool) {
+        self.record_commit(&group, write);
         self.unanswered.remove(&group);
         if self.outage.take().is_some() {
             tracing::info!("registry accepts writes again");
@@ -203,6 +214,7 @@ impl AntiEntropy {
 
     /// Counts concurrent writes that failed together as one failure.
     fn record_outage(&mut self, error: &BackendError) {
+        self.agent.inner.has_synced.store(false, Ordering::Relaxed);
         if self.outage.is_some_and(|outage| outage.until > Instant::now()) {
             return;
         }

@@ -43,7 +43,7 @@ impl AntiEntropy {
         let Some((file, _)) = inner.host_file.get().filter(|_| is_needed) else { return };
 
         let base = inner.reader.base();
-        if !self.in_flight.is_empty() || self.outage.is_some() || base.index() < self.written_index {
+        if !self.in_flight.is_empty() || self.outage.is_some() || self.unseen.is_some() {
             self.checkpoint_at = Some(Instant::now() + CHECKPOINT_DELAY);
             return;
         }

@@ -11,6 +11,7 @@ use lictor_registry::{
     state::State,
 };
 
+use super::unseen::CommittedWrite;
 use crate::{Agent, host_file::Registered};
 
 /// Why a write failed.
@@ -41,8 +42,8 @@ impl GroupWrite {
         !self.changes.is_empty()
     }
 
-    /// Returns the index of the last command.
-    pub(super) async fn send(self, agent: &Agent) -> Result<Index, WriteError> {
+    /// Does not wait for the view.
+    pub(super) async fn send(self, agent: &Agent) -> Result<CommittedWrite, WriteError> {
         let host_file = agent.inner.host_file.get().filter(|_| self.changes_registrations());
         let invalidate_checkpoint = async {
             if let Some((file, _)) = host_file {
@@ -58,26 +59,34 @@ impl GroupWrite {
     }
 }
 
-async fn write_all(agent: &Agent, commands: Vec<Command>, credentials: &[Credential]) -> Result<Index, WriteError> {
-    let mut last = Index(0);
-    for command in commands {
+async fn write_all(
+    agent: &Agent,
+    commands: Vec<Command>,
+    credentials: &[Credential],
+) -> Result<CommittedWrite, WriteError> {
+    let with_author = |command: Command| {
         let sender = Sender { node: agent.inner.node.name.clone(), address: None };
-        let command = command.by(Author { sender, ..Cause::Agent.into() });
-        match write_command(agent, &command, credentials).await {
+        command.by(Author { sender, ..Cause::Agent.into() })
+    };
+    let commands: Vec<Command> = commands.into_iter().map(with_author).collect();
+
+    let mut last = Index(0);
+    for command in &commands {
+        match write_command(agent, command, credentials).await {
             Ok(Written { outcome: Outcome::Refused(refusal), .. }) => return Err(WriteError::Refused(refusal)),
             Ok(Written { index, .. }) => last = last.max(index),
             Err(BackendError::Denied(denial)) => return Err(WriteError::Denied(denial)),
             Err(error) => return Err(WriteError::Unreachable(error)),
         }
     }
-    Ok(last)
+    Ok(CommittedWrite { index: last, commands })
 }
 
 /// Writes with the first credential that has the permission. If all are denied, the first denial is the most useful.
 async fn write_command(agent: &Agent, command: &Command, credentials: &[Credential]) -> Result<Written, BackendError> {
     let mut first_denial = None;
     for credential in credentials {
-        match agent.inner.backend.write(command.clone(), credential).await {
+        match agent.inner.backend.commit(command.clone(), credential).await {
             Err(denial @ BackendError::Denied(_)) => first_denial = first_denial.or(Some(denial)),
             result => return result,
         }

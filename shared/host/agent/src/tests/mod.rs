@@ -3,6 +3,7 @@
 mod acknowledgement;
 mod journaling;
 mod kinds;
+mod lag;
 mod mesh;
 mod real_targets;
 mod registration;
@@ -16,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use lictor_acl::{Authority, Credential};
-use lictor_backend::{BackendError, Request, Response, forward::REACH_LIMIT};
+use lictor_backend::{BackendError, Request, Response};
 use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, Deregistration, Outcome, Registration, Written},
@@ -32,6 +33,8 @@ use super::*;
 struct Registry {
     writer: Mutex<Writer>,
     reader: Reader,
+    /// The servers' state while the view lags.
+    ahead: Mutex<Option<StateWithKeys>>,
     leads: AtomicBool,
     /// Writes fail although there is a leader.
     stuck: AtomicBool,
@@ -49,6 +52,7 @@ impl Registry {
         Arc::new(Self {
             writer: Mutex::new(writer),
             reader,
+            ahead: Mutex::default(),
             leads: AtomicBool::new(true),
             stuck: AtomicBool::new(false),
             is_slow: AtomicBool::new(false),
@@ -59,15 +63,33 @@ impl Registry {
 
     fn apply(&self, command: &Command) -> Written {
         let mut writer = self.writer.lock();
-        let mut state = StateWithKeys::clone(&writer.state());
+        let mut state = self.servers_state();
         let index = Index(state.index().0 + 1);
         let applied = state.apply(index, Time(index.0), command);
-        writer.publish(state, &applied.touched);
+        match &mut *self.ahead.lock() {
+            Some(ahead) => *ahead = state,
+            None => writer.publish(state, &applied.touched),
+        }
         Written { index, outcome: applied.outcome }
     }
 
     fn index(&self) -> Index {
-        self.reader.base().index()
+        self.servers_state().index()
+    }
+
+    fn servers_state(&self) -> StateWithKeys {
+        self.ahead.lock().clone().unwrap_or_else(|| StateWithKeys::clone(&self.reader.base_with_keys()))
+    }
+
+    /// The view gets no changes until [`Self::catch_up`].
+    fn begin_lag(&self) {
+        let state = self.servers_state();
+        *self.ahead.lock() = Some(state);
+    }
+
+    fn catch_up(&self) {
+        let state = self.ahead.lock().take().unwrap();
+        self.writer.lock().replace(state);
     }
 
     /// Waits until the registry matches a condition, for ten seconds at most.
@@ -107,15 +129,14 @@ impl Registry {
 impl Backend for Registry {
     async fn send(&self, request: Request, token: &Credential) -> Result<Response, BackendError> {
         match request {
-            Request::Write(_) if self.required_token.lock().as_ref().is_some_and(|required| required != token) => {
+            Request::Commit(_) if self.required_token.lock().as_ref().is_some_and(|required| required != token) => {
                 Err(BackendError::Denied("Permission denied".into()))
             }
-            Request::Write(_) if self.loses_next_write.swap(false, Ordering::SeqCst) => {
+            Request::Commit(_) if self.loses_next_write.swap(false, Ordering::SeqCst) => {
                 let index = Index(self.index().0 + 1000);
-                tokio::time::sleep(REACH_LIMIT).await;
                 Ok(Response::Written(Written { index, outcome: Outcome::Done }))
             }
-            Request::Write(command) => {
+            Request::Commit(command) => {
                 tokio::task::yield_now().await;
                 if self.is_slow.load(Ordering::SeqCst) {
                     tokio::time::sleep(Duration::from_secs(5)).await;

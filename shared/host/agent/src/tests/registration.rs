@@ -1,6 +1,7 @@
 //! Registrations reach the registry, and changes that other clients make to them are reverted.
 
 use super::*;
+use crate::acknowledgement::COMMIT_WAIT;
 
 #[tokio::test(start_paused = true)]
 async fn a_registration_is_in_the_registry_when_the_call_returns() {
@@ -198,12 +199,12 @@ async fn a_write_that_the_servers_have_lost_is_repeated() {
 
         registry.loses_next_write.store(true, Ordering::SeqCst);
         agent.load_files(&[service(&json!({"Name": "web"}))], &[]).unwrap();
-        tokio::time::sleep(REACH_LIMIT / 2).await;
+        tokio::time::sleep(COMMIT_WAIT / 2).await;
         if has_diverged {
             registry.writer.lock().replace_lineage(State::clone(&registry.reader.base()));
         }
 
-        tokio::time::sleep(REACH_LIMIT).await;
+        tokio::time::sleep(COMMIT_WAIT).await;
         let what = format!("the service is registered (has_diverged: {has_diverged})");
         registry.base_shows(&what, |state| state.node_service("here", "web").is_some()).await;
     }

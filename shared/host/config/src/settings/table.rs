@@ -517,8 +517,8 @@ settings! {
     }
 
     section WITHOUT_SERVERS {
-        /// How long after the last contact with a leader the agent still answers catalog, health and DNS requests from
-        /// its copy. `0s`: never without a leader.
+        /// Up to which age the agent's copy answers catalog, health and DNS requests while it has no leader, or lags by five
+        /// seconds. `0s`: never then.
         discovery_max_stale: Option<Duration> = hours(72), "discovery_max_stale", TIME, RESTART;
         /// Without a leader, the agent tells other hosts which of its instances have failed, and leaves theirs out of its lookups.
         /// See [Health without servers](reference/outages.md#health-without-servers).

@@ -19,8 +19,8 @@ pub(crate) struct QueryContext<R> {
     pub requester: Option<IpAddr>,
     /// The caller's permissions; `None`: no restriction.
     pub rights: Option<Arc<Rights>>,
-    /// Whether `rights` hide everything, possibly only because the servers are out of reach.
-    pub is_locked_out: bool,
+    /// Whether a name may be missing only because the servers are out of reach.
+    pub may_miss_names: bool,
     /// Whether the servers have the data for this datacenter's names, because this node has no view.
     pub asks_servers: bool,
     /// Whether the state has only the rows that a server has sent for the question, and so lacks the targets of
@@ -40,7 +40,7 @@ impl<R: Rng> QueryContext<R> {
             max_records: usize::MAX,
             requester: None,
             rights: None,
-            is_locked_out: false,
+            may_miss_names: false,
             asks_servers: false,
             has_only_subject: false,
             is_stub: false,

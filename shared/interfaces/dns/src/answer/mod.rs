@@ -124,7 +124,7 @@ pub(super) fn answer_question(
     let answer = find(state, settings, name, record_type, MAX_ALIASES, context);
     // Recursors, and a query with its own token, do not depend on the permissions of DNS.
     let is_final = answer.lookup.is_none() && !answer.is_elsewhere;
-    if context.is_locked_out && is_final && answer.code == ResponseCode::NXDomain {
+    if context.may_miss_names && is_final && answer.code == ResponseCode::NXDomain {
         return DnsAnswer::with(ResponseCode::ServFail);
     }
     answer

@@ -3,8 +3,8 @@
 //! Reads with `stale` or `cached` may get older data. After some such reads of the same key or prefix, a task follows it
 //! with consecutive blocking queries to a server, and its copy answers. All other reads are forwarded to a server.
 //!
-//! A copy is older than the servers' data only for the time that a change takes to arrive. While no server can be
-//! reached, it keeps answering, and the response states the time since the last contact. After a write through
+//! Its queries wait at the server that the view follows, so a copy has the age of the view. While no server can be
+//! reached, it keeps answering. After a write through
 //! this node, the affected copies are read from the leader again, so that they never return an older value.
 //!
 //! Callers with different permissions have different copies. A copy is updated with one caller's token, and ends
@@ -12,6 +12,7 @@
 
 use std::{
     collections::HashMap,
+    fmt,
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -21,7 +22,7 @@ use std::{
 
 use http::Method;
 use lictor_acl::{AuthenticatedCaller, Authority};
-use lictor_backend::{Fetch, Fetched};
+use lictor_backend::{Backend, Fetch, Fetched};
 use lictor_base::{query::encode, tasks::Tasks};
 use lictor_reads::{
     FollowError, Followed, Follower, Pace,
@@ -66,7 +67,6 @@ pub struct KeyCopies {
 type Copies = Mutex<HashMap<Vec<u8>, Arc<KeyCopy>>>;
 
 /// The copy of a key, or of the keys with a prefix, as a response.
-#[derive(Debug)]
 struct KeyCopy {
     /// The key or the prefix.
     key: String,
@@ -75,12 +75,15 @@ struct KeyCopy {
     used: AtomicBool,
     /// Notified when the copy must be read again.
     restarted: Notify,
+    backend: Arc<dyn Backend>,
 }
 
 #[derive(Debug)]
 struct Content {
     /// The response; `None` before the first one and after a write.
     answer: Option<Answer>,
+    /// Whether the last query has failed.
+    is_interrupted: bool,
     /// How often a write has discarded the response.
     restarts: u64,
     /// The reads before there is a copy, and when the first of them was.
@@ -104,7 +107,7 @@ impl KeyCopies {
         let copies = &context.key_copies;
         let caller = &request.caller;
         let question = question_key(request, caller);
-        let copy = copies.get_or_insert(&question, request);
+        let copy = copies.get_or_insert(context, &question, request);
         if let Some(copy) = &copy {
             let slot: Weak<dyn CurrentAnswer> = Arc::<KeyCopy>::downgrade(copy);
             let cache_ref =
@@ -131,7 +134,7 @@ impl KeyCopies {
     }
 
     /// The copy for this question, which may be empty. `None` if there are too many.
-    fn get_or_insert(&self, question: &[u8], request: &Request) -> Option<Arc<KeyCopy>> {
+    fn get_or_insert(&self, context: &Context, question: &[u8], request: &Request) -> Option<Arc<KeyCopy>> {
         let mut copies = self.copies.lock();
         if let Some(copy) = copies.get(question) {
             return Some(copy.clone());
@@ -140,7 +143,8 @@ impl KeyCopies {
             copies.retain(|_, copy| copy.is_followed());
         }
         let has_room = copies.len() < MAX_COPIES;
-        has_room.then(|| copies.entry(question.to_vec()).or_insert(Arc::new(KeyCopy::new(&request.parameter))).clone())
+        let new_copy = || Arc::new(KeyCopy::new(&request.parameter, context.backend.clone()));
+        has_room.then(|| copies.entry(question.to_vec()).or_insert_with(new_copy).clone())
     }
 
     /// Starts the task that updates a copy.
@@ -171,13 +175,14 @@ impl KeyCopies {
 }
 
 impl KeyCopy {
-    fn new(key: &str) -> Self {
-        let content = Content { answer: None, restarts: 0, reads: 0, since: Instant::now() };
+    fn new(key: &str, backend: Arc<dyn Backend>) -> Self {
+        let content = Content { answer: None, is_interrupted: false, restarts: 0, reads: 0, since: Instant::now() };
         Self {
             key: key.to_owned(),
             content: Mutex::new(content),
             used: AtomicBool::new(true),
             restarted: Notify::new(),
+            backend,
         }
     }
 
@@ -205,11 +210,22 @@ impl KeyCopy {
     }
 }
 
+impl fmt::Debug for KeyCopy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyCopy").field("key", &self.key).finish_non_exhaustive()
+    }
+}
+
 impl CurrentAnswer for KeyCopy {
     fn current(&self, _: &Reader) -> Option<Answer> {
-        let answer = self.content.lock().answer.as_ref()?.try_clone();
+        let content = self.content.lock();
+        let answer = content.answer.as_ref()?;
         self.used.store(true, Relaxed);
-        answer
+        // After an outage, the view is current sooner than the copy.
+        if content.is_interrupted && self.backend.contact().is_current() {
+            return None;
+        }
+        answer.try_clone()
     }
 }
 
@@ -243,6 +259,10 @@ impl Updater {
                 () = self.copy.restarted.notified() => continue,
             };
 
+            if matches!(followed, Err(_) | Ok(Followed { is_older: true, .. })) {
+                self.copy.content.lock().is_interrupted = true;
+            }
+
             let answer = match followed {
                 Err(FollowError::Unavailable(_)) => continue,
                 _ if !self.is_same_caller() => break,
@@ -261,6 +281,7 @@ impl Updater {
             let mut content = self.copy.content.lock();
             if content.restarts == restarts {
                 content.answer = answer;
+                content.is_interrupted = false;
             }
         }
         self.copy.content.lock().answer = None;

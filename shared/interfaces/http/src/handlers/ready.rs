@@ -1,8 +1,13 @@
-//! `/v1/lictor/ready`: whether this agent should get requests. It needs no token, so its reasons are fixed texts.
+//! `/v1/lictor/ready`: whether this agent should get requests and, with `synced`, whether a rollout may go on. It needs no token, so its
+//! reasons are fixed texts.
 
-use std::time::Duration;
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use http::StatusCode;
+use lictor_agent::SyncState;
 use lictor_reads::Reads;
 use lictor_registry::model::Index;
 use tokio::time::timeout;
@@ -24,18 +29,61 @@ enum NotReady {
     TooOld,
     #[error("the permissions of lookups are not known")]
     NoPermissions,
+    #[error("no leader answers this agent; its log has the reason")]
+    CutOff,
+    #[error("gossip knows no server")]
+    NoGossip,
+    #[error("this agent advertises a loopback address, and the leader is on another host")]
+    LoopbackAddress,
+    #[error("the servers do not have this agent's registrations yet")]
+    Unsent,
+    #[error("the servers refuse registrations of this agent; its log has the reason")]
+    Rejected,
 }
 
-pub(crate) async fn ready(context: &Context, _: &Request) -> Result<Answer, Failure> {
-    let result = if context.is_server() { check_server(context).await } else { check_sidecar(&context.reads) };
+pub(crate) async fn ready(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    // Earlier releases ignore the parameter, which the text shows.
+    let result = if request.query.has("synced") {
+        check_synced(context).await.map(|()| "synced")
+    } else if context.is_server() {
+        check_view(context).await.map(|()| "ready")
+    } else {
+        check_lookups(&context.reads).map(|()| "ready")
+    };
     Ok(match result {
-        Ok(()) => Answer::text("ready"),
+        Ok(text) => Answer::text(text),
         Err(reason) => Answer::text(reason.to_string()).with_status(StatusCode::SERVICE_UNAVAILABLE),
     })
 }
 
+/// Fails for each change of the settings that cuts a host off, although it still answers from its copy.
+async fn check_synced(context: &Context) -> Result<(), NotReady> {
+    match check_view(context).await {
+        Err(NotReady::NoLeader) if !context.is_server() => return Err(NotReady::CutOff),
+        result => result?,
+    }
+    check_lookups(&context.reads)?;
+    check_membership(context)?;
+    match context.agent.sync_state() {
+        SyncState::Synced => Ok(()),
+        SyncState::Unsent => Err(NotReady::Unsent),
+        SyncState::Rejected => Err(NotReady::Rejected),
+    }
+}
+
+fn check_membership(context: &Context) -> Result<(), NotReady> {
+    let own = context.agent.node().address.parse::<IpAddr>();
+    let leader = context.own_backend.leader().and_then(|leader| leader.parse::<SocketAddr>().ok());
+    if own.is_ok_and(|own| own.is_loopback()) && leader.is_some_and(|leader| !leader.ip().is_loopback()) {
+        return Err(NotReady::LoopbackAddress);
+    }
+
+    let is_only_server = context.is_server() && context.own_backend.peers().len() == 1;
+    if is_only_server || context.members.knows_server() { Ok(()) } else { Err(NotReady::NoGossip) }
+}
+
 /// Takes the path of a current read, so a cut in either direction counts.
-async fn check_server(context: &Context) -> Result<(), NotReady> {
+async fn check_view(context: &Context) -> Result<(), NotReady> {
     let backend = &context.own_backend;
     if !backend.contact().known_leader {
         return Err(NotReady::NoLeader);
@@ -44,7 +92,7 @@ async fn check_server(context: &Context) -> Result<(), NotReady> {
     timeout(STEP_LIMIT, context.reader.reach(index)).await.map_err(|_| NotReady::Behind)
 }
 
-fn check_sidecar(reads: &Reads) -> Result<(), NotReady> {
+fn check_lookups(reads: &Reads) -> Result<(), NotReady> {
     let Reads { reader, authority, backend, .. } = reads;
     if reader.is_withheld() {
         // The servers then answer each lookup.

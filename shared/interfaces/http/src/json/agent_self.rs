@@ -200,7 +200,7 @@ impl AgentSelf<'_> {
         let last_index = own.map_or(self.applied, |own| own.last_index.max(self.applied)).to_string();
         let last_contact = match self.contact.age {
             _ if self.leads() => "0".into(),
-            Age::Unknown => "never".into(),
+            Age::Assumed(_) | Age::Unknown => "never".into(),
             Age::Known(age) => duration::show(age),
         };
         let state = if self.leads() { "Leader" } else { "Follower" };

@@ -196,7 +196,7 @@ fn silence_reason(node: &Node) -> Reason {
 fn describe_age(age: Age) -> String {
     match age {
         Age::Known(age) => format!("{} old", duration::show(Duration::from_secs(age.as_secs()))),
-        Age::Unknown => "of unknown age".into(),
+        Age::Assumed(_) | Age::Unknown => "of unknown age".into(),
     }
 }
 
@@ -471,9 +471,16 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
 
 /// Findings about the agent, the service's policies and the caller's token.
 fn remarks(facts: &Explanation, agent: &AgentFacts<'_>) -> impl Iterator<Item = Reason> {
-    let is_stale = !agent.contact.known_leader && !facts.findings.contains(&Finding::NoState);
+    let is_stale = !agent.contact.is_current() && !facts.findings.contains(&Finding::NoState);
     let stale = is_stale.then(|| {
         let age = describe_age(agent.contact.age);
+        if agent.contact.lags() {
+            return reason(
+                "stale",
+                format!("This agent lags behind the leader: its copy is {age}"),
+                "Run lictor doctor",
+            );
+        }
         let remedy = format!("{SERVERS}. If they are alive, they may refuse this agent: run lictor doctor on a server");
         reason("stale", format!("No leader is known: this agent's copy is {age}"), remedy)
     });

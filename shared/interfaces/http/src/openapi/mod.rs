@@ -54,7 +54,7 @@ const REFUSALS: [(u16, &str); 11] = [
 const HEADERS: [(&str, &str, &str); 5] = [
     ("X-Consul-Index", "integer", "The index of the requested data, for the parameter `index`."),
     ("X-Consul-KnownLeader", "string", "Whether a leader is known: `true` or `false`."),
-    ("X-Consul-LastContact", "integer", "The time since the last contact with a leader, in milliseconds."),
+    ("X-Consul-LastContact", "integer", "The age of the data, in milliseconds: it has every write that is older."),
     ("X-Consul-Query-Backend", "string", "Always `blocking-query`."),
     (
         "X-Consul-Effective-Consistency",

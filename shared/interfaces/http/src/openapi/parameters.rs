@@ -163,6 +163,11 @@ const QUERY: &[(&str, Syntax, &str)] = &[
     ("since", Flag, "Includes the time of each check's last status change, if it is known."),
     ("stale", Flag, "Accepts data that may be outdated."),
     ("summary", Flag, "Returns only the number of services and checks."),
+    (
+        "synced",
+        Flag,
+        "Also requires a current view, gossip with a server, and accepted registrations. The response is then `synced`.",
+    ),
     ("tag", Texts, "Only instances with this tag."),
     ("uncounted", Flag, "Does not count the caller as a consumer of the service."),
     ("usage.since", Text, "Only lookups within this duration count, such as `24h`."),

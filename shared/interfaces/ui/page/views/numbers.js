@@ -43,7 +43,7 @@ const PLOTS = [
   ["Watches", whole, 10, [["blocking queries", gauge("lictor_http_blocked_readers")], ["application streams", gauge("lictor_application_streams"), "other"], ["agent streams", gauge("lictor_watch_streams"), "third"]]],
   ["Gossip members", whole, 4, [["alive", gauge("lictor_gossip_members", status("alive"))], ["failed", gauge("lictor_gossip_members", status("failed")), "critical"],
     ["leaving or left", gauge("lictor_gossip_members", (labels) => /^(leaving|left)$/.test(labels.status)), "other"]]],
-  ["Last contact with the leader", duration, 1000, [["age", (now) => 1000 * gauge("lictor_leader_last_contact_seconds")(now)]]],
+  ["Age of the copy", duration, 1000, [["age", (now) => 1000 * gauge("lictor_leader_last_contact_seconds")(now)]]],
   ["Check runs", perSecond, 5, [["passing", rate("lictor_check_runs_total", status("passing"))], ["warning", rate("lictor_check_runs_total", status("warning")), "warning"],
     ["critical", rate("lictor_check_runs_total", status("critical")), "critical"]]],
   ["Rejected", perSecond, 5, [["limit reached", rate("lictor_refused_total"), "warning"], ["TLS", rate("lictor_tls_refused_total"), "critical"], ["gossip packets", rate("lictor_gossip_dropped_total"), "other"]]],

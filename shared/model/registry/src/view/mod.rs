@@ -21,9 +21,11 @@
 //! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
 //! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
 
+mod age;
 mod change_tracker;
 mod contact;
 mod demand;
+mod sender_clock;
 
 use std::{
     collections::BTreeMap,
@@ -40,9 +42,11 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
 
 pub use self::{
+    age::{Age, AgeTracker, Confirmation},
     change_tracker::ChangeTracker,
-    contact::{Age, Contact},
+    contact::Contact,
     demand::Demand,
+    sender_clock::SenderClock,
 };
 use self::{change_tracker::Trackers, demand::PendingDemand};
 use crate::{
@@ -471,6 +475,13 @@ impl Reader {
     /// The services and nodes with subscribers.
     pub fn copies_waited_for(&self) -> Vec<Topic> {
         self.shared.subscribers.lock().keys().filter(|topic| topic.can_be_copied()).cloned().collect()
+    }
+
+    /// The highest index for which a caller of [`Reader::reach`] waits, or 0.
+    pub fn index_waited_for(&self) -> Index {
+        let waiters = self.shared.index_waiters.lock();
+        let highest = waiters.iter().rfind(|(_, callers)| callers.iter().any(|caller| !caller.is_closed()));
+        highest.map_or(Index(0), |(index, _)| *index)
     }
 
     /// The number of topics with subscribers, for metrics and tests.

@@ -299,7 +299,7 @@ impl MetricSources {
             ),
             Series::gauge(
                 metrics::LAST_CONTACT,
-                "Time since the last contact with a leader, in seconds.",
+                "Time since the view last had everything that the leader had committed, in seconds.",
                 contact.age.reported().as_secs_f64(),
             ),
         ];

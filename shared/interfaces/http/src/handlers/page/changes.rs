@@ -2,7 +2,7 @@
 //! displays them and uses them to refresh its data.
 //!
 //! Nothing is queued for slow clients: each line describes the difference between the last snapshot sent and the
-//! current one. Each line has the index, the leader and the last contact with it. `Touched` lists the changed
+//! current one. Each line has the index, the leader and the age of the view. `Touched` lists the changed
 //! tables, `Nodes` and `Services` the changed objects, and `Changes` the details. If there are more than
 //! [`MAX_CHANGES`], `Touched` contains `all`. The first line also has `Indexes`, the index of each table: a response
 //! with a lower index may be outdated. A node with a partial view does not have the changed objects: its lines have
@@ -69,7 +69,7 @@ struct Line<'a> {
     known_leader: bool,
     /// The leader's RPC address; empty if unknown.
     leader: &'a str,
-    /// Time since the last contact with a leader, in milliseconds.
+    /// The age of the view, in milliseconds.
     last_contact: u64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     partial: bool,

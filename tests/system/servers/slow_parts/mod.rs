@@ -1,31 +1,40 @@
 //! Narrow links and hanging disks. The Raft simulation has the elections on slow disks.
 
+mod lag;
+
 use std::time::Duration;
 
-use lictor_tests::{agent::Agent, child, cluster::Cluster, command::succeeded, doctor, namespaces, wait};
+use lictor_tests::{
+    agent::Agent,
+    child,
+    cluster::Cluster,
+    command::succeeded,
+    doctor,
+    namespaces::{self, tc},
+    wait,
+};
 use serde_json::{Map, json};
 
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Limits the packets to each of these agents to 2 Mbit/s.
-fn narrow_links_to(agents: &[&Agent]) {
-    let run = |program: &str, arguments: &str| succeeded(child::command(program).args(arguments.split(' ')));
-    run("ip", "link set lo mtu 1500");
-    run("/sbin/tc", "qdisc add dev lo root handle 1: htb");
-    for (class, agent) in (1..).zip(agents) {
-        let address = agent.address(0).ip();
-        run("/sbin/tc", &format!("class add dev lo parent 1: classid 1:{class} htb rate 2mbit"));
-        run(
-            "/sbin/tc",
-            &format!("filter add dev lo parent 1: protocol ip u32 match ip dst {address} flowid 1:{class}"),
-        );
+/// Limits the packets of each filter, such as `match ip src 127.0.0.2`, to 2 Mbit/s.
+fn narrow(filters: impl IntoIterator<Item = String>) {
+    succeeded(child::command("ip").args(["link", "set", "lo", "mtu", "1500"]));
+    tc("qdisc add dev lo root handle 1: htb");
+    for (class, filter) in (1..).zip(filters) {
+        tc(&format!("class add dev lo parent 1: classid 1:{class} htb rate 2mbit"));
+        tc(&format!("filter add dev lo parent 1: protocol ip u32 {filter} flowid 1:{class}"));
     }
 }
 
-/// Registers `web-0` to `web-149`, which need 18 s on a narrow link.
-fn register_megabytes(server: &Agent) {
+fn narrow_links_to(agents: &[&Agent]) {
+    narrow(agents.iter().map(|agent| format!("match ip dst {}", agent.address(0).ip())));
+}
+
+/// Registers services from `web-0` on. 150 of them need 18 s on a narrow link.
+fn register_megabytes(server: &Agent, count: usize) {
     let meta: Map<_, _> = (0..60).map(|key| (format!("key-{key}"), "x".repeat(500).into())).collect();
-    for number in 0..150 {
+    for number in 0..count {
         let service = json!({"Service": format!("web-{number}"), "Meta": meta});
         let registration = json!({"Node": "external", "Address": "127.0.7.1", "Service": service});
         server.http().put("/v1/catalog/register", &registration).unwrap();
@@ -42,7 +51,7 @@ fn a_server_and_a_sidecar_get_megabytes_over_narrow_links() {
     let leader = cluster.leader();
     let follower = (leader + 1) % 3;
     cluster.servers[follower].kill();
-    register_megabytes(&cluster.servers[leader]);
+    register_megabytes(&cluster.servers[leader], 150);
 
     narrow_links_to(&[&host, &cluster.servers[follower]]);
     cluster.servers[follower].start();
@@ -64,7 +73,7 @@ fn a_new_server_votes_only_when_it_has_the_large_entries() {
         return;
     }
     let mut cluster = Cluster::init(1, 0);
-    register_megabytes(&cluster.servers[0]);
+    register_megabytes(&cluster.servers[0], 150);
     let mut added = cluster.further_server();
     narrow_links_to(&[&added]);
     added.start();
