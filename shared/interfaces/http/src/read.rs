@@ -288,9 +288,11 @@ async fn answer_locally(
             if context.reader.is_withheld() {
                 return relay(context, request).await;
             }
-            rows.caller = reauthorize(context, request).await?;
             // The leader may have changed during the wait.
             freshness.contact = context.backend.contact();
+        }
+        if options.index > Index(0) {
+            rows.caller = reauthorize(context, request).await?;
         }
 
         // In the meantime, this node may have dropped its copy of the data. Then the loop starts again.

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use lictor_acl::{Level, Resource, authorize_operation};
+use lictor_acl::{Level, Resource, Rights, authorize_operation};
 use lictor_backend::BackendError;
 use lictor_base::error_phrases::PERMISSION_DENIED;
 use lictor_reads::Mode;
@@ -23,7 +23,7 @@ use crate::{
     params::Options,
     read::with_contact,
     remote,
-    route::Request,
+    route::{Request, reauthorize},
     scans,
 };
 
@@ -49,11 +49,11 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
         return write_at_server(context, request).await;
     }
 
-    let checked = check_operations(context, request, decoded);
     if writes {
+        let checked = check_operations(context, &request.caller.rights, decoded);
         write(context, request, checked.operations, checked.errors).await
     } else if context.is_server() {
-        read(context, request, checked).await
+        read(context, request, decoded).await
     } else {
         remote::fetch(context, request).await
     }
@@ -68,7 +68,7 @@ struct CheckedOperations {
     errors: Vec<OperationError>,
 }
 
-fn check_operations(context: &Context, request: &Request, decoded: Operations) -> CheckedOperations {
+fn check_operations(context: &Context, rights: &Rights, decoded: Operations) -> CheckedOperations {
     let writes = decoded.write;
     let mut positions = Vec::new();
     let mut operations = Vec::new();
@@ -81,8 +81,8 @@ fn check_operations(context: &Context, request: &Request, decoded: Operations) -
                 continue;
             }
         };
-        if authorize_operation(&request.caller.rights, &context.reader.load(), &operation).is_err() {
-            let sees_any = |prefix| request.caller.rights.allow_any_below(Resource::Key, Level::Read, prefix);
+        if authorize_operation(rights, &context.reader.load(), &operation).is_err() {
+            let sees_any = |prefix| rights.allow_any_below(Resource::Key, Level::Read, prefix);
             match &operation {
                 // Rows that the caller may not see are omitted by `read`.
                 Operation::GetTree(prefix) if !writes && sees_any(prefix) => {}
@@ -100,10 +100,12 @@ fn check_operations(context: &Context, request: &Request, decoded: Operations) -
 }
 
 /// Executes a transaction without writes on this server's state.
-async fn read(context: &Context, request: &Request, checked: CheckedOperations) -> Result<Answer, Failure> {
-    let CheckedOperations { operations, positions, mut errors } = checked;
+async fn read(context: &Context, request: &Request, decoded: Operations) -> Result<Answer, Failure> {
     let mode = Options::parse(&request.query)?.mode;
     let contact = context.reads.require(mode).await?.contact;
+    // The view may now have the revocation of the token.
+    let caller = reauthorize(context, request).await?;
+    let CheckedOperations { operations, positions, mut errors } = check_operations(context, &caller.rights, decoded);
 
     let is_scan = context.reader.read_keys(|state| operations.iter().any(|operation| is_scan(state, operation)));
     let execute = || context.reader.read_keys(|state| (state.read_transaction(&operations), state.clone()));
@@ -117,7 +119,7 @@ async fn read(context: &Context, request: &Request, checked: CheckedOperations) 
     errors.sort_by_key(|error| error.place);
 
     let is_visible = |result: &OperationResult| match result {
-        OperationResult::Key(row) => request.caller.rights.allow(Resource::Key, Level::Read, &row.key),
+        OperationResult::Key(row) => caller.rights.allow(Resource::Key, Level::Read, &row.key),
         _ => true,
     };
     let found: Vec<_> = found.into_iter().filter(is_visible).collect();

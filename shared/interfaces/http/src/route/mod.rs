@@ -12,7 +12,7 @@ use lictor_backend::{BackendError, ByteStream};
 use lictor_base::query::{Query, decode_path};
 use lictor_net::limits::Claimant;
 use lictor_reads::Freshness;
-use lictor_registry::model::timeline::Sender;
+use lictor_registry::{model::timeline::Sender, state::Topic};
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio_util::sync::CancellationToken;
@@ -144,6 +144,8 @@ async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Fai
         return remote::relay(context, request).await;
     }
 
+    let access_index = || context.reader.load().index_of(&Topic::Access);
+    let authorized_at = access_index();
     request.caller = match authorize_request(context, *guard, request).await {
         Ok(caller) => caller,
         // As in Consul, a denied read of tokens or policies has the consistency headers.
@@ -155,13 +157,28 @@ async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Fai
 
     scans::pace_patterns(request).await;
     let _watching = counting::count_lookup(context, request);
-    match handler(context, request).await {
+    let mut answered = handler(context, request).await;
+    // A read may have waited for the view, and must not show later data with earlier permissions.
+    if request.method == Method::GET && access_index() != authorized_at {
+        let caller = reauthorize(context, request).await?;
+        let former = std::mem::replace(&mut request.caller, caller);
+        // A blocking query renews its permissions itself, and would wait again.
+        if request.caller.sharing_key() != former.sharing_key() && !is_blocking(request) {
+            answered = handler(context, request).await;
+        }
+    }
+
+    match answered {
         Err(Failure::OtherDatacenter(name)) => remote::forward_to_datacenter(context, request, &name).await,
         Ok(answer) if request.method == Method::GET => {
             context.connection_limiter.large_responses.count_or_refuse(answer)
         }
         answered => answered,
     }
+}
+
+fn is_blocking(request: &Request) -> bool {
+    request.query.filled("index").is_some_and(|index| index != "0") || request.query.filled("hash").is_some()
 }
 
 /// Identifies and authorizes the caller again, since its permissions may have changed during a wait.

@@ -82,6 +82,8 @@ pub(crate) async fn answer(context: &Context, body: &[u8], token: &Credential) -
     let mode = if question.stale { Mode::Stale(None) } else { Mode::Leader };
     context.reads.usage.count(&question.service.service, lictor_usage::Interface::Wan, caller.accessor);
     let freshness = context.reads.ensure(mode).await?;
+    // The view may now have the revocation of the token.
+    let caller = context.authority.identify(token).await?;
 
     let options = ExecutionOptions {
         passing: question.passing,

@@ -1,7 +1,11 @@
 //! Tokens, policies and roles over real connections, with ACLs enabled: the same statuses and messages as Consul.
 
 use lictor_agent::definition::ServiceDefinition;
-use lictor_registry::{model::Key, state::Topic};
+use lictor_registry::{
+    command::{AccessCommand, Command},
+    model::Key,
+    state::{AccessRow, Topic},
+};
 use serde_json::json;
 
 use super::{
@@ -315,6 +319,37 @@ async fn a_token_is_told_what_it_allows() {
     assert_eq!(allowed, questions.map(|(_, _, _, allowed)| allowed), "{reply}");
     for (body, text) in [(json!({}), "not a list"), (Value::from(vec![json!({}); 65]), "more than 64 authorizations")] {
         expect(&server, &[(Method::POST, path, body, 400, text)]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_read_that_waits_for_the_view_gets_the_permissions_of_that_view() {
+    let transaction = r#"[{"KV": {"Verb": "get", "Key": "secret"}}]"#;
+    for (method, path, body) in [
+        (Method::GET, "/v1/kv/secret", ""),
+        (Method::GET, "/v1/kv/secret?index=1", ""),
+        (Method::GET, "/v1/kv/secret?recurse&consistent", ""),
+        (Method::PUT, "/v1/txn", transaction),
+    ] {
+        for revokes_token in [true, false] {
+            let server = server().await;
+            let rules = r#"key_prefix "" { policy = "read" }"#;
+            let policy = put(&server, "/v1/acl/policy", &json!({"Name": "reader", "Rules": rules})).await;
+            let token = json!({"AccessorID": TOKEN, "SecretID": SECRET, "Policies": [{"Name": "reader"}]});
+            put(&server, "/v1/acl/token", &token).await;
+            put(&server, "/v1/kv/secret", &json!(1)).await;
+            let read = || server.send_with(method.clone(), path, body, &[("x-consul-token", SECRET)]);
+            assert_eq!(read().await.status, StatusCode::OK, "{path}");
+
+            let row = if revokes_token {
+                AccessRow::TokenGone(TOKEN.parse().unwrap())
+            } else {
+                AccessRow::PolicyGone(policy["ID"].as_str().unwrap().parse().unwrap())
+            };
+            server.backend.apply_at_barrier(Command::Access(AccessCommand::Remove(vec![row])));
+            let reply = read().await;
+            assert!(reply.status.is_client_error(), "{path}, {revokes_token}: {reply:?}");
+        }
     }
 }
 
