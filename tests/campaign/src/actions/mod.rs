@@ -66,6 +66,8 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::Freeze => processes::freeze(installation, step),
         Action::SlowServer => return slowness::throttle(installation, step),
         Action::SlowDisk => slowness::delay_disk(installation, step),
+        Action::HangDisk => slowness::hang_disk(installation, step),
+        Action::NarrowLink => return slowness::narrow_link(installation, step),
         Action::CrashPoint => processes::crash_point(installation, step),
         Action::JumpClock => processes::jump_clock(installation, step),
         Action::Restart | Action::RestartInPlace => processes::restart(installation, step),
@@ -128,7 +130,8 @@ fn heal(installation: &mut Installation, selected: impl Fn(usize) -> bool) -> Re
     for at in installation.select(|_| true).into_iter().filter(|&at| selected(at)) {
         processes::set_clock(&installation.nodes[at], "+0")?;
         match installation.nodes[at].fault.take() {
-            None => {}
+            None | Some(Fault::NarrowLink) => {}
+            Some(Fault::HangingDisk) => slowness::resume_disk(installation, at)?,
             Some(Fault::Killed) => installation.start(at)?,
             Some(Fault::Frozen) => processes::thaw(installation, at),
             Some(Fault::CrashPoint | Fault::SlowDisk) => processes::kill_and_start(installation, at)?,

@@ -1,10 +1,13 @@
-//! Servers that work, but slowly.
+//! Agents that answer, but work slowly or lag.
 
-use lictor_tests::process;
+use std::{thread, time::Duration};
 
-use super::{Outcome, Performed, intact_targets, processes::variant};
+use lictor_tests::{namespaces::Direction, process};
+use serde_json::{Map, json};
+
+use super::{Outcome, Performed, intact_targets, one_server, one_target, processes::variant};
 use crate::{
-    installation::{Fault, Installation},
+    installation::{Fault, Installation, RPC_PORT},
     schedule::Step,
     timeline::{Trouble, now},
 };
@@ -12,6 +15,11 @@ use crate::{
 /// Below a heartbeat, below an election timeout, and above it.
 const DISK_DELAYS_MS: [u32; 3] = [50, 300, 1000];
 const NO_SERVER: Outcome = Outcome::Skipped("the target has no server without a fault");
+const HAS_FAULT: Outcome = Outcome::Skipped("the target has a fault already");
+/// The changes beside a narrow link have 30 kB each, so they need three times its rate, and 24 s of it in total.
+const BALLAST_PAUSE: Duration = Duration::from_millis(80);
+const BALLAST_WRITES: usize = 100;
+const BALLAST_LIMIT: Duration = Duration::from_secs(2);
 
 /// Takes the time of the step's pause.
 pub fn throttle(installation: &mut Installation, step: Step) -> Performed {
@@ -35,6 +43,51 @@ pub fn delay_disk(installation: &mut Installation, step: Step) -> Performed {
         installation.start_with(at, vec![("LICTOR_SLOW_DISK_MS", variant(step, &DISK_DELAYS_MS).to_string())])?;
     }
     Ok(if servers.is_empty() { NO_SERVER } else { Outcome::Done })
+}
+
+pub fn hang_disk(installation: &mut Installation, step: Step) -> Performed {
+    let at = one_server(installation, step);
+    if installation.nodes[at].fault.is_some() {
+        return Ok(HAS_FAULT);
+    }
+    installation.timeline().begin(Trouble::Impaired(at));
+    installation.nodes[at].fault = Some(Fault::HangingDisk);
+    let disks = installation.hanging_syncs.as_ref().ok_or("the disks cannot hang".to_owned())?;
+    disks.hang(&installation.nodes[at].name).map_err(|error| error.to_string())?;
+    Ok(Outcome::Done)
+}
+
+pub fn resume_disk(installation: &Installation, at: usize) -> Result<(), String> {
+    let disks = installation.hanging_syncs.as_ref().ok_or("the disks cannot hang")?;
+    disks.resume(&installation.nodes[at].name).map_err(|error| error.to_string())
+}
+
+/// Takes the time of the step's pause.
+pub fn narrow_link(installation: &mut Installation, step: Step) -> Performed {
+    let at = one_target(installation, step);
+    if installation.nodes[at].fault.is_some() {
+        return Ok(HAS_FAULT);
+    }
+    let leader = installation.leader(step.datacenter).unwrap_or(at);
+    installation.timeline().begin(Trouble::Impaired(at));
+    installation.nodes[at].fault = Some(Fault::NarrowLink);
+    let direction = variant(step, &[Direction::ToHost, Direction::FromHost]);
+    installation.network.narrow(installation.nodes[at].place, direction, RPC_PORT);
+
+    let end = now() + step.pause;
+    let operator = installation.nodes[leader].http().with_time_out(BALLAST_LIMIT);
+    for number in (0..BALLAST_WRITES).take_while(|_| now() < end) {
+        let meta: Map<_, _> = (0..60).map(|key| (format!("key-{key}"), format!("{number:500}").into())).collect();
+        let service = json!({"Service": "ballast", "Meta": meta});
+        // Other faults may prevent the write.
+        drop(
+            operator
+                .put("/v1/catalog/register", &json!({"Node": "ballast", "Address": "192.0.2.3", "Service": service})),
+        );
+        thread::sleep(BALLAST_PAUSE);
+    }
+    thread::sleep(end.saturating_sub(now()));
+    Ok(Outcome::Done)
 }
 
 fn intact_servers(installation: &Installation, step: Step) -> Vec<usize> {

@@ -4,6 +4,7 @@
 //! A request is sent once. Workloads record what happened, and judge it in the next calm period.
 
 mod agentless;
+mod ages;
 mod caller;
 mod calls;
 mod containers;
@@ -84,6 +85,8 @@ pub enum Kind {
     Calls,
     /// Instances that fail and recover, and the content of lookups while servers are away
     Hints,
+    /// Numbered writes, and reads whose stated age must account for the missing ones (not with previous-release)
+    Ages,
 }
 
 impl Kind {
@@ -91,6 +94,8 @@ impl Kind {
         match self {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
+            // 0.4.0 states the time since a heartbeat.
+            Self::Ages => !schedule.has(Feature::PreviousRelease),
             _ => true,
         }
     }
@@ -114,6 +119,7 @@ impl Kind {
             Self::Agentless => Box::new(agentless::Agentless::start()),
             Self::Calls => Box::new(calls::Calls::start()),
             Self::Hints => Box::<hints::Hints>::default(),
+            Self::Ages => Box::<ages::Ages>::default(),
         }
     }
 }

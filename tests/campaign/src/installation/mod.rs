@@ -14,7 +14,9 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{http, installed, mocks::engine::MockEngine, namespaces::Network, wait};
+use lictor_tests::{
+    hanging_syncs::HangingSyncs, http, installed, mocks::engine::MockEngine, namespaces::Network, wait,
+};
 use rustix::process::Signal;
 
 pub use self::node::{Fault, Node};
@@ -48,6 +50,8 @@ pub struct Installation {
     /// The only server of another cluster with the same name and keys, from the first step that needs it.
     pub stranger: Option<Node>,
     pub mirror: Option<mirror::Mirror>,
+    /// Set if the schedule lets a disk hang.
+    pub hanging_syncs: Option<HangingSyncs>,
     pub shared: Arc<Shared>,
     pub gossip_key: String,
     /// The operator's token, which also works in a rebuilt cluster.
@@ -213,6 +217,13 @@ impl Installation {
         let node = &self.nodes[at];
         node.write_settings(&self.settings(node))?;
         environment.extend(self.clock_of(node)?);
+        for (name, value) in self.hanging_syncs.iter().flat_map(|disks| disks.environment(&node.name)) {
+            // The clock has a library to preload, too.
+            match environment.iter_mut().rfind(|(other, _)| *other == name) {
+                Some((_, list)) => *list += &format!(":{value}"),
+                None => environment.push((name, value)),
+            }
+        }
         let command = self.command(node)?;
         self.timeline().members[at].address = (node.fault != Some(Fault::ForeignDisk)).then(|| node.address());
         self.nodes[at].start(&command, &environment);

@@ -62,6 +62,8 @@ pub enum Fault {
     Frozen,
     CrashPoint,
     SlowDisk,
+    HangingDisk,
+    NarrowLink,
     FullDisk,
     ForeignDisk,
 }

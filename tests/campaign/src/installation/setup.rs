@@ -11,6 +11,7 @@ use std::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use lictor_tests::{
     command::attempt,
+    hanging_syncs::HangingSyncs,
     namespaces::{Line, Network},
 };
 use serde_json::{Value, json};
@@ -20,7 +21,7 @@ use crate::{
     clients::Shared,
     oracles::Violation,
     programs::Programs,
-    schedule::{Feature, Schedule},
+    schedule::{Action, Feature, Schedule},
     timeline::{Time, now},
 };
 
@@ -48,6 +49,7 @@ impl Installation {
             nodes: Vec::new(),
             stranger: None,
             mirror: None,
+            hanging_syncs: None,
             gossip_key: BASE64_STANDARD.encode(rand::random::<[u8; 32]>()),
             admin_token: tokens::MANAGEMENT,
             days_passed: 0,
@@ -62,6 +64,9 @@ impl Installation {
     }
 
     pub fn set_up(&mut self) -> Result<(), Violation> {
+        if self.schedule.steps.iter().any(|step| step.action == Action::HangDisk) {
+            self.hanging_syncs = Some(HangingSyncs::new()?);
+        }
         let is_previous = self.schedule.has(Feature::PreviousRelease);
         for (datacenter, size) in self.schedule.datacenters.clone().into_iter().enumerate() {
             for number in 0..size.servers + size.sidecars {

@@ -6,7 +6,8 @@ use super::{Oracle, Violation, agreement, leader};
 use crate::installation::{Installation, Node};
 
 /// The kinds of findings that say that an agent does not work, or will not after its next start. Others are about the campaign's settings, or about past faults.
-const FAULTS: [&str; 11] = [
+const FAULTS: [&str; 12] = [
+    "lag",
     "leader",
     "server",
     "silent",

@@ -54,11 +54,11 @@ pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Vio
     })
 }
 
-/// Every agent tells a caller without a token that it is ready.
+/// Every agent tells a caller without a token that it is ready, and that a rollout may go on.
 pub fn readiness(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
     let agents = installation.select(|node| node.datacenter == datacenter);
     agents.into_iter().map(|at| &installation.nodes[at]).try_for_each(|node| {
-        let answer = node.http().showing(None).get("/v1/lictor/ready")?;
+        let answer = node.http().showing(None).get("/v1/lictor/ready?synced")?;
         ensure(answer.status == 200, node, || format!("is not ready: {}", answer.text()))
     })
 }

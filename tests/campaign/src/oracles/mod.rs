@@ -29,6 +29,7 @@ pub enum Oracle {
     Agreement,
     Availability,
     Lookups,
+    Age,
     Health,
     Doctor,
     Restarts,

@@ -22,6 +22,8 @@ pub enum Action {
     SlowServer,
     /// Restart the target's servers with disks that take up to a second for a write (debug builds only)
     SlowDisk,
+    /// Let the syncs of a running server hang
+    HangDisk,
     /// Restart a server, which then aborts at a critical point of its storage (debug builds only)
     CrashPoint,
     /// Leave no free space in the data directory
@@ -47,6 +49,8 @@ pub enum Action {
     ClosePort,
     /// Drop half of the packets that the target sends, in bursts, during the pause
     LosePackets,
+    /// Limit the target's RPC in one direction to 1 Mbit/s, and change more than that in the catalog during the pause
+    NarrowLink,
     /// Drop the packets between this datacenter and the others (needs a second datacenter)
     CutDatacenter,
 
@@ -149,7 +153,8 @@ impl Action {
     pub(super) fn is_fault(self) -> bool {
         use Action::{
             ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, DamageFile, FillDisk,
-            ForeignDisk, Freeze, Isolate, JumpClock, Kill, LosePackets, Reset, ShutDown, SlowDisk, SlowServer, Split,
+            ForeignDisk, Freeze, HangDisk, Isolate, JumpClock, Kill, LosePackets, NarrowLink, Reset, ShutDown,
+            SlowDisk, SlowServer, Split,
         };
         matches!(
             self,
@@ -157,6 +162,8 @@ impl Action {
                 | Freeze
                 | SlowServer
                 | SlowDisk
+                | HangDisk
+                | NarrowLink
                 | CrashPoint
                 | FillDisk
                 | DamageFile
