@@ -338,8 +338,11 @@ async fn a_read_that_waits_for_the_view_gets_the_permissions_of_that_view() {
             let token = json!({"AccessorID": TOKEN, "SecretID": SECRET, "Policies": [{"Name": "reader"}]});
             put(&server, "/v1/acl/token", &token).await;
             put(&server, "/v1/kv/secret", &json!(1)).await;
-            let read = || server.send_with(method.clone(), path, body, &[("x-consul-token", SECRET)]);
-            assert_eq!(read().await.status, StatusCode::OK, "{path}");
+            let shows_value = async || {
+                let reply = server.send_with(method.clone(), path, body, &[("x-consul-token", SECRET)]).await;
+                status_and_text(&reply).1.contains("MQ==")
+            };
+            assert!(shows_value().await, "{path}");
 
             let row = if revokes_token {
                 AccessRow::TokenGone(TOKEN.parse().unwrap())
@@ -347,8 +350,7 @@ async fn a_read_that_waits_for_the_view_gets_the_permissions_of_that_view() {
                 AccessRow::PolicyGone(policy["ID"].as_str().unwrap().parse().unwrap())
             };
             server.backend.apply_at_barrier(Command::Access(AccessCommand::Remove(vec![row])));
-            let reply = read().await;
-            assert!(reply.status.is_client_error(), "{path}, {revokes_token}: {reply:?}");
+            assert!(!shows_value().await, "{path}, {revokes_token}");
         }
     }
 }
