@@ -27,6 +27,8 @@ struct HeartbeatState {
     initial_silence: Duration,
     view: AgeTracker,
     stream: Stream,
+    /// Whether the view has not kept up since the last change to a quicker server. The slow link is then this host's own.
+    has_moved_in_vain: bool,
     known_leader: bool,
     level: ClusterLevel,
     peers: Vec<String>,
@@ -40,6 +42,8 @@ struct Stream {
     clock: SenderClock,
     /// Whether its indexes belong to a state that has not replaced the view yet.
     has_other_lineage: bool,
+    /// The index of the view at its first heartbeat.
+    first_index: Option<u64>,
     /// Whether the view was young at one of its heartbeats.
     has_kept_up: bool,
 }
@@ -55,6 +59,7 @@ impl ServerContact {
             initial_silence: Duration::ZERO,
             view: AgeTracker::new(Instant::now()),
             stream: Stream::default(),
+            has_moved_in_vain: false,
             known_leader: false,
             level: ClusterLevel::V1,
             peers: Vec::new(),
@@ -96,7 +101,11 @@ impl ServerContact {
             let at = state.stream.clock.sent_at(heartbeat.clock_ms, now);
             let reached = self.reached(&state);
             state.view.confirm(Confirmation { index: heartbeat.index, at, age: heartbeat.age() }, reached);
-            state.stream.has_kept_up |= reached > 0 && state.view.age(reached, now) < Age::Known(BETTER_SERVER_AGE);
+            state.stream.first_index.get_or_insert(reached);
+            if reached > 0 && state.view.age(reached, now) < Age::Known(BETTER_SERVER_AGE) {
+                state.stream.has_kept_up = true;
+                state.has_moved_in_vain = false;
+            }
         }
 
         let leader = Some(heartbeat.leader).filter(|leader| !leader.is_empty());
@@ -125,11 +134,21 @@ impl ServerContact {
         Contact { known_leader: is_recent && state.known_leader, silence, age, has_undecided_writes: false }
     }
 
-    /// How far the view has fallen behind. Zero until it has kept up with the current stream: a first copy takes as long from any server,
-    /// and a change of the server that has not helped is not repeated.
+    /// Records that the stream moves to a server that responds sooner.
+    pub fn record_move(&self) {
+        self.state().has_moved_in_vain = true;
+    }
+
+    /// The age of the view, as far as another server may reduce it.
     pub fn setback(&self) -> Duration {
-        let has_kept_up = self.state().stream.has_kept_up;
-        if has_kept_up { self.contact().age.assumed() } else { Duration::ZERO }
+        let state = self.state();
+        // A whole state takes as long from any server, and changes the index only at its end.
+        let has_advanced = state.stream.first_index.is_some_and(|first| self.reached(&state) > first);
+        if state.has_moved_in_vain || !(state.stream.has_kept_up || has_advanced) {
+            return Duration::ZERO;
+        }
+        drop(state);
+        self.contact().age.assumed()
     }
 
     /// The index of the view, in the lineage of the stream.
@@ -266,6 +285,24 @@ mod tests {
 
         contact.record_stream_end();
         assert_eq!(contact.setback(), Duration::ZERO, "the next server gets its time");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_view_that_starts_behind_moves_once() {
+        let (contact, mut view) = contact();
+        contact.set_initial_age(known(100));
+        for (index, expected_s) in [(2, 100), (3, 0)] {
+            contact.record(Heartbeat { index: 9, ..heartbeat("a", 0) });
+            assert_eq!(contact.setback(), Duration::ZERO, "it may be loading a whole state");
+            reach(&mut view, index);
+            assert_eq!(contact.setback(), expected_s * SECOND);
+            contact.record_move();
+            contact.record_stream_end();
+        }
+
+        contact.record(Heartbeat { index: 3, ..heartbeat("a", 0) });
+        advance(4 * SECOND).await;
+        assert_eq!(contact.setback(), 4 * SECOND, "it has kept up in between");
     }
 
     #[tokio::test(start_paused = true)]

@@ -296,7 +296,10 @@ impl StreamTask {
         }
 
         self.round.restart(Some(server));
-        if let StreamEnd::OthersAreBetter(_, working) = ended {
+        if let StreamEnd::OthersAreBetter(flaw, working) = ended {
+            if matches!(flaw, Flaw::SlowLink) {
+                self.contact.record_move();
+            }
             self.round.restrict_to(working);
             // The others may have been recovered into a new lineage. Accept it without trying this server again, which
             // still has the view's lineage and would be preferred forever.

@@ -77,6 +77,7 @@ fn the_gate_stops_a_rollout_that_cuts_a_host_off() {
         (format!(r#"service {{ name = "web" token = "{unknown}" }}"#), "2 Not ready: the servers refuse registrations"),
         (format!(r#"acl {{ tokens {{ agent = "{unknown}" }} }}"#), "2 Not ready: no leader answers this agent"),
         (String::new(), "0 Ready"),
+        (r#"advertise_addr = "127.255.255.99""#.into(), "2 Not ready: no member has reached"),
     ] {
         host.write_file("rollout.hcl", &settings);
         host.signal(Signal::USR2);

@@ -131,6 +131,11 @@ impl Fake {
         self.inner.lock().unwrap().delayed.push(command);
     }
 
+    /// Simulates a view of this age that has a leader.
+    pub fn lag(&self, age: Duration) {
+        self.inner.lock().unwrap().contact = Contact::new(true, age);
+    }
+
     /// Simulates the loss of the leader; `last` is the time since the last contact.
     pub fn lose_leader(&self, last: Duration) {
         self.inner.lock().unwrap().contact = Contact::new(false, last);

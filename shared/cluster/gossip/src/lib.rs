@@ -265,6 +265,11 @@ impl Pool {
         self.shared.lock().health.points()
     }
 
+    /// Whether a member has reached this node at its advertised address since the start.
+    pub fn was_reached(&self) -> bool {
+        self.shared.lock().was_reached()
+    }
+
     /// Whether this node has recently had no packet for seconds, so that the statuses of the members may be wrong.
     pub fn was_isolated(&self) -> bool {
         self.shared.with(|protocol, now| protocol.was_isolated(now))

@@ -271,7 +271,9 @@ async fn serve(shared: Arc<Shared>, stream: TcpStream, peer: SocketAddr, turns: 
     let _turn = turns.wait(Claimant::node(peer.ip())).await;
 
     let shared = &shared;
+    let Ok(local) = stream.local_addr() else { return };
     let answer = |request| async move {
+        shared.lock().record_connection(local.ip());
         shared.settle_claim(&request).await;
         shared.with(|protocol, now| protocol.answer(now, request))
     };

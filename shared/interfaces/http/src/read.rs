@@ -22,6 +22,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, FutureExt, OptionFuture, select_all};
 use http::{HeaderName, HeaderValue};
 use lictor_acl::{AuthenticatedCaller, Rights};
+use lictor_base::ticks::next_tick;
 use lictor_consul_json::AccessControlled;
 use lictor_filter::{Filter, Schema};
 use lictor_reads::{
@@ -48,10 +49,12 @@ use super::{
     params::Options,
     partial_view,
     remote::{forward_to_datacenter, relay},
-    route::{Request, reauthorize},
+    route::{Origin, Request, reauthorize},
     scans,
 };
 use crate::cache::response_cache::{CacheRef, question_key};
+
+const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 pub(super) const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
@@ -427,6 +430,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
     let access = context.authority.is_enabled().then(|| context.authority.changes());
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
+    let is_remote = request.origin == Origin::OtherDatacenter;
 
     let mut has_waited = false;
     let mut blocked_guards = None;
@@ -449,12 +453,24 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
         }
 
         has_waited = true;
+        let lag = is_remote.then(|| Box::pin(wait_for_lag(context)));
         blocked_guards.get_or_insert_with(|| (BLOCKED_READERS.hold(), Span::inside(SpanKind::Internal, "wait")));
         tokio::select! {
             _ = next => {}
             Some(()) = OptionFuture::from(revoked) => {}
             () = &mut time_out => return true,
+            Some(()) = OptionFuture::from(lag) => return true,
             () = request.stopping.cancelled() => return true,
+        }
+    }
+}
+
+/// Another datacenter has no stream from this server, so only a response can tell it to ask another one.
+async fn wait_for_lag(context: &Context) {
+    loop {
+        next_tick(LAG_CHECK_INTERVAL).await;
+        if context.backend.contact().lags() {
+            return;
         }
     }
 }

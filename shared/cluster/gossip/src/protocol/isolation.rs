@@ -1,8 +1,11 @@
 //! Notices when this node is cut off, frozen or alone. Its table then has members as alive that have failed, and the reverse.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
+
+use foca::Codec;
 
 use super::Protocol;
+use crate::identity::CheckedCodec;
 
 /// A node without any packet for so long is isolated. A member usually gets three in a second.
 const SILENCE: Duration = Duration::from_secs(4);
@@ -13,6 +16,8 @@ const REPAIR: Duration = Duration::from_secs(60);
 pub(crate) struct Isolation {
     last_packet: Option<Duration>,
     last_end: Option<Duration>,
+    /// Whether a member has reached the advertised address since the start.
+    was_reached: bool,
 }
 
 impl Isolation {
@@ -29,6 +34,25 @@ impl Isolation {
 }
 
 impl Protocol {
+    /// Whether a member has reached the advertised address since the start. Requests of this node succeed with any address.
+    pub fn was_reached(&self) -> bool {
+        self.isolation.was_reached
+    }
+
+    /// After a restart with another address, packets for the former one still arrive.
+    pub(super) fn record_addressee(&mut self, mut packet: &[u8]) {
+        if !self.isolation.was_reached {
+            let own = self.foca.identity().address;
+            self.isolation.was_reached =
+                CheckedCodec.decode_header(&mut packet).is_ok_and(|header| header.dst.address == own);
+        }
+    }
+
+    /// Records a member's request that has arrived over TCP at this local address. Some networks block UDP.
+    pub fn record_connection(&mut self, local: IpAddr) {
+        self.isolation.was_reached |= local.to_canonical() == self.foca.identity().address.ip();
+    }
+
     /// Whether this node is isolated, or its table may still show the effects.
     pub fn was_isolated(&self, now: Duration) -> bool {
         let round = self.timing.probe_period * u32::try_from(self.foca.num_members()).unwrap_or(u32::MAX);

@@ -272,6 +272,7 @@ impl Protocol {
         }
 
         self.isolation.record_packet(now);
+        self.record_addressee(&opened.payload);
         self.tcp_probe.received(&opened.payload);
         self.acknowledge_request(&opened.payload);
         let handled = self.foca.handle_data(&opened.payload, &mut self.foca_output);

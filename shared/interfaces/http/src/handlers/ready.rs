@@ -31,8 +31,12 @@ enum NotReady {
     NoPermissions,
     #[error("no leader answers this agent; its log has the reason")]
     CutOff,
+    #[error("the servers refuse this agent's token; its log has the reason")]
+    Withheld,
     #[error("gossip knows no server")]
     NoGossip,
+    #[error("no member has reached this agent's gossip port at its advertised address yet")]
+    NotReached,
     #[error("this agent advertises a loopback address, and the leader is on another host")]
     LoopbackAddress,
     #[error("the servers do not have this agent's registrations yet")]
@@ -58,6 +62,9 @@ pub(crate) async fn ready(context: &Context, request: &Request) -> Result<Answer
 
 /// Fails for each change of the settings that cuts a host off, although it still answers from its copy.
 async fn check_synced(context: &Context) -> Result<(), NotReady> {
+    if context.reader.is_withheld() {
+        return Err(NotReady::Withheld);
+    }
     match check_view(context).await {
         Err(NotReady::NoLeader) if !context.is_server() => return Err(NotReady::CutOff),
         result => result?,
@@ -79,7 +86,11 @@ fn check_membership(context: &Context) -> Result<(), NotReady> {
     }
 
     let is_only_server = context.is_server() && context.own_backend.peers().len() == 1;
-    if is_only_server || context.members.knows_server() { Ok(()) } else { Err(NotReady::NoGossip) }
+    if !is_only_server && !context.members.knows_server() {
+        return Err(NotReady::NoGossip);
+    }
+    let is_alone = is_only_server && context.members.alive_count() == 1;
+    if is_alone || context.members.was_reached() { Ok(()) } else { Err(NotReady::NotReached) }
 }
 
 /// Takes the path of a current read, so a cut in either direction counts.

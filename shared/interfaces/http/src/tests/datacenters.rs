@@ -16,6 +16,19 @@ async fn world() -> (TestServer, TestServer, TestServer) {
 }
 
 #[tokio::test]
+async fn a_blocking_query_ends_when_its_remote_server_lags() {
+    let (server, _sidecar, remote) = world().await;
+    remote.register("far", 1);
+    let path = "/v1/health/service/far?dc=dc2&stale";
+    let index = server.get(path).await.header("x-consul-index").unwrap().to_owned();
+
+    remote.backend.lag(Duration::from_secs(7));
+    let blocking = format!("{path}&index={index}&wait=10m");
+    let reply = tokio::time::timeout(PATIENCE, server.get(&blocking)).await.unwrap();
+    assert_eq!(reply.header("x-consul-lastcontact"), Some("7000"));
+}
+
+#[tokio::test]
 async fn dc_parameter_selects_the_datacenter() {
     let (server, sidecar, remote) = world().await;
     remote.register("far", 1);
