@@ -27,7 +27,7 @@ struct HeartbeatState {
     initial_silence: Duration,
     view: AgeTracker,
     stream: Stream,
-    /// Whether the view has not kept up since the last change to a quicker server. The slow link is then this host's own.
+    /// Whether the view has not kept up since the last move for a slow link. The slow link is then this host's own.
     has_moved_in_vain: bool,
     known_leader: bool,
     level: ClusterLevel,
@@ -134,7 +134,7 @@ impl ServerContact {
         Contact { known_leader: is_recent && state.known_leader, silence, age, has_undecided_writes: false }
     }
 
-    /// Records that the stream moves to a server that responds sooner.
+    /// Records that the stream moves, because its link seems slow.
     pub fn record_move(&self) {
         self.state().has_moved_in_vain = true;
     }

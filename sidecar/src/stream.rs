@@ -101,7 +101,7 @@ pub(super) enum Flaw {
     Leaderless,
     #[error("the server lags behind the leader, but others do not")]
     Lagging,
-    #[error("the server's changes arrive late, and others respond much faster")]
+    #[error("the server's changes arrive late, and others respond promptly")]
     SlowLink,
 }
 
@@ -113,7 +113,7 @@ impl Flaw {
             Some(Self::Lagging)
         } else if probe.has_better_than(server) && !is_receiving {
             Some(Self::Leaderless)
-        } else if probe.has_quicker_than(server) && contact.setback() >= BETTER_SERVER_AGE {
+        } else if probe.has_room_beside(server) && contact.setback() >= BETTER_SERVER_AGE {
             Some(Self::SlowLink)
         } else {
             None

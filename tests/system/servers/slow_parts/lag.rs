@@ -1,6 +1,9 @@
 //! Agents that answer, but lag: their answers state the true age, and they hold up no other host.
 
-use std::time::{Duration, Instant};
+use std::{
+    net::Ipv4Addr,
+    time::{Duration, Instant},
+};
 
 use lictor_tests::{
     agent::Agent, binary, cluster::Cluster, command::attempt, doctor, hanging_syncs::HangingSyncs, namespaces, wait,
@@ -145,7 +148,9 @@ fn a_host_on_a_narrow_link_states_its_age_and_reports_its_failures() {
     wait_for_ports(host, &[1, 2, 3, 4]);
 
     let former_streams = streams(host);
-    narrow([format!("match ip dst {} match ip sport 8300 0xffff", host.address(0).ip())]);
+    // A connection that opens slowly is also tried from the system's address.
+    let addresses = [host.address(0).ip(), Ipv4Addr::LOCALHOST.into()];
+    narrow(addresses.map(|address| format!("match ip dst {address} match ip sport 8300 0xffff")));
     register_megabytes(leader, 300);
     report(leader, 2, "fail");
     let failed = Instant::now();
@@ -154,16 +159,19 @@ fn a_host_on_a_narrow_link_states_its_age_and_reports_its_failures() {
     }
     wait_for_ports(leader, &[1, 3]);
 
+    assert!(!host.dns().ports("app.service.consul").unwrap().contains(&4), "it knows its own results");
+
+    // DNS may have the failure sooner, by a hint.
     wait::until("the host has caught up", LIMIT, || {
         let missed_for = failed.elapsed();
         let age = age(host);
-        let ports = host.dns().ports("app.service.consul")?;
-        assert!(!ports.contains(&4), "it knows its own results");
-        assert!(!ports.contains(&2) || age >= missed_for, "{age:?} after {missed_for:?}");
-        wait::ensure(!ports.contains(&2), || format!("{ports:?}"))
+        let critical = host.http().json("/v1/health/state/critical?stale")?.to_string();
+        let has_failure = critical.contains("service:app-2");
+        assert!(has_failure || age >= missed_for, "{age:?} after {missed_for:?}");
+        wait::ensure(has_failure, || critical)
     });
     assert!(host.log().contains("lags behind the leader"));
-    // A lost packet may make its server seem slower than the others.
+    // One other server shows that the link is its own.
     assert!(streams(host) <= former_streams + 1, "{}", host.log());
 }
 

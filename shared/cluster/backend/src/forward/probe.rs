@@ -18,8 +18,8 @@ pub const BETTER_SERVER_AGE: Duration = Duration::from_secs(3);
 const PROBE_LIMIT: Duration = Duration::from_millis(400);
 /// In a large pool, it must also be this many times as slow as the quickest server.
 const SLOWNESS_FACTOR: u32 = 4;
-/// Differences between shorter times are noise.
-const NOTABLE_RESPONSE_TIME: Duration = Duration::from_millis(10);
+/// A server that responds within this time has room on its link and its processors.
+const PROMPT_RESPONSE: Duration = Duration::from_millis(50);
 
 /// What a server says about itself.
 #[derive(Clone, Debug)]
@@ -43,7 +43,7 @@ pub struct ProbeResult {
     pub(super) silent: Vec<String>,
     /// The leader, if it can be asked directly.
     pub(super) leader: Option<String>,
-    /// For a silent server, how long the probe has waited.
+    /// For a silent server, how long the probe has waited. Empty if most servers lag.
     response_times: HashMap<String, Duration>,
 }
 
@@ -58,12 +58,13 @@ impl ProbeResult {
         !self.working.is_empty() && (self.is_unusable(server) || self.lagging.contains(server))
     }
 
-    /// Whether all working servers have answered far sooner than this one. A full link is then that server's, and not this node's.
-    pub fn has_quicker_than(&self, server: &String) -> bool {
+    /// Whether all other working servers have answered promptly, or far sooner than this one. A link with fair queues lets a probe pass
+    /// even when it is full, so a prompt answer of this server proves nothing.
+    pub fn has_room_beside(&self, server: &String) -> bool {
         let others = self.working.iter().filter(|other| *other != server);
         let slowest_other = others.filter_map(|other| self.response_times.get(other)).max();
         match (self.response_times.get(server), slowest_other) {
-            (Some(own), Some(other)) => *own >= NOTABLE_RESPONSE_TIME.max(*other * SLOWNESS_FACTOR),
+            (Some(own), Some(other)) => *other <= PROMPT_RESPONSE.max(*own / SLOWNESS_FACTOR),
             _ => false,
         }
     }
@@ -120,6 +121,7 @@ fn classify(
     // A leader never lags, so it alone is no proof that a server could do better.
     if result.working.is_empty() || result.lagging.len() > asked.len() / 2 {
         result.working.append(&mut result.lagging);
+        result.response_times.clear();
     }
     result
 }
@@ -144,25 +146,25 @@ mod tests {
         let sound = Some((0, 1));
         let old = Some((9, 1));
         let far = Some((0, 300));
-        for (case, servers, has_better, has_quicker) in [
-            ("all are sound", &[sound, sound, sound][..], false, false),
-            ("it lags", &[old, sound, sound], true, false),
+        for (case, servers, has_better, has_room) in [
+            ("all are sound", &[sound, sound, sound][..], false, true),
+            ("it lags", &[old, sound, sound], true, true),
             ("both followers lag", &[old, sound, old], false, false),
-            ("two of five lag", &[old, sound, old, sound, sound], true, false),
-            ("it lags, and the leader is out of reach", &[old, None, sound], true, false),
+            ("two of five lag", &[old, sound, old, sound, sound], true, true),
+            ("it lags, and the leader is out of reach", &[old, None, sound], true, true),
             ("it lags, and the others are out of reach", &[old, None, None], false, false),
             ("its link is full", &[far, sound, sound], false, true),
             ("its link loses the answer", &[None, sound, sound], true, true),
             ("this node's link is full", &[far, far, Some((0, 60))], false, false),
             ("this node's link loses the answer", &[None, far, far], true, false),
-            ("noise", &[Some((0, 8)), sound, sound], false, false),
+            ("all are busy", &[far, Some((0, 200)), Some((0, 20))], false, false),
             ("nobody answers", &[None, None, None], false, false),
         ] {
             let result = result(servers);
             let first = "0".to_owned();
             assert_eq!(
-                (result.has_better_than(&first), result.has_quicker_than(&first)),
-                (has_better, has_quicker),
+                (result.has_better_than(&first), result.has_room_beside(&first)),
+                (has_better, has_room),
                 "{case}"
             );
         }
