@@ -16,7 +16,7 @@
 //!   for some services and nodes (`subscriptions`). At each heartbeat, `copy_policy` decides by its mode and the
 //!   registry's size, unless a reader needs everything or the server reports no size.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::forward::{AskError, BETTER_SERVER_AGE, ProbeResult, Router, SpareConnections};
@@ -189,6 +189,8 @@ pub struct StreamTask {
     needs_whole_state: bool,
     /// When a server with the view's lineage was last heard, or else when this task has started.
     own_lineage_heard: Instant,
+    /// The RPC addresses of the servers that have answered with another lineage since then.
+    diverged_servers: BTreeSet<String>,
     /// The Raft IDs of the cluster that the view came from.
     server_ids: Arc<ServerIds>,
     /// The number of consecutive streams whose servers were behind the view.
@@ -219,6 +221,7 @@ impl StreamTask {
             limits: AdaptiveLimits::default(),
             needs_whole_state: false,
             own_lineage_heard: Instant::now(),
+            diverged_servers: BTreeSet::new(),
             server_ids,
             streams_behind: 0,
         }
@@ -455,7 +458,7 @@ impl StreamTask {
         self.identify_server(&heartbeat, server);
         let own_cluster = self.settings.cluster.get();
         let cluster = self.check_cluster(&heartbeat, own_cluster)?;
-        self.check_lineage(&heartbeat)?;
+        self.check_lineage(&heartbeat, server.address)?;
 
         if let Some(access) = heartbeat.access.take() {
             follow_settings(&self.authority, access.into());
@@ -514,14 +517,16 @@ impl StreamTask {
         Ok(cluster)
     }
 
-    fn check_lineage(&mut self, heartbeat: &Heartbeat) -> Result<(), StreamEnd> {
+    fn check_lineage(&mut self, heartbeat: &Heartbeat, server: SocketAddr) -> Result<(), StreamEnd> {
         if !self.decoder.expects_other_lineage() {
             self.round.may_end_in_other_lineage = false;
             self.own_lineage_heard = Instant::now();
-        } else if !self.may_change_lineage(heartbeat) {
-            return Err(StreamEnd::OtherLineage);
+            self.diverged_servers.clear();
+            return Ok(());
         }
-        Ok(())
+
+        self.diverged_servers.insert(server.to_string());
+        if self.may_change_lineage(heartbeat) { Ok(()) } else { Err(StreamEnd::OtherLineage) }
     }
 
     /// Records whether the server has reached the view's index. Fails if it has been behind for too long.
@@ -546,8 +551,9 @@ impl StreamTask {
 
     /// Whether to follow the sender of this heartbeat, which has another lineage.
     fn may_change_lineage(&self, heartbeat: &Heartbeat) -> bool {
-        let is_excluded =
-            self.server_ids.has_former(&heartbeat.server_ids) && self.own_lineage_heard.elapsed() < EXCLUSION;
+        let may_return = self.contact.peers().iter().any(|server| !self.diverged_servers.contains(server));
+        let is_awaited = may_return && self.own_lineage_heard.elapsed() < EXCLUSION;
+        let is_excluded = is_awaited && self.server_ids.has_former(&heartbeat.server_ids);
         self.round.may_end_in_other_lineage && self.round.is_exhausted() && !is_excluded
     }
 

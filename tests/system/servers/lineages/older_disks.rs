@@ -94,6 +94,30 @@ fn a_server_that_a_majority_from_older_disks_has_left_behind_keeps_its_data_and_
 }
 
 #[test]
+fn a_sidecar_accepts_disks_from_before_the_removal_of_a_server() {
+    let mut cluster = Cluster::start(3, 1);
+    register(&cluster.servers[0], "early");
+    for number in 0..3 {
+        wait_for_web(cluster.agents(), &["early"]);
+        take_image(&mut cluster.servers[number]);
+        cluster.settle();
+    }
+    cluster.servers[2].http().require("PUT", "/v1/agent/leave", b"").unwrap();
+    cluster.servers[2].wait_for_end();
+    register(&cluster.servers[0], "lost");
+    wait_for_web(&cluster.sidecars, &["early", "lost"]);
+    wait::until("it knows of the removal", LIMIT, || {
+        let peers = cluster.sidecars[0].http().json("/v1/status/peers")?;
+        wait::ensure(peers.as_array().is_some_and(|peers| peers.len() == 2), || peers.to_string())
+    });
+
+    cluster.servers[..2].iter_mut().for_each(Agent::kill);
+    cluster.servers.iter_mut().for_each(restore_image);
+    cluster.servers.iter_mut().for_each(Agent::start);
+    wait_for_web(&cluster.sidecars, &["early"]);
+}
+
+#[test]
 fn sidecars_load_everything_again_even_if_the_index_has_passed_theirs() {
     let used = |agent: Agent| if agent.name.ends_with(['2', '4']) { agent.argument(USED_MODE) } else { agent };
     let mut cluster = Cluster::start_with(1, 4, |agent| used(agent).argument("-hcl=leave_on_terminate = false"));
