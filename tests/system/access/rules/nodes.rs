@@ -43,6 +43,8 @@ fn a_host_with_a_token_for_both_names_keeps_its_checks_under_the_new_one() {
     host.start();
     wait::until("it passes again", LIMIT, || has_node(&server, "web", "host-b 127.0.0.1"));
     wait_for_answer(&host, Some(MANAGEMENT), "/v1/agent/checks", (200, "passing"));
+    // The leader renames the node by gossip, so the host may still lack its copy, which has the tokens.
+    wait::until("it has its copy", LIMIT, || host.http().require("GET", "/v1/lictor/ready?synced", b""));
     let mut server = server;
     server.kill();
     wait_for_answer(&host, Some(MANAGEMENT), "/v1/agent/checks", (200, "critical"));
