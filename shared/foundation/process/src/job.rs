@@ -21,7 +21,7 @@ pub struct Job {
 
 impl Job {
     pub fn start(command: &mut Command) -> io::Result<Self> {
-        ProcessGroup::spawn(command).map(|(child, group)| Self { child, group })
+        ProcessGroup::spawn_job(command).map(|(child, group)| Self { child, group })
     }
 
     /// See [`ProcessGroup::spawn_in_terminal`].

@@ -37,6 +37,10 @@ impl ProcessGroup {
         Ok((child, Self { job, console_group }))
     }
 
+    pub fn spawn_job(command: &mut Command) -> io::Result<(Child, Self)> {
+        Self::spawn(command)
+    }
+
     pub fn spawn_in_terminal(command: &mut Command) -> io::Result<(Child, Self)> {
         let (child, job) = spawn_in_job(command, 0)?;
         Ok((child, Self { job, console_group: None }))

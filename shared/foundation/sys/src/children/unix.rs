@@ -13,6 +13,8 @@ use tokio::{
 };
 
 use super::process_table;
+#[cfg(target_os = "linux")]
+use super::tether::Tether;
 
 /// The program and arguments that run a line in the user's shell.
 pub fn shell(line: String) -> Vec<String> {
@@ -48,35 +50,51 @@ pub struct ProcessGroup {
     /// Without an own ID: the members at [`Self::stop`]. The end of their parents would hide them.
     stopped: Vec<Pid>,
     #[cfg(target_os = "linux")]
-    _tether: Option<super::tether::Tether>,
+    _tether: Option<Tether>,
 }
 
 impl ProcessGroup {
-    /// Starts a child that [ignores the terminal](ignore_terminal).
+    /// Starts a child that [ignores the terminal](ignore_terminal). If this process is killed during the call, the child may outlast it.
     pub fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
-        Self::start(command, true)
-    }
-
-    /// Starts a child that may read from the terminal. If this process has a terminal, the child's descendants are members only
-    /// on Linux, and outlast this process.
-    pub fn spawn_in_terminal(command: &mut Command) -> io::Result<(Child, Self)> {
-        let has_terminal = fs::File::open("/dev/tty").is_ok();
-        Self::start(command, !has_terminal)
-    }
-
-    fn start(command: &mut Command, has_own_id: bool) -> io::Result<(Child, Self)> {
-        if has_own_id {
-            ignore_terminal(command);
-        }
+        ignore_terminal(command);
         let child = command.spawn()?;
-        let leader = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("a new child has an ID");
+        let leader = id_of(&child);
         let group = Self {
             leader,
-            has_own_id,
+            has_own_id: true,
             stopped: Vec::new(),
             // A sandbox may lack the means.
             #[cfg(target_os = "linux")]
-            _tether: super::tether::Tether::new(leader.as_raw_pid() * if has_own_id { -1 } else { 1 }).ok(),
+            _tether: Tether::new().ok().filter(|tether| tether.hold(leader.as_raw_pid(), true).is_ok()),
+        };
+        Ok((child, group))
+    }
+
+    /// As [`Self::spawn`], without that gap. It takes time in proportion to this process's memory, so it is for commands, and not for agents.
+    pub fn spawn_job(command: &mut Command) -> io::Result<(Child, Self)> {
+        Self::start_job(command, true)
+    }
+
+    /// Starts a job that may read from the terminal. If this process has a terminal, the child's descendants are members only
+    /// on Linux, and outlast this process.
+    pub fn spawn_in_terminal(command: &mut Command) -> io::Result<(Child, Self)> {
+        let has_terminal = fs::File::open("/dev/tty").is_ok();
+        Self::start_job(command, !has_terminal)
+    }
+
+    fn start_job(command: &mut Command, has_own_id: bool) -> io::Result<(Child, Self)> {
+        if has_own_id {
+            ignore_terminal(command);
+        }
+        #[cfg(target_os = "linux")]
+        let tether = Tether::new().ok().inspect(|tether| tether.hold_from_start(command.as_std_mut(), has_own_id));
+        let child = command.spawn()?;
+        let group = Self {
+            leader: id_of(&child),
+            has_own_id,
+            stopped: Vec::new(),
+            #[cfg(target_os = "linux")]
+            _tether: tether,
         };
         Ok((child, group))
     }
@@ -123,6 +141,10 @@ impl ProcessGroup {
         probe != Err(Errno::SRCH)
             && process_table::group(self.leader).map_or(probe.is_ok(), |members| !members.is_empty())
     }
+}
+
+fn id_of(child: &Child) -> Pid {
+    child.id().and_then(|id| Pid::from_raw(id.cast_signed())).expect("a new child has an ID")
 }
 
 /// Receives the standard output and the standard error of a child, in the order of their writing.
