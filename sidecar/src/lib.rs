@@ -1,7 +1,7 @@
 //! The sidecar: keeps a live copy of the catalog over one watch stream, and forwards requests to the leader.
 //!
 //! [`Sidecar::start`] returns the node's [`Backend`] and keeps its view up to date. `stream` follows
-//! one server at a time and switches to another when it falls silent or lags. `round` orders the servers, and `adaptive_limits`
+//! one server at a time and switches to another when it falls silent, or `better_servers` says so. `round` orders the servers, and `adaptive_limits`
 //! gives overloaded ones more time. `stream_decoder` applies the messages to the view, `contact` stores the heartbeats,
 //! and `backend` sends requests to the leader.
 //!
@@ -23,6 +23,7 @@
 
 mod adaptive_limits;
 mod backend;
+mod better_servers;
 mod contact;
 mod copy_policy;
 mod dropped_rows;

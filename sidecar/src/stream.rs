@@ -19,7 +19,7 @@
 use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
-use lictor_backend::forward::{AskError, BETTER_SERVER_AGE, ProbeResult, Router, SpareConnections};
+use lictor_backend::forward::{AskError, Router, SpareConnections};
 use lictor_base::{backoff::Backoff, cluster::ClusterId};
 use lictor_proto::{
     DecodeError,
@@ -42,6 +42,7 @@ use tracing::{debug, error, info, warn};
 use crate::{
     Announcement, SidecarSettings,
     adaptive_limits::AdaptiveLimits,
+    better_servers::{Comparison, Flaw},
     contact::ServerContact,
     copy_policy::CopyPolicy,
     refusal::follow_settings,
@@ -55,8 +56,6 @@ use crate::{
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 /// A stream that lasted this long has worked: when it ends, the next server is tried without delay.
 const MIN_WORKING_STREAM: Duration = Duration::from_secs(1);
-/// A server is not silent if its data has arrived this shortly before the end of a probe.
-const DURING_PROBE: Duration = Duration::from_millis(500);
 /// A server without a leader for this long is not in an election. Its sidecars may follow another lineage's leader.
 const LOST_QUORUM: Duration = Duration::from_secs(10);
 /// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
@@ -92,33 +91,6 @@ pub(super) enum StreamEnd {
     /// Contains the servers that work.
     #[error("{0}")]
     OthersAreBetter(Flaw, Vec<SocketAddr>),
-}
-
-/// Why other servers are better than the followed one.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Flaw {
-    #[error("the server is silent or knows no leader, but others do")]
-    Leaderless,
-    #[error("the server lags behind the leader, but others do not")]
-    Lagging,
-    #[error("the server's changes arrive late, and others respond promptly")]
-    SlowLink,
-}
-
-impl Flaw {
-    fn of(server: &String, probe: &ProbeResult, progress: &Progress, contact: &ServerContact) -> Option<Self> {
-        // On a narrow link, the answer to a probe waits behind the stream's data.
-        let is_receiving = progress.last().is_some_and(|last| last.elapsed() <= DURING_PROBE);
-        if probe.lagging.contains(server) {
-            Some(Self::Lagging)
-        } else if probe.has_better_than(server) && !is_receiving {
-            Some(Self::Leaderless)
-        } else if probe.has_room_beside(server) && contact.setback() >= BETTER_SERVER_AGE {
-            Some(Self::SlowLink)
-        } else {
-            None
-        }
-    }
 }
 
 impl From<DecodeError> for StreamEnd {
@@ -326,26 +298,18 @@ impl StreamTask {
         let address = server.to_string();
         self.spare_connections.set_in_use(address.clone());
 
-        let router = self.router.clone();
-        let contact = self.contact.clone();
         let silence = self.settings.behind_limit / 2;
-        let shortest_stay = self.limits.delay(silence);
-        let progress = self.client.progress(&address);
-        let better_servers = async {
-            sleep(shortest_stay).await;
-            loop {
-                let probe = router.next_probe().await;
-                if let Some(flaw) = Flaw::of(&address, &probe, &progress, &contact) {
-                    let working = probe.working.iter().filter_map(|other| other.parse().ok());
-                    return StreamEnd::OthersAreBetter(flaw, working.collect());
-                }
-            }
+        let comparison = Comparison {
+            progress: self.client.progress(&address),
+            server: address,
+            router: self.router.clone(),
+            contact: self.contact.clone(),
+            silence,
+            shortest_stay: self.limits.delay(silence),
         };
-
         tokio::select! {
             ended = self.follow_when_admitted(server) => ended,
-            ended = better_servers => ended,
-            never = recheck_when_old(&router, &contact, silence) => match never {},
+            (flaw, working) = comparison.until_others_are_better() => StreamEnd::OthersAreBetter(flaw, working),
         }
     }
 
@@ -608,19 +572,5 @@ pub(super) async fn next_message<T>(
             return message?.ok_or(StreamEnd::Closed);
         }
         heard = progress.last().filter(|last| *last > heard).ok_or(StreamEnd::Silent)?;
-    }
-}
-
-/// Makes the router probe the servers whenever no leader has been heard for `silence`, or the view has fallen behind: the followed server
-/// may have failed, lag, or be cut off from the majority, or the cluster may have been recovered without it.
-async fn recheck_when_old(router: &Router, contact: &ServerContact, silence: Duration) -> Infallible {
-    sleep(silence / 4).await;
-    loop {
-        let until_silent = silence.saturating_sub(contact.contact().silence);
-        let remaining = until_silent.min(BETTER_SERVER_AGE.saturating_sub(contact.setback()));
-        if remaining.is_zero() {
-            router.recheck();
-        }
-        sleep(if remaining.is_zero() { silence } else { remaining }).await;
     }
 }

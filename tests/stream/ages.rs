@@ -2,15 +2,18 @@
 
 use std::{
     cell::RefCell,
+    collections::BTreeSet,
     time::{Duration, Instant},
 };
 
-use lictor_backend::forward::BETTER_SERVER_AGE;
+use async_trait::async_trait;
+use lictor_backend::{Fetch, FetchHandler, Fetched, forward::BETTER_SERVER_AGE};
 use lictor_config::{CatalogCopy, CopyMode};
 use lictor_registry::{
     model::{Index, Status},
     view::Age,
 };
+use tokio::time::{sleep, timeout};
 
 use super::{
     Host, RING, register,
@@ -46,6 +49,49 @@ async fn a_server_that_lags_is_left_for_a_current_one() {
     host.reach(index).await;
     until("the view is current", || host.backend.contact().age < Age::Known(Duration::from_secs(2))).await;
     until("the former stream has ended", || lagging.watchers.is_empty()).await;
+    host.stop().await;
+}
+
+/// Answers every request with this status.
+struct Marker(u16);
+
+#[async_trait]
+impl FetchHandler for Marker {
+    async fn fetch(&self, _: Fetch) -> Option<Fetched> {
+        Some(Fetched { status: self.0, ..Fetched::default() })
+    }
+}
+
+/// The markers of the servers that answer some stale reads.
+async fn answering_servers(host: &Host) -> BTreeSet<u16> {
+    let stale = Fetch {
+        any_server: true,
+        path_and_query: "/v1/kv/a?stale".into(),
+        limit: Duration::from_secs(20),
+        ..Fetch::default()
+    };
+    let mut markers = BTreeSet::new();
+    for _ in 0..12 {
+        markers.insert(host.backend.fetch(stale.clone()).await.unwrap().status);
+    }
+    markers
+}
+
+#[tokio::test]
+async fn the_followed_server_gets_all_stale_reads_only_while_it_knows_a_leader() {
+    let (servers, host) = host_of_a_follower().await;
+    for (marker, server) in (200..).zip(&servers) {
+        server.store.interface.open(Marker(marker));
+    }
+    for has_leader in [true, false] {
+        servers[0].store.log.lead(has_leader.then_some(&servers[0]));
+        let is_expected = async {
+            while (answering_servers(&host).await == BTreeSet::from([202])) != has_leader {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        assert!(timeout(Duration::from_secs(20), is_expected).await.is_ok(), "{has_leader}");
+    }
     host.stop().await;
 }
 

@@ -76,7 +76,7 @@ impl Log {
 
 /// The state that a server has applied. It survives restarts of the server.
 pub struct Store {
-    log: Arc<Log>,
+    pub log: Arc<Log>,
     applied: Mutex<Applied>,
     pub reader: Reader,
     pub interface: LocalInterface,
