@@ -8,7 +8,10 @@ use lictor_acl::{Authority, Credential};
 use lictor_backend::{Backend, BackendError, Fetch};
 use lictor_base::{error_phrases::ACL_NOT_FOUND, query::encode};
 use lictor_net::limits::{Claimant, Duty};
-use lictor_registry::{lineage::Lineage, model::Index};
+use lictor_registry::{
+    lineage::Lineage,
+    model::{Index, MANAGEMENT_POLICY},
+};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -85,6 +88,14 @@ impl Primary<'_> {
         match self.read("/v1/acl/token/self", ANSWER_LIMIT).await {
             Err(PrimaryError::Denied(reason)) if ACL_NOT_FOUND.is_in(&reason) => Ok(None),
             answer => answer.map(|(row, _)| Some(row)),
+        }
+    }
+
+    /// Fails with [`PrimaryError::Denied`] if the token is unknown, or may not read the lists that show revocations.
+    pub async fn check_token(&self) -> Result<(), PrimaryError> {
+        match self.get(format!("/v1/acl/policy/{MANAGEMENT_POLICY}?consistent"), ANSWER_LIMIT).await {
+            Ok(_) | Err(PrimaryError::Status(404, _)) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 

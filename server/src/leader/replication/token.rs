@@ -1,10 +1,11 @@
 //! Selects the token for a round, so that no revocation depends on the revoked token.
 //!
 //! A new datacenter creates its own with the setup token. It does so only once, because an operator may delete it on purpose. The
-//! setup token then stands in for it, as it does after the primary datacenter has restored an earlier snapshot. If neither works, this
-//! datacenter at least ends its copies of both.
+//! setup token then stands in for it, as it does when it has lost its permissions, or the primary datacenter has restored an earlier snapshot.
+//! If neither works, this datacenter at least ends its copies of both.
 
 use lictor_acl::Credential;
+use lictor_base::error_phrases::ACL_NOT_FOUND;
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_registry::{
     command::{AccessCommand, Command},
@@ -15,6 +16,7 @@ use serde_json::json;
 
 use super::{
     Replicator,
+    primary::PrimaryError,
     round::RoundError,
     rows::{RowId, RowKind},
 };
@@ -27,23 +29,33 @@ const RULES: &str = r#"acl = "write""#;
 impl Replicator {
     /// Returns this datacenter's `own` token, which it may create, or the setup token.
     pub(super) async fn obtain_token(&self, own: Credential) -> Result<Credential, RoundError> {
-        if own.is_none() || self.primary(&own).own_token().await?.is_some() {
+        if own.is_none() {
             return Ok(own);
         }
+        let Some(refusal) = self.refusal_of(&own).await? else { return Ok(own) };
+        let exists = !ACL_NOT_FOUND.is_in(&refusal);
         catch_up(&self.raft, &self.reader).await?;
 
         let setup = &self.setup_token;
-        if setup.is_none() || self.primary(setup).own_token().await?.is_none() {
+        if setup.is_none() || self.refusal_of(setup).await?.is_some() {
             self.end_copies([&own, setup]).await?;
-            return Err(RoundError::UnknownToken);
+            return Err(if exists { PrimaryError::Denied(refusal).into() } else { RoundError::UnknownToken });
         }
         // The copies show that the token has existed. After the loss of this datacenter's data, its policy still does.
         let policy = self.policy_of(&own);
-        if self.has_copies() || self.primary_has_policy(&policy).await? {
+        if exists || self.has_copies() || self.primary_has_policy(&policy).await? {
             return Ok(setup.clone());
         }
         self.create_token(&own, &policy).await?;
         Ok(own)
+    }
+
+    /// The reason if the primary datacenter does not let this token replicate.
+    async fn refusal_of(&self, token: &Credential) -> Result<Option<String>, PrimaryError> {
+        match self.primary(token).check_token().await {
+            Err(PrimaryError::Denied(reason)) => Ok(Some(reason)),
+            checked => checked.map(|()| None),
+        }
     }
 
     pub(super) fn has_copies(&self) -> bool {
@@ -85,10 +97,10 @@ impl Replicator {
         Ok(())
     }
 
-    /// Deletes the copies of tokens that the primary datacenter does not know.
-    async fn end_copies(&self, unknown: [&Credential; 2]) -> Result<(), RoundError> {
+    /// Deletes the copies of tokens that the primary datacenter refuses. They would keep their former permissions here.
+    async fn end_copies(&self, refused: [&Credential; 2]) -> Result<(), RoundError> {
         let state = self.reader.base();
-        let copies = unknown.iter().filter_map(|token| state.access_token_by_secret(SecretDigest::of(token.expose())));
+        let copies = refused.iter().filter_map(|token| state.access_token_by_secret(SecretDigest::of(token.expose())));
         let rows: Vec<_> =
             copies.filter(|copy| !copy.is_local).map(|copy| AccessRow::TokenGone(copy.accessor)).collect();
         if rows.is_empty() {
