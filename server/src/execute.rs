@@ -15,14 +15,14 @@ use lictor_backend::{
 };
 use lictor_base::tasks::Tasks;
 use lictor_registry::{
-    command::{Command, KeyCommand, Operation, SessionCommand, Written},
+    command::{Command, KeyCommand, Operation, Outcome, Premise, Refusal, SessionCommand, Written},
     model::{
         Index,
         timeline::{Author, Cause},
     },
     view::Reader,
 };
-use tokio::sync::OnceCell;
+use tokio::sync::{Mutex, OnceCell};
 
 use crate::{
     backups::ArchiveService,
@@ -33,6 +33,9 @@ use crate::{
     screening,
 };
 
+/// How often a write is authorized before it fails. Each further attempt needs a change of one of its rows, or of its token.
+const MAX_AUTHORIZATIONS: usize = 16;
+
 /// The parts of a server that execute requests.
 pub struct Executor {
     pub consensus: Arc<dyn Consensus>,
@@ -40,6 +43,8 @@ pub struct Executor {
     writes: Arc<WriteBatches<Proposals>>,
     /// Concurrent reads share one confirmation by a quorum.
     confirmations: Arc<Coalesce<Confirmation>>,
+    /// Writes with a false premise take turns. If they competed for a row again, only one of them would succeed each time.
+    repetitions: Mutex<()>,
     /// Sheds load.
     pub(crate) limiter: RequestLimiter,
     /// The expiry timers of sessions.
@@ -57,6 +62,19 @@ pub struct Executor {
 pub(crate) struct Batch {
     has_leader: bool,
     barrier: OnceCell<Result<Index, AskError>>,
+}
+
+/// What to do with a write that is allowed.
+pub(crate) enum Admission {
+    /// Propose it with these premises.
+    Propose(Vec<Premise>),
+    /// It needs no permission and changes nothing, so it must not be proposed.
+    Unchanged(Written),
+}
+
+/// Whether a write has had no effect, because the state has changed since its authorization.
+pub(crate) fn needs_new_authorization(result: &WriteResult) -> bool {
+    matches!(result, Ok(Written { outcome: Outcome::Refused(Refusal::FalsePremise), .. }))
 }
 
 /// Asks a quorum whether this server leads.
@@ -111,7 +129,18 @@ impl Executor {
         let confirmations = Coalesce::new(Confirmation(consensus.clone()), tasks.clone());
         let limiter = RequestLimiter::default();
         let upgrades = Upgrades::new(consensus.clone(), archives.clone());
-        Arc::new(Self { consensus, writes, confirmations, limiter, sessions, archives, upgrades, authority, reader })
+        Arc::new(Self {
+            consensus,
+            writes,
+            confirmations,
+            repetitions: Mutex::default(),
+            limiter,
+            sessions,
+            archives,
+            upgrades,
+            authority,
+            reader,
+        })
     }
 
     /// Executes a request on this server, if the credential `by` has the permission. An upload is taken out of the
@@ -122,12 +151,7 @@ impl Executor {
     pub async fn execute(&self, request: &mut Request, by: &Credential) -> Result<Response, AskError> {
         self.authorize(request, by).await?;
         match request {
-            Request::Write(command) | Request::Commit(command) => {
-                match self.admit(command, by, &self.begin_batch()).await? {
-                    Some(written) => Ok(Response::Written(written)),
-                    None => self.writes.write(command.clone()).await.map(Response::Written),
-                }
-            }
+            Request::Write(command) | Request::Commit(command) => self.write(command, by).await.map(Response::Written),
             Request::Barrier => self.barrier().await.map(Response::Index),
             Request::Servers { any_server } => self.consensus.report(*any_server).map(Response::Servers),
             // The server's own handlers answer from its view and do not forward.
@@ -155,8 +179,22 @@ impl Executor {
         Batch { has_leader: self.consensus.leader().is_some(), barrier: OnceCell::new() }
     }
 
-    /// Checks that a write may be proposed now, and names its token. If it needs no permission and changes nothing, it must not be
-    /// proposed, and its result is returned.
+    /// Authorizes and proposes a write, until it is applied to a state for which it was authorized.
+    pub(crate) async fn write(&self, command: &mut Command, by: &Credential) -> WriteResult {
+        for attempt in 0..MAX_AUTHORIZATIONS {
+            let _turn = if attempt == 0 { None } else { Some(self.repetitions.lock().await) };
+            let result = match self.admit(command, by, &self.begin_batch()).await? {
+                Admission::Propose(premises) => self.writes.write(command.clone().assuming(premises)).await,
+                Admission::Unchanged(written) => Ok(written),
+            };
+            if !needs_new_authorization(&result) {
+                return result;
+            }
+        }
+        Err(AskError::Rejected(format!("{}: try again", Refusal::FalsePremise)))
+    }
+
+    /// Checks that a write may be proposed now, and names its token.
     ///
     /// # Errors
     /// The caller lacks a permission, there is no leader, or the write is shed.
@@ -165,19 +203,19 @@ impl Executor {
         command: &mut Command,
         by: &Credential,
         batch: &Batch,
-    ) -> Result<Option<Written>, AskError> {
+    ) -> Result<Admission, AskError> {
         // A leader without a majority would hold the write with an unknown outcome.
         if !batch.has_leader {
             return Err(AskError::NotLeader { leader: None });
         }
-        self.authority.authorize(by, command).await?;
+        let mut premises = self.authority.authorize(by, command).await?;
         if self.authority.is_unguarded(by, command) {
             self.reader.reach(batch.barrier.get_or_init(|| self.barrier()).await.clone()?).await;
             if let Some(written) = screening::without_effect(&self.reader.base_with_keys(), command) {
-                return Ok(Some(written));
+                return Ok(Admission::Unchanged(written));
             }
             // Its object may have appeared during the barrier.
-            self.authority.authorize(by, command).await?;
+            premises = self.authority.authorize(by, command).await?;
             let caller = self.authority.identify(by).await?;
             screening::check_queries(&self.reader.load(), &caller.rights, command)?;
         }
@@ -187,7 +225,7 @@ impl Executor {
             return Err(AskError::Shed);
         }
         command.set_token(self.authority.accessor(by));
-        Ok(None)
+        Ok(Admission::Propose(premises))
     }
 
     /// Checks that the caller has the permission for a request.
@@ -195,7 +233,8 @@ impl Executor {
         let (resource, level) = match request {
             // Permission to destroy a session includes permission to renew it.
             Request::Renew(session) => {
-                return Ok(self.authority.authorize(by, &Command::Session(SessionCommand::Destroy(*session))).await?);
+                self.authority.authorize(by, &Command::Session(SessionCommand::Destroy(*session))).await?;
+                return Ok(());
             }
             // Nodes send barriers on their own behalf, which the Registry service checks. The HTTP interface
             // authorizes the requests that it answers, and `admit` the writes.

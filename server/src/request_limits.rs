@@ -80,7 +80,7 @@ impl Limiters {
 
 fn may_shed(command: &Command) -> bool {
     match command {
-        Command::Once(_, command) | Command::By(_, command) => may_shed(command),
+        Command::Once(_, command) | Command::By(_, command) | Command::Assuming(_, command) => may_shed(command),
         Command::Register(registration) => {
             registration.service.as_ref().is_some_and(|service| service.origin == Origin::Catalog)
         }

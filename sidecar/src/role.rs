@@ -63,7 +63,7 @@ impl Role for SidecarRole {
         Ok(Enrolled {
             certificates: enrollment.certificates(),
             settings: enrollment.settings().cloned(),
-            must_verify_servers: false,
+            membership: enrollment.membership(),
         })
     }
 

@@ -2,8 +2,8 @@
 
 use lictor_registry::{
     command::{
-        Command, Deregistration, Operation, OperationError, OperationResult, Outcome, Refusal, Registration, WriteId,
-        Written,
+        Command, Deregistration, Operation, OperationError, OperationResult, Outcome, Premise, Refusal, Registration,
+        WriteId, Written,
     },
     model::{Check, Index, NodeCoordinate, NodeName, Service, timeline::Author},
 };
@@ -34,6 +34,10 @@ impl internal::Command {
             }
             Command::By(author, command) => {
                 self.author.get_or_insert(author.into());
+                return self.fill_with(command);
+            }
+            Command::Assuming(premises, command) => {
+                self.premises.extend(premises.iter().map(internal::Premise::from));
                 return self.fill_with(command);
             }
             Command::Timeline(what) => command::Command::Timeline(what.into()),
@@ -82,6 +86,9 @@ impl TryFrom<internal::Command> for Command {
         }
         if let Some(internal::WriteId { writer, sequence, after }) = command.id {
             decoded = Self::Once(WriteId { writer, sequence, after: Index(after) }, Box::new(decoded));
+        }
+        if !command.premises.is_empty() {
+            decoded = decoded.assuming(command.premises.into_iter().map(Premise::try_from).collect::<Result<_, _>>()?);
         }
         Ok(decoded)
     }
@@ -230,6 +237,7 @@ impl From<&Refusal> for internal::Refusal {
             Refusal::Drain(reason) => refusal::Reason::Drain(reason.clone()),
             Refusal::Bootstrapped(index) => refusal::Reason::Bootstrapped(index.0),
             Refusal::Forgotten => refusal::Reason::Forgotten(internal::Forgotten {}),
+            Refusal::FalsePremise => refusal::Reason::FalsePremise(internal::FalsePremise {}),
             Refusal::NotRestoring(restore) => refusal::Reason::NotRestoring(encode_id(*restore)),
         };
         Self { reason: Some(reason) }
@@ -258,6 +266,7 @@ impl TryFrom<internal::Refusal> for Refusal {
             refusal::Reason::Drain(reason) => Self::Drain(reason),
             refusal::Reason::Bootstrapped(index) => Self::Bootstrapped(Index(index)),
             refusal::Reason::Forgotten(_) => Self::Forgotten,
+            refusal::Reason::FalsePremise(_) => Self::FalsePremise,
             refusal::Reason::NotRestoring(restore) => Self::NotRestoring(decode_id(&restore, "Refusal.not_restoring")?),
         })
     }

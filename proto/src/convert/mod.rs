@@ -21,6 +21,7 @@ mod ids;
 mod level;
 mod lineage;
 mod model;
+mod premise;
 mod public;
 mod query;
 mod restore;

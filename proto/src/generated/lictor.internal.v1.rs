@@ -1468,6 +1468,9 @@ pub struct Command {
     /// If absent, the author is the leader. Release 0.1.0 ignores it.
     #[prost(message, optional, tag = "13")]
     pub author: ::core::option::Option<Author>,
+    /// The command is refused unless all of these hold. Only a leader adds them.
+    #[prost(message, repeated, tag = "18")]
+    pub premises: ::prost::alloc::vec::Vec<Premise>,
     #[prost(
         oneof = "command::Command",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15, 16, 17"
@@ -1506,6 +1509,73 @@ pub mod command {
         RaiseLevel(super::LevelRise),
         #[prost(message, tag = "17")]
         Host(super::HostCommand),
+    }
+}
+/// A fact on which the authorization of a command depends.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Premise {
+    #[prost(oneof = "premise::Premise", tags = "1, 2, 3, 4")]
+    pub premise: ::core::option::Option<premise::Premise>,
+}
+/// Nested message and enum types in `Premise`.
+pub mod premise {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Premise {
+        #[prost(message, tag = "1")]
+        Token(super::TokenVersion),
+        #[prost(message, tag = "2")]
+        Node(super::NodeVersion),
+        /// The row has this owner.
+        #[prost(message, tag = "3")]
+        Owner(super::Ownership),
+        /// The row has this owner, or none.
+        #[prost(message, tag = "4")]
+        NoOtherOwner(super::Ownership),
+    }
+}
+/// A token exists, and neither it nor its roles and policies have changed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenVersion {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub accessor: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+}
+/// A node exists.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeVersion {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// If present, the node has this modify index.
+    #[prost(uint64, optional, tag = "2")]
+    pub index: ::core::option::Option<u64>,
+}
+/// A row, and the name that decides who may write it. IDs have 16 bytes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Ownership {
+    /// In lower case.
+    #[prost(string, optional, tag = "7")]
+    pub owner: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(oneof = "ownership::Row", tags = "1, 2, 3, 4, 5, 6")]
+    pub row: ::core::option::Option<ownership::Row>,
+}
+/// Nested message and enum types in `Ownership`.
+pub mod ownership {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Row {
+        #[prost(message, tag = "1")]
+        Service(super::OnNode),
+        #[prost(message, tag = "2")]
+        Proxy(super::OnNode),
+        #[prost(message, tag = "3")]
+        Check(super::OnNode),
+        #[prost(bytes, tag = "4")]
+        NodeId(::prost::bytes::Bytes),
+        #[prost(bytes, tag = "5")]
+        Session(::prost::bytes::Bytes),
+        #[prost(bytes, tag = "6")]
+        Query(::prost::bytes::Bytes),
     }
 }
 /// A cluster's rise to a level. `levels.txt` has the level of every field of commands and records.
@@ -1666,7 +1736,7 @@ pub struct Done {}
 pub struct Refusal {
     #[prost(
         oneof = "refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
     )]
     pub reason: ::core::option::Option<refusal::Reason>,
 }
@@ -1717,8 +1787,13 @@ pub mod refusal {
         /// The error message.
         #[prost(string, tag = "16")]
         Drain(::prost::alloc::string::String),
+        #[prost(message, tag = "17")]
+        FalsePremise(super::FalsePremise),
     }
 }
+/// A premise of the command does not hold.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FalsePremise {}
 /// The write may have been applied before, but its outcome is not known any more.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Forgotten {}

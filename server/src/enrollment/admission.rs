@@ -14,7 +14,7 @@ use lictor_registry::{
 };
 use uuid::Uuid;
 
-use super::EnrollmentService;
+use super::{Caller, EnrollmentService};
 
 impl EnrollmentService {
     /// Returns the accessor ID of the token with this secret. [`Self::admit_invited`] checks whom it invites.
@@ -36,6 +36,29 @@ impl EnrollmentService {
             self.catch_up().await?;
         }
         check().map_err(|error| denial(&error))
+    }
+
+    /// Fails if the name belongs to an admitted host, and the applicant does not prove to be that.
+    pub(super) fn refuse_other_host(&self, applicant: &Applicant, caller: &Caller) -> Result<(), AskError> {
+        let state = self.reader.load();
+        let Some(host) = state.current_host(&applicant.name) else { return Ok(()) };
+        // An operator may have deleted that token, and given the host another one.
+        let has_proof = host.tokens.iter().any(|token| token.purpose == TokenPurpose::Agent);
+        // Sidecars before 0.5.0 renew with the token of their settings, which may be the operator's.
+        let is_at_its_address = applicant
+            .address
+            .is_some_and(|address| host.address == Some(address) || host.node_address.parse() == Ok(address));
+        let is_renewal = caller.is_certified && is_at_its_address && host.has_node_id(applicant.node_id);
+        if !self.authority.is_enabled() || !has_proof || applicant.proves_to_be(host) || is_renewal {
+            return Ok(());
+        }
+
+        let name = applicant.name.as_str();
+        let reason = format!(
+            "only the invited host {name:?} gets a certificate in its name (choose another name, use an invitation from \
+             `lictor invite -node=NAME`, or end that host's tokens with `lictor force-leave -prune`)"
+        );
+        Err(AskError::Denied(DenialCause::Other, reason))
     }
 
     /// Returns the settings of an invited host, with new tokens.

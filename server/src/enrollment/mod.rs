@@ -5,7 +5,8 @@
 //!
 //! - It has a valid introduction. Then it also gets the settings for joining: the gossip key and a token, for example.
 //! - It has a valid invitation. Then the settings also have a token for DNS, and the servers' `consul_version`.
-//! - Access control is enabled, and its token has write permission for the node. This also applies to renewals.
+//! - Access control is enabled, and its token has write permission for the node. This also applies to renewals. The name of an
+//!   admitted host needs the token that was issued to it.
 //! - Access control is disabled, and it has a valid certificate already or `auto_encrypt.allow_tls` is set.
 //!
 //! `admission` gives a host its name and tokens, and `settings` the rest. `server_names` are left out of its certificate.
@@ -172,6 +173,9 @@ impl EnrollmentService {
         let invitation = if invitation.is_empty() {
             self.refuse_ended(&applicant).await?;
             self.authorize(&node, &introduction, caller).await?;
+            if introduction.is_empty() {
+                self.refuse_other_host(&applicant, caller)?;
+            }
             None
         } else {
             Some(self.find_invitation(&invitation).await?)

@@ -25,6 +25,9 @@ impl Inner {
         let (Some(pool), Ok(id)) = (&self.pool, Uuid::from_slice(&watcher.node_id)) else { return Ok(()) };
         let former = self.reader.load().node_by_id(id).map(|node| node.name.clone());
         let Some(former) = former.filter(|former| former.key() != Key::new(&watcher.node)) else { return Ok(()) };
+        if self.reader.load().check_node_id(&watcher.node, Some(id)).is_err() {
+            return Ok(());
+        }
 
         let authority = &self.executor.authority;
         let not_yet = || Status::resource_exhausted(format!("node {former} is being renamed"));

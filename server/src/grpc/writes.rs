@@ -18,7 +18,10 @@ use lictor_registry::{
 use tonic::Status;
 
 use super::{Inner, requests::Head};
-use crate::raft::AwaitedAt;
+use crate::{
+    execute::{Admission, needs_new_authorization},
+    raft::AwaitedAt,
+};
 
 /// The memory of a command in progress without its content, in bytes.
 const COMMAND_BYTES: usize = 2048;
@@ -32,9 +35,9 @@ impl Inner {
         let is_sparse = has_sparse_view && level.has(Feature::SparseViews);
 
         let by = |position: usize| Credential::new(tokens.get(position).map_or("", String::as_str));
-        let writes = commands.into_iter().enumerate().map(|(position, command)| (decode(&command), by(position)));
+        let writes = (0..commands.len()).map(|position| (&commands[position][..], by(position)));
         let mut results = if self.relays(&head) {
-            join_all(writes.map(|(command, by)| self.relay_write(command, by))).await
+            join_all(writes.map(|(command, by)| self.relay_write(decode(command), by))).await
         } else {
             self.propose(writes, if is_sparse { AwaitedAt::Leader } else { AwaitedAt::AnyServer }).await
         };
@@ -49,24 +52,46 @@ impl Inner {
 
     async fn propose(
         &self,
-        writes: impl ExactSizeIterator<Item = (Result<Command, AskError>, Credential)>,
+        writes: impl ExactSizeIterator<Item = (&[u8], Credential)> + Clone,
         awaited_at: AwaitedAt,
     ) -> Vec<WriteResult> {
         let batch = self.executor.begin_batch();
         let mut admitted = Vec::with_capacity(writes.len());
         // The results of the commands that are not proposed.
         let mut decided = Vec::with_capacity(writes.len());
-        for (mut command, by) in writes {
-            let result = match &mut command {
-                Ok(command) => self.executor.admit(command, &by, &batch).await.transpose(),
-                Err(error) => Some(Err(error.clone())),
+        for (encoded, by) in writes.clone() {
+            let result = match decode(encoded) {
+                Ok(mut command) => match self.executor.admit(&mut command, &by, &batch).await {
+                    Ok(Admission::Propose(premises)) => {
+                        admitted.push(command.assuming(premises));
+                        None
+                    }
+                    Ok(Admission::Unchanged(written)) => Some(Ok(written)),
+                    Err(error) => Some(Err(error)),
+                },
+                Err(error) => Some(Err(error)),
             };
-            admitted.extend(command.ok().filter(|_| result.is_none()));
             decided.push(result);
         }
 
         let mut proposed = self.executor.consensus.propose_all(admitted, awaited_at).await.into_iter();
-        decided.into_iter().filter_map(|result| result.or_else(|| proposed.next())).collect()
+        let mut results: Vec<_> = decided.into_iter().filter_map(|result| result.or_else(|| proposed.next())).collect();
+        if results.iter().any(needs_new_authorization) {
+            // The writes of a batch are concurrent, so one may take effect after the others.
+            let repeated =
+                results.iter_mut().zip(writes).map(|(result, (encoded, by))| self.repeat(result, encoded, by));
+            join_all(repeated.collect::<Vec<_>>()).await;
+        }
+        results
+    }
+
+    /// Replaces the result of a write whose premises did not hold.
+    async fn repeat(&self, result: &mut WriteResult, encoded: &[u8], by: Credential) {
+        if needs_new_authorization(result)
+            && let Ok(mut command) = decode(encoded)
+        {
+            *result = self.executor.write(&mut command, &by).await;
+        }
     }
 
     /// Gives each result the index that is sufficient for a sparse view. Returns the highest index that this has replaced.
@@ -94,6 +119,7 @@ fn decode(encoded: &[u8]) -> Result<Command, AskError> {
     let decoded = decode_command(encoded);
     let command = decoded.map_err(|error| AskError::Rejected(format!("WriteRequest.commands: {error}")))?;
     match command.plain() {
+        _ if matches!(command, Command::Assuming(..)) => Err(AskError::Rejected("only a leader adds premises".into())),
         Command::Identify(_) => Err(AskError::Rejected("only a leader creates the cluster's ID".into())),
         Command::RaiseLevel(_) => Err(AskError::Rejected("only a leader raises the cluster's level".into())),
         Command::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => {

@@ -24,7 +24,9 @@ impl CommandMetrics {
             Command::Session(_) => (&consul::SESSION_WRITES, &consul::APPLIED_SESSIONS),
             Command::Query(_) => (&consul::QUERY_WRITES, &consul::APPLIED_QUERIES),
             Command::Transaction(_) => (&consul::TRANSACTIONS, &consul::APPLIED_TRANSACTIONS),
-            Command::Once(_, command) | Command::By(_, command) => return Self::of(command),
+            Command::Once(_, command) | Command::By(_, command) | Command::Assuming(_, command) => {
+                return Self::of(command);
+            }
             Command::Access(command) => return Self::of_access(command),
             // Consul has no metrics for the others.
             _ => return Self::default(),

@@ -33,7 +33,7 @@ mod usage_reports;
 use std::{collections::BTreeMap, error::Error, path::Path, sync::Arc};
 
 use async_trait::async_trait;
-use lictor_acl::Authority;
+use lictor_acl::{Authority, Membership};
 use lictor_backend::{Backend, LocalInterface};
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::{AgentFlags, Config};
@@ -96,8 +96,7 @@ pub struct Enrolled {
     pub certificates: Issued,
     /// Settings, as in a configuration file. Files and flags take precedence.
     pub settings: Option<serde_json::Value>,
-    /// Whether connections to servers need TLS whatever the settings say. Without a CA, they then fail.
-    pub must_verify_servers: bool,
+    pub membership: Membership,
 }
 
 /// The steps of a role's start that can be tried while it runs. They block, and change nothing.

@@ -6,7 +6,7 @@
 //!
 //! From then on, `renewal` is the only owner of the issued credentials: the certificate, the servers' CAs, the
 //! `tokens`, and the way back into the gossip pool (`contacts`). It compares them with what the servers announce, and
-//! `schedule` says when it asks again.
+//! `schedule` says when it asks again. If the servers have ended the host, it stores that, too.
 
 mod contacts;
 mod renewal;
@@ -22,6 +22,7 @@ use std::{
     time::Duration,
 };
 
+use lictor_acl::Membership;
 use lictor_base::{backoff::Backoff, time::Time};
 use lictor_config::{Config, EnrollmentRequest, Proof};
 use lictor_net::tls::Issued;
@@ -89,10 +90,18 @@ impl Enrollment {
             (None, None) => false,
         };
 
-        Ok(match (stored.filter(fits), requested) {
-            (Some(stored), Some(requested)) => Some(with_newer_invitation(config, requested, stored).await),
-            (None, Some(requested)) => Some(request_until_issued(config, requested).await?),
-            (stored, None) => stored.map(Self::from),
+        Ok(match (stored, requested) {
+            (Some(stored), Some(requested)) if fits(&stored) => {
+                Some(with_newer_invitation(config, requested, stored).await)
+            }
+            (stored, Some(requested)) => {
+                // The ID of an admitted host is reserved for its former name.
+                let is_renamed = |former: &Enrolled| Key::new(&former.node) != Key::new(&config.node_name);
+                let former = stored.filter(|former| former.agent_token().is_some() && is_renamed(former));
+                let former = former.filter(|_| requested.proof.is_some());
+                Some(request_until_issued(config, requested, former.as_ref()).await?)
+            }
+            (stored, None) => stored.filter(fits).map(Self::from),
         })
     }
 
@@ -102,6 +111,10 @@ impl Enrollment {
             own if Key::new(own) == Key::new(node) => Ok(()),
             own => Err(EnrollmentError::OtherNode { invited: own.clone(), configured: node.to_owned() }),
         }
+    }
+
+    pub fn membership(&self) -> Membership {
+        self.current.membership()
     }
 
     /// The certificates to use.
@@ -153,13 +166,18 @@ fn discard_outdated_files(data_dir: &Path, new_id: Option<Uuid>, new: &Enrolled)
     }
 }
 
-/// Tries an invitation that the node has not used yet, once: it may have expired, and a restart must not need the servers.
+/// Tries an invitation that the node has not used yet. It may have expired, and a restart must not need the servers. So only a host that
+/// has ended waits for them.
 async fn with_newer_invitation(config: &Config, requested: &EnrollmentRequest, stored: Enrolled) -> Enrollment {
     if !matches!(&requested.proof, Some(Proof::Invitation(new)) if !stored.has_used(new)) {
         return stored.into();
     }
-    let result = tokio::time::timeout(RESPONSE_LIMIT, request_as_new(config, requested, Some(&stored))).await;
-    let result = result.unwrap_or_else(|_| Err(RequestError::Failed(format!("no response within {RESPONSE_LIMIT:?}"))));
+    let result = if stored.end.is_some() {
+        request_until_issued(config, requested, Some(&stored)).await.map_err(RequestError::failed)
+    } else {
+        let result = tokio::time::timeout(RESPONSE_LIMIT, request_as_new(config, requested, Some(&stored))).await;
+        result.unwrap_or_else(|_| Err(RequestError::Failed(format!("no response within {RESPONSE_LIMIT:?}"))))
+    };
     result.unwrap_or_else(|error| {
         tracing::warn!(%error, "invitation not used; starting with the stored certificate");
         stored.into()
@@ -167,11 +185,15 @@ async fn with_newer_invitation(config: &Config, requested: &EnrollmentRequest, s
 }
 
 /// Requests a certificate until a server issues one, or the servers refuse the invitation.
-async fn request_until_issued(config: &Config, requested: &EnrollmentRequest) -> Result<Enrollment, EnrollmentError> {
+async fn request_until_issued(
+    config: &Config,
+    requested: &EnrollmentRequest,
+    former: Option<&Enrolled>,
+) -> Result<Enrollment, EnrollmentError> {
     let mut backoff = Backoff::new(FIRST_PAUSE, MAX_PAUSE);
     let mut reported = None;
     loop {
-        match request_as_new(config, requested, None).await {
+        match request_as_new(config, requested, former).await {
             Ok(enrollment) => return Ok(enrollment),
             Err(RequestError::Refused(reason)) if matches!(requested.proof, Some(Proof::Invitation(_))) => {
                 return Err(EnrollmentError::Refused(reason));

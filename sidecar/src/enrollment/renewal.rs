@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use lictor_acl::Authority;
+use lictor_acl::{Authority, Credential, Membership};
 use lictor_backend::Backend;
 use lictor_base::{
     backoff::slowdown,
@@ -91,6 +91,7 @@ impl Renewals {
             current,
             node,
             handle: handle.clone(),
+            unknown_token: None,
             last_error: None,
             is_stored: true,
         };
@@ -112,6 +113,8 @@ struct RenewalTask {
     issuing_cluster: Option<ClusterId>,
     /// False until a failed write of `current` has been repeated.
     is_stored: bool,
+    /// The issued token, if a renewal has succeeded although the view lacks it. So it was deleted, but the host has not ended.
+    unknown_token: Option<Credential>,
     /// Each error is logged once.
     last_error: Option<RequestError>,
 }
@@ -119,7 +122,30 @@ struct RenewalTask {
 impl RenewalTask {
     async fn run(mut self) {
         let config = self.node.config.clone();
-        let Some(requested) = &config.enrollment.request else { return };
+        let reason = match (self.current.end.clone(), &config.enrollment.request) {
+            (Some(reason), _) => reason,
+            (None, Some(requested)) => self.renew_until_ended(requested).await,
+            (None, None) => return,
+        };
+        self.end(reason).await;
+        // After an exit, the service manager would only restart it.
+        std::future::pending().await
+    }
+
+    async fn end(&mut self, reason: String) {
+        self.node.authority.set_membership(Membership::Ended(reason.clone()));
+        // Without a token of its own, the agent was refused for its node ID alone, which may change.
+        if self.current.end.is_none() && self.current.agent_token().is_some() {
+            self.current.end = Some(reason.clone());
+            store(&self.node.config, &self.current);
+        }
+        tracing::error!(%reason, "this host no longer belongs to the cluster; leaving the pool");
+        // As a member, it would keep its successor out, and receive the next gossip key.
+        self.node.pool.leave().await;
+    }
+
+    /// Returns the servers' reason when they have removed or replaced this host.
+    async fn renew_until_ended(&mut self, requested: &EnrollmentRequest) -> String {
         let mut schedule = Schedule::new();
         let mut members = self.node.pool.changes();
         members.mark_changed();
@@ -134,12 +160,7 @@ impl RenewalTask {
             if schedule.is_due(reason, Instant::now()) {
                 let has_succeeded = self.renew(requested).await;
                 if let Some(RequestError::Ended(reason)) = &self.last_error {
-                    self.handle.tokens.lock().ended();
-                    // As a member, it would keep its successor out, and receive the next gossip key.
-                    tracing::error!(%reason, "this host no longer belongs to the cluster; leaving the pool");
-                    self.node.pool.leave().await;
-                    // After an exit, the service manager would restart it into the pool.
-                    return std::future::pending().await;
+                    return reason.clone();
                 }
                 schedule.record_attempt(has_succeeded, Instant::now());
             }
@@ -163,7 +184,19 @@ impl RenewalTask {
         if has_moved || self.node.announcement.borrow().is_some_and(|announced| announced.differs_from(&self.current)) {
             return Some(Reason::Outdated);
         }
+        if self.has_lost_token() && self.unknown_token != self.current.agent_token() {
+            return Some(Reason::Outdated);
+        }
         self.is_cut_off().then_some(Reason::CutOff)
+    }
+
+    /// With a token of the operator, a host that has ended keeps its stream. Then only the view shows that it may have.
+    fn has_lost_token(&self) -> bool {
+        let RunningNode { authority, backend, reader, .. } = &self.node;
+        let is_unknown = |token: &Credential| authority.identify_locally(token).is_none();
+        backend.contact().is_current()
+            && !reader.is_withheld()
+            && authority.membership().issued_token().is_some_and(is_unknown)
     }
 
     fn is_cut_off(&self) -> bool {
@@ -194,6 +227,7 @@ impl RenewalTask {
         match self.request(requested).await {
             Ok(renewed) => {
                 self.issuing_cluster = cluster;
+                self.unknown_token = self.current.agent_token().filter(|_| self.has_lost_token());
                 self.last_error = None;
                 self.install(renewed).await;
                 true
@@ -214,11 +248,22 @@ impl RenewalTask {
 
     /// Asks as a node that the servers know, and otherwise with its proof.
     async fn request(&self, requested: &EnrollmentRequest) -> Result<Enrollment, RequestError> {
-        let token = self.node.authority.own_credential();
+        let configured = self.node.authority.own_credential();
+        let token = self.current.agent_token().unwrap_or_else(|| configured.clone());
         let node_id = tags::id(&self.node.pool.own());
-        let requester =
+        let mut requester =
             Requester { config: &self.node.config, requested, servers: self.servers().await?, token, node_id };
-        let error = match self.request_with_token(&requester).await {
+
+        let mut result = self.request_with_token(&requester).await;
+        if matches!(result, Err(RequestError::Refused(_) | RequestError::Ended(_))) && requester.token != configured {
+            // An operator may have deleted the issued token, or have made this another node with another ID.
+            requester.token = configured;
+            match self.request_with_token(&requester).await {
+                Err(RequestError::Refused(_)) => {}
+                other => result = other,
+            }
+        }
+        let error = match result {
             Ok(renewed) => return Ok(renewed),
             Err(error) => error,
         };
@@ -291,6 +336,7 @@ impl RenewalTask {
             Ok(()) => tracing::info!("certificate renewed"),
             Err(error) => tracing::error!(%error, "cannot use the renewed certificate"),
         }
+        self.node.authority.set_membership(self.current.membership());
         self.handle.tokens.lock().renewed(&self.current);
 
         // A member of the pool takes part in rotations, and may be a step ahead of the response.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use lictor_acl::Membership;
 use lictor_config::{AgentFlags, Config, ConfigError, SidecarOutline};
 use lictor_net::tls::Issued;
 use lictor_node::RoleError;
@@ -36,7 +37,7 @@ pub fn without_enrollment(config: &Config) -> lictor_node::Enrolled {
         return lictor_node::Enrolled::default();
     }
     let settings = json!({"acl": {"enabled": true, "default_policy": "deny"}});
-    lictor_node::Enrolled { certificates: Issued::default(), settings: Some(settings), must_verify_servers: true }
+    lictor_node::Enrolled { certificates: Issued::default(), settings: Some(settings), membership: Membership::Damaged }
 }
 
 /// Loads the configuration of a running sidecar as its next start will. Fails if that would lack what the servers have issued.

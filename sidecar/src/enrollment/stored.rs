@@ -10,7 +10,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use lictor_acl::{Credential, invitation::Invitation};
+use lictor_acl::{Credential, Membership, invitation::Invitation};
 use lictor_net::tls::{Issued, OwnCertificate};
 use lictor_sys::{durable_files, timed_files};
 use ring::digest::{SHA256, digest};
@@ -52,6 +52,9 @@ pub struct Enrolled {
     /// The gossip addresses of some other sidecars, which know the servers if all of them are replaced.
     #[serde(default)]
     pub neighbors: Vec<SocketAddr>,
+    /// The servers' reason, if they have removed or replaced this host. Only another admission clears it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub end: Option<String>,
 }
 
 impl Enrolled {
@@ -89,6 +92,14 @@ impl Enrolled {
 
     pub fn has_used(&self, invitation: &Invitation) -> bool {
         self.invitation == Some(digest_of(invitation))
+    }
+
+    pub fn membership(&self) -> Membership {
+        match (&self.end, self.agent_token()) {
+            (Some(reason), _) => Membership::Ended(reason.clone()),
+            (None, Some(token)) => Membership::Admitted(token),
+            (None, None) => Membership::Configured,
+        }
     }
 
     pub fn agent_token(&self) -> Option<Credential> {
@@ -172,6 +183,7 @@ mod tests {
             invitation: Some(bytes(6)),
             servers: vec!["127.0.0.1:8300".parse().unwrap()],
             neighbors: vec!["127.0.0.2:8301".parse().unwrap()],
+            end: Some("removed".into()),
         }
     }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use lictor_acl::{Authority, Credential, OwnTokens};
-use uuid::Uuid;
 
 use super::stored::Enrolled;
 
@@ -21,14 +20,6 @@ impl IssuedTokens {
 
     pub fn renewed(&mut self, enrolled: &Enrolled) {
         let former = std::mem::replace(&mut self.latest, tokens_of(enrolled));
-        self.replace(&former);
-    }
-
-    /// The servers have ended the tokens. A view that has missed this would accept that of DNS, and answer from its frozen catalog.
-    pub fn ended(&mut self) {
-        let former = self.latest.clone();
-        let [_, dns] = &mut self.latest;
-        *dns = Some(Credential::new(&Uuid::new_v4().to_string()));
         self.replace(&former);
     }
 

@@ -12,6 +12,7 @@ mod impostors;
 mod jwt;
 mod login;
 mod private_files;
+mod races;
 mod replication_token;
 pub mod rules;
 mod terminal;

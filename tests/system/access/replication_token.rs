@@ -117,3 +117,25 @@ fn the_doctor_leads_from_the_token_of_admin_env_to_an_own_one() {
     configure(&serde_json::from_str(&succeeded(&mut second.files().admin(&arguments))).unwrap());
     doctor::wait_for_none(server, "replication");
 }
+
+#[test]
+fn revocations_arrive_without_the_tokens_policy_or_both_doctors_say_that_they_do_not() {
+    let (first, second) = start();
+    let [primary, secondary] = [&first.servers[0], &second.servers[0]];
+    operator(primary).put("/v1/acl/token", &json!({"Description": "application"})).unwrap();
+    wait_for_copy(secondary, "application", true);
+
+    let policy = find(primary, OWN).unwrap().unwrap()["Policies"][0]["ID"].clone();
+    operator(primary).require("DELETE", &format!("/v1/acl/policy/{}", policy.as_str().unwrap()), b"").unwrap();
+    delete(primary, "application");
+    wait_for_copy(secondary, "application", false);
+
+    delete(primary, ADMIN);
+    wait_until_admin_is_refused(secondary);
+    for (server, expected) in [(secondary, "are not replicated"), (primary, r#"dc2" does not replicate"#)] {
+        wait::until("the doctor warns", LIMIT, || {
+            let findings = doctor::findings_at(&operator(server))?;
+            wait::ensure(findings.iter().any(|finding| finding.contains(expected)), || format!("{findings:?}"))
+        });
+    }
+}

@@ -2,6 +2,7 @@
 
 mod drain;
 mod host;
+mod premise;
 mod timeline;
 
 use std::{sync::Arc, time::Duration};
@@ -262,7 +263,7 @@ fn command() -> BoxedStrategy<Command> {
         identify,
         authored,
         timeline,
-        prop_oneof![drain::command(), host::command()]
+        prop_oneof![drain::command(), host::command(), premise::command()]
     ]
     .boxed()
 }
@@ -570,7 +571,8 @@ fn an_outcome_comes_back() {
         Refusal::TemplateForAllTaken,
         Refusal::TooManyQueries(6),
     ];
-    let refusals = [Refusal::MissingService, taken].into_iter().chain(of_sessions).chain(of_queries);
+    let refusals =
+        [Refusal::MissingService, Refusal::FalsePremise, taken].into_iter().chain(of_sessions).chain(of_queries);
     for refusal in std::iter::once(None).chain(refusals.map(Some)) {
         let written = Written { index: Index(7), outcome: refusal.map_or(Outcome::Done, Outcome::Refused) };
         assert_eq!(Written::try_from(internal::Written::from(&written)), Ok(written));

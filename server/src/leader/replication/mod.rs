@@ -19,7 +19,7 @@ use std::{sync::Arc, time::Duration};
 use lictor_acl::{Authority, Credential, Replication};
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, time::Time};
-use lictor_doctor::{Notices, Symptom, SymptomKind};
+use lictor_doctor::{NOT_REPLICATED, Notices, Symptom, SymptomKind};
 use lictor_registry::{model::Index, view::Reader};
 
 use self::{
@@ -130,10 +130,10 @@ impl Replicator {
     fn publish(&self, report: &mut Replication, token: &Credential, problem: Option<String>) -> Option<String> {
         // A single failure is normal at a start, and during an election in the primary datacenter.
         let repeated = problem.clone().filter(|_| !report.error.is_empty());
-        let summary = "Tokens and policies are not replicated from the primary datacenter";
         let remedy = "Remove the cause that the leader names. Until then, deleted tokens may stay valid here";
-        let symptom =
-            repeated.clone().map(|reason| Symptom::warning(SymptomKind::Replication, summary, remedy).with(reason));
+        let symptom = repeated
+            .clone()
+            .map(|reason| Symptom::warning(SymptomKind::Replication, NOT_REPLICATED, remedy).with(reason));
         self.notices.set(SymptomKind::Replication, symptom.or_else(|| self.shared_token_symptom(token)));
 
         if let Some(reason) = problem {

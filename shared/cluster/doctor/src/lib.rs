@@ -14,5 +14,5 @@ pub use self::{
     checkup::{CHECKUP_PATH, Checkup, REPEAT, Receipt, Records},
     diagnosis::{Cluster, Levels, Member, Servers, diagnose},
     findings::{Affected, Diagnosis, Finding},
-    symptom::{Notices, Severity, Symptom, SymptomKind},
+    symptom::{NOT_REPLICATED, Notices, Severity, Symptom, SymptomKind},
 };

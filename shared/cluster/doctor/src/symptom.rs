@@ -6,6 +6,9 @@ use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// The summary of a finding that the primary datacenter repeats. It must stay the same in all releases.
+pub const NOT_REPLICATED: &str = "Tokens and policies are not replicated from the primary datacenter";
+
 /// How urgent a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -58,6 +61,7 @@ pub enum SymptomKind {
     Log,
     Gossip,
     Lag,
+    Host,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,

@@ -5,12 +5,8 @@
 //!
 //! A server needs no agent token. The servers' secret allows everything, so it is used only for what a token of the node could do.
 
-use lictor_acl::{Authority, Credential, Level, OwnTokens, Resource, Rights, Rules};
-use lictor_registry::{
-    command::Command,
-    model::{Key, SERF_HEALTH},
-    state::State,
-};
+use lictor_acl::{Authority, Credential, Level, OwnTokens, Resource, Rights, Rules, affects_whole_node};
+use lictor_registry::{command::Command, model::Key, state::State};
 
 use crate::local_table::{LocalTable, is_node_group};
 
@@ -26,7 +22,24 @@ impl LocalTable {
         let uses_servers_secret = self.is_server
             && (is_node_group(group) || (authority.is_enabled() && self.node_token_allows(commands, base)));
         let servers_secret = uses_servers_secret.then(|| authority.own_credential());
-        self.select_credentials(group, self.token(group), self.is_new(group, base), &authority.own(), servers_secret)
+        let mut all = self.select_credentials(
+            group,
+            self.token(group),
+            self.is_new(group, base),
+            &authority.own(),
+            servers_secret,
+        );
+
+        // With another token, a node with a new ID would count as another machine that claims the host's name.
+        let writes_node = |command: &Command| matches!(command, Command::Register(new) if !new.skip_node_update);
+        if is_node_group(group)
+            && commands.iter().any(writes_node)
+            && let Some(issued) = authority.membership().issued_token()
+        {
+            all.retain(|other| other != issued);
+            all.insert(0, issued.clone());
+        }
+        all
     }
 
     /// The tokens that the next process will try if the registry has lost the group's service.
@@ -64,7 +77,7 @@ impl LocalTable {
 
     /// Whether a service has a check that would replace the health of the whole node.
     pub(super) fn takes_node_health(&self, group: &Key) -> bool {
-        !is_node_group(group) && self.checks_of(group).any(|check| check.row.id.eq_ignore_ascii_case(SERF_HEALTH))
+        !is_node_group(group) && self.checks_of(group).any(|check| affects_whole_node(&check.row.id))
     }
 
     /// Whether the registry lacks the group's service, or has it with another name or destination.

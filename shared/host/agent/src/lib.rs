@@ -28,6 +28,7 @@ mod host_file;
 mod journal;
 mod local_table;
 mod maintenance;
+mod permissions;
 mod proof;
 mod rotation;
 mod saver;
@@ -47,7 +48,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_acl::{Authority, Credential};
+use lictor_acl::{Authority, Credential, Denial, Rights};
 use lictor_backend::Backend;
 use lictor_base::{
     error_phrases::{NO_LEADER, NO_TTL},
@@ -70,6 +71,7 @@ pub use self::files::{ensure_files_runnable, validate_files};
 pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
 pub use self::maintenance::service_maintenance;
+pub use self::permissions::LocalChange;
 pub use self::saver::{UnreadableJournal, check_journal};
 use self::{
     definition::{CheckRegistration, ServiceDefinition},
@@ -157,6 +159,9 @@ pub enum AgentError {
     /// The proxy specifies no port, and all ports in this range are in use.
     #[error("Invalid SidecarService: no port provided for sidecar_service and {}", sidecar::no_port(.0))]
     NoSidecarPort(RangeInclusive<u16>),
+    /// The [caller](Agent::for_caller) lacks a permission.
+    #[error(transparent)]
+    Denied(#[from] Denial),
     /// The table is full.
     #[error("This agent has reached its limit of {0} services or checks: deregister some first")]
     TooMany(usize),
@@ -197,6 +202,8 @@ impl AgentError {
 #[derive(Clone)]
 pub struct Agent {
     inner: Arc<Inner>,
+    /// `None`: the node itself, which may change everything.
+    caller: Option<Arc<Rights>>,
 }
 
 struct Inner {
@@ -272,6 +279,7 @@ impl Agent {
         );
         local.sidecar_ports = settings.sidecar_ports;
         Self {
+            caller: None,
             inner: Arc::new(Inner {
                 node,
                 datacenter: settings.datacenter,
@@ -412,13 +420,14 @@ impl Agent {
 
         let now = Instant::now();
         let commits = self.change(|local| {
+            self.authorize_in(local, LocalChange::RegisterService(&definition))?;
             local.put_service(&definition, Origin::Agent, replace_existing_checks, token, now)?;
             let groups = definition.with_sidecar().map(|service| (service.service.id.key(), service.token.or(token)));
             let commits = groups.map(|(group, token)| {
                 local.set_token(&group, token);
                 local.pending_commit(group)
             });
-            Ok(commits.collect::<Vec<_>>())
+            Ok::<_, AgentError>(commits.collect::<Vec<_>>())
         })?;
         self.acknowledge_all(commits).await
     }
@@ -430,9 +439,10 @@ impl Agent {
     pub async fn deregister_service(&self, id: &ServiceId) -> Result<(), AgentError> {
         self.ensure_writable()?;
         let commits = self.change(|local| {
+            self.authorize_in(local, LocalChange::Service(id))?;
             let groups = local.remove_service(id).into_iter();
-            groups.map(|group| local.pending_commit(group)).collect()
-        });
+            Ok::<_, AgentError>(groups.map(|group| local.pending_commit(group)).collect())
+        })?;
         self.acknowledge_all(commits).await
     }
 
@@ -448,9 +458,10 @@ impl Agent {
         let group = registration.service_id.key();
         let token = registration.token.or(token);
         let commit = self.change(|local| {
+            self.authorize_in(local, LocalChange::RegisterCheck(&registration))?;
             local.put_check(&registration, &token, now)?;
             local.set_token_if_missing(&group, token);
-            Ok(local.pending_commit(group))
+            Ok::<_, AgentError>(local.pending_commit(group))
         })?;
         self.acknowledge(commit).await
     }
@@ -463,9 +474,10 @@ impl Agent {
         self.ensure_writable()?;
         let state = self.inner.reader.load_full();
         let commit = self.change(|local| {
+            self.authorize_in(local, LocalChange::Check(id))?;
             let group = local.remove_check(id, &state);
-            local.pending_commit(group)
-        });
+            Ok::<_, AgentError>(local.pending_commit(group))
+        })?;
         self.acknowledge(commit).await
     }
 
@@ -484,11 +496,12 @@ impl Agent {
         let inner = &self.inner;
         let has_journal = inner.saver.get().is_some();
         let (group, commit) = self.change(|local| {
+            self.authorize_in(local, LocalChange::Check(id))?;
             let (group, is_due) = local.report(id, status, output, Instant::now())?;
             let is_retried = local.follow_token(&group, token, &inner.authority) && !local.is_committed(&group);
             // A repeated report does not confirm a status that could not be saved.
             let waits = is_due || is_retried || (has_journal && local.is_unsaved(&group));
-            Ok((group.clone(), waits.then(|| local.pending_commit(group))))
+            Ok::<_, AgentError>((group.clone(), waits.then(|| local.pending_commit(group))))
         })?;
         if let Some(commit) = commit {
             self.acknowledge(commit).await?;

@@ -3,15 +3,18 @@
 //! It is a critical check that is not run and stays until the mode ends. As a row of the registry, it
 //! survives a restart of the agent. Its ID, name and type are Consul's, because clients recognise it by them.
 
-use lictor_registry::model::{
-    Check, CheckId, MAINTENANCE, NODE_MAINTENANCE, NodeName, Origin, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME,
-    Service, ServiceId, Status,
+use lictor_registry::{
+    model::{
+        Check, CheckId, MAINTENANCE, NODE_MAINTENANCE, NodeName, Origin, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME,
+        Service, ServiceId, Status,
+    },
+    state::State,
 };
 use smol_str::{SmolStr, format_smolstr};
 use tokio::time::Instant;
 
 use super::{
-    Agent, AgentError,
+    Agent, AgentError, LocalChange,
     local_table::{LOCAL_ROWS_MAX, LocalTable},
 };
 
@@ -47,17 +50,23 @@ impl Agent {
     }
 
     async fn set_maintenance(&self, row: Check, service: Option<&Service>, on: bool) -> Result<(), AgentError> {
-        let id = row.id.clone();
-        let group = row.service_id.key();
-        if on {
-            let commit = self.change(|local| {
-                local.enter_maintenance(row, service, Instant::now())?;
-                Ok(local.pending_commit(group))
-            })?;
-            self.acknowledge(commit).await?;
-        } else {
-            self.deregister_check(&id).await?;
+        if !on {
+            self.ensure_writable()?;
         }
+        let state = self.inner.reader.load_full();
+        let commit = self.change(|local| {
+            // The owner decides, whoever has registered a check with this ID.
+            self.authorize_in(local, LocalChange::Service(&row.service_id))?;
+            let mut group = row.service_id.key();
+            if on {
+                local.enter_maintenance(row, service, &state, Instant::now())?;
+            } else {
+                group = local.remove_check(&row.id, &state);
+            }
+            Ok::<_, AgentError>(local.pending_commit(group))
+        })?;
+        drop(state);
+        self.acknowledge(commit).await?;
         tracing::info!(service = service.map(|service| service.id.as_str()), on, "maintenance mode");
         Ok(())
     }
@@ -90,12 +99,21 @@ fn notes(reason: Option<&str>, default: &'static str) -> SmolStr {
 }
 
 impl LocalTable {
-    fn enter_maintenance(&mut self, row: Check, service: Option<&Service>, now: Instant) -> Result<(), AgentError> {
+    fn enter_maintenance(
+        &mut self,
+        row: Check,
+        service: Option<&Service>,
+        state: &State,
+        now: Instant,
+    ) -> Result<(), AgentError> {
         if let Some(service) = service.filter(|service| !self.services.contains_key(&service.id.key())) {
             return Err(AgentError::NoService(service.id.clone()));
         }
-        if self.checks.contains_key(&row.id.key()) {
-            return Ok(());
+        match self.checks.get(&row.id.key()) {
+            Some(check) if check.row.service_id.key() == row.service_id.key() => return Ok(()),
+            // Another service may have taken the ID before this one was registered.
+            Some(_) => drop(self.remove_check(&row.id, state)),
+            None => {}
         }
         if self.checks.len() >= LOCAL_ROWS_MAX {
             return Err(AgentError::TooMany(LOCAL_ROWS_MAX));

@@ -5,18 +5,13 @@
 
 use std::collections::HashMap;
 
-use lictor_acl::{Authority, Credential, Denial, Level, Resource, Rights, authorize_destination};
-use lictor_registry::model::{Key, Service, ServiceId, mesh::SIDECAR_SUFFIX};
+use lictor_acl::{Authority, Credential, Denial, Level, Resource, Rights, authorize_service};
+use lictor_registry::model::{Key, ServiceId, mesh::SIDECAR_SUFFIX};
 
 use crate::{
     Agent,
     local_table::{LocalTable, is_node_group},
 };
-
-fn authorize_service(rights: &Rights, service: &Service) -> Result<(), Denial> {
-    rights.require(Resource::Service, Level::Write, &service.name)?;
-    authorize_destination(rights, service)
-}
 
 impl LocalTable {
     /// Lets a group, and the proxy that was registered with it, take the token of a heartbeat. Returns whether the group has done so.
@@ -49,7 +44,8 @@ impl LocalTable {
             return self.rejections.contains_key(group);
         }
         // An operator's report must not leave a powerful token on the disk, or lend it to the application's later changes.
-        if token.is_none() || self.may_write_node(&caller.rights) {
+        let is_powerful = self.may_write_node(&caller.rights) || caller.rights.allow(Resource::Acl, Level::Write, "");
+        if token.is_none() || is_powerful {
             let present = self.credentials_for_return(group, &authority.own());
             let mut present = present.iter().filter_map(|present| authority.identify_locally(present));
             return !present.any(|present| self.may_register(group, &present.rights));

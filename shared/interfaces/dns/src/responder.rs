@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc, time::Instant};
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use hickory_proto::rr::rdata::opt::EdnsCode;
-use lictor_acl::{Denial, Rights};
+use lictor_acl::Rights;
 use lictor_base::tasks::Tasks;
 use lictor_config::service_proxy::ServiceProxy;
 use lictor_net::limits::{Capacity, Lease};
@@ -214,9 +214,7 @@ impl Responder {
         let token = authority.dns_credential();
         let state = incomplete.missing.clone().get(&self.reads, &token, setup.settings.has_other_names()).await?;
         // Without the permissions, every name would seem not to exist.
-        if authority.dns_caller().is_none() && matches!(authority.identify(&token).await, Err(Denial::Unknown(_))) {
-            return None;
-        }
+        authority.identify(&token).await.ok()?;
 
         let mut context = QueryContext::new(rand::rng(), None);
         context.rights = self.rights();

@@ -114,7 +114,7 @@ pub enum Failure {
     /// An error of the agent: 400 for an unsupported type of check, 404 for an unknown service, 503 for a registration
     /// that cannot be sent to the servers and must not wait, otherwise 500, as in Consul.
     #[error(transparent)]
-    Agent(#[from] AgentError),
+    Agent(AgentError),
     /// The servers did not answer: 500, or 503 for those of another known datacenter.
     #[error(transparent)]
     Backend(#[from] BackendError),
@@ -173,6 +173,15 @@ impl Failure {
             | Self::Backend(_)
             | Self::Filter(_)
             | Self::Refused(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+}
+
+impl From<AgentError> for Failure {
+    fn from(error: AgentError) -> Self {
+        match error {
+            AgentError::Denied(denial) => Self::Denied(denial),
+            error => Self::Agent(error),
         }
     }
 }

@@ -8,7 +8,7 @@
 //! - `identity` has the rules of service and node identities, `template` those of templated policies.
 //! - `command` defines the permissions that each write requires.
 //! - `login` issues tokens to clients that an external issuer has authenticated, and `invitation` admits new hosts.
-//! - `authorities_proof` gives such hosts a CA that they have missed.
+//! - `authorities_proof` gives such hosts a CA that they have missed, and `membership` says whether this one still belongs to the cluster.
 //!
 //! The node that receives a read authorizes it, with its own copy of tokens and policies (a sidecar has digests of
 //! secrets, never secrets). The server that proposes a write authorizes it, whichever node forwarded it. The table of
@@ -22,6 +22,7 @@ mod identity;
 pub mod invitation;
 pub mod issuer;
 pub mod login;
+mod membership;
 pub mod own_tokens;
 mod permissions;
 mod resolver;
@@ -36,8 +37,9 @@ use smol_str::SmolStr;
 
 pub use self::{
     authorities_proof::AuthoritiesProof,
-    command::{authorize, authorize_destination, authorize_operation},
+    command::{Authorizer, Rows, affects_whole_node, authorize, authorize_service},
     identity::{is_node_identity_name, is_policy_name, is_service_identity_name},
+    membership::Membership,
     permissions::Rights,
     resolver::{
         AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource,

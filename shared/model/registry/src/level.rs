@@ -28,6 +28,8 @@ impl ClusterLevel {
     pub const V3: Self = Self(3);
     /// The cluster has records of hosts.
     pub const V4: Self = Self(4);
+    /// Commands carry the premises of their authorization.
+    pub const V5: Self = Self(5);
     /// The highest level of this program.
     pub const SUPPORTED: Self = Self(RELEASES.len() as u32);
     /// The highest level of the previous release.
@@ -90,6 +92,10 @@ pub enum Feature {
     CallSeries,
     /// A prepared query without instances fails if it cannot ask a datacenter.
     FailoverErrors,
+    /// A command is applied only to a state in which its caller has the permission.
+    Premises,
+    /// Only an explicit claim takes the name of a host, and no other name gets its node ID.
+    ExplicitClaims,
 }
 
 impl Feature {
@@ -107,6 +113,7 @@ impl Feature {
                 ClusterLevel::V3
             }
             Self::Hosts | Self::SparseViews | Self::CallSeries | Self::FailoverErrors => ClusterLevel::V4,
+            Self::Premises | Self::ExplicitClaims => ClusterLevel::V5,
         }
     }
 }

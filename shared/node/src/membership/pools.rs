@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use lictor_acl::Membership;
 use lictor_backend::Backend;
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::Config;
@@ -37,8 +38,14 @@ impl Pools {
         Ok(Self { lan, wan })
     }
 
-    /// Joins the targets that must be reachable at startup (`start_join`).
-    pub async fn join(&self, config: &Config, tasks: &Tasks) -> Result<RetryJoins, RoleError> {
+    /// Joins the targets that must be reachable at startup (`start_join`). A host that has ended joins nothing.
+    pub async fn join(&self, config: &Config, membership: &Membership, tasks: &Tasks) -> Result<RetryJoins, RoleError> {
+        if membership.has_ended() {
+            // Other members may look for it at its former address.
+            self.lan.leave().await;
+            return Ok(RetryJoins { lan: None, wan: None });
+        }
+
         let lan = Joiner {
             pool: self.lan.clone(),
             name: "LAN",
@@ -48,7 +55,7 @@ impl Pools {
         };
         join_unless_copy(&lan, config, tasks).await?;
 
-        let Some(pool) = self.wan.clone() else { return Ok(RetryJoins { lan, wan: None }) };
+        let Some(pool) = self.wan.clone() else { return Ok(RetryJoins { lan: Some(lan), wan: None }) };
         let wan = Joiner {
             pool,
             name: "WAN",
@@ -58,7 +65,7 @@ impl Pools {
         };
         join_unless_copy(&wan, config, tasks).await?;
         wan_flood_join::start(config.datacenter.clone(), lan.pool.clone(), wan.pool.clone(), tasks);
-        Ok(RetryJoins { lan, wan: Some(wan) })
+        Ok(RetryJoins { lan: Some(lan), wan: Some(wan) })
     }
 }
 
@@ -73,16 +80,18 @@ async fn join_unless_copy(joiner: &Joiner, config: &Config, tasks: &Tasks) -> Re
 
 /// The targets that the node joins in the background (`retry_join`).
 pub struct RetryJoins {
-    lan: Joiner,
+    lan: Option<Joiner>,
     wan: Option<Joiner>,
 }
 
 impl RetryJoins {
     /// After its first success, the task for the LAN pool joins again whenever the node has lost all servers.
     pub fn start(self, config: Arc<Config>, backend: Arc<dyn Backend>, tasks: &Tasks) {
-        let through_hosts = rejoin::through_former_members(config.clone(), self.lan.pool.clone());
-        let rejoin = rejoin::run(config, self.lan.pool.clone(), backend);
-        self.lan.retry(through_hosts, rejoin, tasks);
+        if let Some(lan) = self.lan {
+            let through_hosts = rejoin::through_former_members(config.clone(), lan.pool.clone());
+            let rejoin = rejoin::run(config, lan.pool.clone(), backend);
+            lan.retry(through_hosts, rejoin, tasks);
+        }
         if let Some(wan) = self.wan {
             wan.retry(std::future::pending(), async {}, tasks);
         }

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use lictor_acl::Authority;
+use lictor_acl::{Authority, Membership};
 use lictor_backend::LocalInterface;
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::{AgentFlags, Config, Listen};
@@ -12,7 +12,7 @@ use lictor_http::{audit::Audit, control::Control};
 use lictor_net::{
     limits::raise_descriptors, listeners::Listeners, peers::set_bound_address, resolve::set_own_dns, tls::Tls,
 };
-use lictor_registry::view;
+use lictor_registry::view::{self, Reader};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -62,7 +62,7 @@ pub(super) async fn start(startup: Startup, control: Control, listeners: &mut Li
     let has_inherited_sockets = !listeners.is_empty();
     let reservation = Reservation::take(&config, &dns, listeners).await?;
     let enrolling = Box::pin(enroll(role.as_mut(), flags, config, &dns));
-    let FinalSettings { flags, config, tls } = reservation.hold_during(enrolling, listeners).await?;
+    let FinalSettings { flags, config, tls, membership } = reservation.hold_during(enrolling, listeners).await?;
     duplicates::check_stored(&config)?;
 
     // Bind the sockets and open the role's data, so that errors appear before the node joins a pool.
@@ -73,13 +73,13 @@ pub(super) async fn start(startup: Startup, control: Control, listeners: &mut Li
     // Join the gossip pools.
     let pools = Pools::start(&config, &identity, tasks).await?;
     log_startup(&config, identity.id);
-    let retry_joins = pools.join(&config, tasks).await?;
+    let retry_joins = pools.join(&config, &membership, tasks).await?;
 
     // Create the view and the other components that all later phases share.
     let (writer, reader) = view::new();
     let interface = LocalInterface::default();
     let notices = Notices::default();
-    let authority = Arc::new(Authority::new(config.acl.settings.clone(), own_tokens(&config)?, reader.clone()));
+    let authority = new_authority(&config, membership, &reader)?;
     let node = Components {
         id: identity.id,
         config: &config,
@@ -182,6 +182,7 @@ struct FinalSettings {
     flags: AgentFlags,
     config: Arc<Config>,
     tls: Arc<Tls>,
+    membership: Membership,
 }
 
 /// Gets what the servers issue to this node, and applies the settings.
@@ -191,7 +192,7 @@ async fn enroll(
     mut config: Config,
     dns: &DnsInterface,
 ) -> Result<FinalSettings, RoleError> {
-    let Enrolled { certificates, settings, must_verify_servers } = role.enroll(&config).await?;
+    let Enrolled { certificates, settings, membership } = role.enroll(&config).await?;
     if settings != flags.issued_settings {
         flags.issued_settings = settings;
         config = Config::load(&flags)?;
@@ -199,16 +200,23 @@ async fn enroll(
         dns.apply(LoadedSettings::read_changed(config.dns.clone(), &[&dns.files()]));
     }
 
-    config.tls.verify_server_hostname |= must_verify_servers;
+    // The damaged file may have asked for TLS. Without a CA, connections to servers then fail.
+    config.tls.verify_server_hostname |= membership == Membership::Damaged;
     config.tls.wait_for_essential_files();
     let tls = Tls::open_issued(&config.tls, certificates)?;
-    Ok(FinalSettings { flags, config: Arc::new(config), tls })
+    Ok(FinalSettings { flags, config: Arc::new(config), tls, membership })
 }
 
 async fn prepare_role(role: &mut dyn Role, config: &Config) -> Result<Identity, RoleError> {
     let cluster = OwnCluster::default();
     let id = role.prepare(config, &cluster).await?;
     Ok(Identity { id, cluster, tags: own_tags(config, id) })
+}
+
+fn new_authority(config: &Config, membership: Membership, reader: &Reader) -> Result<Arc<Authority>, RoleError> {
+    let authority = Authority::new(config.acl.settings.clone(), own_tokens(config)?, reader.clone());
+    authority.set_membership(membership);
+    Ok(Arc::new(authority))
 }
 
 fn start_audit_log(config: &Config) -> Result<Option<Arc<Audit>>, RoleError> {

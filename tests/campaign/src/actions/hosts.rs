@@ -44,6 +44,14 @@ pub fn shut_down(installation: &mut Installation, step: Step) -> Performed {
     installation.nodes[at].signal(Signal::TERM);
     installation.wait_for_exit(at)?;
     installation.nodes[at].fault = Some(Fault::Killed);
+
+    // Below level 5, this would end the host.
+    if variant(step, &[false, true]) && !installation.schedule.has(Feature::PreviousRelease) {
+        let name = &installation.nodes[at].name;
+        let deployment = json!({"Node": name, "Address": format!("{name}.example")});
+        // The servers may have a fault.
+        drop(installation.operator(step.datacenter).put("/v1/catalog/register", &deployment));
+    }
     Ok(Outcome::Done)
 }
 

@@ -14,7 +14,7 @@ pub enum Action {
 
     /// SIGKILL
     Kill,
-    /// SIGTERM to a sidecar, which stays off (needs init-files)
+    /// SIGTERM to a sidecar, which stays off while a deployment may write its node (needs init-files)
     ShutDown,
     /// SIGSTOP
     Freeze,

@@ -3,6 +3,7 @@
 mod certificates;
 mod copies;
 mod datacenters;
+mod identity;
 mod names;
 mod removal;
 mod restores;

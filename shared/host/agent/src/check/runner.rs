@@ -30,8 +30,13 @@ pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut LocalTable) {
 
         let cancelled = tasks.stopping().child_token();
         check.runner = Some(cancelled.clone().drop_guard());
-        let runner =
-            Runner { agent: agent.clone(), key, run: check.run, runs_immediately: check.runs_immediately, definition };
+        let runner = Runner {
+            agent: agent.without_caller(),
+            key,
+            run: check.run,
+            runs_immediately: check.runs_immediately,
+            definition,
+        };
         tasks.spawn_short(async move {
             tokio::select! {
                 () = cancelled.cancelled() => {}

@@ -7,6 +7,7 @@ use std::{
 };
 
 use http::StatusCode;
+use lictor_acl::Membership;
 use lictor_agent::SyncState;
 use lictor_reads::Reads;
 use lictor_registry::model::Index;
@@ -29,6 +30,10 @@ enum NotReady {
     TooOld,
     #[error("the permissions of lookups are not known")]
     NoPermissions,
+    #[error("this host was removed or replaced; restart it with a new invitation from `lictor invite -node=NAME`")]
+    Ended,
+    #[error("enrollment.json is damaged; restart this host with a new invitation from `lictor invite -node=NAME`")]
+    Damaged,
     #[error("no leader answers this agent; its log has the reason")]
     CutOff,
     #[error("the servers refuse this agent's token; its log has the reason")]
@@ -47,7 +52,9 @@ enum NotReady {
 
 pub(crate) async fn ready(context: &Context, request: &Request) -> Result<Answer, Failure> {
     // Earlier releases ignore the parameter, which the text shows.
-    let result = if request.query.has("synced") {
+    let result = if let Err(reason) = check_admission(&context.reads) {
+        Err(reason)
+    } else if request.query.has("synced") {
         check_synced(context).await.map(|()| "synced")
     } else if context.is_server() {
         check_view(context).await.map(|()| "ready")
@@ -58,6 +65,17 @@ pub(crate) async fn ready(context: &Context, request: &Request) -> Result<Answer
         Ok(text) => Answer::text(text),
         Err(reason) => Answer::text(reason.to_string()).with_status(StatusCode::SERVICE_UNAVAILABLE),
     })
+}
+
+/// Fails for a host that needs a new invitation.
+fn check_admission(reads: &Reads) -> Result<(), NotReady> {
+    let sees_anything = || reads.authority.dns_caller().is_some_and(|dns| dns.rights.sees_any_service());
+    match **reads.authority.membership() {
+        Membership::Ended(_) => Err(NotReady::Ended),
+        // Its own settings may replace the file.
+        Membership::Damaged if !reads.backend.contact().known_leader && !sees_anything() => Err(NotReady::Damaged),
+        Membership::Damaged | Membership::Configured | Membership::Admitted(_) => Ok(()),
+    }
 }
 
 /// Fails for each change of the settings that cuts a host off, although it still answers from its copy.
@@ -115,5 +133,5 @@ fn check_lookups(reads: &Reads) -> Result<(), NotReady> {
     } else if reads.is_too_old() {
         return Err(NotReady::TooOld);
     }
-    authority.identify_locally(&authority.dns_credential()).map(drop).ok_or(NotReady::NoPermissions)
+    authority.dns_caller().map(drop).ok_or(NotReady::NoPermissions)
 }

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use lictor_acl::{Level, Resource, Rights, authorize_operation};
+use lictor_acl::{Authorizer, Level, Resource, Rights};
 use lictor_backend::BackendError;
 use lictor_base::error_phrases::PERMISSION_DENIED;
 use lictor_reads::Mode;
@@ -81,7 +81,7 @@ fn check_operations(context: &Context, rights: &Rights, decoded: Operations) -> 
                 continue;
             }
         };
-        if authorize_operation(rights, &context.reader.load(), &operation).is_err() {
+        if Authorizer::new(rights, &**context.reader.load()).operation(&operation).is_err() {
             let sees_any = |prefix| rights.allow_any_below(Resource::Key, Level::Read, prefix);
             match &operation {
                 // Rows that the caller may not see are omitted by `read`.

@@ -424,7 +424,11 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             "The servers do not send the catalog to this agent, so it asks them for every lookup",
             "Give it a token that may write its node (acl.tokens.agent)",
         ),
-        Finding::UnknownDnsToken => reason("dns-token", "The agent's token for DNS does not exist", DNS_TOKEN),
+        Finding::UnknownDnsToken => reason(
+            "dns-token",
+            "The agent's token for DNS does not exist",
+            format!("{DNS_TOKEN}. An invited host may have been removed, and needs `lictor invite -node=NAME`"),
+        ),
         Finding::DnsTokenLacks(kind, name) => {
             reason("dns-token", format!("The agent's token for DNS may not read the {kind} {name:?}"), DNS_TOKEN)
         }

@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use lictor_base::time::Time;
 use lictor_registry::{
+    command::Premise,
     model::{AccessToken, Index},
     state::State,
 };
@@ -60,7 +61,9 @@ impl CallerCache {
             .map(|cached| &cached.caller.rights)
             .find(|cached| cached.fingerprint() == rights.fingerprint());
         let rights = same.cloned().unwrap_or_else(|| Arc::new(rights));
-        let caller = Arc::new(AuthenticatedCaller { accessor: Some(token.accessor), rights });
+        let accessor = token.accessor;
+        let premise = state.grants_version(accessor).map(|version| Premise::Token { accessor, version });
+        let caller = Arc::new(AuthenticatedCaller { accessor: Some(accessor), rights, premise });
 
         if entries.len() >= MAX_ENTRIES {
             entries.clear();

@@ -8,7 +8,8 @@
 //! datacenter. [`Authority::identify_locally`] uses only local data. [`Authority::identify`] also asks other nodes
 //! (`remote_tokens`), and distinguishes "no such token" from "cannot be checked".
 //!
-//! A sidecar that has had no contact with a leader for longer than [`Settings::policy_ttl`] applies the `down_policy`.
+//! A sidecar that has had no contact with a leader for longer than [`Settings::policy_ttl`] applies the `down_policy`. One whose host has
+//! [ended](Membership::Ended) checks no token at all, and so answers no lookup.
 
 mod caller_cache;
 mod remote_tokens;
@@ -19,7 +20,8 @@ use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use lictor_base::time::Time;
 use lictor_net::limits::Claimant;
 use lictor_registry::{
-    command::Command,
+    command::{Command, Premise},
+    level::Feature,
     model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, Secret, SecretDigest},
     state::{State, Topic},
     view::{Reader, TopicWatch},
@@ -35,7 +37,8 @@ use self::{
     remote_tokens::RemoteTokens,
 };
 use super::{
-    Credential, Denial, DownPolicy, Level, Resource, Rights, Rules, ServerSettings, Settings, identity, template,
+    Credential, Denial, DownPolicy, Level, Membership, Resource, Rights, Rules, ServerSettings, Settings, identity,
+    template,
 };
 
 /// The length of the secret that servers share, in bytes: two UUIDs.
@@ -90,9 +93,15 @@ pub struct AuthenticatedCaller {
     /// The accessor ID of its token. `None` if access control is disabled or there is no token.
     pub accessor: Option<Uuid>,
     pub rights: Arc<Rights>,
+    /// What the permissions assume, if the view has the token.
+    premise: Option<Premise>,
 }
 
 impl AuthenticatedCaller {
+    fn outside_of_view(accessor: Option<Uuid>, rights: Rights) -> Self {
+        Self { accessor, rights: Arc::new(rights), premise: None }
+    }
+
     /// Whether the caller presented no token.
     pub fn is_anonymous(&self) -> bool {
         self.accessor == Some(ANONYMOUS)
@@ -113,6 +122,7 @@ pub struct Authority {
     /// The settings in effect.
     settings: ArcSwap<Settings>,
     own: ArcSwap<OwnTokens>,
+    membership: ArcSwap<Membership>,
     reader: Reader,
     source: OnceLock<Arc<dyn TokenSource>>,
     /// By secret.
@@ -134,7 +144,7 @@ pub struct Authority {
 impl Authority {
     /// Creates an authority for the node whose view `reader` reads.
     pub fn new(settings: Settings, own: OwnTokens, reader: Reader) -> Self {
-        let without_token = |rights| Arc::new(AuthenticatedCaller { accessor: None, rights: Arc::new(rights) });
+        let without_token = |rights| Arc::new(AuthenticatedCaller::outside_of_view(None, rights));
         let mut recovery = Rules::default();
         recovery.exact.insert((Resource::Agent, settings.node_name.clone()), Level::Write);
         recovery.prefix.insert((Resource::Node, SmolStr::default()), Level::Read);
@@ -147,6 +157,7 @@ impl Authority {
             server_settings: ArcSwapOption::empty(),
             settings: ArcSwap::from_pointee(settings),
             own: ArcSwap::from_pointee(own),
+            membership: ArcSwap::default(),
             reader,
             source: OnceLock::new(),
             remote: RemoteTokens::default(),
@@ -207,6 +218,16 @@ impl Authority {
         self.reader.wake(Topic::Access);
     }
 
+    pub fn membership(&self) -> Guard<Arc<Membership>> {
+        self.membership.load()
+    }
+
+    /// Wakes the subscribers of [`Authority::changes`].
+    pub fn set_membership(&self, membership: Membership) {
+        self.membership.store(Arc::new(membership));
+        self.reader.wake(Topic::Access);
+    }
+
     /// The state of the replication from the primary datacenter.
     pub fn replication(&self) -> Replication {
         self.replication.lock().clone()
@@ -255,6 +276,9 @@ impl Authority {
         }
         if self.is_recovery(credential) {
             return Some(self.recovery.clone());
+        }
+        if self.membership().has_ended() {
+            return None;
         }
         match settings.down_policy {
             DownPolicy::Allow if self.is_down(&settings) => return Some(self.open.clone()),
@@ -332,20 +356,24 @@ impl Authority {
         Some(Rights::new(&rules_of(&state, &token.grants, &settings.datacenter), settings.allows_by_default))
     }
 
-    /// Checks whether a credential allows a command. A server uses its own credential for commands that it issues
-    /// itself, such as creating a token at a login.
-    pub async fn authorize(&self, credential: &Credential, command: &Command) -> Result<(), Denial> {
+    /// Checks whether a credential allows a command, and returns the premises with which to propose it. A server uses its own credential
+    /// for commands that it issues itself, such as creating a token at a login.
+    pub async fn authorize(&self, credential: &Credential, command: &Command) -> Result<Vec<Premise>, Denial> {
         if !self.is_enabled() || self.is_server(credential) {
-            return Ok(());
+            return Ok(Vec::new());
         }
         let caller = self.identify(credential).await?;
-        super::authorize(&caller.rights, &self.reader.load(), command)
+        // The state machine does not have the pending changes of this node's agent.
+        let state = self.reader.base();
+        let mut premises = super::authorize(&caller.rights, &state, command)?;
+        premises.extend(caller.premise.clone());
+        Ok(if state.level().has(Feature::Premises) { premises } else { Vec::new() })
     }
 
     /// Whether access control lets any caller send this command, and the sender is no server.
     pub fn is_unguarded(&self, credential: &Credential, command: &Command) -> bool {
         self.is_enabled()
-            && super::authorize(&self.none.rights, &self.reader.load(), command).is_ok()
+            && super::authorize(&self.none.rights, &self.reader.base(), command).is_ok()
             && !self.is_server(credential)
     }
 
@@ -416,8 +444,7 @@ fn token_of<'a>(state: &'a State, credential: &Credential) -> Option<&'a Arc<Acc
 
 /// A caller without a token, to whom only the default policy applies.
 fn anonymous(settings: &Settings) -> Arc<AuthenticatedCaller> {
-    let rights = Arc::new(Rights::new([], settings.allows_by_default));
-    Arc::new(AuthenticatedCaller { accessor: Some(ANONYMOUS), rights })
+    Arc::new(AuthenticatedCaller::outside_of_view(Some(ANONYMOUS), Rights::new([], settings.allows_by_default)))
 }
 
 /// The rules of all grants that apply in this datacenter.

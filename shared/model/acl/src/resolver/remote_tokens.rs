@@ -28,7 +28,7 @@ use smol_str::SmolStr;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{AuthenticatedCaller, Authority, own_token, rules_of, token_of};
-use crate::{Credential, Denial, DownPolicy, Rights, Settings};
+use crate::{Credential, Denial, DownPolicy, Membership, Rights, Settings};
 
 /// The most tokens in one request.
 pub const TOKENS_AT_ONCE: usize = 256;
@@ -110,7 +110,7 @@ impl TokenRows {
     pub(super) fn caller(&self, datacenter: &str, allows_by_default: bool) -> Option<AuthenticatedCaller> {
         let token = self.token()?;
         let rights = Rights::new(&rules_of(&self.state(), &token.grants, datacenter), allows_by_default);
-        Some(AuthenticatedCaller { accessor: Some(token.accessor), rights: Arc::new(rights) })
+        Some(AuthenticatedCaller::outside_of_view(Some(token.accessor), rights))
     }
 }
 
@@ -118,8 +118,6 @@ impl TokenRows {
 #[derive(Default)]
 pub(super) struct RemoteTokens {
     tokens: RwLock<HashMap<SmolStr, RemoteToken>>,
-    /// The token for DNS, if it was found not to exist.
-    missing_for_dns: RwLock<Option<Credential>>,
 }
 
 struct RemoteToken {
@@ -218,6 +216,9 @@ impl Authority {
         credential: &Credential,
         claimant: Claimant,
     ) -> Result<Arc<AuthenticatedCaller>, Denial> {
+        if let Membership::Ended(reason) = &**self.membership() {
+            return Err(Denial::Unknown(reason.clone()));
+        }
         let Some(source) = self.source.get() else { return Err(Denial::NotFound) };
 
         // The token may be missing only because the view lags.
@@ -297,14 +298,9 @@ impl Authority {
         own.dns.or(&own.default)
     }
 
-    /// The caller of DNS queries. It has no permissions if its token does not exist. `None` if that is not known.
+    /// The caller of DNS queries. `None` if its token does not exist, or is not known yet.
     pub fn dns_caller(&self) -> Option<Arc<AuthenticatedCaller>> {
-        let credential = self.dns_credential();
-        self.identify_locally(&credential).or_else(|| {
-            let has_all = !self.reader.is_withheld() && !self.settings().has_other_primary();
-            let missing = self.remote.missing_for_dns.read();
-            (has_all || missing.as_ref() == Some(&credential)).then(|| self.denied_caller())
-        })
+        self.identify_locally(&self.dns_credential())
     }
 
     /// Keeps the tokens from other nodes up to date, and resolves the one for DNS. Never returns.
@@ -314,7 +310,6 @@ impl Authority {
                 let credential = self.dns_credential();
                 let needs_lookup = self.reader.is_withheld() || self.settings().has_other_primary();
                 let is_missing = needs_lookup && self.identify(&credential).await.err() == Some(Denial::NotFound);
-                *self.remote.missing_for_dns.write() = is_missing.then_some(credential);
                 next_tick(if is_missing { REFRESH } else { DNS_PAUSE }).await;
             }
         };

@@ -8,6 +8,7 @@ mod coordination;
 mod drains;
 mod hosts;
 mod level_one;
+mod premises;
 mod queries;
 mod restore;
 pub mod sizes;
@@ -31,6 +32,7 @@ pub use self::{
     },
     drains::{DrainCommand, NewDrain},
     hosts::{Applicant, HostClaim, HostCommand},
+    premises::{OwnedRow, Premise},
     queries::QueryCommand,
     restore::RestoreCommand,
     timeline::TimelineCommand,
@@ -80,6 +82,8 @@ pub enum Command {
     Once(WriteId, Box<Command>),
     /// Execute another command, and name this author in the timeline. Without it, the author is the leader.
     By(Author, Box<Command>),
+    /// Execute another command if these premises of its authorization still hold. Only a leader adds them, outside of a [`WriteId`].
+    Assuming(Vec<Premise>, Box<Command>),
     /// Configure the timeline, or remove entries from it.
     Timeline(TimelineCommand),
     /// Begin or end drains.
@@ -123,9 +127,12 @@ pub enum Deregistration {
 }
 
 impl Command {
-    /// The command without its [`WriteId`] and its author.
+    /// The command without its [`WriteId`], its author and its premises.
     pub fn plain(&self) -> &Self {
-        if let Self::Once(_, command) | Self::By(_, command) = self { command.plain() } else { self }
+        match self {
+            Self::Once(_, command) | Self::By(_, command) | Self::Assuming(_, command) => command.plain(),
+            _ => self,
+        }
     }
 
     /// A feature that the command needs beyond the levels of its fields (`proto/levels.txt`).
@@ -142,10 +149,16 @@ impl Command {
         Self::By(author.into(), Box::new(self))
     }
 
+    /// Adds the premises, if there are any.
+    #[must_use]
+    pub fn assuming(self, premises: Vec<Premise>) -> Self {
+        if premises.is_empty() { self } else { Self::Assuming(premises, Box::new(self)) }
+    }
+
     /// Names the token that has authorized the command, whatever its sender has claimed.
     pub fn set_token(&mut self, token: Option<Uuid>) {
         match self {
-            Self::Once(_, command) => command.set_token(token),
+            Self::Once(_, command) | Self::Assuming(_, command) => command.set_token(token),
             Self::By(author, _) => author.token = token,
             _ => {
                 // The empty update is only a placeholder while the command is moved.
@@ -175,7 +188,7 @@ impl Command {
             Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) => true,
             Self::Identify(_) | Self::RaiseLevel(_) => true,
             Self::Once(..) | Self::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => true,
-            Self::By(_, command) => command.is_idempotent(),
+            Self::By(_, command) | Self::Assuming(_, command) => command.is_idempotent(),
             // The second attempt would find the modify index that the first one wrote.
             Self::SetAutopilot { expected, .. } => expected.is_none(),
             // Another client may have written between the two attempts, and the second would overwrite that.
@@ -269,6 +282,9 @@ pub enum Refusal {
     /// The write may have been applied before, but its outcome is not known any more.
     #[error("the outcome of the write is not known any more")]
     Forgotten,
+    /// A [`Premise`] no longer holds. The leader then authorizes the command again.
+    #[error("other writes keep changing the rows on which the permission depends")]
+    FalsePremise,
 }
 
 /// The result of a committed and applied command.

@@ -188,7 +188,7 @@ impl Command {
             Self::Session(SessionCommand::Create(row)) => session(row),
             Self::Query(QueryCommand::Create(row) | QueryCommand::Update(row)) => query(row),
             Self::Transaction(operations) => operations.iter().try_for_each(operation),
-            Self::Once(_, command) | Self::By(_, command) => command.check_sizes(),
+            Self::Once(_, command) | Self::By(_, command) | Self::Assuming(_, command) => command.check_sizes(),
             Self::Timeline(TimelineCommand::Purge(scope)) => bytes("The key", &scope.key, KEY_BYTES),
             Self::Drain(DrainCommand::Begin(drain)) => {
                 selector(&drain.selector).and(bytes("The reason", &drain.reason, NAME_BYTES))

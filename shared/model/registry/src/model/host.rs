@@ -88,6 +88,12 @@ impl Host {
         !self.node_address.is_empty() && self.node_address == node.address
     }
 
+    /// Whether a node of its name says that it is another machine. Another address alone may be this host's DNS name.
+    pub fn is_claimed_by(&self, node: &Node) -> bool {
+        let has_other_id = self.node_id.zip(node.id).is_some_and(|(own, other)| own != other);
+        has_other_id || node.is_external()
+    }
+
     /// False if either ID is unknown.
     pub fn has_node_id(&self, id: Option<Uuid>) -> bool {
         id.is_some() && id == self.node_id

@@ -38,6 +38,11 @@ impl PreparedQuery {
         self.name.is_empty() && self.template.is_none()
     }
 
+    /// The name for which a change needs a permission, if it needs one.
+    pub fn protected_name(&self) -> Option<&str> {
+        (!self.is_only_known_by_id()).then_some(&self.name)
+    }
+
     /// A copy that shows that the query has a token, but not which one. Only servers have the token.
     #[must_use]
     pub fn without_secret(self: &Arc<Self>) -> Arc<Self> {

@@ -51,6 +51,10 @@ impl State {
                 self.writers.remember(*id, self.index, &outcome);
                 outcome
             }),
+            Command::Assuming(premises, command) if premises.iter().all(|premise| self.holds(premise)) => {
+                self.execute(command, changes)
+            }
+            Command::Assuming(..) => Outcome::Refused(Refusal::FalsePremise),
             Command::By(author, command) => {
                 changes.author = author.clone();
                 self.execute(command, changes)

@@ -49,6 +49,7 @@ mod level;
 mod lineage;
 mod minimum_index;
 mod parts;
+mod premises;
 mod protection;
 mod proxies;
 mod queries;

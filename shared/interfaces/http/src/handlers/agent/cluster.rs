@@ -5,7 +5,7 @@
 
 use lictor_acl::{Level, Resource};
 use lictor_agent::{
-    AgentError,
+    AgentError, LocalChange,
     definition::{CheckRegistration, ServiceDefinition},
 };
 use lictor_agentless::{
@@ -17,7 +17,7 @@ use lictor_registry::{
     model::{Origin, Service},
 };
 
-use super::{Report, maintenance::requested_reason, require_check_write, require_owner_write, require_service_write};
+use super::{Report, agent_for, maintenance::requested_reason, require_service_write};
 use crate::{Context, Failure, handlers::agentless::caller, route::Request};
 
 /// A registration replaces the cluster's rows with its IDs, or hides them at this agent. So it needs their permissions.
@@ -81,7 +81,7 @@ pub(super) async fn register_service(
     }
 
     if local.is_some() {
-        context.agent.deregister_service(&service.id).await?;
+        agent_for(context, request).deregister_service(&service.id).await?;
     }
     Ok(())
 }
@@ -151,13 +151,13 @@ pub(super) fn reads_local(context: &Context, request: &Request, local: &Service)
 fn means_local_service(context: &Context, request: &Request, id: &str) -> bool {
     context.agent.service(id).is_some()
         && (context.agentless.known_registrations().service(id).is_none()
-            || require_owner_write(context, request, id).is_ok())
+            || agent_for(context, request).authorize(LocalChange::Service(id)).is_ok())
 }
 
 fn means_local_check(context: &Context, request: &Request, id: &str) -> bool {
     context.agent.check(id).is_some()
         && (context.agentless.known_registrations().check(id).is_none()
-            || require_check_write(context, request, id).is_ok())
+            || agent_for(context, request).authorize(LocalChange::Check(id)).is_ok())
 }
 
 /// A request about this agent's own rows needs no server.

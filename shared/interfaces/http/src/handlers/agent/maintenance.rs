@@ -1,8 +1,9 @@
 //! `PUT /v1/agent/maintenance` and `/v1/agent/service/maintenance/:id`, with `?enable=` and `?reason=`.
 
+use lictor_agent::LocalChange;
 use lictor_registry::model::ServiceId;
 
-use super::{cluster, require_existing_service_write};
+use super::{agent_for, cluster, require_known_service};
 use crate::{Context, Failure, answer::Answer, route::Request};
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -15,8 +16,11 @@ pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answ
     if cluster::set_maintenance(context, request, id).await? {
         return Ok(Answer::empty());
     }
-    require_existing_service_write(context, request, id)?;
-    context.agent.set_service_maintenance(&ServiceId::from(id), requested_reason(request)?).await?;
+    require_known_service(context, id)?;
+    let agent = agent_for(context, request);
+    // A missing permission comes before an invalid parameter.
+    agent.authorize(LocalChange::Service(id))?;
+    agent.set_service_maintenance(&ServiceId::from(id), requested_reason(request)?).await?;
     Ok(Answer::empty())
 }
 

@@ -15,9 +15,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::future::OptionFuture;
 use http::{HeaderName, HeaderValue};
-use lictor_acl::{Level, Resource, authorize_destination};
+use lictor_acl::{Level, Resource, authorize_service};
 use lictor_agent::{
-    AgentError,
+    Agent, AgentError, LocalChange,
     definition::{CheckRegistration, ServiceDefinition},
 };
 use lictor_agentless::registrations::Registrations;
@@ -210,71 +210,39 @@ fn require_service_write(request: &Request, name: &str) -> Result<(), Failure> {
     Ok(request.caller.rights.require(Resource::Service, Level::Write, name)?)
 }
 
-/// Checks that the caller may write the service with this ID on this agent, or the node if the ID is empty. If there is
-/// no such service, the write is allowed.
-pub(crate) fn require_owner_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
-    if id.is_empty() {
-        let node = &context.settings.identity.node_name;
-        return Ok(request.caller.rights.require(Resource::Node, Level::Write, node)?);
-    }
-    context.agent.service(id).map_or(Ok(()), |service| require_service_write(request, &service.name))
+/// The agent, which checks the caller's permissions at each change.
+fn agent_for(context: &Context, request: &Request) -> Agent {
+    context.agent.for_caller(&request.caller.rights)
 }
 
-/// As [`require_owner_write`], for a service that must exist.
-pub(crate) fn require_existing_service_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+fn require_known_service(context: &Context, id: &str) -> Result<(), Failure> {
     if context.refuses_unknown_ids() && context.agent.service(id).is_none() {
         return Err(context.unknown_at_agent("service", id));
     }
-    require_owner_write(context, request, id)
+    Ok(())
 }
 
-/// As [`require_check_write`], for a check that must exist.
-fn require_existing_check_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
+fn require_known_check(context: &Context, id: &str) -> Result<(), Failure> {
     if context.refuses_unknown_ids() && context.agent.check(id).is_none() {
         return Err(context.unknown_at_agent("check", id));
     }
-    require_check_write(context, request, id)
-}
-
-/// Checks that the caller may write the service or the node that a check belongs to.
-fn require_check_write(context: &Context, request: &Request, id: &str) -> Result<(), Failure> {
-    let check = context.agent.check(id);
-    check.map_or(Ok(()), |check| require_owner_write(context, request, &check.service_id))
+    Ok(())
 }
 
 pub(crate) async fn register_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let definition = ServiceDefinition::from_json(&parse(&request.body)?)?;
-    let is_for_cluster = context.agentless.takes(&definition.service);
     for definition in definition.with_sidecar() {
-        require_service_write(request, &definition.service.name)?;
-        authorize_destination(&request.caller.rights, &definition.service)?;
+        authorize_service(&request.caller.rights, &definition.service)?;
         cluster::require_ids(context, request, definition)?;
-        if is_for_cluster {
-            continue;
-        }
-        require_owner_write(context, request, &definition.service.id)?;
-        // The registration would take over a check that belongs to another service.
-        let own = &definition.service.id;
-        for check in &definition.checks {
-            if context.agent.check(&check.id).is_some_and(|old| old.service_id.key() != own.key()) {
-                require_check_write(context, request, &check.id)?;
-            }
-        }
     }
 
     let replace = switch(&request.query, "replace-existing-checks")?;
-    if is_for_cluster {
+    if context.agentless.takes(&definition.service) {
         cluster::register_service(context, request, &definition, replace).await?;
     } else {
-        context.agent.register_service(definition, replace, &request.token).await?;
+        agent_for(context, request).register_service(definition, replace, &request.token).await?;
     }
     Ok(Answer::empty())
-}
-
-/// An agent removes rows with its own token. So a caller that may not write the node must wait until the agent knows the
-/// row, and can check the permission for it.
-fn must_know_before_removal(context: &Context, request: &Request) -> bool {
-    context.refuses_unknown_ids() || require_owner_write(context, request, "").is_err()
 }
 
 pub(crate) async fn deregister_service(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -282,11 +250,11 @@ pub(crate) async fn deregister_service(context: &Context, request: &Request) -> 
     if cluster::deregister_service(context, request, id).await? {
         return Ok(Answer::empty());
     }
-    if must_know_before_removal(context, request) {
+    if context.refuses_unknown_ids() {
         wait_until_service_known(context, id).await?;
     }
-    require_existing_service_write(context, request, id)?;
-    context.agent.deregister_service(&ServiceId::from(id)).await?;
+    require_known_service(context, id)?;
+    agent_for(context, request).deregister_service(&ServiceId::from(id)).await?;
     Ok(Answer::empty())
 }
 
@@ -296,9 +264,10 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
         return Ok(Answer::empty());
     }
     wait_until_service_known(context, &registration.service_id).await?;
-    require_check_write(context, request, &registration.id)?;
-    require_owner_write(context, request, &registration.service_id)?;
-    context.agent.register_check(registration, &request.token).await?;
+    let agent = agent_for(context, request);
+    // A missing permission comes before the other errors.
+    agent.authorize(LocalChange::RegisterCheck(&registration))?;
+    agent.register_check(registration, &request.token).await?;
     Ok(Answer::empty())
 }
 
@@ -307,11 +276,11 @@ pub(crate) async fn deregister_check(context: &Context, request: &Request) -> Re
     if cluster::deregister_check(context, request, id).await? {
         return Ok(Answer::empty());
     }
-    if must_know_before_removal(context, request) {
+    if context.refuses_unknown_ids() {
         wait_until_check_known(context, id).await?;
     }
-    require_existing_check_write(context, request, id)?;
-    context.agent.deregister_check(&CheckId::from(id)).await?;
+    require_known_check(context, id)?;
+    agent_for(context, request).deregister_check(&CheckId::from(id)).await?;
     Ok(Answer::empty())
 }
 
@@ -354,10 +323,12 @@ async fn report(context: &Context, request: &Request, report: Result<Report, Fai
         return Ok(Answer::empty());
     }
     wait_until_check_known(context, id).await?;
-    require_existing_check_write(context, request, id)?;
+    require_known_check(context, id)?;
+    let agent = agent_for(context, request);
+    agent.authorize(LocalChange::Check(id))?;
 
     let (status, output) = report?;
-    match context.agent.report(&CheckId::from(id), status, &output, &request.token).await {
+    match agent.report(&CheckId::from(id), status, &output, &request.token).await {
         Ok(()) => Ok(Answer::empty()),
         // Applications register again after the answer for an unknown check.
         Err(AgentError::NotRegistered(id)) if context.refuses_unknown_ids() => {

@@ -59,7 +59,7 @@ pub(crate) async fn remove(context: &Context, request: &Request) -> Result<Answe
     drop(context.members.force_leave(name, true));
 
     removal.tokens = host.tokens.iter().map(HostTokenRow::new).collect();
-    if state.node_of_host(host).is_some() {
+    if state.node_ending_with(host).is_some() {
         removal.deregistered = true;
         removal.services = state.node_services(name).map(|service| service.id.to_string()).collect();
     }

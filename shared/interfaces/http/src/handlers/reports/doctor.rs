@@ -2,15 +2,15 @@
 
 use std::{sync::Arc, time::Instant};
 
-use lictor_acl::Rights;
+use lictor_acl::{Level, Resource, Rights};
 use lictor_backend::{BackendError, json_call::CHECKUP};
-use lictor_base::time::Time;
+use lictor_base::{text::shell_word, time::Time};
 use lictor_doctor::{Checkup, Cluster, Member, Receipt, Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, tags};
 use lictor_reads::ServiceSettings;
-use lictor_registry::state::State;
+use lictor_registry::{model::Host, state::State};
 
-use super::{admit, ask_leader, invalid_report, kubernetes, leads};
+use super::{admit, ask_leader, invalid_report, kubernetes, leads, replication};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
@@ -31,6 +31,8 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     }
 
     let report = if leads(context) { Some(context.backend.servers(false, &request.token).await?) } else { None };
+    let of_other_datacenters =
+        if report.is_some() { replication::symptoms(context, request).await } else { Vec::new() };
     let mut members = context.members.members();
     let now = Instant::now();
     members.sort_unstable_by(|one, other| one.name.cmp(&other.name));
@@ -59,6 +61,8 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));
         symptoms.extend(agentless::second_copies(&state, &request.caller.rights));
         symptoms.extend(invalid_metadata(&state, &request.caller.rights));
+        symptoms.extend(overwritten_hosts(&state, &request.caller.rights));
+        symptoms.extend(of_other_datacenters);
         if servers.is_some() {
             symptoms.extend(context.reader.read_keys(|state| kubernetes::symptoms(state, &request.caller.rights)));
         }
@@ -82,6 +86,31 @@ fn invalid_metadata(state: &State, rights: &Rights) -> Vec<Symptom> {
         Some(Symptom::warning(SymptomKind::Proxy, &summary, &format!("Use {}", invalid.expected)))
     };
     state.services().filter_map(|service| of_service(&service.name)).take(MAX_SERVICES).collect()
+}
+
+/// A symptom for each of the first hosts that are absent, while another writer has given their node another address.
+fn overwritten_hosts(state: &State, rights: &Rights) -> Vec<Symptom> {
+    const MAX_HOSTS: usize = 10;
+
+    let of_host = |host: &Arc<Host>| {
+        let name = host.id.name.as_str();
+        let node = state.node(name).filter(|_| rights.allow(Resource::Node, Level::Read, name))?;
+        if host.node_address.is_empty() || host.has_address_of(node) {
+            return None;
+        }
+        let summary = format!(
+            "The host {name:?} is absent, and its node has the address {:?} instead of {:?}",
+            node.address, host.node_address
+        );
+        let remedy = format!(
+            "If the host returns, it corrects that. If the node is another machine, the host's token can write it: run `lictor hosts remove {}`, \
+             and register the node again",
+            shell_word(name)
+        );
+        Some(Symptom::warning(SymptomKind::Host, &summary, &remedy))
+    };
+    let absent = state.hosts().filter(|host| host.ended().is_none() && !state.is_present(host));
+    absent.filter_map(of_host).take(MAX_HOSTS).collect()
 }
 
 /// Takes the checkup of an agent.

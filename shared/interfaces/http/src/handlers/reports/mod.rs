@@ -2,6 +2,7 @@
 
 pub mod doctor;
 mod kubernetes;
+mod replication;
 pub mod silent_agents;
 pub mod usage;
 

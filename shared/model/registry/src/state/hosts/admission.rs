@@ -8,9 +8,10 @@ use smol_str::SmolStr;
 use super::HostError;
 use crate::{
     command::{Applicant, HostClaim, Refusal},
+    level::Feature,
     model::{
         AGENTLESS_NODE, AccessToken, Host, HostId, HostStatus, HostToken, Invitee, Key, MIRRORED_SERF_HEALTH, Node,
-        SERF_HEALTH, SERVER_SERVICE, Status,
+        SERF_HEALTH, Status,
     },
     state::{State, apply::Changes},
 };
@@ -57,10 +58,14 @@ impl State {
         if admission == Admission::Replaces {
             self.deregister_node(name, changes);
         }
-        match self.current_host(name).cloned() {
-            Some(former) if claim.applicant.claims_to_be(&former) => self.delete_tokens(&former, changes),
-            Some(former) => self.end_host(&former, HostStatus::Replaced(changes.time), changes),
-            None => {}
+        if let Some(renamed) = self.other_host_with_id(name, *node_id).cloned() {
+            if self.node_ending_with(&renamed).is_some() {
+                self.deregister_node(&renamed.id.name, changes);
+            }
+            self.end_host(&renamed, HostStatus::Replaced(changes.time), changes);
+        }
+        if let Some(former) = self.current_host(name).cloned() {
+            self.succeed(&former, claim, changes);
         }
 
         claim.tokens().for_each(|(_, token)| self.create_token(token.clone(), changes));
@@ -76,6 +81,21 @@ impl State {
         Ok(())
     }
 
+    /// Ends the `former` host of the claimed name. It leaves no record if the applicant is that host.
+    fn succeed(&mut self, former: &Host, claim: &HostClaim, changes: &mut Changes) {
+        let applicant = &claim.applicant;
+        let is_same_host = match self.level().has(Feature::ExplicitClaims) {
+            true => applicant.proves_to_be(former) || repeats_admission(claim, former),
+            false => applicant.claims_to_be(former),
+        };
+        if is_same_host {
+            return self.delete_tokens(former, changes);
+        }
+        // An ID that the applicant takes over must not count as ended.
+        let node_id = former.node_id.filter(|id| applicant.node_id != Some(*id));
+        self.end_host(&Host { node_id, ..former.clone() }, HostStatus::Replaced(changes.time), changes);
+    }
+
     pub(super) fn check_claim(&self, claim: &HostClaim, now: Time) -> Result<Admission, HostError> {
         let applicant = &claim.applicant;
         let name = &applicant.name;
@@ -84,6 +104,12 @@ impl State {
         self.check_not_ended(applicant, invitation.map(|token| token.created))?;
         if self.is_server(name) {
             return Err(HostError::NameOfServer(name.clone()));
+        }
+        // Only the host itself takes its ID to another name.
+        if let Some(other) = self.other_host_with_id(name, applicant.node_id)
+            && !applicant.proves_to_be(other)
+        {
+            return Err(HostError::IdOfHost(other.id.name.clone()));
         }
 
         let in_use = || HostError::NameInUse(name.clone());
@@ -123,7 +149,10 @@ impl State {
     /// # Errors
     /// [`HostError::Removed`] or [`HostError::Replaced`].
     pub fn check_not_ended(&self, applicant: &Applicant, invited: Option<Time>) -> Result<(), HostError> {
-        let latest = self.hosts_named(&applicant.name).find(|host| applicant.claims_to_be(host));
+        let records = || self.hosts_named(&applicant.name);
+        // Its successor may have the same node ID.
+        let proven = records().find(|host| self.level().has(Feature::ExplicitClaims) && applicant.proves_to_be(host));
+        let latest = proven.or_else(|| records().find(|host| applicant.claims_to_be(host)));
         let applies = |end: Time| invited.is_none_or(|invited| invited <= end);
         match latest.map(|host| host.status) {
             Some(HostStatus::Removed(end)) if applies(end) => Err(HostError::Removed(applicant.name.clone())),
@@ -152,13 +181,6 @@ impl State {
         // The sidecar starts before Consul has noticed the end of its agent.
         let is_same_machine = applicant.address.is_some_and(|address| node.address.parse() == Ok(address));
         is_same_machine || check.status == Status::Critical
-    }
-
-    /// Whether the catalog announces this node as a server.
-    pub fn is_server(&self, name: &str) -> bool {
-        // A program may register an instance with this ID too.
-        let service = self.node_service(name, SERVER_SERVICE);
-        service.is_some_and(|own| own.name.as_str() == SERVER_SERVICE && own.meta.contains_key("raft_version"))
     }
 
     /// Whether only gossip has added this member to the catalog, as in a rebuilt cluster. Every agent adds tagged addresses.

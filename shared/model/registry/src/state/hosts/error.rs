@@ -27,6 +27,10 @@ pub enum HostError {
     )]
     NameOfHost(NodeName),
     #[error(
+        "the node ID belongs to the invited host {:?} (use another ID, or run `lictor hosts remove` for that host)", .0.as_str()
+    )]
+    IdOfHost(NodeName),
+    #[error(
         "the host {:?} was removed (to admit it again, restart it with a new invitation from `lictor invite`)", .0.as_str()
     )]
     Removed(NodeName),

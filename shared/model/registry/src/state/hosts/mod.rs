@@ -2,7 +2,7 @@
 //!
 //! A name has a record for each admission. Only the latest one can have tokens: it is the name's *current* host. A host
 //! that was removed or replaced has *ended*. Its record stays, so that neither an earlier invitation nor a restore brings
-//! it back. An invitation is a token with an [`Invitee`](crate::model::Invitee).
+//! it back. Only a decision ends a host: its removal, its expiry, another admission, or an explicit claim of its name. An invitation is a token with an [`Invitee`](crate::model::Invitee).
 //!
 //! - `admission` decides who gets a name, and `nodes` what a registration under that name means.
 //! - `restore` merges the hosts of an archive with the present ones.
@@ -18,7 +18,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use lictor_base::time::Time;
 use uuid::Uuid;
 
@@ -44,6 +44,8 @@ pub(super) struct Hosts {
     pub rows: OrdMap<HostKey, Arc<Host>>,
     /// The current hosts, by the accessor IDs of their tokens.
     by_token: OrdMap<Uuid, HostKey>,
+    /// The current hosts, by their node IDs. Below level 5, several may have the same one.
+    by_node_id: OrdSet<(Uuid, HostKey)>,
 }
 
 impl Hosts {
@@ -51,6 +53,7 @@ impl Hosts {
         self.remove(&host.id);
         if host.ended().is_none() {
             self.by_token.extend(host.tokens.iter().map(|token| (token.accessor, key_of(&host.id))));
+            self.by_node_id.extend(host.node_id.map(|node_id| (node_id, key_of(&host.id))));
         }
         self.rows.insert(key_of(&host.id), host);
     }
@@ -59,6 +62,9 @@ impl Hosts {
         let Some(former) = self.rows.remove(&key_of(id)) else { return };
         for token in &former.tokens {
             self.by_token.remove(&token.accessor);
+        }
+        if let Some(node_id) = former.node_id {
+            self.by_node_id.remove(&(node_id, key_of(id)));
         }
     }
 
@@ -76,6 +82,11 @@ impl Hosts {
 
     fn of_token(&self, accessor: Uuid) -> Option<&Arc<Host>> {
         self.rows.get(self.by_token.get(&accessor)?)
+    }
+
+    fn with_node_id(&self, node_id: Uuid) -> impl Iterator<Item = &Arc<Host>> {
+        let keys = self.by_node_id.range((node_id, HostKey::default())..).take_while(move |(id, _)| *id == node_id);
+        keys.filter_map(|(_, key)| self.rows.get(key))
     }
 
     /// Makes room for another host that has ended.
@@ -168,9 +179,9 @@ impl State {
     /// For a host that has ended, it ends what would have admitted it since.
     fn remove_host(&mut self, mut host: Host, changes: &mut Changes) {
         if host.ended().is_none()
-            && let Some(node) = self.node_of_host(&host)
+            && let Some(node) = self.node_ending_with(&host)
         {
-            host.node_id = node.id;
+            host.node_id = host.node_id.or(node.id);
             self.deregister_node(&host.id.name, changes);
         }
         for invitation in self.invitations_for(&host.id.name, changes.time) {

@@ -1,4 +1,6 @@
-//! Connects hosts with the catalog's nodes. A host's token writes any node of its name, so it ends when another node takes that.
+//! Connects hosts with the catalog's nodes. A host's token writes any node of its name, so it ends when another node claims that.
+//!
+//! Below level 5, any write with another address is a claim, and node IDs are not reserved.
 
 use std::sync::Arc;
 
@@ -8,8 +10,9 @@ use uuid::Uuid;
 use super::{HostError, admission::RESERVATION_MS};
 use crate::{
     command::{Applicant, Registration},
+    level::Feature,
     model::{
-        Host, HostStatus, Node, SERF_HEALTH, SERVER_SERVICE,
+        Host, HostStatus, Key, Node, SERF_HEALTH, SERVER_SERVICE,
         timeline::{Author, Cause},
     },
     state::{State, apply::Changes},
@@ -35,6 +38,33 @@ impl State {
         (is_own && !self.is_server(&node.name)).then_some(node)
     }
 
+    /// The node that a removal of this current host takes with it: the one of its name, also if others have written it.
+    pub fn node_ending_with(&self, host: &Host) -> Option<&Arc<Node>> {
+        if !self.level().has(Feature::ExplicitClaims) {
+            return self.node_of_host(host);
+        }
+        let node = self.node(&host.id.name)?;
+        // A claim would have ended the host, unless it is older than the admission.
+        (host.status != HostStatus::Expected || self.may_be_node_of(host, node)).then_some(node)
+    }
+
+    /// Whether a node that has had the host's name in an archive, or before the admission, may describe its machine.
+    pub(super) fn may_be_node_of(&self, host: &Host, node: &Node) -> bool {
+        let is_unclaimed = self.level().has(Feature::ExplicitClaims) && !host.is_claimed_by(node);
+        is_unclaimed || self.node_of_host(host).is_some() || host.has_address_of(node)
+    }
+
+    /// Whether the catalog announces this node as a server.
+    pub fn is_server(&self, name: &str) -> bool {
+        // A program may register an instance with this ID too.
+        let service = self.node_service(name, SERVER_SERVICE);
+        if !service.is_some_and(|own| own.name.as_str() == SERVER_SERVICE && own.meta.contains_key("raft_version")) {
+            return false;
+        }
+        // It may even imitate the metadata. But the announcement of a real server would have ended the host.
+        self.current_host(name).is_none() || !self.level().has(Feature::ExplicitClaims)
+    }
+
     /// Whether the catalog has the host as a member of the pool, alive or failed.
     pub fn is_present(&self, host: &Host) -> bool {
         self.node_of_host(host).is_some() && self.node_check(&host.id.name, SERF_HEALTH).is_some()
@@ -54,9 +84,24 @@ impl State {
         latest.is_some_and(|host| host.node_id.is_none() && matches!(host.status, HostStatus::Removed(_)))
     }
 
-    /// Fails for the ID of a host that has ended.
+    /// Fails for the ID of a host that has ended, or that has another name.
     pub fn check_node_id(&self, name: &str, node_id: Option<Uuid>) -> Result<(), HostError> {
+        self.check_not_reserved(name, node_id)?;
         self.check_not_ended(&Applicant { name: name.into(), node_id, ..Applicant::default() }, None)
+    }
+
+    fn check_not_reserved(&self, name: &str, node_id: Option<Uuid>) -> Result<(), HostError> {
+        self.other_host_with_id(name, node_id).map_or(Ok(()), |host| Err(HostError::IdOfHost(host.id.name.clone())))
+    }
+
+    /// The current host of another name for which a node ID is reserved, whether it runs or not.
+    pub(super) fn other_host_with_id(&self, name: &str, node_id: Option<Uuid>) -> Option<&Arc<Host>> {
+        let id = node_id.filter(|_| self.level().has(Feature::ExplicitClaims))?;
+        let other = self.hosts.with_node_id(id).find(|host| host.id.name.key() != Key::new(name))?;
+        // A host may have been renamed before the cluster had that level.
+        let has_it_already = self.current_host(name).is_some_and(|host| host.has_node_id(node_id))
+            || self.node(name).is_some_and(|node| node.id == node_id);
+        (!has_it_already).then_some(other)
     }
 
     /// Binds the name's host to the node that is about to be registered, or ends it. Changes nothing if it fails.
@@ -99,16 +144,26 @@ impl State {
             return Ok(Registrant::Undecided);
         }
 
+        self.check_not_reserved(&node.name, node.id)?;
+
+        let needs_claim = self.level().has(Feature::ExplicitClaims);
         let host = self.current_host(&node.name);
-        let is_author = |host: &Host| host.tokens.iter().any(|token| Some(token.accessor) == author.token);
-        if host.is_some_and(|host| host.has_node_id(node.id) || is_author(host)) {
+        if host.is_some_and(|host| host.tokens.iter().any(|token| Some(token.accessor) == author.token)) {
             return Ok(Registrant::Host);
         }
+        if host.is_some_and(|host| host.has_node_id(node.id)) {
+            // A deployment may copy the ID, which is no sign of life.
+            let is_from_host = is_gossip || author.cause == Cause::Agent;
+            return Ok(if is_from_host || !needs_claim { Registrant::Host } else { Registrant::Undecided });
+        }
+
         let takes_name = match existing {
             None => true,
             Some(existing) if node.id.is_some() && node.id != existing.id => true,
-            // An agent that runs corrects its address.
-            Some(existing) => node.address != existing.address && !self.is_alive(&node.name),
+            // An agent that runs corrects its node.
+            Some(_) if self.is_alive(&node.name) => false,
+            Some(existing) if needs_claim && node.is_external() && !existing.is_external() => true,
+            Some(existing) => node.address != existing.address,
         };
         if !takes_name {
             return Ok(Registrant::Undecided);
@@ -121,17 +176,18 @@ impl State {
         }
 
         let Some(host) = host.filter(|_| !is_gossip) else { return Ok(Registrant::Undecided) };
+        let claimant = if needs_claim && !host.is_claimed_by(node) { Registrant::Undecided } else { Registrant::Other };
         match author.cause {
             // The host may have a token of the operator, and nothing tells it from another agent.
             Cause::Agent if host.node_id.is_none() => Ok(Registrant::Host),
             // The host may have a new ID. The token of its node decides that, and not the token of a service.
             Cause::Agent if service.is_some() => Err(HostError::NameOfHost(node.name.clone())),
-            Cause::Agent => Ok(Registrant::Other),
+            Cause::Agent => Ok(claimant),
             // A deployment or a mirror may write the host's node while that reboots.
             _ if host.has_address_of(node) => Ok(Registrant::Undecided),
             // Until it is a member, a mirror takes the node for an outdated copy.
             _ if self.is_becoming_member(host, now) => Err(HostError::NameOfHost(node.name.clone())),
-            _ => Ok(Registrant::Other),
+            _ => Ok(claimant),
         }
     }
 

@@ -53,6 +53,9 @@ impl State {
     pub(in crate::state) fn restore_hosts(&mut self, present: &Self, now: Time) {
         // All readers get the whole state.
         let changes = &mut Changes::at(now);
+        if present.level().has(Feature::ExplicitClaims) {
+            self.rise.clone_from(&present.rise);
+        }
         if self.hosts.rows.is_empty() {
             self.convert_descriptions(changes);
         }
@@ -68,8 +71,7 @@ impl State {
             }
 
             // A host that runs takes its node back. The token of any other one would write the restored node.
-            let is_own = self.node_of_host(host).is_some() || host.has_address_of(node);
-            let is_foreign = !is_own && archived.current_host(name).is_none();
+            let is_foreign = !self.may_be_node_of(host, node) && archived.current_host(name).is_none();
             let runs = present.node_of_host(host).is_some() && present.is_alive(name);
             if is_foreign && !runs && host.ended().is_none() {
                 self.end_host(host, HostStatus::Replaced(now), changes);
@@ -84,7 +86,7 @@ impl State {
         }
         // Its last node ID may be unknown, or another one than in the archive.
         let saved = archived.current_host(&node.name).filter(|saved| saved.id == host.id);
-        let was_own = saved.is_some_and(|saved| archived.node_of_host(saved).is_some());
+        let was_own = saved.is_some_and(|saved| archived.node_ending_with(saved).is_some());
         (was_own && self.current_host(&node.name).is_none()) || self.check_node_id(&node.name, node.id).is_err()
     }
 

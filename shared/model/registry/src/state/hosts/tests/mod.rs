@@ -1,5 +1,6 @@
-//! A registry with the commands that hosts and operators cause. `rules` has single cases, and `model` random sequences.
+//! A registry with the commands that hosts and operators cause. `rules` and `claims` have single cases, and `model` random sequences.
 
+mod claims;
 mod model;
 mod rules;
 
@@ -15,7 +16,8 @@ use crate::{
     },
     level::{ClusterLevel, Feature, LevelRise},
     model::{
-        AccessToken, Check, Index, Invitee, Node, SERF_HEALTH, Secret, SecretDigest, Status, TokenPurpose,
+        AccessToken, Check, EXTERNAL_NODE, Index, Invitee, Node, SERF_HEALTH, Secret, SecretDigest, Status,
+        TokenPurpose,
         timeline::{Author, Cause},
     },
     state::{AccessRow, HostError, Loader, Record, StateWithKeys},
@@ -142,7 +144,8 @@ impl Registry {
     }
 
     fn register_external(&mut self, name: &str) {
-        let node = Node { name: name.into(), address: "192.0.2.1".into(), ..Node::default() };
+        let meta = [(EXTERNAL_NODE.into(), "true".into())].into();
+        let node = Node { name: name.into(), address: "192.0.2.1".into(), meta, ..Node::default() };
         assert!(
             self.apply(
                 &Command::Register(Box::new(Registration { node, ..Registration::default() })).by(Cause::Request)

@@ -98,7 +98,7 @@ struct Run {
 
 impl Run {
     fn new() -> Self {
-        let mut registry = Registry::at(ClusterLevel::V4);
+        let mut registry = Registry::at(ClusterLevel::SUPPORTED);
         Self {
             first_invitation: registry.invite(None),
             saved: (registry.state.clone(), Default::default()),
