@@ -36,6 +36,8 @@ use super::{leader_link::LeaderLink, leaderless::lags_for_long, logging::Logger}
 
 /// The time between two examinations. Only a changed result is sent immediately.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The same for the host's files. Reading them takes two new threads, which is a tenth of an idle agent's system calls at [`INTERVAL`].
+const HOST_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The parts of a node that an examination needs.
 pub(super) struct Examiner {
@@ -76,8 +78,14 @@ impl Examiner {
         let mut last = None;
         let mut due = Instant::now();
         let mut failures = 0;
+        let mut of_host = Vec::new();
+        let mut host_due = Instant::now();
         loop {
-            let checkup = self.examine().await;
+            if Instant::now() >= host_due {
+                of_host = self.examine_host().await;
+                host_due = Instant::now() + HOST_INTERVAL;
+            }
+            let checkup = self.examine(of_host.clone());
             self.context.checkups.record(checkup.clone(), Instant::now().into_std());
 
             let current = self.link.backend.leader().map(|leader| (leader, checkup));
@@ -109,13 +117,15 @@ impl Examiner {
         receipt.inspect_err(|error| tracing::debug!(%error, "cannot report the checkup")).ok()
     }
 
-    async fn examine(&self) -> Checkup {
+    async fn examine_host(&self) -> Vec<Symptom> {
         let config = self.config.clone();
         let dns = self.dns.settings();
         let journal_error = self.context.agent.journal_error();
-        let mut symptoms =
-            detached("checkup", move || host::symptoms(&config, &dns, journal_error)).await.unwrap_or_default();
+        detached("checkup", move || host::symptoms(&config, &dns, journal_error)).await.unwrap_or_default()
+    }
 
+    /// Adds all other symptoms to those of the host.
+    fn examine(&self, mut symptoms: Vec<Symptom>) -> Checkup {
         let config = &self.config;
         let context = &self.context;
         symptoms.extend(ports::symptoms(config, context, &self.tls));
