@@ -253,9 +253,9 @@ fn revoked_token_is_rejected() {
     });
     assert_eq!(ended.unwrap_err().code(), tonic::Code::PermissionDenied);
     for agent in cluster.agents() {
-        wait::until("DNS sees nothing any more", LIMIT, || {
-            let ports = seen(agent)?;
-            wait::ensure(ports.is_empty(), || format!("{ports:?}"))
+        wait::until("DNS fails", LIMIT, || {
+            let ports = seen(agent);
+            wait::ensure(ports.as_ref().is_err_and(|error| error.ends_with("Server Failure")), || format!("{ports:?}"))
         });
         assert_eq!(status(agent, "/v1/catalog/nodes?stale", Some(LOOKUPS)).unwrap(), (403, "ACL not found".into()));
     }

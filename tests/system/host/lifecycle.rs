@@ -65,7 +65,10 @@ fn a_server_reports_health_without_the_token_of_a_service_and_lends_no_permissio
     ask(server, "service/deregister/goes");
     wait_for_passing(&cluster, &["stays"]);
 
-    register(server, "stays", &json!({"CheckID": "serfHealth", "TTL": "1h"}));
+    // The agent accepts this check from the operator, but writes it with the token of its service.
+    register(server, "stays", &ttl());
+    let check = json!({"ID": "serfHealth", "Name": "c", "ServiceID": "stays", "TTL": "1h"});
+    server.http().put("/v1/agent/check/register", &check).unwrap();
     wait::until("the check of the node is refused", LIMIT, || {
         wait::ensure(server.log().contains("Missing node:write"), || server.log())
     });
