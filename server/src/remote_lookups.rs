@@ -9,10 +9,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use lictor_acl::{Authority, Credential};
-use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError};
+use lictor_acl::{Authority, Credential, Resource};
+use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError, routes::Route};
 use lictor_base::error_phrases::{ACL_NOT_FOUND, LACKS_GLOBAL_TOKEN};
-use lictor_reads::FAILOVER_PATH;
 use lictor_registry::{model::SecretDigest, view::Reader};
 
 use crate::remote_client::RemoteDatacenterClient;
@@ -27,7 +26,7 @@ pub struct RemoteLookups {
 impl RemoteLookups {
     fn replacement(&self, fetch: &Fetch) -> Option<Credential> {
         let own = self.authority.own().dns.clone();
-        if own.is_none() || !is_lookup(&fetch.path_and_query) {
+        if own.is_none() || !Route::of(&fetch.path_and_query).is_lookup {
             return None;
         }
         let state = self.reader.load();
@@ -41,21 +40,15 @@ impl RemoteLookups {
 
     /// Whether a lookup was refused for a token that the datacenter should have. If the primary lacks a token, it was deleted.
     fn lacks_global_token(&self, fetch: &Fetch, fetched: &Fetched) -> bool {
+        let route = Route::of(&fetch.path_and_query);
         fetched.status == 403
             && fetched.body == ACL_NOT_FOUND.as_str()
-            && is_lookup(&fetch.path_and_query)
+            && route.is_lookup
             // A query of that datacenter has the same error if its own token was deleted.
-            && !fetch.path_and_query.starts_with("/v1/query/")
+            && route.subject != Some(Resource::Query)
             && !self.authority.settings().names_as_primary(&fetch.datacenter)
             && self.authority.is_global(&fetch.token)
     }
-}
-
-/// Other routes must not get the servers' token: `acl/token/self` would return its secret.
-fn is_lookup(target: &str) -> bool {
-    ["/v1/health/", "/v1/catalog/", "/v1/query/", "/v1/status/cluster", FAILOVER_PATH]
-        .iter()
-        .any(|route| target.starts_with(route))
 }
 
 #[async_trait]

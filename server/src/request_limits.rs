@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Instant};
 
 use arc_swap::ArcSwap;
-use lictor_backend::Fetch;
+use lictor_backend::{Fetch, routes::Route};
 use lictor_config::RequestLimits;
 use lictor_net::limits::RateLimiter;
 use lictor_registry::{
@@ -15,17 +15,6 @@ use lictor_registry::{
     model::Origin,
 };
 use lictor_telemetry::metrics::ExceededLimit;
-
-/// The reads that are never shed.
-const VITAL_READS: [&str; 7] = [
-    "/v1/lictor/doctor",
-    "/v1/lictor/upgrade",
-    "/v1/acl/",
-    "/v1/operator/",
-    "/v1/status/",
-    "/v1/lictor/drains/",
-    "/v1/lictor/usage/top",
-];
 
 /// The limits in effect.
 #[derive(Default)]
@@ -57,10 +46,8 @@ impl RequestLimiter {
     /// Counts an HTTP request of another node. Returns whether it must be refused. Writes count when they are proposed.
     pub fn sheds_read(&self, fetch: &Fetch) -> bool {
         let limiters = self.0.load();
-        let target = &fetch.path_and_query;
-        let is_vital = VITAL_READS.iter().any(|path| target.starts_with(path));
         fetch.method == "GET"
-            && !is_vital
+            && !Route::of(&fetch.path_and_query).is_vital
             && !fetch.is_blocking()
             && limiters.sheds(limiters.reads.as_ref(), ExceededLimit::ServerReads)
     }

@@ -131,7 +131,8 @@ impl ServerContact {
         let reached = self.reached(&state);
         // The servers answer in place of a withheld view.
         let age = if self.reader.is_withheld() { Age::Known(silence) } else { state.view.age(reached, now) };
-        Contact { known_leader: is_recent && state.known_leader, silence, age, has_undecided_writes: false }
+        let known_leader = is_recent && state.known_leader;
+        Contact { known_leader, has_server: is_recent, silence, age, has_undecided_writes: false }
     }
 
     /// Records that the stream moves, because its link seems slow.

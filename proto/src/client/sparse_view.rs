@@ -4,22 +4,11 @@
 
 use std::sync::Arc;
 
-use lictor_backend::{Fetch, forward::REACH_LIMIT};
+use lictor_backend::{Fetch, forward::REACH_LIMIT, routes::Route};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::internal::AwaitedWrite;
-
-/// The paths of data that can change without a row in a view. Lookups are not among them, and never wait.
-const BEYOND_THE_VIEW: [&str; 7] = [
-    "/v1/kv/",
-    "/v1/session/",
-    "/v1/txn",
-    "/v1/lictor/history/",
-    "/v1/lictor/drains/",
-    "/v1/lictor/hosts",
-    "/v1/lictor/invitations",
-];
 
 /// The last write that a node's view has skipped. Clones share it.
 #[derive(Clone, Default)]
@@ -43,8 +32,7 @@ impl SparseView {
 
     pub(super) fn awaited_by(&self, fetch: &Fetch) -> Option<AwaitedWrite> {
         let is_stale = fetch.any_server && fetch.datacenter.is_empty();
-        let is_beyond_the_view = BEYOND_THE_VIEW.iter().any(|prefix| fetch.path_and_query.starts_with(prefix));
-        if is_stale && is_beyond_the_view { self.awaited() } else { None }
+        if is_stale && Route::of(&fetch.path_and_query).is_beyond_view { self.awaited() } else { None }
     }
 
     pub(super) fn awaited(&self) -> Option<AwaitedWrite> {

@@ -55,8 +55,8 @@ fn protected_services(state: &State, protection: Protection) -> (BTreeSet<String
     let mut services = BTreeSet::new();
     let mut instances = 0;
     for entry in state.services() {
-        let served = state.served(&entry.name, Status::Warning, Some(protection));
-        let protected = served.iter().filter(|instance| instance.is_protected(Status::Warning)).count();
+        let protected = state.protected(&entry.name, Status::Warning, Some(protection));
+        let protected = state.instances(&entry.name).filter(|instance| protected.contains(instance)).count();
         if protected > 0 {
             services.insert(entry.name.to_string());
             instances += protected;

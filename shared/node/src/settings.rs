@@ -99,9 +99,8 @@ pub(super) fn read_settings(config: &Config) -> lictor_reads::Settings {
         max_stale: config.values.discovery_max_stale,
         leader_wait: config.rpc_timeouts.hold,
         translates_wan: config.http_access.translates_wan,
-        protection: config.protection,
         cached_services: config.remote_copies.clone(),
-        requester: config.dns.requester.clone().unwrap_or_default(),
+        host: config.dns.host.clone(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! How current the view must be for a read.
+//! Whether the view may answer, and how current it must be for a read.
 //!
 //! A stale read uses the view as it is. Other reads ask the leader for its index (a read barrier) and wait until the view
 //! has reached it. Without a leader, or if the view lags, they use it as it is, while it is not older than
@@ -6,9 +6,11 @@
 
 use std::time::Duration;
 
+use lictor_acl::Rights;
 use lictor_backend::{BackendError, forward::RETRY_PAUSE};
 use lictor_registry::{
     model::Index,
+    state::State,
     view::{Age, Contact},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -29,22 +31,47 @@ pub enum Mode {
     Stale(Option<Duration>),
     /// This node's current view, with the headers of a cached response (`?cached`).
     Cached,
+    /// This node's current view, unless it is older than `discovery_max_stale`. It is for answers that cannot state their age.
+    Recent,
+}
+
+/// Why the view cannot answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ViewFault {
+    /// The servers answer in its place.
+    #[error("this agent has no copy of the registry: give it a token that can write its node (acl.tokens.agent)")]
+    Withheld,
+    #[error("this agent has not received the catalog yet")]
+    Unfilled,
+    #[error("this agent's copy of the catalog is older than discovery_max_stale")]
+    TooOld,
 }
 
 impl Mode {
     /// Whether the caller accepts data that a leader has not confirmed.
     #[must_use]
     pub fn allows_stale(self) -> bool {
-        matches!(self, Self::Stale(_) | Self::Cached)
+        matches!(self, Self::Stale(_) | Self::Cached | Self::Recent)
     }
 
     /// Whether data with this contact may answer without asking a server.
     #[must_use]
     pub fn accepts(self, contact: Contact) -> bool {
         match self {
-            Self::Cached => true,
+            Self::Cached | Self::Recent => true,
             Self::Stale(limit) => limit.is_none_or(|limit| contact.age <= Age::Known(limit)),
             Self::Leader | Self::Consistent => false,
+        }
+    }
+
+    /// The query parameter that asks another node for it.
+    pub(crate) fn parameter(self) -> String {
+        match self {
+            Self::Leader => "leader".into(),
+            Self::Consistent => "consistent".into(),
+            Self::Stale(None) | Self::Recent => "stale".into(),
+            Self::Stale(Some(limit)) => format!("max_stale={}ms", limit.as_millis()),
+            Self::Cached => "cached".into(),
         }
     }
 }
@@ -80,6 +107,32 @@ pub struct Freshness {
 }
 
 impl Reads {
+    /// Whether a state of the view may answer without asking the servers. Reads the clock.
+    ///
+    /// # Errors
+    /// The first [`ViewFault`] that applies.
+    pub fn check_view(&self, state: &State, mode: Mode) -> Result<(), ViewFault> {
+        if self.reader.is_withheld() {
+            Err(ViewFault::Withheld)
+        } else if state.index() == Index(0) {
+            Err(ViewFault::Unfilled)
+        } else if mode == Mode::Recent && self.backend.contact().is_too_old(self.settings.max_stale) {
+            Err(ViewFault::TooOld)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether a name that a caller does not find may exist all the same. Without a leader, that has two causes:
+    ///
+    /// - The caller may read nothing. The agent has then lost its tokens or its enrollment, or applies `down_policy`.
+    /// - The end of a server's log may have the registration.
+    pub fn may_miss_names(&self, rights: Option<&Rights>) -> bool {
+        let contact = self.backend.contact();
+        let sees_nothing = rights.is_some_and(|rights| !rights.sees_any_node() && !rights.sees_any_service());
+        !contact.known_leader && (sees_nothing || contact.has_undecided_writes)
+    }
+
     /// Ensures the requested consistency or fails. Waits for an election, but not for servers that have long been without a leader.
     ///
     /// # Errors
@@ -137,11 +190,6 @@ impl Reads {
         let contact = self.backend.contact();
         let is_filling = contact.known_leader && self.reader.load().index() == Index(0);
         (mode.accepts(contact) && !is_filling).then(|| self.read_stale(contact))
-    }
-
-    /// Whether the view is too old for an answer that cannot state its age. Reads the clock.
-    pub fn is_too_old(&self) -> bool {
-        self.backend.contact().is_too_old(self.settings.max_stale)
     }
 
     /// Returns when the view has every write acknowledged before the call.

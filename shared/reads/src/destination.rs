@@ -1,13 +1,13 @@
-//! Where calls of a name go. The DNS interface selects the instances as for its answers, and the proxy calls them.
+//! Where calls of a name go. The DNS interface asks the same question as for its answers, and the proxy calls the instances.
 
 use std::{collections::HashSet, net::IpAddr, sync::Arc};
 
 use async_trait::async_trait;
-use lictor_acl::{Credential, Denial};
+use lictor_acl::Credential;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use crate::{LookupError, ServiceSettings};
+use crate::{Confirmed, ServiceSettings, Unresolved};
 
 /// A name with this suffix may omit the domain, and `service`: `web.localhost`.
 pub const SHORT_SUFFIX: &str = ".localhost";
@@ -19,7 +19,7 @@ pub trait Resolver: Send + Sync + 'static {
     fn dns_name(&self, host: &str) -> Option<String>;
 
     /// Selects among the instances that `token` may read, or without one among those of DNS. The caller sets the time limit.
-    async fn resolve(&self, dns_name: &str, token: &Credential) -> Result<Destination, ResolveError>;
+    async fn resolve(&self, dns_name: &str, token: &Credential) -> Result<Destination, Unresolved>;
 
     /// The addresses that DNS answers have for the host name of an instance.
     async fn addresses(self: Arc<Self>, host: &str) -> Vec<IpAddr>;
@@ -34,8 +34,8 @@ pub struct Destination {
     pub datacenter: Option<SmolStr>,
     /// Whether the token sees an instance of the service, healthy or not.
     pub exists: bool,
-    /// Whether a server has answered. The view then does not report changes.
-    pub is_from_server: bool,
+    /// `None` if the view has answered. Otherwise it does not report changes.
+    pub confirmed: Option<Confirmed>,
     /// The accessor ID of the token.
     pub accessor: Option<Uuid>,
     pub settings: ServiceSettings,
@@ -54,24 +54,4 @@ pub struct Target {
     pub weight: u32,
     /// It is called only if no target of a lower rank accepts connections.
     pub rank: u32,
-}
-
-/// Why the instances behind a name are not known.
-#[derive(Debug, thiserror::Error)]
-pub enum ResolveError {
-    #[error("this agent has not received the catalog yet")]
-    NoState,
-    #[error("this agent's copy of the catalog is older than discovery_max_stale")]
-    TooOld,
-    #[error("the proxy's token is not accepted: {0} (see service_proxy.token)")]
-    Token(Denial),
-    #[error(transparent)]
-    Lookup(#[from] LookupError),
-}
-
-impl ResolveError {
-    /// Whether servers are needed and do not answer. An earlier result may then still be right.
-    pub fn is_outage(&self) -> bool {
-        matches!(self, Self::Lookup(error) if error.is_outage())
-    }
 }

@@ -1,14 +1,13 @@
 //! Why a DNS name has an answer or not (`lictor why`). The DNS interface finds these facts, and the HTTP interface words them.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::net::SocketAddr;
 
 use async_trait::async_trait;
 use lictor_acl::{Credential, Denial, Rights};
-use lictor_registry::{
-    state::{Instance, Policies, Verdict},
-    view::Age,
-};
+use lictor_registry::{state::Policies, view::Age};
 use smol_str::SmolStr;
+
+use crate::{Candidate, ViewFault};
 
 /// Explains the DNS answers of this agent.
 #[async_trait]
@@ -19,26 +18,6 @@ pub trait Explainer: Send + Sync + 'static {
     /// # Errors
     /// The caller may not read the service, the node or the query.
     async fn explain(&self, name: &str, token: &Credential, rights: &Rights) -> Result<Explanation, Denial>;
-}
-
-/// What DNS does with an instance: the first of these that applies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// The agent's token for DNS may not read it.
-    Hidden,
-    LacksTag,
-    LacksPort,
-    /// Its address is neither an IP address nor a host name.
-    InvalidAddress,
-    /// Its health and the service's policies decide.
-    Evaluated(Verdict),
-}
-
-impl Standing {
-    #[must_use]
-    pub fn is_served(self) -> bool {
-        matches!(self, Self::Evaluated(verdict) if verdict.is_served())
-    }
 }
 
 /// Something that concerns the name as a whole.
@@ -52,12 +31,8 @@ pub enum Finding {
     NoSuchForm(String),
     /// The service exists, but DNS reads a part of its name as a tag or a keyword.
     UnspeakableName,
-    /// The agent has not received the catalog yet.
-    NoState,
-    /// The copy is older than `discovery_max_stale`.
-    TooOld,
-    /// The servers refuse to send the catalog to this agent.
-    Withheld,
+    /// The agent's view does not answer.
+    View(ViewFault),
     /// The agent's token for DNS does not exist.
     UnknownDnsToken,
     /// That token may not read this `service` or `node`.
@@ -102,7 +77,8 @@ pub struct Explanation {
     /// Whether instances with a warning are left out (`only_passing`).
     pub only_passing: bool,
     pub policies: Policies,
-    pub instances: Vec<(Arc<Instance>, Standing)>,
+    /// The instances that the caller may see, each with its standing for the agent's token for DNS.
+    pub instances: Vec<Candidate>,
     pub findings: Vec<Finding>,
     /// Existing names that an unknown one may mean.
     pub similar: Vec<String>,

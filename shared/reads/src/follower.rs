@@ -9,6 +9,8 @@ use lictor_backend::{Backend, BackendError, Fetch, contact_of};
 use lictor_base::backoff::Backoff;
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::LookupError;
+
 /// A server adds up to this fraction to the duration of a blocking query: 1/16.
 pub const JITTER_PART: u32 = 16;
 /// The time allowed for a response, in addition to the duration of a blocking query.
@@ -39,27 +41,6 @@ pub struct Followed {
     pub index: u64,
     /// Whether the index is lower than the last one: the server lags, or has another lineage.
     pub is_older: bool,
-}
-
-/// Why a query has no data.
-#[derive(Debug, thiserror::Error)]
-pub enum FollowError {
-    /// No server has answered.
-    #[error(transparent)]
-    Unavailable(#[from] BackendError),
-    /// The server has answered with an error.
-    #[error("{reason}")]
-    Refused {
-        status: u16,
-        /// The body.
-        reason: String,
-    },
-    /// The response is larger than this many bytes.
-    #[error("the response exceeds {0} bytes")]
-    TooLarge(usize),
-    /// The response cannot be followed.
-    #[error("the response has no index")]
-    NoIndex,
 }
 
 /// The position of one reader in remote data.
@@ -94,12 +75,18 @@ impl Follower {
         self.index = 0;
     }
 
+    /// As [`Self::restart`], after a pause.
+    pub(crate) fn restart_after(&mut self, pause: Duration) {
+        self.restart();
+        self.not_before = Instant::now() + pause;
+    }
+
     /// Returns the data after its next change, or unchanged after [`Pace::wait`]. Use it also if its index is the same: the
     /// servers may have another lineage now. Cancel-safe.
     ///
     /// # Errors
-    /// [`FollowError`]. The next call pauses longer, and forgets the position, which may mean nothing to the servers that return.
-    pub async fn next(&mut self) -> Result<Followed, FollowError> {
+    /// [`LookupError`]. The next call pauses longer, and forgets the position, which may mean nothing to the servers that return.
+    pub async fn next(&mut self) -> Result<Followed, LookupError> {
         sleep_until(self.not_before).await;
         let followed = self.send().await;
         self.index = followed.as_ref().map_or(0, |followed| if followed.is_older { 0 } else { followed.index });
@@ -122,11 +109,11 @@ impl Follower {
         Fetch { path_and_query, any_server: true, limit: wait + wait / JITTER_PART + ANSWER_LIMIT, ..first }
     }
 
-    async fn send(&mut self) -> Result<Followed, FollowError> {
+    async fn send(&mut self) -> Result<Followed, LookupError> {
         let mut fetched = self.backend.fetch(self.query()).await?;
         let max_bytes = self.pace.max_bytes;
         if fetched.body.len() as u64 + fetched.rest_bytes > max_bytes as u64 {
-            return Err(FollowError::TooLarge(max_bytes));
+            return Err(LookupError::TooLarge(max_bytes));
         }
 
         let status = fetched.status;
@@ -134,11 +121,11 @@ impl Follower {
         let body = timeout(self.pace.wait, fetched.whole(max_bytes)).await;
         let body = body.map_err(|_| BackendError::Failed("no response in time".into()))??;
         if !matches!(status, 200 | 404) {
-            return Err(FollowError::Refused { status, reason: String::from_utf8_lossy(&body).into_owned() });
+            return Err(LookupError::of_response(status, &body));
         }
 
         let index = headers.get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
-        let index = index.ok_or(FollowError::NoIndex)?;
+        let index = index.ok_or(LookupError::NoIndex)?;
         if contact_of(&headers).known_leader {
             self.confirmed_index = index;
         } else if index < self.confirmed_index {

@@ -1,36 +1,31 @@
-//! The read layer of a node: where the data for a question comes from, and how current it is. HTTP, DNS and gRPC all use it.
+//! The read layer of a node: where the data for a question comes from, and how current it is. All interfaces use it.
 //!
-//! A read has up to three steps:
+//! `resolve` answers every [`Question`] about instances. Other reads have up to three steps:
 //!
 //! 1. [`Source::of`] decides where the data is: in the view, in a copy that the view must request first, or at a
 //!    server.
 //! 2. For data in the view, [`Reads::ensure`] waits until the view is as current as the caller's [`Mode`] requires.
-//! 3. For other data, [`Reads::look_up`] sends a [`Lookup`] to a server of this or another datacenter. The answer is a
-//!    small state. `prepared` does that for prepared queries, and `failover` asks other datacenters for them.
+//! 3. For other data, [`Reads::look_up`] sends a [`Lookup`] to a server of this or another datacenter.
 //!
-//! [`Follower`] keeps remote data up to date. `remote_services` uses it for the configured services of other
-//! datacenters (`cache.remote`), and `subscribed_services` for those that streams ask for. [`explanation`] has the
+//! [`Follower`] keeps remote data up to date, and `remote` uses it for the services of other datacenters. [`explanation`] has the
 //! facts by which DNS explains an answer to the HTTP interface, and [`destination`] those that it gives the proxy.
-//! [`scans`] runs the reads of large tables. `successors` keeps an empty new cluster of another datacenter from emptying all of these.
+//! [`scans`] runs the reads of large tables.
 //!
 //! Nodes forward reads as requests of Consul's HTTP API, so a server needs no second implementation of them, and nodes
-//! of different releases work together. DNS and gRPC ask typed questions, and only this crate writes them as paths.
+//! of different releases work together. The interfaces ask typed questions, and only this crate writes them as paths.
 
 mod consistency;
 pub mod copy_terms;
 pub mod destination;
 pub mod explanation;
-mod failover;
 mod follower;
 mod lookup;
-mod prepared;
-mod remote_services;
+mod remote;
+mod resolve;
 pub mod scans;
 mod service_settings;
 mod shared_lookups;
 mod source;
-mod subscribed_services;
-mod successors;
 #[cfg(test)]
 mod tests;
 
@@ -40,24 +35,31 @@ use lictor_acl::Authority;
 use lictor_backend::{Backend, forward::Timeouts};
 use lictor_base::tasks::Tasks;
 use lictor_gossip::Pool;
-use lictor_registry::{
-    state::{Protection, Requester},
-    view::Reader,
-};
+use lictor_registry::{state::Requester, view::Reader};
 pub use lictor_usage::Usage;
 
 pub use self::{
-    consistency::{Consistency, Freshness, Mode},
-    failover::{FAILOVER_PATH, FailoverRequest, ServerResult},
-    follower::{FollowError, Followed, Follower, JITTER_PART, Pace},
+    consistency::{Consistency, Freshness, Mode, ViewFault},
+    follower::{Followed, Follower, JITTER_PART, Pace},
     lookup::{Lookup, LookupError, LookupSubject},
-    remote_services::{CachedInstance, CachedInstances, CachedService, MAX_CACHED_SERVICES, RemoteService},
+    remote::{
+        copies::{CachedService, MAX_CACHED_SERVICES, RemoteService},
+        rows::{Confirmed, RemoteInstances, RemoteRow},
+        subscriptions::{MAX_SUBSCRIBED_SERVICES, Subscription},
+        verdicts,
+    },
+    resolve::{
+        ASKER, Caller, Candidate, Execution, FailoverRequest, Filter, Host, Known, Missing, OWN_NODE, Question,
+        Resolution, Snapshot, Standing, Target, Unknown, Unresolved, forwarded_near, names,
+    },
     service_settings::{Balance, InvalidSetting, ServiceSettings},
+    shared_lookups::Reply,
     source::Source,
-    subscribed_services::{MAX_SUBSCRIBED_SERVICES, SubscribedInstances},
-    successors::has_no_rows,
 };
-use self::{shared_lookups::SharedLookups, subscribed_services::SubscribedServices, successors::SuccessorGuard};
+use self::{
+    remote::{subscriptions::Subscriptions, successors::SuccessorGuard},
+    shared_lookups::SharedLookups,
+};
 
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -72,12 +74,9 @@ pub struct Settings {
     pub leader_wait: Duration,
     /// Whether answers about other datacenters have their WAN addresses (`translate_wan_addrs`).
     pub translates_wan: bool,
-    /// When the instances of vanished nodes are served nevertheless; `None`: never.
-    pub protection: Option<Protection>,
     /// The services of other datacenters that are always kept (`cache.remote`).
     pub cached_services: Vec<RemoteService>,
-    /// This agent, for services that prefer nearby instances.
-    pub requester: Requester,
+    pub host: Host,
 }
 
 impl Settings {
@@ -90,9 +89,8 @@ impl Settings {
             max_stale: Duration::MAX,
             leader_wait: Timeouts::default().hold,
             translates_wan: false,
-            protection: None,
             cached_services: Vec::new(),
-            requester: Requester { node: node_name.into(), ..Requester::default() },
+            host: Host { requester: Requester { node: node_name.into(), ..Requester::default() }, protection: None },
         }
     }
 }
@@ -111,7 +109,7 @@ pub struct Reads {
     /// Counts lookups.
     pub usage: Arc<Usage>,
     cached_services: Vec<CachedService>,
-    subscribed_services: SubscribedServices,
+    subscriptions: Subscriptions,
     shared_lookups: SharedLookups,
     successors: Arc<SuccessorGuard>,
     tasks: Tasks,
@@ -129,26 +127,22 @@ impl Reads {
         tasks: &Tasks,
     ) -> Arc<Self> {
         let successors = Arc::new(SuccessorGuard::new(backend.clone(), authority.clone(), settings.max_stale));
-        let remote: Arc<dyn Backend> = successors.clone();
-        let cached_services = remote_services::start(&settings, &remote, &authority, tasks);
-        Arc::new(Self {
+        let mut reads = Self {
             settings,
             reader,
             backend,
             authority,
             wan,
             usage,
-            cached_services,
-            subscribed_services: SubscribedServices::default(),
+            cached_services: Vec::new(),
+            subscriptions: Subscriptions::default(),
             shared_lookups: SharedLookups::default(),
             successors,
             tasks: tasks.clone(),
-        })
-    }
-
-    /// The backend for requests that may go to another datacenter.
-    pub fn remote_backend(&self) -> Arc<dyn Backend> {
-        self.successors.clone()
+        };
+        let configured = reads.settings.cached_services.iter().take(MAX_CACHED_SERVICES);
+        reads.cached_services = configured.map(|name| reads.keep(name.clone(), None)).collect();
+        Arc::new(reads)
     }
 
     /// Whether this node's configuration names a datacenter. It exists even if the servers have never met it.

@@ -1,30 +1,29 @@
-//! Questions about another datacenter, or about data that only the servers of this one have. The answer is a small state
-//! with the rows that the caller may see. Such reads are always stale.
+//! Asks a server of this or another datacenter. A [`Lookup`] is about nodes or lists of names, and a server's answer becomes a
+//! small state with the rows that the caller may see. Such reads are always stale.
 
-use std::{net::IpAddr, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use lictor_acl::{Credential, Denial};
-use lictor_backend::{BackendError, Fetch, coalesce::SharedRequest, datacenters::by_distance, prepared::near_address};
+use lictor_acl::{Credential, Resource};
+use lictor_backend::{BackendError, Fetch, coalesce::SharedRequest, datacenters::by_distance};
 use lictor_base::{error_phrases::NO_PATH, query::encode};
-use lictor_consul_json::{
-    remote::{self, RemoteRows},
-    translate::{translate, translate_of_others},
+use lictor_consul_json::{remote, translate::translate};
+use lictor_registry::{
+    model::{Index, Key},
+    state::{State, Topic},
 };
-use lictor_registry::{model::Key, state::Topic};
 use smol_str::SmolStr;
 
-use crate::{CachedService, Mode, Reads, shared_lookups::ServerLookup};
+use crate::{Caller, Reads, Reply, shared_lookups::ServerLookup};
 
 /// The time allowed for a response.
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// The largest response, in bytes.
 pub(crate) const MAX_BYTES: usize = 16 << 20;
 
-/// A question that this node's view cannot answer.
+/// A question that is not about the instances of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lookup {
-    /// The datacenter; empty: this one, or any that the prepared query fails over to.
+    /// The datacenter; empty: this one.
     pub datacenter: SmolStr,
     /// The requested data.
     pub subject: LookupSubject,
@@ -35,11 +34,7 @@ pub struct Lookup {
 pub enum LookupSubject {
     /// Whether the datacenter exists.
     Datacenter,
-    /// The instances of a service.
-    Service(SmolStr),
     Node(SmolStr),
-    /// The result of a prepared query, with the client's address if the order depends on it.
-    Query(SmolStr, Option<IpAddr>),
     /// The nodes whose names end in a dot and this text.
     NodesBelow(SmolStr),
     /// All services, with their tags.
@@ -48,18 +43,13 @@ pub enum LookupSubject {
     Address(IpAddr),
     /// The services with instances that have this address.
     ServicesAt(IpAddr),
-    /// The mesh proxies of a service, and its instances that need none.
-    Connect(SmolStr),
 }
 
 impl LookupSubject {
     /// What a view must have to answer this itself.
     pub fn topic(&self) -> Topic {
         match self {
-            Self::Service(name) => Topic::Service(Key::new(name)),
             Self::Node(name) => Topic::Node(Key::new(name)),
-            Self::Connect(name) => Topic::Proxies(Key::new(name)),
-            Self::Query(..) => Topic::Queries,
             Self::Datacenter | Self::NodesBelow(_) | Self::Address(_) => Topic::Nodes,
             Self::Services | Self::ServicesAt(_) => Topic::Services,
         }
@@ -72,12 +62,15 @@ pub enum LookupError {
     /// No server has answered.
     #[error(transparent)]
     Unavailable(#[from] BackendError),
-    /// The caller's token is not accepted here.
-    #[error(transparent)]
-    Denied(#[from] Denial),
     /// The server has answered with this status and body.
     #[error("{0}: {1}")]
     Refused(u16, String),
+    /// The response is larger than this many bytes.
+    #[error("the response exceeds {0} bytes")]
+    TooLarge(usize),
+    /// The response cannot be followed.
+    #[error("the response has no index")]
+    NoIndex,
     /// The response cannot be decoded.
     #[error("invalid response: {0}")]
     Invalid(#[from] serde_json::Error),
@@ -99,40 +92,47 @@ impl LookupError {
     }
 }
 
-/// The rows of a lookup; `None` if its datacenter or its prepared query does not exist.
-pub(crate) type LookupResult = Result<Option<RemoteRows>, LookupError>;
+/// A read at any server of a datacenter.
+pub(crate) struct ServerRequest<'a> {
+    /// The path with a query string.
+    target: String,
+    /// Empty: this one.
+    datacenter: &'a str,
+    /// The name that it looks up.
+    subject: Option<(Resource, &'a str)>,
+    /// Whether the data of a server without a leader may be older than `discovery_max_stale`.
+    pub accepts_any_age: bool,
+}
+
+impl<'a> ServerRequest<'a> {
+    pub fn new(target: String, datacenter: &'a str, subject: Option<(Resource, &'a str)>) -> Self {
+        Self { target, datacenter, subject, accepts_any_age: false }
+    }
+}
 
 impl Lookup {
-    /// The path and query string of the request. A prepared query measures distances from `near`, if that is given.
-    fn target(&self, near: Option<&str>) -> String {
-        let path = match &self.subject {
-            LookupSubject::Datacenter => return "/v1/catalog/datacenters".into(),
-            LookupSubject::Service(name) => format!("/v1/health/service/{}", encode(name)),
-            LookupSubject::Node(name) => format!("/v1/catalog/node/{}", encode(name)),
-            LookupSubject::Query(name, _) => format!("/v1/query/{}/execute", encode(name)),
-            LookupSubject::NodesBelow(_) | LookupSubject::Address(_) => "/v1/catalog/nodes".into(),
-            LookupSubject::Services | LookupSubject::ServicesAt(_) => "/v1/catalog/services".into(),
-            LookupSubject::Connect(name) => format!("/v1/health/connect/{}", encode(name)),
+    fn request(&self) -> ServerRequest<'_> {
+        let filtered = |path: &str, filter: String| format!("{path}?stale&filter={}", encode(&filter));
+        let target = match &self.subject {
+            LookupSubject::Datacenter => return ServerRequest::new("/v1/catalog/datacenters".into(), "", None),
+            LookupSubject::Node(name) => {
+                let target = format!("/v1/catalog/node/{}?stale", encode(name));
+                return ServerRequest::new(target, &self.datacenter, Some((Resource::Node, name)));
+            }
+            LookupSubject::NodesBelow(name) => {
+                filtered("/v1/catalog/nodes", format!("Node matches `(?i).[.]{}$`", regex::escape(name)))
+            }
+            LookupSubject::Address(ip) => filtered("/v1/catalog/nodes", format!("Address == `{ip}`")),
+            LookupSubject::Services => "/v1/catalog/services?stale".into(),
+            LookupSubject::ServicesAt(ip) => filtered("/v1/catalog/services", format!("ServiceAddress == `{ip}`")),
         };
-        let datacenter =
-            if self.datacenter.is_empty() { String::new() } else { format!("&dc={}", encode(&self.datacenter)) };
-
-        let (parameter, value) = match &self.subject {
-            LookupSubject::NodesBelow(name) => ("filter", format!("Node matches `(?i).[.]{}$`", regex::escape(name))),
-            LookupSubject::Address(ip) => ("filter", format!("Address == `{ip}`")),
-            LookupSubject::ServicesAt(ip) => ("filter", format!("ServiceAddress == `{ip}`")),
-            LookupSubject::Query(_, Some(requester)) => ("near", near_address(*requester)),
-            LookupSubject::Query(_, None) if near.is_some() => ("near", near.unwrap_or_default().to_owned()),
-            _ => return format!("{path}?stale{datacenter}"),
-        };
-        format!("{path}?stale{datacenter}&{parameter}={}", encode(&value))
+        ServerRequest::new(target, &self.datacenter, None)
     }
 
     /// The lookup that finds out whether there are names below this one, if it has no rows.
     fn below(&self) -> Option<Self> {
         let subject = match &self.subject {
             LookupSubject::Node(name) if !name.contains('`') => LookupSubject::NodesBelow(name.clone()),
-            LookupSubject::Service(name) if name.starts_with('_') => LookupSubject::Services,
             LookupSubject::Address(ip) => LookupSubject::ServicesAt(*ip),
             _ => return None,
         };
@@ -141,14 +141,26 @@ impl Lookup {
 }
 
 impl Reads {
-    /// Returns the rows of a lookup. For an empty result, returns the rows that show whether there are names below it.
-    /// `None` if the datacenter or the prepared query does not exist.
-    pub async fn look_up(&self, lookup: &Lookup, token: &Credential) -> Result<Option<RemoteRows>, LookupError> {
-        let rows = self.rows(lookup, token).await?;
-        match lookup.below().filter(|_| rows.as_ref().is_some_and(RemoteRows::is_empty)) {
-            Some(below) => self.rows(&below, token).await,
-            None => Ok(rows),
+    /// Returns a state with the rows of a lookup: the view if it has them or can copy them. A server's empty result has the rows that
+    /// show whether there are names below it. `None` if the datacenter does not exist.
+    pub async fn look_up(&self, lookup: &Lookup, token: &Credential) -> Result<Option<Arc<State>>, LookupError> {
+        if self.is_local(&lookup.datacenter) && !self.reader.is_withheld() {
+            let topic = lookup.subject.topic();
+            let state = self.reader.load_full();
+            if topic.can_be_copied() {
+                return Ok(Some(self.backend.copy(&self.reader, &topic).await?));
+            } else if state.covers(&topic) && state.index() > Index(0) {
+                return Ok(Some(state));
+            }
         }
+
+        let mut rows = self.rows(lookup, token).await?;
+        if let Some(below) = lookup.below()
+            && rows.as_ref().is_some_and(|state| state.nodes().next().is_none())
+        {
+            rows = self.rows(&below, token).await?;
+        }
+        Ok(rows.map(Arc::new))
     }
 
     /// The datacenters that this node knows itself, by distance. A sidecar knows only its own.
@@ -161,91 +173,76 @@ impl Reads {
         match error {
             // As in Consul, a client may name datacenters that do not exist.
             LookupError::Unavailable(BackendError::NoPath) => self.expects(datacenter),
-            error => error.is_outage(),
+            LookupError::Refused(..) => error.is_outage(),
+            _ => true,
         }
     }
 
-    async fn rows(&self, lookup: &Lookup, token: &Credential) -> LookupResult {
-        match &lookup.subject {
-            LookupSubject::Datacenter if self.expects(&lookup.datacenter) => Ok(Some(RemoteRows::empty())),
-            LookupSubject::Datacenter if self.settings.is_server => Ok(exists(&self.known_datacenters(), lookup)),
-            LookupSubject::Query(name, requester) if self.is_local(&lookup.datacenter) => {
-                self.execute_query(lookup, name, *requester, token).await
-            }
-            LookupSubject::Service(name) => match self.cached_service(&lookup.datacenter, name) {
-                Some(cached) => self.rows_of_cached(lookup, cached, token).await,
-                None => self.ask_server(lookup, None, token).await,
-            },
-            _ => self.ask_server(lookup, None, token).await,
-        }
-    }
-
-    async fn rows_of_cached(&self, lookup: &Lookup, cached: &CachedService, token: &Credential) -> LookupResult {
-        if cached.comes_first(Mode::Stale(None))
-            && let Some(instances) = cached.read(token, false).await
-        {
-            return self.decode(lookup, instances.body().as_bytes());
-        }
-        let found = self.ask_server(lookup, None, token).await;
-        if matches!(found, Err(LookupError::Unavailable(_) | LookupError::Refused(500.., _))) {
-            cached.recheck();
-        }
-        found
-    }
-
-    /// Sends a lookup to a server of its datacenter.
-    pub(crate) async fn ask_server(&self, lookup: &Lookup, near: Option<&str>, token: &Credential) -> LookupResult {
-        let is_remote = !self.is_local(&lookup.datacenter) && lookup.subject != LookupSubject::Datacenter;
-        let fetch = Fetch {
-            method: "GET".into(),
-            path_and_query: lookup.target(near),
-            datacenter: if is_remote { lookup.datacenter.to_string() } else { String::new() },
-            token: token.clone(),
-            any_server: true,
-            limit: ANSWER_LIMIT,
-            ..Fetch::default()
+    async fn rows(&self, lookup: &Lookup, token: &Credential) -> Result<Option<State>, LookupError> {
+        let exists = |datacenters: Vec<String>| {
+            datacenters.iter().any(|name| name.eq_ignore_ascii_case(&lookup.datacenter)).then(remote::empty)
         };
-
-        let request = ServerLookup { backend: self.remote_backend(), fetch, max_stale: self.settings.max_stale };
-        // A caller that shares a request may wait for two, which takes long between datacenters.
-        let response = if is_remote { request.ask().await } else { self.share(request).await };
-        let found = match response {
-            Ok((200, body)) if is_remote && self.settings.translates_wan => self.decode(lookup, &translate(body)),
-            Ok((200, body)) => self.decode(lookup, &self.with_wan_addresses_of_others(body)),
-            Ok((404, _)) => Ok(None),
-            Ok((status, body)) => Err(LookupError::of_response(status, &body)),
-            Err(error) => Err(error.into()),
-        };
-        match found {
-            Err(LookupError::Unavailable(BackendError::NoPath)) if !self.expects(&lookup.datacenter) => Ok(None),
-            found => found,
+        match lookup.subject {
+            LookupSubject::Datacenter if self.expects(&lookup.datacenter) => return Ok(Some(remote::empty())),
+            LookupSubject::Datacenter if self.settings.is_server => return Ok(exists(self.known_datacenters())),
+            _ => {}
         }
-    }
 
-    /// Translates the result of a prepared query that has failed over, if this node is configured to.
-    pub fn with_wan_addresses_of_others(&self, body: Bytes) -> Bytes {
-        if self.settings.translates_wan { translate_of_others(body, &self.settings.datacenter) } else { body }
-    }
-
-    pub(crate) fn decode(&self, lookup: &Lookup, body: &[u8]) -> LookupResult {
-        let uses_wan = |datacenter: &str| self.settings.translates_wan && !self.is_local(datacenter);
-        let in_wan = uses_wan(&lookup.datacenter);
+        let Some(reply) = self.ask_server(lookup.request(), Caller::agent(token)).await? else { return Ok(None) };
+        let in_wan = self.translates(&lookup.datacenter);
+        let body = if in_wan { translate(reply.body) } else { reply.body };
         let rows = match &lookup.subject {
-            LookupSubject::Datacenter => return Ok(exists(&serde_json::from_slice::<Vec<String>>(body)?, lookup)),
-            LookupSubject::Service(_) => remote::instances(body, in_wan),
-            LookupSubject::Node(_) => remote::node(body, in_wan),
-            LookupSubject::Query(name, _) => remote::execution(body, name, uses_wan),
-            LookupSubject::NodesBelow(_) | LookupSubject::Address(_) => remote::nodes(body),
-            LookupSubject::Services => remote::services(body, ""),
-            LookupSubject::ServicesAt(ip) => remote::services(body, &ip.to_string()),
-            LookupSubject::Connect(name) => remote::connect(body, name, in_wan),
+            LookupSubject::Datacenter => return Ok(exists(serde_json::from_slice(&body)?)),
+            LookupSubject::Node(_) => remote::node(&body, in_wan),
+            LookupSubject::NodesBelow(_) | LookupSubject::Address(_) => remote::nodes(&body),
+            LookupSubject::Services => remote::services(&body, ""),
+            LookupSubject::ServicesAt(ip) => remote::services(&body, &ip.to_string()),
         };
         Ok(Some(rows?))
     }
-}
 
-fn exists(datacenters: &[String], lookup: &Lookup) -> Option<RemoteRows> {
-    datacenters.iter().any(|name| name.eq_ignore_ascii_case(&lookup.datacenter)).then(RemoteRows::empty)
+    /// `None` if the datacenter or the requested object does not exist.
+    pub(crate) async fn ask_server(
+        &self,
+        request: ServerRequest<'_>,
+        caller: Caller<'_>,
+    ) -> Result<Option<Reply>, LookupError> {
+        let ServerRequest { target, datacenter, subject, accepts_any_age } = request;
+        let max_stale = (!accepts_any_age).then_some(self.settings.max_stale);
+        let mut fetch = Fetch {
+            method: "GET".into(),
+            path_and_query: target,
+            token: caller.token.clone(),
+            any_server: true,
+            limit: ANSWER_LIMIT,
+            claimant: caller.claimant,
+            ..Fetch::default()
+        };
+
+        let response = if self.is_local(datacenter) {
+            self.share(ServerLookup { backend: self.backend.clone(), fetch, max_stale }).await
+        } else {
+            fetch.path_and_query = format!("{}&dc={}", fetch.path_and_query, encode(datacenter));
+            fetch.datacenter = datacenter.into();
+            // A caller that shares a request may wait for two, which takes long between datacenters.
+            ServerLookup { backend: self.remote_backend(subject), fetch, max_stale }.ask().await
+        };
+        let error = match response {
+            Ok((200, reply)) => return Ok(Some(reply)),
+            Ok((404, _)) => return Ok(None),
+            Ok((status, reply)) => LookupError::of_response(status, &reply.body),
+            Err(error) => error.into(),
+        };
+        match error {
+            LookupError::Unavailable(BackendError::NoPath) if !self.expects(datacenter) => Ok(None),
+            error => Err(error),
+        }
+    }
+
+    /// Whether the answers about a datacenter have its WAN addresses.
+    pub(crate) fn translates(&self, datacenter: &str) -> bool {
+        self.settings.translates_wan && !self.is_local(datacenter)
+    }
 }
 
 #[cfg(test)]
@@ -254,24 +251,20 @@ mod tests {
 
     #[test]
     fn requested_subject() {
-        for (datacenter, subject, target) in [
-            ("dc2", LookupSubject::Service("web".into()), "/v1/health/service/web?stale&dc=dc2"),
-            ("a b", LookupSubject::Node("n/1".into()), "/v1/catalog/node/n%2F1?stale&dc=a%20b"),
-            ("", LookupSubject::Query("geo".into(), None), "/v1/query/geo/execute?stale"),
-            ("dc2", LookupSubject::Datacenter, "/v1/catalog/datacenters"),
-            ("dc2", LookupSubject::Services, "/v1/catalog/services?stale&dc=dc2"),
+        for (subject, target) in [
+            (LookupSubject::Node("n/1".into()), "/v1/catalog/node/n%2F1?stale"),
+            (LookupSubject::Datacenter, "/v1/catalog/datacenters"),
+            (LookupSubject::Services, "/v1/catalog/services?stale"),
             (
-                "dc2",
                 LookupSubject::NodesBelow("b.c".into()),
-                "/v1/catalog/nodes?stale&dc=dc2&filter=Node%20matches%20%60%28%3Fi%29.%5B.%5Db%5C.c%24%60",
+                "/v1/catalog/nodes?stale&filter=Node%20matches%20%60%28%3Fi%29.%5B.%5Db%5C.c%24%60",
             ),
             (
-                "",
                 LookupSubject::Address("fd00::1".parse().unwrap()),
                 "/v1/catalog/nodes?stale&filter=Address%20%3D%3D%20%60fd00::1%60",
             ),
         ] {
-            assert_eq!(Lookup { datacenter: datacenter.into(), subject }.target(None), target);
+            assert_eq!(Lookup { datacenter: "dc2".into(), subject }.request().target, target);
         }
     }
 }

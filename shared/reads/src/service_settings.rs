@@ -110,7 +110,7 @@ const SETTINGS: [Setting; 5] = [
 
 impl ServiceSettings {
     /// Invalid values count as missing.
-    pub fn of<'a>(instances: impl Iterator<Item = &'a Instance>) -> Self {
+    pub(crate) fn of<'a>(instances: impl Iterator<Item = &'a Instance>) -> Self {
         let mut settings = Self::default();
         let Some(latest) = instances.max_by_key(|instance| instance.service.modify_index) else { return settings };
         for Setting { key, apply, .. } in SETTINGS {

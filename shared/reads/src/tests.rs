@@ -3,19 +3,21 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use lictor_acl::Credential;
+use lictor_acl::{Credential, Resource};
 use lictor_backend::{Fetch, FetchHandler, Fetched, datacenters::CLUSTER_HEADER, fake::Fake};
 use lictor_base::{cluster::ClusterId, error_phrases::NO_PATH, tasks::Tasks};
 use lictor_registry::{
     command::{Command, QueryCommand, Registration},
     level::{ClusterLevel, LevelRise},
     lineage::Lineage,
-    model::{Index, Node, PreparedQuery, Service, ServiceQuery},
+    model::{Index, Key, Node, PreparedQuery, Service, ServiceQuery},
+    state::Topic,
+    view,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{Follower, Lookup, LookupSubject, Mode, Pace, Reads, Settings};
+use crate::{Caller, Follower, Missing, Mode, Pace, Question, Reads, Resolution, Settings};
 
 const MAX_STALE: Duration = Duration::from_secs(3600);
 const WEB: &str = r#"[{"Node": {"Node": "n"}, "Service": {"ID": "web", "Service": "web"}}]"#;
@@ -51,6 +53,10 @@ fn sidecar(backend: &Arc<Fake>) -> Arc<Reads> {
     )
 }
 
+async fn resolve(reads: &Reads, question: &Question<'_>) -> Resolution {
+    reads.resolve(question, Caller::agent(&Credential::none())).await
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_follower_starts_again_after_older_data_or_an_error_and_pauses_longer_each_time() {
     let backend = backend(vec![(200, 7), (404, 9), (200, 8), (500, 0), (500, 0), (200, 3)]);
@@ -75,13 +81,14 @@ async fn a_follower_starts_again_after_older_data_or_an_error_and_pauses_longer_
 
 #[tokio::test]
 async fn concurrent_lookups_share_a_request_only_with_the_same_token() {
-    let lookup = Lookup { datacenter: "dc1".into(), subject: LookupSubject::Service("web".into()) };
+    let lookup =
+        crate::Lookup { datacenter: "dc1".into(), subject: crate::LookupSubject::Address([10, 0, 0, 1].into()) };
     for (tokens, requests) in [(["a", "a"], 1), (["a", "b"], 2)] {
-        let backend = backend(vec![(200, 1); 2]);
+        let backend = backend(vec![(404, 1); 2]);
         let [one, other] = tokens.map(Credential::new);
         let reads = sidecar(&backend);
         let found = tokio::join!(reads.look_up(&lookup, &one), reads.look_up(&lookup, &other));
-        assert!(matches!(found, (Ok(Some(_)), Ok(Some(_)))));
+        assert!(matches!(found, (Ok(None), Ok(None))));
         assert_eq!(backend.fetches().len(), requests, "{tokens:?}");
     }
 }
@@ -103,15 +110,27 @@ async fn without_servers_a_prepared_query_gets_the_instances_of_the_view() {
             PreparedQuery { id: uuid::Uuid::from_u128(id), name: name.into(), service, ..PreparedQuery::default() };
         backend.apply(&Command::Query(QueryCommand::Create(Box::new(query))));
     }
-    let reads = sidecar(&backend);
+    // The view has no coordinates.
+    let (mut writer, reader) = view::new();
+    let services = ["web", "absent"].map(|name| Topic::Service(Key::new(name)));
+    writer.replace(backend.reader().load().restricted_to(services));
+    let usage = crate::Usage::new(false, reader.clone());
+    let reads = Reads::start(
+        Settings::new("n", "dc1"),
+        reader,
+        backend.clone(),
+        backend.authority(),
+        None,
+        usage,
+        &Tasks::new(),
+    );
     for has_leader in [true, false] {
         if !has_leader {
             backend.lose_leader(Duration::ZERO);
         }
-        for (name, instances) in [("web", Some(1)), ("absent", Some(0)), ("unknown", None)] {
-            let lookup = Lookup { datacenter: "".into(), subject: LookupSubject::Query(name.into(), None) };
-            let rows = reads.look_up(&lookup, &Credential::none()).await.unwrap();
-            assert_eq!(rows.map(|rows| rows.state.instance_count()), instances, "{name} {has_leader}");
+        for (name, expected) in [("web", (1, None)), ("absent", (0, None)), ("unknown", (0, Some(Missing::Query)))] {
+            let known = resolve(&reads, &Question::query(name)).await.unwrap();
+            assert_eq!((known.served().count(), known.missing), expected, "{name} {has_leader}");
         }
     }
     let asked: Vec<_> = backend.fetches().into_iter().map(|fetch| fetch.path_and_query).collect();
@@ -186,9 +205,9 @@ async fn a_remote_name_is_denied_only_by_servers_that_can_know() {
     let first = *remote.lock();
     let successor = Remote { cluster: ClusterId::random(), body: "[]", ..first };
     let no_path = Remote { status: 500, body: NO_PATH.as_str(), ..first };
-    let lookup = Lookup { datacenter: "dc2".into(), subject: LookupSubject::Service("web".into()) };
-    let outcome = async || match reads.look_up(&lookup, &Credential::none()).await {
-        Ok(Some(rows)) if !rows.is_empty() => "found",
+    let question = Question { datacenter: Some("dc2".into()), ..Question::service("web") };
+    let outcome = async || match resolve(&reads, &question).await {
+        Ok(known) if !known.is_empty() => "found",
         Err(error) if error.is_outage() => "unknown",
         _ => "denied",
     };
@@ -214,9 +233,10 @@ async fn a_remote_name_is_denied_only_by_servers_that_can_know() {
 
 #[tokio::test(start_paused = true)]
 async fn a_successor_that_has_a_service_may_select_none_of_its_instances() {
-    for (path, filtered) in
-        [("/v1/health/service/web?passing", "[]"), ("/v1/query/near/execute", r#"{"Service": "web", "Nodes": []}"#)]
-    {
+    for (path, subject, filtered) in [
+        ("/v1/health/service/web?passing", (Resource::Service, "web"), "[]"),
+        ("/v1/query/near/execute", (Resource::Query, "near"), r#"{"Service": "web", "Nodes": []}"#),
+    ] {
         let (reads, remote) = with_remote();
         let first = *remote.lock();
         let successor = Remote { cluster: ClusterId::random(), filtered, ..first };
@@ -228,7 +248,11 @@ async fn a_successor_that_has_a_service_may_select_none_of_its_instances() {
             ("its removal", Remote { body: "[]", ..successor }, true),
         ] {
             *remote.lock() = response;
-            assert_eq!(reads.remote_backend().fetch(fetch.clone()).await.is_ok(), is_answered, "{path}: {what}");
+            assert_eq!(
+                reads.remote_backend(Some(subject)).fetch(fetch.clone()).await.is_ok(),
+                is_answered,
+                "{path}: {what}"
+            );
         }
     }
 }
@@ -249,7 +273,8 @@ async fn a_subscription_outlasts_outdated_servers_and_an_empty_successor() {
     ] {
         *remote.lock() = response;
         tokio::time::sleep(Duration::from_secs(40)).await;
-        assert_eq!(subscription.borrow().instances.len(), instances, "{what}");
+        let known = subscription.resolve(&Question::service("web")).unwrap();
+        assert_eq!(known.served().count(), instances, "{what}");
     }
 }
 
@@ -265,13 +290,12 @@ async fn an_empty_failover_of_older_servers_counts_only_with_a_leader() {
     backend.apply(&Command::Query(QueryCommand::Create(Box::new(query))));
 
     let reads = sidecar(&backend);
-    let lookup = Lookup { datacenter: "".into(), subject: LookupSubject::Query("web".into(), None) };
-    let look_up = async || reads.look_up(&lookup, &Credential::none()).await;
-    assert!(look_up().await.unwrap().unwrap().is_empty());
+    let look_up = async || resolve(&reads, &Question::query("web")).await;
+    assert!(look_up().await.unwrap().is_empty());
     backend.lose_leader(Duration::ZERO);
     assert!(look_up().await.is_err_and(|error| error.is_outage()));
     backend.apply(&Command::RaiseLevel(Arc::new(LevelRise::without_archive(ClusterLevel::V4))));
-    assert!(look_up().await.unwrap().unwrap().is_empty());
+    assert!(look_up().await.unwrap().is_empty());
 }
 
 #[test]

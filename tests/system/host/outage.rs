@@ -59,11 +59,15 @@ fn passes(agent: &Agent, service: &str, expected: &[&str]) -> Result<(), String>
     wait::ensure(passing == expected && ports.len() == expected.len(), || format!("{service}: {passing:?} {ports:?}"))
 }
 
-/// DNS denies the name, or fails if the agent knows only its own instance.
+/// DNS and HTTP deny the name, or both fail because the agent knows only its own instance.
 fn is_left_out(agent: &Agent, service: &str) -> Result<(), String> {
-    let passing = agent.passing(service)?;
-    let answers = agent.dns().ask(Transport::Udp, &format!("{service}.service.consul"), RecordType::SRV)?.answers;
-    wait::ensure(passing.is_empty() && answers.is_empty(), || format!("{service}: {passing:?} {answers:?}"))
+    let http = agent.http().get(&format!("/v1/health/service/{service}?passing"))?;
+    let dns = agent.dns().ask(Transport::Udp, &format!("{service}.service.consul"), RecordType::SRV)?;
+    let agree = match dns.metadata.response_code {
+        ResponseCode::NXDomain => http.text() == "[]",
+        code => code == ResponseCode::ServFail && http.status == 500,
+    };
+    wait::ensure(agree, || format!("{service}: {http:?} {dns:?}"))
 }
 
 fn says(agent: &Agent, line: &str) -> Result<(), String> {

@@ -132,6 +132,7 @@ impl RaftNode {
             || self.inner.log.last().is_some_and(|last| last.index > self.inner.reader.load().log_index());
         Contact {
             known_leader: leader.is_some(),
+            has_server: true,
             silence: silence.unwrap_or_else(|| contact.since_start()),
             age: contact.age(),
             has_undecided_writes: silence.is_none() && has_unapplied_entries(),

@@ -4,7 +4,7 @@
 //! finds the leader, retries and shares identical requests, for both. `write_batches` combines concurrent writes,
 //! and [`handshake_backoff`] spares overloaded servers.
 //! `copy` waits for parts of the catalog that a sidecar does not have yet, [`datacenters`] connects servers to other
-//! datacenters, and [`prepared`] executes prepared queries. [`json_call`] has the calls to the leader that are JSON.
+//! datacenters, and [`routes`] says where each request may go. [`json_call`] has the calls to the leader that are JSON.
 
 pub mod coalesce;
 mod copy;
@@ -19,9 +19,9 @@ mod local_interface;
 mod measured_backend;
 mod messages;
 mod pool_size;
-pub mod prepared;
 mod rate_limited_backend;
 mod request;
+pub mod routes;
 pub mod tokens;
 pub mod upgrade;
 pub mod write_batches;

@@ -1,9 +1,9 @@
 //! Finds out why a name has an answer or not (`lictor why`).
 //!
 //! Whether it has one is the result of real queries, which take the path of those from clients. The standing of each instance
-//! comes from `answer::selection`, which also selects the instances of an answer.
+//! comes from the same question that an answer asks.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
 use hickory_proto::{
@@ -14,22 +14,17 @@ use lictor_acl::{Credential, Denial, Level, Resource, Rights};
 use lictor_base::suggestion::similar;
 use lictor_config::dns::{self, Settings};
 use lictor_reads::{
-    Lookup, LookupSubject,
-    explanation::{Explainer, Explanation, Finding, Standing},
+    Caller, Candidate, Known, Lookup, LookupSubject, Missing, Mode, Question, Standing, Unknown, Unresolved, ViewFault,
+    explanation::{Explainer, Explanation, Finding},
 };
-use lictor_registry::{
-    model::Index,
-    state::{Policies, State},
-};
+use lictor_registry::state::{Policies, State};
 use smol_str::SmolStr;
-use tokio::time::timeout;
 
 use super::{
-    answer::{is_other_datacenter, selection::Selection},
     client::Client,
     destinations::subject_of_host,
-    other_datacenters::TIMEOUT,
-    question::{self, Subject},
+    pending::in_time,
+    question::{self, Subject, about_instances},
     responder::Responder,
 };
 
@@ -80,10 +75,9 @@ impl Inquiry<'_> {
         );
         if of_service.is_none() {
             let may_read = self.rights.allow(Resource::Service, Level::Read, text);
-            let rows =
-                if may_read { self.rows(LookupSubject::Service(text.into()), self.token).await.ok() } else { None };
+            let known = if may_read { self.resolve(Question::service(text), self.token).await.ok() } else { None };
             self.facts.findings.push(match as_domain {
-                _ if rows.is_some_and(|state| self.sees_any(&state, text)) => Finding::UnspeakableName,
+                _ if known.is_some_and(|known| visible(&known).next().is_some()) => Finding::UnspeakableName,
                 Some(_) => Finding::Elsewhere(domain),
                 None => Finding::InvalidName,
             });
@@ -116,30 +110,30 @@ impl Inquiry<'_> {
         };
         rights.require(resource, Level::Read, subject_name)?;
 
-        self.facts.datacenter = datacenter.clone().filter(|datacenter| is_other_datacenter(datacenter, settings));
+        self.facts.datacenter.clone_from(datacenter);
         self.facts.sees_all = self.sees_all(resource, subject_name);
         (self.facts.code, self.facts.has_answer) = self.ask(name).await;
         self.examine_agent(resource, subject_name).await;
 
-        let examined = match &subject {
-            Subject::Service { tag, port, .. } => {
+        let examined = match (&subject, about_instances(&subject, settings)) {
+            (Subject::Service { tag, port, .. }, Some(question)) => {
                 self.facts.service = subject_name.clone();
                 self.facts.tag = tag.clone();
                 self.facts.port = port.clone();
                 if let Some(datacenter) = self.facts.datacenter.clone() {
                     self.examine_copy(datacenter, subject_name).await;
                 }
-                self.service().await
+                self.service(question).await
             }
-            Subject::Node { .. } => self.node(subject_name).await,
-            Subject::Query { .. } => {
+            (Subject::Node { .. }, _) => self.node(subject_name).await,
+            (Subject::Query { .. }, Some(question)) => {
                 self.require_all_instances()?;
-                self.examine_failover(subject_name).await;
+                self.examine_failover(&question).await;
                 self.query(subject_name)
             }
             _ => self.require_all_instances().map(|()| Err(Finding::Mesh(subject_name.clone())))?,
         };
-        let has_state = !self.facts.findings.contains(&Finding::NoState);
+        let has_state = !self.facts.findings.contains(&Finding::View(ViewFault::Unfilled));
         self.facts.findings.extend(examined.err().filter(|_| has_state));
         if has_state {
             self.examine_proxy(&subject).await;
@@ -196,12 +190,10 @@ impl Inquiry<'_> {
     async fn examine_agent(&mut self, resource: Resource, name: &SmolStr) {
         let reads = &self.responder.reads;
         let findings = &mut self.facts.findings;
-        if reads.reader.is_withheld() {
-            findings.push(Finding::Withheld);
-        } else if reads.reader.load().index() == Index(0) {
-            return findings.push(Finding::NoState);
-        } else if reads.is_too_old() {
-            findings.push(Finding::TooOld);
+        let fault = reads.check_view(&reads.reader.load(), Mode::Recent).err();
+        findings.extend(fault.map(Finding::View));
+        if fault == Some(ViewFault::Unfilled) {
+            return;
         }
 
         match reads.authority.identify(&reads.authority.dns_credential()).await {
@@ -220,28 +212,23 @@ impl Inquiry<'_> {
         let reads = &self.responder.reads;
         if let Some(cached) = reads.cached_service(&datacenter, service)
             && let Some(copy) = cached.read(&reads.authority.dns_credential(), false).await
-            && !copy.contact.known_leader
+            && !copy.contact().known_leader
         {
-            self.facts.findings.push(Finding::StaleCopy(datacenter, copy.contact.age));
+            self.facts.findings.push(Finding::StaleCopy(datacenter, copy.contact().age));
         }
     }
 
     /// Finds out whether a prepared query needs servers that do not answer.
-    async fn examine_failover(&mut self, name: &SmolStr) {
+    async fn examine_failover(&mut self, question: &Question<'_>) {
         let reads = &self.responder.reads;
-        let datacenter = self.facts.datacenter.clone().unwrap_or_default();
-        let lookup = Lookup { datacenter, subject: LookupSubject::Query(name.clone(), None) };
-        let error = match timeout(TIMEOUT, reads.look_up(&lookup, &reads.authority.dns_credential())).await {
-            Ok(Ok(None)) => return,
-            Ok(Ok(Some(rows))) => {
-                let service = rows.state.queries().next().map(|query| query.service.service.clone());
-                return self.examine_copy(rows.datacenter, &service.unwrap_or_default()).await;
+        let token = reads.authority.dns_credential();
+        match in_time(reads.resolve(question, Caller::agent(&token))).await {
+            Ok(Known { datacenter: Some(datacenter), service, .. }) => self.examine_copy(datacenter, &service).await,
+            // A fault of the view has its own finding.
+            Err(error) if self.facts.code == "SERVFAIL" && !matches!(error, Unresolved::Unknown(Unknown::View(_))) => {
+                self.facts.findings.push(Finding::Unavailable(error.to_string()));
             }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("no response within {TIMEOUT:?}"),
-        };
-        if self.facts.code == "SERVFAIL" {
-            self.facts.findings.push(Finding::Unavailable(error));
+            _ => {}
         }
     }
 
@@ -271,7 +258,7 @@ impl Inquiry<'_> {
             (Ok(_), Some(datacenter)) => authority.identify_in(datacenter, true, &proxy.token),
         };
         let Some(caller) = caller else { return };
-        let nodes = self.facts.instances.iter().map(|(instance, _)| (Resource::Node, instance.node.name.as_str()));
+        let nodes = self.facts.instances.iter().map(|own| (Resource::Node, own.instance.node.name.as_str()));
         let mut needed = std::iter::once((Resource::Service, service.as_str())).chain(nodes);
         if let Some((resource, name)) =
             needed.find(|(resource, name)| !caller.rights.allow(*resource, Level::Read, name))
@@ -280,24 +267,26 @@ impl Inquiry<'_> {
         }
     }
 
-    /// A state with these rows. From a server, it has only what the token may read.
-    async fn rows(&self, subject: LookupSubject, token: &Credential) -> Result<Arc<State>, Finding> {
-        let reads = &self.responder.reads;
-        let topic = subject.topic();
-        let unavailable = |error: &dyn ToString| Finding::Unavailable(error.to_string());
-        if self.uses_view() {
-            let state = reads.reader.load_full();
-            if state.covers(&topic) && state.index() > Index(0) {
-                return Ok(state);
-            } else if topic.can_be_copied() {
-                return reads.backend.copy(&reads.reader, &topic).await.map_err(|error| unavailable(&error));
+    /// The instances for a token, also from a view that is too old or incomplete.
+    async fn resolve(&self, question: Question<'_>, token: &Credential) -> Result<Known, Finding> {
+        let question = Question { mode: Mode::Stale(None), ..question };
+        match self.responder.reads.resolve(&question, Caller::agent(token)).await {
+            Ok(Known { missing: Some(Missing::Datacenter), .. }) => {
+                Err(Finding::NoDatacenter(question.datacenter.unwrap_or_default()))
             }
+            Ok(known) => Ok(known),
+            Err(Unresolved::Unknown(Unknown::Incomplete(known))) => Ok(*known),
+            Err(Unresolved::Denied(_)) => Ok(Known::default()),
+            Err(unknown) => Err(Finding::Unavailable(unknown.to_string())),
         }
+    }
 
+    /// A state with these rows. From a server, it has only what the caller may read.
+    async fn rows(&self, subject: LookupSubject) -> Result<Arc<State>, Finding> {
         let datacenter = self.facts.datacenter.clone().unwrap_or_else(|| self.settings.datacenter.clone());
-        match reads.look_up(&Lookup { datacenter: datacenter.clone(), subject }, token).await {
-            Ok(rows) => rows.map(|rows| Arc::new(rows.state)).ok_or(Finding::NoDatacenter(datacenter)),
-            Err(error) => Err(unavailable(&error)),
+        match self.responder.reads.look_up(&Lookup { datacenter: datacenter.clone(), subject }, self.token).await {
+            Ok(rows) => rows.ok_or(Finding::NoDatacenter(datacenter)),
+            Err(error) => Err(Finding::Unavailable(error.to_string())),
         }
     }
 
@@ -309,54 +298,39 @@ impl Inquiry<'_> {
         state.instances(service).any(|instance| self.rights.sees_instance(&instance.node.name, service))
     }
 
-    async fn service(&mut self) -> Result<(), Finding> {
-        let responder = self.responder;
+    async fn service(&mut self, question: Question<'_>) -> Result<(), Finding> {
         let service = self.facts.service.clone();
         let had_answer = self.facts.has_answer;
         // Until the instances are known, the answer could reveal those that the caller may not see.
         self.facts.has_answer &= self.facts.sees_all;
-        let caller_state = self.rows(LookupSubject::Service(service.clone()), self.token).await?;
-        if !self.sees_any(&caller_state, &service) {
-            let all = self.rows(LookupSubject::Services, self.token).await.unwrap_or_default();
+        let for_caller = self.resolve(question.clone(), self.token).await?;
+        let is_readable = |own: &&Candidate| self.rights.sees_instance(&own.instance.node.name, &service);
+        let mut instances: Vec<_> = visible(&for_caller).filter(is_readable).cloned().collect();
+        if instances.is_empty() {
+            let all = self.rows(LookupSubject::Services).await.unwrap_or_default();
             let names = all.services().map(|own| own.name.as_str()).filter(|own| self.sees_any(&all, own));
             self.facts.similar = similar(&service, names).into_iter().map(String::from).collect();
             return Err(Finding::Unknown("service", service));
         }
 
-        let dns_state = match self.uses_view() {
-            true => caller_state.clone(),
-            false => {
-                self.rows(LookupSubject::Service(service.clone()), &responder.reads.authority.dns_credential()).await?
-            }
-        };
-        let remote = self.facts.datacenter.as_ref().map(|datacenter| self.settings.of_datacenter(datacenter));
-        let rights = responder.rights().filter(|_| remote.is_none());
-        let tag = self.facts.tag.as_deref();
-        let port = self.facts.port.as_deref();
-        let selection = Selection { service: &service, tag, port, rights: rights.as_deref() };
-        let (standings, policies) = selection.standings(&dns_state, remote.as_ref().unwrap_or(self.settings));
-
-        let mut standings = standings.into_iter().peekable();
-        for instance in caller_state.instances(&service) {
-            // Both lists have the same order.
-            while standings.next_if(|(own, _)| own.node_and_id() < instance.node_and_id()).is_some() {}
-            let standing = standings.next_if(|(own, _)| own.node_and_id() == instance.node_and_id());
-            let standing = standing.map_or(Standing::Hidden, |(_, standing)| standing);
-            if self.rights.sees_instance(&instance.node.name, &service) {
-                self.facts.instances.push((instance.clone(), standing));
-            }
+        let for_dns = self.resolve(question, &self.responder.reads.authority.dns_credential()).await?;
+        let standings = for_dns.candidates().iter().map(|own| (own.instance.node_and_id(), own.standing));
+        let standings: HashMap<_, _> = standings.collect();
+        for Candidate { instance, standing } in &mut instances {
+            *standing = standings.get(&instance.node_and_id()).copied().unwrap_or(Standing::Hidden);
         }
 
-        self.facts.has_answer = had_answer && self.facts.instances.iter().any(|(_, standing)| standing.is_served());
+        self.facts.has_answer = had_answer && instances.iter().any(|own| own.standing.is_served());
         let is_visible = |(key, value): &(&str, SmolStr)| {
-            self.facts.instances.iter().any(|(own, _)| own.service.meta.get(*key) == Some(value))
+            instances.iter().any(|own| own.instance.service.meta.get(*key) == Some(value))
         };
-        self.facts.policies = Policies { invalid: policies.invalid.clone().filter(is_visible), ..policies };
+        self.facts.policies = Policies { invalid: for_dns.policies.invalid.filter(is_visible), ..for_dns.policies };
+        self.facts.instances = instances;
         Ok(())
     }
 
     async fn node(&mut self, name: &SmolStr) -> Result<(), Finding> {
-        if self.rows(LookupSubject::Node(name.clone()), self.token).await?.node(name).is_some() {
+        if self.rows(LookupSubject::Node(name.clone())).await?.node(name).is_some() {
             return Ok(());
         }
         if self.uses_view() {
@@ -381,6 +355,10 @@ impl Inquiry<'_> {
             }
         }
     }
+}
+
+fn visible(known: &Known) -> impl Iterator<Item = &Candidate> {
+    known.candidates().iter().filter(|candidate| candidate.standing != Standing::Hidden)
 }
 
 /// Whether two names have the same service or query, whatever their tags and ports.

@@ -3,8 +3,6 @@
 //! Pure, except for the random order of records. Invalid packets never cause a panic, and the cost is bounded by the
 //! packet's size: the counts in the header are not trusted.
 
-use std::net::IpAddr;
-
 use hickory_proto::{
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
     rr::{
@@ -14,15 +12,12 @@ use hickory_proto::{
     serialize::binary::{BinDecodable, BinDecoder},
 };
 use lictor_config::dns::Settings;
-use lictor_consul_json::remote::RemoteRows;
-use lictor_reads::{Lookup, LookupSubject};
 use lictor_registry::state::State;
 use rand::Rng;
 
 use super::{
-    answer::{AnswerSource, DnsAnswer, QueryContext, answer_executed_query, answer_question, may_resolve},
+    answer::{AnswerSource, DnsAnswer, Pending, QueryContext, answer_question, may_resolve},
     follow::Follow,
-    partial_view::MissingData,
     recursor::{ForwardedQuery, RecursorAnswer},
     truncate::{Envelope, Limit, fit},
 };
@@ -75,37 +70,19 @@ pub(super) enum Wait {
     Forward(Box<Forward>),
     /// The answer refers to names that need further queries.
     Follow(Box<Follow>),
-    /// Another datacenter answers.
-    RemoteQuery(Box<PendingRemoteQuery>),
-    /// The view lacks data for the answer.
-    MissingData(Box<IncompleteAnswer>),
+    /// The snapshot lacks data for the answer.
+    Data(Box<PendingQuery>),
 }
 
-/// A query that cannot be answered from the view alone.
+/// A query that is answered again when its data has arrived.
 #[derive(Debug)]
-pub(super) struct IncompleteAnswer {
+pub(super) struct PendingQuery {
     pub packet: Vec<u8>,
-    pub missing: MissingData,
+    pub pending: Pending,
     envelope: Envelope,
-}
-
-impl IncompleteAnswer {
-    /// A SERVFAIL response.
-    pub(super) fn fail(self) -> Option<Vec<u8>> {
-        self.envelope.refuse(ResponseCode::ServFail)
-    }
-}
-
-/// A query for another datacenter.
-#[derive(Debug)]
-pub(super) struct PendingRemoteQuery {
-    pub lookup: Lookup,
-    envelope: Envelope,
-    /// The answer if the name does not exist there.
+    /// The answer if the name does not exist.
     answer: DnsAnswer,
     limit: Limit,
-    requester: Option<IpAddr>,
-    is_stub: bool,
 }
 
 /// A query for the recursors.
@@ -183,10 +160,6 @@ pub(super) fn evaluate_query(
     envelope.edns = edns.as_ref().map(|edns| response_edns(edns, subnet.filter(|_| is_for_requester)));
 
     match evaluated {
-        Ok(DnsAnswer { missing: Some(missing), .. }) => {
-            let incomplete = IncompleteAnswer { packet: packet.to_vec(), missing, envelope };
-            Some(Step::Wait(Wait::MissingData(Box::new(incomplete))))
-        }
         Ok(answer) if is_forwarded => match ForwardedQuery::read(packet, &header.metadata, edns.as_ref()) {
             Some(upstream_query) => {
                 let exists = answer.code == ResponseCode::NoError;
@@ -197,16 +170,9 @@ pub(super) fn evaluate_query(
         },
         Ok(answer) if !answer.unresolved.is_empty() => envelope.complete(answer, limit),
         Ok(mut answer) => {
-            if let Some(lookup) = answer.lookup.take() {
-                let pending = PendingRemoteQuery {
-                    lookup,
-                    envelope,
-                    answer,
-                    limit,
-                    requester: context.requester,
-                    is_stub: context.is_stub,
-                };
-                return Some(Step::Wait(Wait::RemoteQuery(Box::new(pending))));
+            if let Some(pending) = answer.pending.take() {
+                let query = PendingQuery { packet: packet.to_vec(), pending, envelope, answer, limit };
+                return Some(Step::Wait(Wait::Data(Box::new(query))));
             }
 
             let message = envelope.send(&answer, limit)?;
@@ -233,7 +199,7 @@ impl Wait {
     /// The response if there are no recursors and no other datacenters.
     pub(super) fn give_up(self) -> Option<Vec<u8>> {
         match self {
-            Self::RemoteQuery(question) => question.give_up(),
+            Self::Data(query) => query.give_up(),
             Self::Follow(follow) => follow.send(),
             other => other.fail(),
         }
@@ -244,8 +210,7 @@ impl Wait {
         match self {
             Self::Forward(forward) => forward.fail(),
             Self::Follow(follow) => follow.fail(),
-            Self::RemoteQuery(question) => question.fail(),
-            Self::MissingData(incomplete) => incomplete.fail(),
+            Self::Data(query) => query.fail(),
         }
     }
 }
@@ -301,7 +266,7 @@ impl Forward {
     }
 }
 
-impl PendingRemoteQuery {
+impl PendingQuery {
     /// The response if the name does not exist.
     pub(super) fn give_up(self) -> Option<Vec<u8>> {
         self.envelope.send(&self.answer, self.limit)
@@ -310,28 +275,6 @@ impl PendingRemoteQuery {
     /// A SERVFAIL response.
     pub(super) fn fail(self) -> Option<Vec<u8>> {
         self.envelope.refuse(ResponseCode::ServFail)
-    }
-
-    /// Builds the response from the other datacenter's data. Names in it belong to that datacenter.
-    pub(super) fn finish(self, rows: &RemoteRows, settings: &Settings) -> Option<Step> {
-        let datacenter = if rows.datacenter.is_empty() { &self.lookup.datacenter } else { &rows.datacenter };
-        let settings = settings.of_datacenter(datacenter);
-        let query = self.envelope.query.as_ref()?;
-        let mut context = QueryContext {
-            max_records: self.limit.max_answers() + 1,
-            requester: self.requester,
-            is_stub: self.is_stub,
-            has_only_subject: true,
-            ..QueryContext::new(rand::rng(), None)
-        };
-        let answer = match &self.lookup {
-            // The queried name contains no datacenter, or a different one.
-            Lookup { subject: LookupSubject::Query(name, _), .. } => {
-                answer_executed_query(&rows.state, &settings, query, name, &mut context)
-            }
-            _ => answer_question(&rows.state, &settings, &query.name, query.query_type, &mut context),
-        };
-        self.envelope.complete(answer, self.limit)
     }
 }
 

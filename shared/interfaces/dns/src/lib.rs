@@ -24,8 +24,8 @@
 //! `recursion_networks`, they are refused (`access_limits`, which also implements response rate limiting). If the view
 //! is too old (`freshness`), queries for our names get SERVFAIL.
 //!
-//! Queries for other datacenters (`other_datacenters`) are lookups of [`lictor_reads`]. So are those for data that
-//! this node does not have, if it copies only a part of the catalog (`partial_view`).
+//! [`lictor_reads`] selects the instances. `pending` waits for what the snapshot lacks: the data of other datacenters, and that of this one if
+//! this node copies only a part of the catalog.
 
 mod access_limits;
 mod address;
@@ -41,8 +41,7 @@ mod interface;
 mod local;
 mod message;
 mod options;
-mod other_datacenters;
-mod partial_view;
+mod pending;
 mod question;
 mod records;
 mod recursor;

@@ -7,7 +7,7 @@ use hickory_proto::rr::{
     rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV, TXT},
 };
 use lictor_config::dns::Settings;
-use lictor_registry::{model::Node, state::Instance};
+use lictor_registry::model::Node;
 
 /// The longest string in a TXT record (RFC 1035, section 3.3).
 const MAX_STRING_BYTES: usize = 255;
@@ -81,9 +81,9 @@ pub(super) fn name_server(domain: &Name, ttl: u32, target: Name) -> Record {
     Record::from_rdata(domain.clone(), ttl, RData::NS(NS(target)))
 }
 
-/// SRV (RFC 2782), with priority 1 and the weight for the instance's current health.
-pub(super) fn server(name: Name, ttl: u32, instance: &Instance, port: u16, target: Name) -> Record {
-    let weight = u16::try_from(instance.weight()).unwrap_or(u16::MAX);
+/// SRV (RFC 2782), with priority 1.
+pub(super) fn server(name: Name, ttl: u32, weight: u32, port: u16, target: Name) -> Record {
+    let weight = u16::try_from(weight).unwrap_or(u16::MAX);
     Record::from_rdata(name, ttl, RData::SRV(SRV::new(1, weight, port, target)))
 }
 

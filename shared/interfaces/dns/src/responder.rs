@@ -5,11 +5,11 @@ use std::{net::IpAddr, sync::Arc, time::Instant};
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use hickory_proto::rr::rdata::opt::EdnsCode;
-use lictor_acl::Rights;
+use lictor_acl::{Denial, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_config::service_proxy::ServiceProxy;
 use lictor_net::limits::{Capacity, Lease};
-use lictor_reads::Reads;
+use lictor_reads::{Mode, Reads, ViewFault};
 use lictor_registry::state::State;
 use lictor_telemetry::metrics::{DNS_SECONDS, ExceededLimit, count_dns, observe_dns};
 use lictor_usage::Interface;
@@ -18,10 +18,8 @@ use crate::{
     DnsInterface,
     answer::QueryContext,
     client::Client,
-    freshness::may_miss_names,
-    handler::{IncompleteAnswer, Step, Transport, Wait, evaluate_query},
-    options, other_datacenters,
-    partial_view::MissingData,
+    handler::{Step, Transport, Wait, evaluate_query},
+    options,
     setup::Setup,
 };
 
@@ -123,20 +121,14 @@ impl Responder {
         self.complete_step(self.first_step(packet, &setup, client), &setup, client)
     }
 
-    /// Whether the view may answer: the servers send it, and the permissions of DNS clients are known.
-    pub(crate) fn can_use_view(&self) -> bool {
-        let Reads { reader, authority, .. } = &*self.reads;
-        !reader.is_withheld() && (!authority.is_enabled() || authority.dns_caller().is_some())
-    }
-
     /// The permissions of DNS clients; `None`: no restriction. DNS queries carry no token, so the node's own token applies.
-    pub(crate) fn rights(&self) -> Option<Arc<Rights>> {
+    pub(crate) fn rights(&self) -> Result<Option<Arc<Rights>>, Denial> {
         let authority = &self.reads.authority;
         if !authority.is_enabled() {
-            return None;
+            return Ok(None);
         }
-        let caller = authority.dns_caller().unwrap_or_else(|| authority.denied_caller());
-        (!caller.rights.sees_all_instances()).then(|| caller.rights.clone())
+        let caller = authority.dns_caller().ok_or(Denial::NotFound)?;
+        Ok((!caller.rights.sees_all_instances()).then(|| caller.rights.clone()))
     }
 
     /// Handles a packet without the response cache, and counts its lookup unless the agent itself asks. A view that cannot be used counts
@@ -144,13 +136,16 @@ impl Responder {
     pub(crate) fn first_step(&self, packet: &[u8], setup: &Setup, client: Client) -> Option<Step> {
         let mut context = QueryContext::new(rand::rng(), None);
         let view = self.reads.reader.load();
-        let state = if self.reads.is_too_old() || !self.can_use_view() {
-            context.asks_servers = self.reads.reader.is_withheld();
-            &self.empty_state
-        } else {
-            context.rights = self.rights();
-            context.may_miss_names = may_miss_names(&self.reads);
-            &view
+        let state = match (self.reads.check_view(&view, Mode::Recent), self.rights()) {
+            (Ok(()), Ok(rights)) => {
+                context.may_miss_names = self.reads.may_miss_names(rights.as_deref());
+                context.rights = rights;
+                &view
+            }
+            (fault, _) => {
+                context.asks_servers = fault == Err(ViewFault::Withheld);
+                &self.empty_state
+            }
         };
 
         let step = evaluate_query(packet, client.transport, state, &setup.settings, &mut context);
@@ -186,7 +181,7 @@ impl Responder {
         match wait {
             Wait::Forward(forward) => setup.recursors.query_permit(&forward.upstream_query, client.claimant()),
             Wait::Follow(_) => self.following.take(client.claimant(), 1).ok(),
-            Wait::RemoteQuery(_) | Wait::MissingData(_) => self.lookups.take(client.claimant(), 1).ok(),
+            Wait::Data(_) => self.lookups.take(client.claimant(), 1).ok(),
         }
     }
 
@@ -198,27 +193,9 @@ impl Responder {
             Wait::Follow(follow) => {
                 return follow.resolve(client, |packet, client| self.resolve(&packet, client)).await;
             }
-            Wait::RemoteQuery(query) => Box::pin(other_datacenters::answer(*query, &self.reads, &setup.settings)).await,
-            Wait::MissingData(incomplete) => match Box::pin(self.complete_data(&incomplete, &setup, client)).await {
-                None => return incomplete.fail(),
-                step => step,
-            },
+            Wait::Data(query) => Box::pin(self.complete(*query, client.transport, &setup.settings)).await,
         };
         drop(permit);
         self.complete_step(next, &setup, deeper).response().await
-    }
-
-    /// Gets the missing data, and answers again. Returns `None` if no server has answered.
-    async fn complete_data(&self, incomplete: &IncompleteAnswer, setup: &Setup, client: Client) -> Option<Step> {
-        let authority = &self.reads.authority;
-        let token = authority.dns_credential();
-        let state = incomplete.missing.clone().get(&self.reads, &token, setup.settings.has_other_names()).await?;
-        // Without the permissions, every name would seem not to exist.
-        authority.identify(&token).await.ok()?;
-
-        let mut context = QueryContext::new(rand::rng(), None);
-        context.rights = self.rights();
-        context.has_only_subject = matches!(incomplete.missing, MissingData::Rows(_));
-        evaluate_query(&incomplete.packet, client.transport, &state, &setup.settings, &mut context)
     }
 }

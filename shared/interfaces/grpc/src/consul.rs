@@ -145,7 +145,7 @@ impl ServerDiscoveryService for ConsulServices {
 
         let watch = ServersWatch {
             registry: self.registry.clone(),
-            changes: self.registry.reader().wait_for(&Topic::Service(Key::new(SERVER_SERVICE))),
+            changes: self.registry.reads().reader.wait_for(&Topic::Service(Key::new(SERVER_SERVICE))),
             access: authorization.authority.changes(),
             authorization,
             _stream_permits: stream_permits,
@@ -181,9 +181,10 @@ impl ServersWatch {
                 return Err(Status::unauthenticated("the token or its permissions have changed"));
             }
 
-            let report = self.registry.backend().servers(true, &self.authorization.authority.own_credential()).await;
+            let report =
+                self.registry.reads().backend.servers(true, &self.authorization.authority.own_credential()).await;
             let servers = report
-                .map(|report| servers(&self.registry.reader().load(), &report.servers, self.in_wan))
+                .map(|report| servers(&self.registry.reads().reader.load(), &report.servers, self.in_wan))
                 .unwrap_or_default();
             if servers != self.sent && !servers.is_empty() {
                 return Ok(servers);

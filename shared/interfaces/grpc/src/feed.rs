@@ -26,49 +26,31 @@ struct Newest<S: Subject> {
     state: Weak<State>,
     /// Orders the snapshots of a view, whose index may decrease when it is replaced.
     order: (u64, Index),
-    snapshot: FeedSnapshot<S>,
-}
-
-/// The content of a subject at an index.
-pub struct FeedSnapshot<S: Subject> {
-    pub index: Index,
-    /// The same allocation as before if nothing has changed.
-    pub content: Arc<Content<S::Row>>,
-}
-
-impl<S: Subject> Clone for FeedSnapshot<S> {
-    fn clone(&self) -> Self {
-        Self { index: self.index, content: self.content.clone() }
-    }
+    content: Arc<Content<S::Row>>,
 }
 
 impl<S: Subject> Feed<S> {
     /// Creates a feed without content.
     pub fn new(subject: S) -> Self {
-        let newest = Newest {
-            state: Weak::new(),
-            order: (0, Index(0)),
-            snapshot: FeedSnapshot { index: Index(0), content: Arc::default() },
-        };
+        let newest = Newest { state: Weak::new(), order: (0, Index(0)), content: Arc::default() };
         Self { subject, newest: Mutex::new(newest) }
     }
 
-    /// The subject's content in `state`, or in a newer snapshot that another stream has already seen.
-    pub fn at(&self, state: &Arc<State>) -> FeedSnapshot<S> {
+    /// The subject's content in `state`. It is the same allocation as before if nothing has changed.
+    pub fn at(&self, state: &Arc<State>) -> Arc<Content<S::Row>> {
         let mut newest = self.newest.lock();
-        let order = (state.replacements(), state.index());
-        if order < newest.order || std::ptr::eq(newest.state.as_ptr(), Arc::as_ptr(state)) {
-            return newest.snapshot.clone();
+        if std::ptr::eq(newest.state.as_ptr(), Arc::as_ptr(state)) {
+            return newest.content.clone();
         }
 
-        let content = self.subject.list(state, &newest.snapshot.content);
-        newest.state = Arc::downgrade(state);
-        newest.order = order;
-        newest.snapshot.index = state.index();
-        if !content.is_same(&newest.snapshot.content) {
-            newest.snapshot.content = Arc::new(content);
+        let content = self.subject.list(state, &newest.content);
+        let content = if content.is_same(&newest.content) { newest.content.clone() } else { Arc::new(content) };
+        // Another stream may have seen a newer snapshot already.
+        let order = (state.replacements(), state.index());
+        if order >= newest.order {
+            *newest = Newest { state: Arc::downgrade(state), order, content: content.clone() };
         }
-        newest.snapshot.clone()
+        content
     }
 }
 

@@ -107,7 +107,7 @@ impl GrpcServer {
         let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
         let reader = reads.reader.clone();
         let registry = RegistryService::new(&reads, streams_per_client, &tasks);
-        let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), reads };
+        let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default() };
         let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
         let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));
         let memory = CallMemory::new(applications.memory_per_client);

@@ -1,16 +1,17 @@
 //! What each watch selects from its subject, and the messages in which it is sent. Requests are
 //! validated here; an invalid one is rejected with a status that names the field.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use lictor_acl::{Level, Resource, Rights};
 use lictor_consul_json::instance_filter::InstanceFilter;
 use lictor_proto::v1::{
     self, ServiceState, Wanted, watch_node_response, watch_service_response, watch_services_response,
 };
+use lictor_reads::{Filter, Mode, Question, Snapshot, Standing};
 use lictor_registry::{
     model::{Key, Status as Health},
-    state::{Instance, Requester, Steering, Verdict},
+    state::Instance,
 };
 use tonic::Status;
 
@@ -26,18 +27,8 @@ pub const MAX_TAGS: usize = 64;
 /// The most instances in a response to `Resolve`.
 pub const MAX_RESOLVED: usize = 1000;
 
-/// How a row relates to a watch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RowMatch {
-    /// The watcher may not see the row, as if it did not exist.
-    Hidden,
-    /// The row does not match the request.
-    Other,
-    /// The row matches, except for its health or its distance.
-    Matching,
-    /// The row is sent.
-    Selected,
-}
+/// The responses of `lictor.v1` state their age, so it answers from a view of any age.
+pub const MODE: Mode = Mode::Stale(None);
 
 /// An event of a watch.
 pub enum Event<R: Row> {
@@ -51,8 +42,11 @@ pub enum Event<R: Row> {
     Heartbeat(v1::Freshness),
 }
 
+/// The rows of a selection.
+pub type RowOf<S> = <<S as Selection>::Subject as Subject>::Row;
+
 /// The selection of one watch.
-pub trait Selection: Send + Sync + 'static {
+pub trait Selection: Sized + Send + Sync + 'static {
     /// The watched subject.
     type Subject: Subject;
     /// The messages of the stream.
@@ -60,37 +54,36 @@ pub trait Selection: Send + Sync + 'static {
     /// The shortest time between two deltas.
     const PACE: Duration = Duration::ZERO;
 
-    /// How a row relates to this watch.
-    fn standing(&self, entry: &Entry<<Self::Subject as Subject>::Row>) -> RowMatch;
+    /// Whether the watch includes a row, as far as the row alone decides that. It is asked once for each version of a row.
+    fn admits(&self, entry: &Entry<RowOf<Self>>) -> bool;
 
-    /// Corrects the standings of all entries by what depends on the whole set.
-    fn steer(&self, _: &[Arc<Entry<<Self::Subject as Subject>::Row>>], _: &mut [RowMatch]) {}
+    /// The standing of each entry of the snapshot, given whether it is admitted. `None` if the set is not known.
+    fn standings(&self, _: &Snapshot<'_>, _: &[Arc<Entry<RowOf<Self>>>], admitted: &[bool]) -> Option<Vec<Standing>> {
+        Some(
+            admitted.iter().map(|is_admitted| if *is_admitted { Standing::Served } else { Standing::Hidden }).collect(),
+        )
+    }
 
     /// Converts an event to a message.
-    fn response(position: v1::Position, event: Event<<Self::Subject as Subject>::Row>) -> Self::Response;
+    fn response(position: v1::Position, event: Event<RowOf<Self>>) -> Self::Response;
 }
 
 /// Selects instances of a service.
 pub struct ServiceSelection {
-    wanted: Wanted,
-    tags: Vec<String>,
+    /// Without the filter.
+    pub question: Question<'static>,
     filter: Option<InstanceFilter>,
-    rights: Arc<Rights>,
-    requester: Requester,
 }
 
 impl ServiceSelection {
     /// Validates the conditions of a request.
-    pub fn new(
-        wanted: i32,
-        tags: Vec<String>,
-        filter: &str,
-        datacenter: &str,
-        requester: &Requester,
-        rights: Arc<Rights>,
-    ) -> Result<Self, Status> {
-        let wanted = Wanted::try_from(wanted)
-            .map_err(|_| Status::invalid_argument(format!("wanted: invalid value {wanted}")))?;
+    pub fn new(service: &Key, wanted: i32, tags: Vec<String>, filter: &str, datacenter: &str) -> Result<Self, Status> {
+        let worst = match Wanted::try_from(wanted) {
+            Ok(Wanted::Unspecified | Wanted::Healthy) => Health::Warning,
+            Ok(Wanted::Passing) => Health::Passing,
+            Ok(Wanted::All) => Health::Critical,
+            Err(_) => return Err(Status::invalid_argument(format!("wanted: invalid value {wanted}"))),
+        };
         if tags.len() > MAX_TAGS {
             return Err(Status::invalid_argument(format!("tags: {} items, the maximum is {MAX_TAGS}", tags.len())));
         }
@@ -110,57 +103,25 @@ impl ServiceSelection {
                     .map_err(|error| Status::invalid_argument(format!("filter: {error}")))?,
             ),
         };
-        Ok(Self { wanted, tags, filter, rights, requester: requester.clone() })
+        let tags = tags.into_iter().map(Into::into).collect();
+        Ok(Self { question: Question { tags, worst, mode: MODE, ..Question::service(service.as_str()) }, filter })
     }
 
-    /// Applies the service's lookup policies to the standings of its instances.
-    pub fn apply_policies<'a>(&self, instances: impl Iterator<Item = &'a Instance>, standings: &mut [RowMatch]) {
-        if self.wanted == Wanted::All {
-            return;
-        }
-        let candidates = instances.zip(standings).filter(|(_, standing)| **standing >= RowMatch::Matching);
-        let candidates: Vec<_> =
-            candidates.map(|(instance, standing)| (instance, *standing == RowMatch::Selected, standing)).collect();
-        let steering = Steering::of(
-            candidates.iter().map(|(instance, is_healthy, _)| (*instance, *is_healthy)),
-            Some(&self.requester),
-        );
-
-        for (instance, is_healthy, standing) in candidates {
-            *standing = match steering.verdict(instance, is_healthy) {
-                Verdict::Served | Verdict::LastResort => RowMatch::Selected,
-                Verdict::Unhealthy | Verdict::Distant => RowMatch::Matching,
-            };
-        }
-    }
-
-    /// How an instance relates to this watch, without the policies.
-    pub fn standing_of(&self, instance: &Instance) -> RowMatch {
-        if !self.rights.sees_instance(&instance.node.name, &instance.service.name) {
-            return RowMatch::Hidden;
-        }
-        let matches = self.tags.iter().all(|tag| instance.has_tag(tag))
-            && self.filter.as_ref().is_none_or(|filter| filter.keeps(instance));
-        let healthy = match self.wanted {
-            Wanted::Unspecified | Wanted::Healthy => instance.status() != Health::Critical,
-            Wanted::Passing => instance.status() == Health::Passing,
-            Wanted::All => true,
-        };
-        match (matches, healthy) {
-            (false, _) => RowMatch::Other,
-            (true, false) => RowMatch::Matching,
-            (true, true) => RowMatch::Selected,
-        }
+    pub fn passes_filter(&self, instance: &Instance) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.keeps(instance))
     }
 }
 
 /// The state of a service whose instances have these standings.
-pub fn service_state(standings: impl Iterator<Item = RowMatch>) -> ServiceState {
-    match standings.filter(|standing| *standing != RowMatch::Hidden).max() {
-        None | Some(RowMatch::Hidden) => ServiceState::Unknown,
-        Some(RowMatch::Other) => ServiceState::NoneMatches,
-        Some(RowMatch::Matching) => ServiceState::NoneHealthy,
-        Some(RowMatch::Selected) => ServiceState::Available,
+pub fn service_state(mut standings: impl Iterator<Item = Standing> + Clone) -> ServiceState {
+    if standings.clone().any(Standing::is_served) {
+        ServiceState::Available
+    } else if standings.clone().any(Standing::is_matching) {
+        ServiceState::NoneHealthy
+    } else if standings.any(|standing| standing != Standing::Hidden) {
+        ServiceState::NoneMatches
+    } else {
+        ServiceState::Unknown
     }
 }
 
@@ -168,13 +129,24 @@ impl Selection for ServiceSelection {
     type Subject = ServiceSubject;
     type Response = v1::WatchServiceResponse;
 
-    fn standing(&self, entry: &Entry<v1::Instance>) -> RowMatch {
-        entry.instance.as_ref().map_or(RowMatch::Other, |instance| self.standing_of(instance))
+    fn admits(&self, entry: &Entry<v1::Instance>) -> bool {
+        entry.instance.as_ref().is_some_and(|instance| self.passes_filter(instance))
     }
 
-    fn steer(&self, entries: &[Arc<Entry<v1::Instance>>], standings: &mut [RowMatch]) {
-        // Every entry of a service has its instance.
-        self.apply_policies(entries.iter().filter_map(|entry| entry.instance.as_deref()), standings);
+    fn standings(
+        &self,
+        snapshot: &Snapshot<'_>,
+        entries: &[Arc<Entry<v1::Instance>>],
+        admitted: &[bool],
+    ) -> Option<Vec<Standing>> {
+        // The entries have the snapshot's instances. The filter is not evaluated again for those that have not changed.
+        let address = |instance: &Instance| std::ptr::from_ref(instance).addr();
+        let filtered = entries.iter().zip(admitted).filter(|(_, is_admitted)| !**is_admitted);
+        let filtered: HashSet<_> = filtered.filter_map(|(entry, _)| entry.instance.as_deref()).map(address).collect();
+        let passes = |instance: &Instance| !filtered.contains(&address(instance));
+
+        let known = snapshot.select(&Question { filter: Some(Filter(&passes)), ..self.question.clone() }).ok()?;
+        Some(known.standings().collect())
     }
 
     fn response(position: v1::Position, event: Event<v1::Instance>) -> v1::WatchServiceResponse {
@@ -198,10 +170,6 @@ impl Selection for ServiceSelection {
     }
 }
 
-fn select_if(is_visible: bool) -> RowMatch {
-    if is_visible { RowMatch::Selected } else { RowMatch::Hidden }
-}
-
 /// Selects all services.
 pub struct NamesSelection {
     /// The watcher's permissions.
@@ -214,8 +182,8 @@ impl Selection for NamesSelection {
     /// Listing all services reads every instance.
     const PACE: Duration = Duration::from_millis(100);
 
-    fn standing(&self, entry: &Entry<v1::ServiceName>) -> RowMatch {
-        select_if(self.rights.allow(Resource::Service, Level::Read, &entry.row.name))
+    fn admits(&self, entry: &Entry<v1::ServiceName>) -> bool {
+        self.rights.allow(Resource::Service, Level::Read, &entry.row.name)
     }
 
     fn response(position: v1::Position, event: Event<v1::ServiceName>) -> v1::WatchServicesResponse {
@@ -246,8 +214,8 @@ impl Selection for NodeSelection {
     type Subject = NodeSubject;
     type Response = v1::WatchNodeResponse;
 
-    fn standing(&self, entry: &Entry<v1::Instance>) -> RowMatch {
-        select_if(self.rights.allow(Resource::Service, Level::Read, &entry.row.service))
+    fn admits(&self, entry: &Entry<v1::Instance>) -> bool {
+        self.rights.allow(Resource::Service, Level::Read, &entry.row.service)
     }
 
     fn response(position: v1::Position, event: Event<v1::Instance>) -> v1::WatchNodeResponse {

@@ -5,9 +5,11 @@ use std::{
     sync::Arc,
 };
 
+use lictor_reads::{Snapshot, Standing};
+
 use crate::{
     chunks::Trailer,
-    selection::{RowMatch, Selection, service_state},
+    selection::{Selection, service_state},
     subject::{Content, Entry, Row, Subject, digest},
 };
 
@@ -15,10 +17,9 @@ use crate::{
 #[derive(Debug)]
 pub struct SentSet<R> {
     content: Arc<Content<R>>,
-    /// The standing of each entry in `content` before the lookup policies. The next set can reuse it.
-    before_policies: Vec<RowMatch>,
-    /// The standing of each entry after the lookup policies.
-    standings: Vec<RowMatch>,
+    /// Whether the selection admits each entry in `content`. The next set can reuse that.
+    admitted: Vec<bool>,
+    standings: Vec<Standing>,
     /// The part of the content that is not a row.
     pub trailer: Trailer,
     /// A digest of the whole set. Never 0.
@@ -34,32 +35,36 @@ pub struct Difference<R> {
 }
 
 impl<R: Row> SentSet<R> {
-    /// Selects the rows of `content` for a watch. Only entries that are not in `before` are evaluated.
-    pub fn new<S>(selection: &S, content: Arc<Content<R>>, before: Option<&Self>) -> Self
+    /// Selects the rows of `content` for a watch. `content` is that of the snapshot. `None` if the set is not known.
+    pub fn new<S>(
+        selection: &S,
+        snapshot: &Snapshot<'_>,
+        content: Arc<Content<R>>,
+        before: Option<&Self>,
+    ) -> Option<Self>
     where
         S: Selection,
         S::Subject: Subject<Row = R>,
     {
         let mut known = before
-            .map(|set| set.content.entries.iter().zip(set.before_policies.iter().copied()))
+            .map(|set| set.content.entries.iter().zip(set.admitted.iter().copied()))
             .into_iter()
             .flatten()
             .peekable();
-        let standing_of = |entry: &Arc<Entry<R>>| {
+        let admits = |entry: &Arc<Entry<R>>| {
             while known.next_if(|(known, _)| known.identity < entry.identity).is_some() {}
             match known.peek() {
-                Some((known, standing)) if Arc::ptr_eq(known, entry) => *standing,
-                _ => selection.standing(entry),
+                Some((known, is_admitted)) if Arc::ptr_eq(known, entry) => *is_admitted,
+                _ => selection.admits(entry),
             }
         };
-        let before_policies: Vec<RowMatch> = content.entries.iter().map(standing_of).collect();
-        let mut standings = before_policies.clone();
-        selection.steer(&content.entries, &mut standings);
+        let admitted: Vec<bool> = content.entries.iter().map(admits).collect();
+        let standings = selection.standings(snapshot, &content.entries, &admitted)?;
 
         let trailer = Trailer { state: service_state(standings.iter().copied()), node: content.node.clone() };
-        let mut sent = Self { content, before_policies, standings, trailer, digest: 0 };
+        let mut sent = Self { content, admitted, standings, trailer, digest: 0 };
         sent.digest = sent.digest_of_all();
-        sent
+        Some(sent)
     }
 
     /// Whether this set was made from the same allocation.
@@ -69,7 +74,7 @@ impl<R: Row> SentSet<R> {
 
     /// The entries that are sent.
     pub fn selected(&self) -> impl Iterator<Item = &Arc<Entry<R>>> {
-        self.all().filter(|(_, standing)| *standing == RowMatch::Selected).map(|(entry, _)| entry)
+        self.all().filter(|(_, standing)| standing.is_served()).map(|(entry, _)| entry)
     }
 
     /// The difference for a watcher that has `before`.
@@ -89,7 +94,7 @@ impl<R: Row> SentSet<R> {
         difference
     }
 
-    fn all(&self) -> impl Iterator<Item = (&Arc<Entry<R>>, RowMatch)> {
+    fn all(&self) -> impl Iterator<Item = (&Arc<Entry<R>>, Standing)> {
         self.content.entries.iter().zip(self.standings.iter().copied())
     }
 

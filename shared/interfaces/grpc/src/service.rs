@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use lictor_acl::{Authority, Credential, Denial, Level, Resource, Rights};
-use lictor_backend::Backend;
+use lictor_acl::{Credential, Denial, Level, Resource, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_net::limits::{Capacity, Claimant, Lease};
 use lictor_proto::{
@@ -15,14 +14,13 @@ use lictor_proto::{
         WatchServiceResponse, WatchServicesRequest, WatchServicesResponse, registry_server::Registry,
     },
 };
-use lictor_reads::Reads;
+use lictor_reads::{Filter, Known, Question, Reads, Unresolved, ViewFault};
 use lictor_registry::{
     model::Key,
-    state::{Instance, Requester, State, Topic},
-    view::Reader,
+    state::{Instance, Topic},
 };
 use lictor_telemetry::metrics::{ExceededLimit, GRPC_WATCHING_CLIENTS};
-use lictor_usage::{Interface, Usage, Watching};
+use lictor_usage::{Interface, Watching};
 use prost::Message;
 use rand::seq::SliceRandom;
 use tonic::{Request, Response, Status};
@@ -30,9 +28,7 @@ use uuid::Uuid;
 
 use crate::{
     feed::{Feed, Feeds},
-    selection::{
-        MAX_RESOLVED, NamesSelection, NodeSelection, RowMatch, Selection, ServiceSelection, name, service_state,
-    },
+    selection::{MAX_RESOLVED, MODE, NamesSelection, NodeSelection, Selection, ServiceSelection, name, service_state},
     stream::{self, Authorization, Events, WatchParameters},
     subject::{NamesSubject, NodeSubject, ServiceSubject, Subject},
 };
@@ -58,12 +54,7 @@ pub struct RegistryService {
 }
 
 struct Inner {
-    reader: Reader,
-    backend: Arc<dyn Backend>,
-    authority: Arc<Authority>,
-    usage: Arc<Usage>,
-    datacenter: String,
-    requester: Requester,
+    reads: Arc<Reads>,
     tasks: Tasks,
     streams: Capacity,
     services: Feeds<ServiceSubject>,
@@ -73,17 +64,12 @@ struct Inner {
 
 impl RegistryService {
     /// Creates the service of a node.
-    pub fn new(reads: &Reads, streams_per_client: usize, tasks: &Tasks) -> Self {
+    pub fn new(reads: &Arc<Reads>, streams_per_client: usize, tasks: &Tasks) -> Self {
         let per_client = streams_per_client.min(MAX_STREAMS);
         // A client gets its configured limit, although it must leave a quarter to others.
         let total = MAX_STREAMS.max(per_client + per_client / 3);
         let inner = Inner {
-            reader: reads.reader.clone(),
-            backend: reads.backend.clone(),
-            authority: reads.authority.clone(),
-            usage: reads.usage.clone(),
-            datacenter: reads.settings.datacenter.clone(),
-            requester: reads.settings.requester.clone(),
+            reads: reads.clone(),
             tasks: tasks.clone(),
             streams: Capacity::measured(ExceededLimit::GrpcStreams, total, per_client, &GRPC_WATCHING_CLIENTS),
             services: Feeds::default(),
@@ -98,29 +84,19 @@ impl RegistryService {
         let caller = self.inner.caller(request).await?;
         let stream_permits = self.inner.stream_permits(caller.client, Watching::default())?;
         let authorization =
-            Authorization { authority: self.inner.authority.clone(), token: caller.token, rights: caller.rights };
+            Authorization { authority: self.inner.reads.authority.clone(), token: caller.token, rights: caller.rights };
         Ok((authorization, stream_permits))
     }
 
     /// The permissions of a token.
     pub(crate) async fn authorization(&self, token: Credential, claimant: Claimant) -> Result<Authorization, Status> {
-        let authority = self.inner.authority.clone();
+        let authority = self.inner.reads.authority.clone();
         let rights = authority.identify_for(&token, claimant).await.map_err(denied)?.rights.clone();
         Ok(Authorization { authority, token, rights })
     }
 
-    /// The node's view.
-    pub(crate) fn reader(&self) -> &Reader {
-        &self.inner.reader
-    }
-
-    /// The node's connection to the servers.
-    pub(crate) fn backend(&self) -> &Arc<dyn Backend> {
-        &self.inner.backend
-    }
-
-    pub(crate) fn datacenter(&self) -> &str {
-        &self.inner.datacenter
+    pub(crate) fn reads(&self) -> &Arc<Reads> {
+        &self.inner.reads
     }
 
     pub(crate) fn tasks(&self) -> &Tasks {
@@ -132,10 +108,6 @@ impl RegistryService {
         self.inner.streams.used()
     }
 }
-
-/// Why a node whose view is withheld has no watches.
-const WITHHELD: &str =
-    "this agent has no copy of the registry: give it a token that can write its node (acl.tokens.agent)";
 
 /// The caller's identity, from `x-consul-token` or a bearer token. Without either, the node's default token applies.
 struct Caller {
@@ -156,8 +128,8 @@ impl Caller {
 
 impl Inner {
     async fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
-        if self.reader.is_withheld() {
-            return Err(Status::unavailable(WITHHELD));
+        if let Err(fault @ ViewFault::Withheld) = self.reads.check_view(&self.reads.reader.load(), MODE) {
+            return Err(Status::unavailable(fault.to_string()));
         }
 
         let text = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
@@ -166,32 +138,22 @@ impl Inner {
             scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
         };
         let token = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
-        let token = token.or(&self.authority.own().default);
+        let token = token.or(&self.reads.authority.own().default);
 
         let client = ConnectInfo::claimant(request.extensions());
-        let identity = self.authority.identify_for(&token, client).await.map_err(denied)?;
+        let identity = self.reads.authority.identify_for(&token, client).await.map_err(denied)?;
         Ok(Caller { token, accessor: identity.accessor, rights: identity.rights.clone(), client })
     }
 
     fn refuse_other_datacenter(&self, requested: &str) -> Result<(), Status> {
-        if requested.is_empty() || requested.eq_ignore_ascii_case(&self.datacenter) {
+        if self.reads.is_local(requested) {
             return Ok(());
         }
-        let ours = &self.datacenter;
+        let ours = &self.reads.settings.datacenter;
         let requested: String = requested.chars().take(64).collect();
         Err(Status::failed_precondition(format!(
             "datacenter: this agent serves {ours:?}, not {requested:?} (use an agent in that datacenter)"
         )))
-    }
-
-    fn selection(
-        &self,
-        wanted: i32,
-        tags: Vec<String>,
-        filter: &str,
-        caller: &Caller,
-    ) -> Result<ServiceSelection, Status> {
-        ServiceSelection::new(wanted, tags, filter, &self.datacenter, &self.requester, caller.rights.clone())
     }
 
     fn stream_permits(&self, client: Claimant, watching: Watching) -> Result<StreamPermits, Status> {
@@ -206,33 +168,28 @@ impl Inner {
         caller: Caller,
     ) -> Result<Response<Events<S::Response>>, Status> {
         let watching = match feed.subject.topic() {
-            Topic::Service(name) => self.usage.watch(name.as_str(), Interface::Grpc, caller.accessor),
+            Topic::Service(name) => self.reads.usage.watch(name.as_str(), Interface::Grpc, caller.accessor),
             _ => Watching::default(),
         };
 
         let stream_permits = self.stream_permits(caller.client, watching)?;
         let authorization =
-            Authorization { authority: self.authority.clone(), token: caller.token, rights: caller.rights };
-        let parameters = WatchParameters {
-            selection,
-            feed,
-            resume,
-            reader: self.reader.clone(),
-            backend: self.backend.clone(),
-            authorization,
-            stream_permits,
-        };
+            Authorization { authority: self.reads.authority.clone(), token: caller.token, rights: caller.rights };
+        let parameters =
+            WatchParameters { selection, feed, resume, reads: self.reads.clone(), authorization, stream_permits };
         Ok(Response::new(stream::start(parameters, &self.tasks)))
     }
 
-    fn resolve(&self, state: &State, key: &Key, selection: &ServiceSelection, limit: u32) -> ResolveResponse {
-        let all = || state.instances(key.as_str()).map(|instance| &**instance);
-        let mut standings: Vec<RowMatch> = all().map(|instance| selection.standing_of(instance)).collect();
-        selection.apply_policies(all(), &mut standings);
-        let service_state = service_state(standings.iter().copied());
+    async fn resolve(&self, selection: &ServiceSelection, caller: &Caller) -> Result<Known, Unresolved> {
+        // Waits for the first state, if it is on its way.
+        self.reads.ensure(MODE).await?;
+        let passes = |instance: &Instance| selection.passes_filter(instance);
+        let question = Question { filter: Some(Filter(&passes)), ..selection.question.clone() };
+        self.reads.resolve(&question, lictor_reads::Caller { token: &caller.token, claimant: caller.client }).await
+    }
 
-        let selected = all().zip(standings).filter(|(_, standing)| *standing == RowMatch::Selected);
-        let mut selected: Vec<&Instance> = selected.map(|(instance, _)| instance).collect();
+    fn response(&self, known: &Known, limit: u32) -> ResolveResponse {
+        let mut selected: Vec<&Instance> = known.served().map(|candidate| &*candidate.instance).collect();
         selected.shuffle(&mut rand::rng());
 
         let limit = usize::try_from(limit).ok().filter(|limit| (1..MAX_RESOLVED).contains(limit));
@@ -244,11 +201,11 @@ impl Inner {
             fits
         });
         ResolveResponse {
-            index: state.index().0,
-            state: service_state.into(),
+            index: known.index.0,
+            state: service_state(known.standings()).into(),
             instances: instances.collect(),
             total: u32::try_from(selected.len()).unwrap_or(u32::MAX),
-            freshness: Some(self.backend.contact().into()),
+            freshness: Some(self.reads.backend.contact().into()),
         }
     }
 }
@@ -277,7 +234,8 @@ impl Registry for RegistryService {
         let request = request.into_inner();
         inner.refuse_other_datacenter(&request.datacenter)?;
         let key = caller.readable_service(&request.service)?;
-        let selection = inner.selection(request.wanted, request.tags, &request.filter, &caller)?;
+        let datacenter = &inner.reads.settings.datacenter;
+        let selection = ServiceSelection::new(&key, request.wanted, request.tags, &request.filter, datacenter)?;
 
         inner.watch(selection, inner.services.get(&key, ServiceSubject), request.resume, caller)
     }
@@ -311,12 +269,16 @@ impl Registry for RegistryService {
         let request = request.into_inner();
         inner.refuse_other_datacenter(&request.datacenter)?;
         let key = caller.readable_service(&request.service)?;
-        let selection = inner.selection(request.wanted, request.tags, &request.filter, &caller)?;
+        let datacenter = &inner.reads.settings.datacenter;
+        let selection = ServiceSelection::new(&key, request.wanted, request.tags, &request.filter, datacenter)?;
 
-        inner.usage.count(key.as_str(), Interface::Grpc, caller.accessor);
-        let state = inner.backend.copy(&inner.reader, &Topic::Service(key.clone())).await.map_err(|_| {
-            Status::unavailable("this agent has no copy of the service, and no server can be reached (try again)")
-        })?;
-        Ok(Response::new(inner.resolve(&state, &key, &selection, request.limit)))
+        inner.reads.usage.count(key.as_str(), Interface::Grpc, caller.accessor);
+        match inner.resolve(&selection, &caller).await {
+            Ok(known) => Ok(Response::new(inner.response(&known, request.limit))),
+            Err(Unresolved::Denied(denial)) => Err(denied(denial)),
+            Err(Unresolved::Unknown(_)) => Err(Status::unavailable(
+                "this agent has no copy of the service, and no server can be reached (try again)",
+            )),
+        }
     }
 }

@@ -14,10 +14,10 @@ use std::{
 
 use futures_util::Stream;
 use lictor_acl::{Authority, Credential, Rights};
-use lictor_backend::Backend;
 use lictor_base::tasks::Tasks;
 use lictor_proto::v1;
-use lictor_registry::{model::Index, state::State, view::Reader};
+use lictor_reads::Reads;
+use lictor_registry::{model::Index, state::State};
 use lictor_telemetry::metrics::APPLICATION_STREAMS;
 use tokio::{
     sync::mpsc,
@@ -28,8 +28,8 @@ use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::{
     chunks::Parts,
-    feed::{Feed, FeedSnapshot},
-    selection::{Event, Selection},
+    feed::Feed,
+    selection::{Event, MODE, RowOf, Selection},
     sent_set::SentSet,
     service::StreamPermits,
     subject::{Content, Subject},
@@ -82,10 +82,7 @@ pub struct WatchParameters<S: Selection> {
     pub feed: Arc<Feed<S::Subject>>,
     /// The watcher's last position.
     pub resume: Option<v1::Position>,
-    /// The node's view.
-    pub reader: Reader,
-    /// Provides the age of the view.
-    pub backend: Arc<dyn Backend>,
+    pub reads: Arc<Reads>,
     /// The watcher's permissions.
     pub authorization: Authorization,
     pub stream_permits: StreamPermits,
@@ -109,15 +106,14 @@ impl Authorization {
 
 /// Starts the task of a watch. It ends when the watcher disconnects or `tasks` stop.
 pub fn start<S: Selection>(parameters: WatchParameters<S>, tasks: &Tasks) -> Events<S::Response> {
-    let WatchParameters { selection, feed, resume, reader, backend, authorization, stream_permits } = parameters;
+    let WatchParameters { selection, feed, resume, reads, authorization, stream_permits } = parameters;
     let topic = feed.subject.topic();
     spawn_stream(tasks, debug_span!("application watch", ?topic), stream_permits, move |sender| {
         let watch = Watch {
             selection,
             feed,
             resume,
-            reader,
-            backend,
+            reads,
             authorization,
             sender,
             sent: None,
@@ -204,8 +200,7 @@ struct Watch<S: Selection> {
     selection: S,
     feed: Arc<Feed<S::Subject>>,
     resume: Option<v1::Position>,
-    reader: Reader,
-    backend: Arc<dyn Backend>,
+    reads: Arc<Reads>,
     authorization: Authorization,
     sender: mpsc::Sender<S::Response>,
     /// The last sent set. `None` until the watcher has one.
@@ -215,15 +210,14 @@ struct Watch<S: Selection> {
     next_heartbeat: Instant,
 }
 
-type RowOf<S> = <<S as Selection>::Subject as Subject>::Row;
-
 impl<S: Selection> Watch<S> {
     async fn run(mut self) -> Result<Infallible, CloseReason> {
         let topic = self.feed.subject.topic();
-        let waiting = self.reader.wait_for(&topic);
+        let reader = self.reads.reader.clone();
+        let waiting = reader.wait_for(&topic);
         // The list of all services needs the whole catalog, even if this node usually copies only a part.
         let is_always_empty = !topic.can_be_copied() && !self.authorization.rights.sees_any_service();
-        let _whole = (!topic.can_be_copied() && !is_always_empty).then(|| self.reader.require_whole());
+        let _whole = (!topic.can_be_copied() && !is_always_empty).then(|| reader.require_whole());
         let access = self.authorization.authority.changes();
         loop {
             // Register before reading the state, so that no change is missed in between.
@@ -234,17 +228,16 @@ impl<S: Selection> Watch<S> {
             }
 
             let loaded_at = Instant::now();
-            let state = self.reader.load_full();
+            let state = reader.load_full();
             if loaded_at >= self.next_heartbeat && self.sent.is_none() {
                 self.heartbeat(loaded_at).await?;
             }
             let is_covered = state.covers(&topic);
-            // An empty view has not been filled yet. It must not be sent as "there are no instances".
-            if state.index() > Index(0) && is_covered && !is_always_empty {
-                self.send_changes(&state).await?;
-            } else if state.index() > Index(0) && is_always_empty && self.sent.is_none() {
-                self.index = state.index();
-                self.send_initial(Arc::default()).await?;
+            let has_view = self.reads.check_view(&state, MODE).is_ok();
+            if has_view && is_always_empty {
+                self.send_changes(&state, Arc::default()).await?;
+            } else if has_view && is_covered {
+                self.send_changes(&state, self.feed.at(&state)).await?;
             }
             if Instant::now() >= self.next_heartbeat {
                 self.heartbeat(loaded_at).await?;
@@ -255,8 +248,8 @@ impl<S: Selection> Watch<S> {
                 _ = timeout_at(self.next_heartbeat, next) => {}
                 () = revoked => {}
                 // The change that fills the view need not touch the watched topic.
-                () = self.reader.reach(Index(1)), if state.index() == Index(0) => {}
-                _ = self.reader.copy(&topic), if !is_covered && topic.can_be_copied() => {}
+                () = reader.reach(Index(1)), if state.index() == Index(0) => {}
+                _ = reader.copy(&topic), if !is_covered && topic.can_be_copied() => {}
             }
             if !S::PACE.is_zero() {
                 tokio::select! {
@@ -267,16 +260,17 @@ impl<S: Selection> Watch<S> {
         }
     }
 
-    /// Sends the difference between `state` and the last sent set.
-    async fn send_changes(&mut self, state: &Arc<State>) -> Result<(), CloseReason> {
-        let FeedSnapshot { index, content } = self.feed.at(state);
-        self.index = self.index.max(index);
-        let Some(before) = &self.sent else { return self.send_initial(content).await };
-        if before.is_of(&content) {
+    /// Sends the difference between the content of `state` and the last sent set. Sends nothing while the set is not known.
+    async fn send_changes(&mut self, state: &State, content: Arc<Content<RowOf<S>>>) -> Result<(), CloseReason> {
+        if self.sent.as_ref().is_some_and(|before| before.is_of(&content)) {
+            self.index = self.index.max(state.index());
             return Ok(());
         }
+        let snapshot = self.reads.snapshot(state, &self.authorization.rights, MODE);
+        let Some(sent) = SentSet::new(&self.selection, &snapshot, content, self.sent.as_ref()) else { return Ok(()) };
+        self.index = self.index.max(state.index());
+        let Some(before) = &self.sent else { return self.send_initial(sent).await };
 
-        let sent = SentSet::new(&self.selection, content, Some(before));
         let difference = sent.since(before);
         let has_changed =
             sent.trailer != before.trailer || !difference.upserted.is_empty() || !difference.removed.is_empty();
@@ -293,8 +287,7 @@ impl<S: Selection> Watch<S> {
     }
 
     /// Sends the whole set, unless the watcher has it from an earlier stream.
-    async fn send_initial(&mut self, content: Arc<Content<RowOf<S>>>) -> Result<(), CloseReason> {
-        let sent = SentSet::new(&self.selection, content, None);
+    async fn send_initial(&mut self, sent: SentSet<RowOf<S>>) -> Result<(), CloseReason> {
         let digest = sent.digest;
         let trailer = sent.trailer.clone();
         let can_resume = self.resume.take().is_some_and(|at| at.digest == digest && at.index <= self.index.0);
@@ -313,7 +306,7 @@ impl<S: Selection> Watch<S> {
     async fn heartbeat(&mut self, now: Instant) -> Result<(), CloseReason> {
         self.next_heartbeat = now + HEARTBEAT;
         let digest = self.sent.as_ref().map_or(0, |sent| sent.digest);
-        self.send(digest, Event::Heartbeat(self.backend.contact().into())).await
+        self.send(digest, Event::Heartbeat(self.reads.backend.contact().into())).await
     }
 
     async fn send(&self, digest: u64, event: Event<RowOf<S>>) -> Result<(), CloseReason> {

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 
 use lictor_acl::{AuthenticatedCaller, Level, Resource};
+use lictor_backend::routes::Route;
 use lictor_telemetry::metrics::consul::RESOLVE_TOKEN;
 
-use super::{Context, Failure, context::requested_datacenter, remote::may_cross_datacenters, route::Request};
+use super::{Context, Failure, context::requested_datacenter, route::Request};
 
 /// The permission that an endpoint requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +37,7 @@ pub(super) enum Guard {
 /// Whether the request will be forwarded to another datacenter.
 fn is_for_other_datacenter(context: &Context, request: &Request) -> bool {
     let datacenter = requested_datacenter(&request.query);
-    !datacenter.is_empty() && !context.is_own_datacenter(datacenter) && may_cross_datacenters(&request.target)
+    !datacenter.is_empty() && !context.is_own_datacenter(datacenter) && Route::of(&request.target).crosses_datacenters
 }
 
 /// The datacenter to which the request is forwarded immediately, because its endpoint checks a

@@ -9,6 +9,7 @@ use lictor_base::error_phrases::{ACL_DISABLED, NO_PATH};
 use lictor_consul_json::BodyError;
 use lictor_filter::FilterError;
 use lictor_net::limits::Exhausted;
+use lictor_reads::{LookupError, Unknown, Unresolved};
 use lictor_registry::{
     command::{Refusal, sizes::TooLarge},
     fields::DefinitionError,
@@ -105,7 +106,7 @@ pub enum Failure {
     /// A profile of Go's runtime: 501.
     #[error("Only /debug/pprof/profile exists; for memory, see the metric process_resident_memory_bytes")]
     NoSuchProfile,
-    /// An invalid request for which Consul returns 500.
+    /// An invalid request for which Consul returns 500, or one that this node cannot answer now.
     #[error("{0}")]
     Rejected(String),
     /// The request belongs to this other datacenter and is forwarded there. If that is impossible, the status is 500.
@@ -118,6 +119,9 @@ pub enum Failure {
     /// The servers did not answer: 500, or 503 for those of another known datacenter.
     #[error(transparent)]
     Backend(#[from] BackendError),
+    /// A server has refused the request with this status.
+    #[error("{1}")]
+    OfServer(StatusCode, String),
     /// The filter expression is invalid: 500, as in Consul.
     #[error(transparent)]
     Filter(#[from] FilterError),
@@ -166,6 +170,7 @@ impl Failure {
             | Self::AccessNotInitialized
             | Self::Agent(AgentError::NoServers | AgentError::TooManyUnsent(_) | AgentError::NotLoaded)
             | Self::Backend(BackendError::DatacenterUnavailable { .. }) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::OfServer(status, _) => *status,
             Self::Rejected(_)
             | Self::Denied(Denial::Unknown(_))
             | Self::OtherDatacenter(_)
@@ -182,6 +187,19 @@ impl From<AgentError> for Failure {
         match error {
             AgentError::Denied(denial) => Self::Denied(denial),
             error => Self::Agent(error),
+        }
+    }
+}
+
+impl From<Unresolved> for Failure {
+    fn from(error: Unresolved) -> Self {
+        match error {
+            Unresolved::Denied(denial) => denial.into(),
+            Unresolved::Unknown(Unknown::Servers(LookupError::Unavailable(error))) => error.into(),
+            Unresolved::Unknown(Unknown::Servers(LookupError::Refused(status, text))) => {
+                Self::OfServer(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), text)
+            }
+            Unresolved::Unknown(reason) => Self::Rejected(reason.to_string()),
         }
     }
 }

@@ -20,6 +20,7 @@ mod endpoints;
 mod error;
 pub mod fixture;
 mod handlers;
+mod instances;
 pub mod json;
 mod listener;
 mod local_calls;

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use lictor_backend::prepared::OWN_NODE;
 use lictor_base::{boolean, duration, query::Query};
-use lictor_reads::Mode;
+use lictor_reads::{Mode, OWN_NODE};
 use lictor_registry::{
     model::{Index, Node, NodeName},
     state::State,

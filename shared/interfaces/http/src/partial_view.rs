@@ -2,9 +2,8 @@
 //!
 //! [`Source`] decides who answers. While a copy is on its way, a server does.
 
-use lictor_backend::prepared::{ASKER, OWN_NODE, near_address};
 use lictor_base::query::encode;
-use lictor_reads::Source;
+use lictor_reads::{Source, forwarded_near};
 use lictor_registry::{model::Index, state::Topic};
 
 use super::{Context, Failure, answer::Answer, params::Options, read::Read, remote, route::Request};
@@ -31,12 +30,8 @@ pub(super) async fn answer(
     // lower than an index that this node has already returned.
     let can_wait = (options.index > Index(0) || state.has_floors()) && has_dependencies;
     let has_servers = context.backend.contact().known_leader;
-    let answered = if !can_be_copied || (has_servers && !can_wait) {
-        let near = request.query.get("near").unwrap_or_default();
-        Some(ask_server(context, request, near).await)
-    } else {
-        None
-    };
+    let asks_server = !can_be_copied || (has_servers && !can_wait);
+    let answered = if asks_server { Some(ask_server(context, request).await) } else { None };
     if source == Source::Copy {
         question.topics.iter().for_each(|topic| context.reader.request_copy_later(topic));
     }
@@ -54,13 +49,11 @@ pub(super) async fn answer(
     Ok(None)
 }
 
-/// Lets a server answer. `near` is the node from which the answer is sorted by distance. If that is the node of this agent or
-/// of the client, it must be named, because the server knows neither.
-pub(super) async fn ask_server(context: &Context, request: &Request, near: &str) -> Result<Answer, Failure> {
-    let near = match (near, request.client) {
-        (OWN_NODE, _) => context.settings.identity.node_name.clone(),
-        (ASKER, Some(client)) => near_address(client),
-        _ => return remote::fetch(context, request).await,
+/// Lets a server answer. If the answer is sorted by distance from this agent or from the client, the request names that node.
+pub(super) async fn ask_server(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    let near = request.query.get("near").unwrap_or_default();
+    let Some(near) = forwarded_near(near, &context.settings.identity.node_name, request.client) else {
+        return remote::fetch(context, request).await;
     };
 
     let (path, _) = request.target.split_once('?').unwrap_or((&request.target, ""));

@@ -190,12 +190,12 @@ impl Rows {
 
     /// Whether the caller may see a row and the row matches the filter.
     pub fn includes(&self, row: &(impl Serialize + AccessControlled)) -> bool {
-        self.record_visibility(row.is_visible(self.rights())) && self.matches_filter(row)
+        self.record_visibility(row.is_visible(self.rights())) && self.passes_filter(|| row)
     }
 
-    /// Whether a row matches the filter.
-    pub fn matches_filter(&self, row: &impl Serialize) -> bool {
-        self.filter.as_ref().is_none_or(|filter| filter.matches(row))
+    /// Whether a row matches the filter. It is made only if there is one.
+    pub fn passes_filter<R: Serialize>(&self, row: impl FnOnce() -> R) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.matches(&row()))
     }
 
     /// The text that the filter requires in this field.
@@ -206,6 +206,11 @@ impl Rows {
     /// Encodes the rows that the caller may see and that match the filter.
     pub fn list<R: Serialize + AccessControlled>(&self, rows: impl Iterator<Item = R>) -> Bytes {
         encode_list(&mut rows.filter(|row| self.includes(row)), self.pretty)
+    }
+
+    /// Encodes rows that are selected already.
+    pub fn selected<R: Serialize>(&self, mut rows: impl Iterator<Item = R>) -> Answer {
+        Answer::json(encode_list(&mut rows, self.pretty))
     }
 
     /// Encodes a value unchanged.

@@ -1,7 +1,7 @@
 //! Forwards requests to a server if this node does not have the data, and passes the response on.
 //!
 //! This module contains both ends: [`fetch`] and [`forward_to_datacenter`] send requests, and [`HttpInterface`]
-//! executes them with the handlers of the HTTP interface on the server's own view.
+//! executes them with the handlers of the HTTP interface on the server's own view. [`Route`] says which requests may take each way.
 //!
 //! **Within a datacenter** ([`fetch`]), a request must be read-only or idempotent, so that
 //! it can be retried on another server.
@@ -20,13 +20,16 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, StatusCode};
-use lictor_backend::{Fetch, FetchHandler, Fetched, tokens};
+use lictor_acl::Resource;
+use lictor_backend::{
+    Fetch, FetchHandler, Fetched,
+    routes::{FAILOVER_PATH, Relay, Route, Time},
+    tokens,
+};
 use lictor_base::tasks::grace_ended;
-use lictor_consul_json::translate::{has_addresses, translate};
-use lictor_doctor::CHECKUP_PATH;
+use lictor_consul_json::translate::translate;
 use lictor_net::limits::Lease;
-use lictor_reads::{FAILOVER_PATH, Mode};
-use lictor_usage::REPORT_PATH;
+use lictor_reads::Mode;
 
 use super::{
     Context, Failure, HttpInterface,
@@ -40,7 +43,7 @@ use super::{
 };
 use crate::{
     cache::remote_copies,
-    handlers::{acl::foreign_tokens, prepared::failover, reports::silent_agents},
+    handlers::{acl::foreign_tokens, prepared::execution, reports::silent_agents},
 };
 
 /// Timeout of a response, in addition to the duration of a blocking query.
@@ -53,76 +56,8 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Size limit in bytes of a snapshot to restore in another datacenter. It must fit into one message between servers.
 const RESTORE_BYTES: usize = 15 << 20;
 const SNAPSHOT: &str = "/v1/snapshot";
-const HISTORY: &str = "/v1/lictor/history/";
 pub(super) const DOCTOR: &str = "/v1/lictor/doctor";
-const DRAINS: &str = "/v1/lictor/drains/";
 pub(super) const HOSTS: &str = "/v1/lictor/hosts";
-const INVITATIONS: &str = "/v1/lictor/invitations";
-const UPGRADE: &str = "/v1/lictor/upgrade";
-const USAGE: &str = "/v1/lictor/usage/";
-/// The endpoints that other nodes of this datacenter may call. All others concern the called node itself.
-const WITHIN_DATACENTER: [(Method, &str); 32] = [
-    (Method::GET, DOCTOR),
-    (Method::POST, CHECKUP_PATH),
-    (Method::GET, HOSTS),
-    (Method::DELETE, HOSTS),
-    (Method::GET, INVITATIONS),
-    (Method::PUT, INVITATIONS),
-    (Method::DELETE, INVITATIONS),
-    (Method::GET, DRAINS),
-    (Method::GET, USAGE),
-    (Method::POST, REPORT_PATH),
-    (Method::GET, HISTORY),
-    (Method::POST, HISTORY),
-    (Method::GET, "/v1/catalog/"),
-    (Method::GET, "/v1/health/"),
-    (Method::GET, "/v1/internal/ui/"),
-    (Method::GET, "/v1/coordinate/"),
-    (Method::GET, "/v1/kv/"),
-    (Method::GET, "/v1/session/"),
-    (Method::PUT, "/v1/session/renew/"),
-    (Method::PUT, "/v1/txn"),
-    (Method::GET, "/v1/query"),
-    (Method::GET, "/v1/status/cluster"),
-    (Method::GET, "/v1/operator/usage"),
-    (Method::POST, "/v1/operator/rotate-secret"),
-    (Method::GET, "/v1/operator/keyring"),
-    (Method::POST, "/v1/operator/keyring"),
-    (Method::PUT, "/v1/operator/keyring"),
-    (Method::DELETE, "/v1/operator/keyring"),
-    (Method::GET, "/v1/acl/"),
-    (Method::PUT, "/v1/acl/"),
-    (Method::POST, "/v1/acl/"),
-    (Method::DELETE, "/v1/acl/"),
-];
-/// The paths that are forwarded to other datacenters, with any method.
-const ACROSS_DATACENTERS: [&str; 20] = [
-    "/v1/lictor/agentless/",
-    DOCTOR,
-    DRAINS,
-    UPGRADE,
-    USAGE,
-    HISTORY,
-    "/v1/catalog/",
-    "/v1/health/",
-    "/v1/internal/ui/",
-    "/v1/kv/",
-    "/v1/txn",
-    "/v1/session/",
-    "/v1/query",
-    "/v1/event/fire/",
-    "/v1/coordinate/node",
-    "/v1/coordinate/update",
-    "/v1/operator/",
-    "/v1/status/",
-    "/v1/acl/",
-    SNAPSHOT,
-];
-
-/// The paths in [`ACROSS_DATACENTERS`] that need no view, and depend on the agent that receives them.
-const NOT_RELAYED: [&str; 3] = ["/v1/event/fire/", SNAPSHOT, UPGRADE];
-/// The paths whose writes need no view. As commands they have an ID, and can be repeated.
-const COMMANDS: [&str; 4] = ["/v1/kv/", "/v1/catalog/", "/v1/session/", "/v1/txn"];
 
 /// Lets a server of this datacenter execute the request. Fails if the request is for another datacenter.
 pub(super) async fn fetch(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -148,19 +83,21 @@ pub(super) async fn fetch_from_any(context: &Context, request: &Request) -> Resu
 
 /// Whether a server must execute the request, because this node's view is withheld.
 pub(super) fn is_relayed(context: &Context, request: &Request) -> bool {
-    let datacenter = || requested_datacenter(&request.query);
-    context.reader.is_withheld()
-        && may_cross_datacenters(&request.target)
-        && !NOT_RELAYED.iter().any(|prefix| request.target.starts_with(prefix))
-        && (request.method == Method::GET || !COMMANDS.iter().any(|prefix| request.target.starts_with(prefix)))
-        && (datacenter().is_empty() || context.is_own_datacenter(datacenter()))
+    if !context.reader.is_withheld() || !context.reads.is_local(requested_datacenter(&request.query)) {
+        return false;
+    }
+    match Route::of(&request.target).relay {
+        Relay::None => false,
+        Relay::Reads => request.method == Method::GET,
+        Relay::All => true,
+    }
 }
 
 /// Lets a server of this datacenter execute a request of any kind.
 pub(super) fn relay<'a>(context: &'a Context, request: &'a Request) -> BoxFuture<'a, Result<Answer, Failure>> {
     Box::pin(async move {
-        if is_open_to_other_nodes(&request.method, &request.target) && request.method == Method::GET {
-            return partial_view::ask_server(context, request, request.query.get("near").unwrap_or_default()).await;
+        if request.method == Method::GET && Route::of(&request.target).within_datacenter.contains(&"GET") {
+            return partial_view::ask_server(context, request).await;
         }
         let once = request.method != Method::GET;
         send(context, request, Fetch { datacenter: context.datacenter().to_owned(), once, ..Fetch::default() }).await
@@ -179,7 +116,7 @@ pub(super) fn forward_to_datacenter<'a>(
 
 /// Asks another datacenter. This node's copy of a service answers instead if the mode allows it, or after a failure.
 async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) -> Result<Answer, Failure> {
-    if !may_cross_datacenters(&request.target) {
+    if !Route::of(&request.target).crosses_datacenters {
         let problem = format!("This request is not forwarded to other datacenters: use an agent in {datacenter:?}");
         return Err(Failure::BadRequest(problem));
     }
@@ -190,7 +127,7 @@ async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) 
 
     let copy = remote_copies::find(context, datacenter, request);
     if let Some(copy) = copy.filter(|copy| copy.comes_first(options.mode))
-        && let Some(answer) = remote_copies::answer(copy, request, &options, false).await?
+        && let Some(answer) = remote_copies::answer(context, copy, request, &options, false).await?
     {
         return Ok(answer);
     }
@@ -198,7 +135,7 @@ async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) 
     let answered = send_to_datacenter(context, request, datacenter).await;
     let has_failed = answered.as_ref().map_or(true, |answer| answer.status().is_server_error());
     if let Some(copy) = copy.filter(|_| has_failed && options.mode != Mode::Consistent)
-        && let Some(answer) = remote_copies::answer(copy, request, &options, true).await?
+        && let Some(answer) = remote_copies::answer(context, copy, request, &options, true).await?
     {
         return Ok(answer);
     }
@@ -208,7 +145,7 @@ async fn ask_datacenter(context: &Context, request: &Request, datacenter: &str) 
 async fn send_to_datacenter(context: &Context, request: &Request, datacenter: &str) -> Result<Answer, Failure> {
     let once = request.method != Method::GET;
     let answer = send(context, request, Fetch { datacenter: datacenter.to_owned(), once, ..Fetch::default() }).await?;
-    let translates = context.reads.settings.translates_wan && !once && has_addresses(&request.target);
+    let translates = context.reads.settings.translates_wan && !once && Route::of(&request.target).has_addresses;
     // Addresses are translated by the agent that received the request, according to its own settings.
     if translates { answer.map_body(translate).await } else { Ok(answer) }
 }
@@ -240,7 +177,11 @@ async fn send(context: &Context, request: &Request, fetch: Fetch) -> Result<Answ
     }
 
     let stopped = || Failure::Rejected("this node is stopping".into());
-    let backend = if fetch.datacenter.is_empty() { context.backend.clone() } else { context.reads.remote_backend() };
+    let is_guarded = !fetch.once && options.mode != Mode::Consistent;
+    let backend = match fetch.datacenter.is_empty() {
+        true => context.backend.clone(),
+        false => context.reads.remote_backend(subject(request).filter(|_| is_guarded)),
+    };
     let fetched = tokio::select! {
         fetched = backend.fetch(fetch) => fetched?,
         () = grace_ended(&request.stopping) => return Err(stopped()),
@@ -251,13 +192,19 @@ async fn send(context: &Context, request: &Request, fetch: Fetch) -> Result<Answ
 
 /// The time that a server has to respond, without the wait of a blocking query. An empty `datacenter` is this one.
 fn response_timeout(request: &Request, datacenter: &str) -> Duration {
-    let finishes_upgrade = request.method == Method::POST && request.target.starts_with(UPGRADE);
-    if request.target.starts_with(SNAPSHOT) || finishes_upgrade {
-        SNAPSHOT_TIMEOUT
-    } else if request.target.starts_with(HISTORY) || (request.target.starts_with("/v1/kv/") && datacenter.is_empty()) {
-        SCAN_TIMEOUT
-    } else {
-        RESPONSE_TIMEOUT
+    match Route::of(&request.target).time {
+        Time::Snapshot => SNAPSHOT_TIMEOUT,
+        Time::Scan => SCAN_TIMEOUT,
+        Time::LocalScan if datacenter.is_empty() => SCAN_TIMEOUT,
+        Time::LocalScan | Time::Usual => RESPONSE_TIMEOUT,
+    }
+}
+
+/// The service, node or prepared query that a request looks up.
+fn subject(request: &Request) -> Option<(Resource, &str)> {
+    match Route::of(&request.target).subject? {
+        Resource::Query => Some((Resource::Query, request.parameter.strip_suffix("/execute")?)),
+        resource => Some((resource, &request.parameter)),
     }
 }
 
@@ -293,7 +240,8 @@ impl FetchHandler for HttpInterface {
         };
 
         // A sidecar's request for another datacenter.
-        if context.is_server() && !is_local && may_cross_datacenters(&fetch.path_and_query) {
+        let route = Route::of(&fetch.path_and_query);
+        if context.is_server() && !is_local && route.crosses_datacenters {
             if fetch.crossed {
                 return Answer::from(Failure::OtherDatacenter(fetch.datacenter)).into_fetched();
             }
@@ -305,7 +253,7 @@ impl FetchHandler for HttpInterface {
 
         // The calls between nodes that are not in the table of endpoints.
         if is_local && !fetch.datacenter.is_empty() && fetch.path_and_query == FAILOVER_PATH {
-            return failover::answer(context, &fetch.body, &fetch.token)
+            return execution::answer_failover(context, &fetch.body, &fetch.token)
                 .await
                 .unwrap_or_else(Answer::from)
                 .into_fetched();
@@ -322,8 +270,8 @@ impl FetchHandler for HttpInterface {
         }
 
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {
-            true => is_open_to_other_nodes(method, &fetch.path_and_query),
-            false => may_cross_datacenters(&fetch.path_and_query),
+            true => route.within_datacenter.contains(&method.as_str()),
+            false => route.crosses_datacenters,
         };
         let is_snapshot = fetch.path_and_query.starts_with(SNAPSHOT);
         let method = Method::try_from(fetch.method.as_str()).ok();
@@ -343,40 +291,5 @@ impl FetchHandler for HttpInterface {
             )))
         };
         answer.map_body(|whole| whole).await.unwrap_or_else(too_long).into_fetched()
-    }
-}
-
-fn is_open_to_other_nodes(method: &Method, path: &str) -> bool {
-    WITHIN_DATACENTER.iter().any(|(allowed, prefix)| method == *allowed && path.starts_with(prefix))
-}
-
-/// Whether a request to this path may be forwarded to another datacenter.
-pub(super) fn may_cross_datacenters(target: &str) -> bool {
-    ACROSS_DATACENTERS.iter().any(|prefix| target.starts_with(prefix))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_changes_nothing_and_is_about_no_node_is_answered() {
-        for (method, path, answered) in [
-            (Method::GET, "/v1/kv/a", true),
-            (Method::GET, "/v1/session/list", true),
-            (Method::PUT, "/v1/session/renew/x", true),
-            (Method::PUT, "/v1/txn", true),
-            (Method::DELETE, "/v1/operator/keyring", true),
-            (Method::PUT, "/v1/operator/raft/transfer-leader", false),
-            (Method::PUT, "/v1/kv/a", false),
-            (Method::DELETE, "/v1/kv/a", false),
-            (Method::PUT, "/v1/session/create", false),
-            (Method::GET, "/v1/health/state/critical", true),
-            (Method::PUT, "/v1/catalog/register", false),
-            (Method::GET, "/v1/agent/self", false),
-            (Method::PUT, "/v1/agent/leave", false),
-        ] {
-            assert_eq!(is_open_to_other_nodes(&method, path), answered, "{method} {path}");
-        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A request never uses a plan that the view has outdated: by a change of the service, of a prepared query or of a
 //! permission. Everything else, such as another datacenter, is looked up again each second while the route is used.
-//! Requests do not wait for that, and the last instances stay while the servers do not answer.
+//! Requests do not wait for that, and the last instances stay while the servers do not answer, up to `discovery_max_stale`.
 
 use std::{
     collections::HashMap,
@@ -16,7 +16,7 @@ use std::{
 
 use arc_swap::ArcSwapOption;
 use lictor_backend::BackendError;
-use lictor_reads::destination::{Destination, ResolveError};
+use lictor_reads::{Unresolved, ViewFault, destination::Destination};
 use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
@@ -133,7 +133,7 @@ impl Route {
             return plan;
         }
         // The task ends early only when the node stops.
-        let stopped = |_| Arc::new(Plan::new(shared, Err(ResolveError::NoState), &Arc::default(), now));
+        let stopped = |_| Arc::new(Plan::new(shared, Err(ViewFault::Unfilled.into()), &Arc::default(), now));
         self.refresh(shared, turn).await.unwrap_or_else(stopped)
     }
 
@@ -141,7 +141,7 @@ impl Route {
     pub fn follow(self: &Arc<Self>, shared: &Arc<Shared>) -> Option<Arc<Plan>> {
         let plan = self.plan.load_full();
         let is_current = plan.as_ref().is_some_and(|plan| {
-            let is_from_view = plan.destination.running.is_some() && !plan.destination.is_from_server;
+            let is_from_view = plan.destination.running.is_some() && plan.destination.confirmed.is_none();
             let max_age = if is_from_view { FOLLOW_INTERVAL } else { REFRESH_AFTER };
             plan.made.elapsed() < max_age && plan.matches_view(shared)
         });
@@ -171,12 +171,14 @@ impl Route {
         })
     }
 
-    async fn resolve(&self, shared: &Shared) -> Result<Destination, ResolveError> {
+    async fn resolve(&self, shared: &Shared) -> Result<Destination, Unresolved> {
         let token = shared.settings.load().token.clone();
         let resolved = timeout(RESOLVE_LIMIT, shared.node.resolver.resolve(&self.name, &token)).await;
-        let resolved = resolved.unwrap_or(Err(ResolveError::Lookup(BackendError::NoServers.into())));
+        let resolved = resolved.unwrap_or(Err(BackendError::NoServers.into()));
+        let max_stale = shared.node.reads.settings.max_stale;
+        let may_stay = |last: &Destination| last.confirmed.is_some_and(|own| !own.in_outage().is_too_old(max_stale));
         match (resolved, self.plan.load_full()) {
-            (Err(error), Some(last)) if error.is_outage() && last.destination.is_from_server => {
+            (Err(error), Some(last)) if error.is_outage() && may_stay(&last.destination) => {
                 Ok(last.destination.clone())
             }
             (resolved, _) => resolved,
@@ -207,8 +209,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    fn new(shared: &Shared, resolved: Result<Destination, ResolveError>, state: &Arc<State>, begun: Instant) -> Self {
-        let reasons = OnceCell::new_with(resolved.as_ref().err().map(|error| format!("\n{error}")));
+    fn new(shared: &Shared, resolved: Result<Destination, Unresolved>, state: &Arc<State>, begun: Instant) -> Self {
+        let reasons = OnceCell::new_with(resolved.as_ref().err().map(|error| match error {
+            Unresolved::Denied(denial) => {
+                format!("\nthe proxy's token is not accepted: {denial} (see service_proxy.token)")
+            }
+            Unresolved::Unknown(reason) => format!("\n{reason}"),
+        }));
         let destination = resolved.unwrap_or_default();
 
         let service = Key::new(&destination.service);

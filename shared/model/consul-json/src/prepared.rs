@@ -189,15 +189,16 @@ pub struct ExecutionRow<'a> {
 impl<'a> ExecutionRow<'a> {
     /// Creates the result of a query in this datacenter.
     pub fn new(
-        query: &'a PreparedQuery,
+        service: &'a str,
+        dns_ttl: &'a str,
         instances: impl Iterator<Item = &'a Instance>,
         datacenter: &'a str,
         freshness: FreshnessRow,
     ) -> Self {
         Self {
-            service: &query.service.service,
+            service,
             nodes: instances.map(|instance| InstanceRow::new(instance, datacenter).with_null()).collect(),
-            dns: DnsRow { ttl: &query.dns_ttl },
+            dns: DnsRow { ttl: dns_ttl },
             datacenter,
             // Counted by the datacenter that queries others.
             failovers: 0,

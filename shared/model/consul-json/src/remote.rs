@@ -1,17 +1,15 @@
-//! Decodes the responses of other nodes into instances, or into a small state from which a question is then answered.
+//! Decodes the responses of other nodes into instances, or into a small state from which a question about nodes is then answered.
 //!
 //! Only the fields that lookups need are decoded. Missing fields count as empty, whatever version sent the response.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use lictor_base::time::Time;
 use lictor_registry::{
-    command::{Command, QueryCommand, Registration},
-    model::{
-        Check, Index, Locality, MeshFields, Meta, NamedPort, Node, PreparedQuery, Service, ServiceAddress,
-        ServiceQuery, Status, Weights,
-    },
+    command::{Command, Registration},
+    model::{Check, Index, Locality, Meta, NamedPort, Node, Service, ServiceAddress, Status, Weights},
     state::{Instance, State, StateWithKeys},
+    view::Contact,
 };
 use serde::Deserialize;
 use smol_str::SmolStr;
@@ -21,7 +19,6 @@ use smol_str::SmolStr;
 struct RemoteNode {
     node: SmolStr,
     address: SmolStr,
-    datacenter: SmolStr,
     tagged_addresses: Option<Meta>,
     meta: Option<Meta>,
     locality: Option<RemoteLocality>,
@@ -71,8 +68,6 @@ struct RemoteServiceRow {
     meta: Option<Meta>,
     weights: Option<RemoteWeights>,
     modify_index: u64,
-    #[serde(skip)]
-    is_native: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -113,96 +108,47 @@ struct RemoteExecution {
     #[serde(rename = "DNS")]
     dns: RemoteTtl,
     datacenter: SmolStr,
+    known_leader: bool,
+    /// In nanoseconds.
+    last_contact: u64,
 }
 
-/// The catalog state with the rows of a response.
-pub struct RemoteRows {
-    pub state: State,
-    /// The datacenter of the rows; empty if there are no rows.
+/// The result of a prepared query.
+pub struct Executed {
+    pub service: SmolStr,
+    pub instances: Vec<Instance>,
+    pub dns_ttl: SmolStr,
     pub datacenter: SmolStr,
+    /// How current the instances were.
+    pub contact: Contact,
 }
 
-impl RemoteRows {
-    /// A state without rows, which differs from an unloaded state.
-    pub fn empty() -> Self {
-        remote_rows(Vec::new(), false)
-    }
-
-    /// A state with a query that has this name and returns these instances. They are created in this order.
-    pub fn of_query(
-        name: &str,
-        service: &SmolStr,
-        dns_ttl: SmolStr,
-        datacenter: SmolStr,
-        instances: impl Iterator<Item = Registration>,
-    ) -> Self {
-        let mut state = state_of(instances.map(|mut instance| {
-            // The instances are selected already, and the query may have ignored some checks.
-            instance.checks.clear();
-            // Mesh proxies have another name than their service.
-            instance.service.iter_mut().for_each(|own| own.name = service.clone().into());
-            instance
-        }));
-
-        let service = ServiceQuery { service: service.clone(), ..ServiceQuery::default() };
-        let query = PreparedQuery { name: name.into(), service, dns_ttl, ..PreparedQuery::default() };
-        apply(&mut state, &Command::Query(QueryCommand::Create(Box::new(query))));
-        Self { state: state.without_keys(), datacenter }
-    }
-
-    /// Whether the state has no node.
-    pub fn is_empty(&self) -> bool {
-        self.state.nodes().next().is_none()
-    }
+/// A state without rows, which differs from an unloaded state.
+pub fn empty() -> State {
+    state_of([])
 }
 
-/// Decodes one row of `/v1/health/service/:name`.
-pub fn instance(row: &str) -> serde_json::Result<Instance> {
-    let Registration { node, service, checks, .. } = serde_json::from_str::<RemoteInstance>(row)?.into();
-    let service = Service { node: node.name.clone(), ..service.unwrap_or_default() };
-    Ok(Instance {
-        node: Arc::new(node),
-        service: Arc::new(service),
-        checks: checks.into_iter().map(Arc::new).collect(),
-        hint: None,
-    })
-}
-
-/// Decodes a response of `/v1/health/service/:name`. If `in_wan`, WAN addresses are used where they exist.
-pub fn instances(body: &[u8], in_wan: bool) -> serde_json::Result<RemoteRows> {
-    let mut rows: Vec<RemoteInstance> = serde_json::from_slice::<Option<_>>(body)?.unwrap_or_default();
-    // The rows get new indexes. The last registration must remain the last, because it decides the lookup policies.
-    rows.sort_by_key(|row| row.service.as_ref().map(|service| service.modify_index));
-    Ok(remote_rows(rows, in_wan))
+/// Decodes one row of `/v1/health/service/:name`. If `in_wan`, WAN addresses are used where they exist.
+pub fn instance(row: &str, in_wan: bool) -> serde_json::Result<Instance> {
+    Ok(serde_json::from_str::<RemoteInstance>(row)?.into_instance(in_wan))
 }
 
 /// Decodes a response of `/v1/catalog/node/:name`, which is null if the node does not exist.
-pub fn node(body: &[u8], in_wan: bool) -> serde_json::Result<RemoteRows> {
+pub fn node(body: &[u8], in_wan: bool) -> serde_json::Result<State> {
     let row: Option<RemoteInstance> = serde_json::from_slice(body)?;
-    Ok(remote_rows(row.into_iter().collect(), in_wan))
+    Ok(state_of(row.map(|row| row.with_addresses(in_wan))))
 }
 
 /// Decodes a response of `/v1/catalog/nodes`.
-pub fn nodes(body: &[u8]) -> serde_json::Result<RemoteRows> {
+pub fn nodes(body: &[u8]) -> serde_json::Result<State> {
     let rows: Option<Vec<RemoteNode>> = serde_json::from_slice(body)?;
     let row = |node| RemoteInstance { node, ..RemoteInstance::default() };
-    Ok(remote_rows(rows.unwrap_or_default().into_iter().map(row).collect(), false))
-}
-
-/// Decodes a response of `/v1/health/connect/:name`. The state has these instances as those of the service itself,
-/// which need no proxy.
-pub fn connect(body: &[u8], name: &str, in_wan: bool) -> serde_json::Result<RemoteRows> {
-    let mut rows: Vec<RemoteInstance> = serde_json::from_slice::<Option<_>>(body)?.unwrap_or_default();
-    for service in rows.iter_mut().filter_map(|row| row.service.as_mut()) {
-        service.service = name.into();
-        service.is_native = true;
-    }
-    Ok(remote_rows(rows, in_wan))
+    Ok(state_of(rows.into_iter().flatten().map(row)))
 }
 
 /// Decodes a response of `/v1/catalog/services`. The state has one
 /// instance of each service, with all its tags and this address.
-pub fn services(body: &[u8], address: &str) -> serde_json::Result<RemoteRows> {
+pub fn services(body: &[u8], address: &str) -> serde_json::Result<State> {
     let rows: BTreeMap<SmolStr, Vec<SmolStr>> = serde_json::from_slice(body)?;
     let row = |(service, tags): (SmolStr, _)| {
         let node = RemoteNode { node: service.clone(), ..RemoteNode::default() };
@@ -215,36 +161,30 @@ pub fn services(body: &[u8], address: &str) -> serde_json::Result<RemoteRows> {
         };
         RemoteInstance { node, service: Some(service), checks: None }
     };
-    Ok(remote_rows(rows.into_iter().map(row).collect(), false))
+    Ok(state_of(rows.into_iter().map(row)))
 }
 
-/// Decodes a response of `/v1/query/:name/execute`, as [`RemoteRows::of_query`].
-/// `uses_wan` selects the datacenters whose WAN addresses are used.
-pub fn execution(body: &[u8], name: &str, uses_wan: impl Fn(&str) -> bool) -> serde_json::Result<RemoteRows> {
+/// Decodes a response of `/v1/query/:name/execute`. `uses_wan` selects the datacenters whose WAN addresses are used.
+pub fn execution(body: &[u8], uses_wan: impl Fn(&str) -> bool) -> serde_json::Result<Executed> {
     let remote: RemoteExecution = serde_json::from_slice(body)?;
-    let mut rows = remote.nodes.unwrap_or_default();
-    if uses_wan(&remote.datacenter) {
-        rows.iter_mut().for_each(RemoteInstance::use_wan_addresses);
-    }
-    Ok(RemoteRows::of_query(name, &remote.service, remote.dns.ttl, remote.datacenter, rows.into_iter().map(Into::into)))
+    let in_wan = uses_wan(&remote.datacenter);
+    Ok(Executed {
+        service: remote.service,
+        instances: remote.nodes.into_iter().flatten().map(|row| row.into_instance(in_wan)).collect(),
+        dns_ttl: remote.dns.ttl,
+        datacenter: remote.datacenter,
+        contact: Contact::new(remote.known_leader, Duration::from_nanos(remote.last_contact)),
+    })
 }
 
-fn remote_rows(mut rows: Vec<RemoteInstance>, in_wan: bool) -> RemoteRows {
-    if in_wan {
-        rows.iter_mut().for_each(RemoteInstance::use_wan_addresses);
-    }
-    let datacenter = rows.first().map(|row| row.node.datacenter.clone()).unwrap_or_default();
-    RemoteRows { state: state_of(rows.into_iter().map(Into::into)).without_keys(), datacenter }
-}
-
-fn state_of(rows: impl Iterator<Item = Registration>) -> StateWithKeys {
+fn state_of(rows: impl IntoIterator<Item = RemoteInstance>) -> State {
     let mut state = StateWithKeys::default();
     // Raises the index, so that an empty response differs from a state without any response.
     apply(&mut state, &Command::UpdateCoordinates(Vec::new()));
     for row in rows {
-        apply(&mut state, &Command::Register(Box::new(row)));
+        apply(&mut state, &Command::Register(Box::new(row.into())));
     }
-    state
+    state.without_keys()
 }
 
 fn apply(state: &mut StateWithKeys, command: &Command) {
@@ -253,10 +193,20 @@ fn apply(state: &mut StateWithKeys, command: &Command) {
 }
 
 impl RemoteInstance {
-    /// Replaces tagged LAN addresses by the WAN ones. `Address` and `Port` are the WAN ones already.
-    fn use_wan_addresses(&mut self) {
-        self.node.tagged_addresses.as_mut().map(use_wan_addresses);
-        self.service.as_mut().and_then(|service| service.tagged_addresses.as_mut()).map(use_wan_addresses);
+    fn into_instance(self, in_wan: bool) -> Instance {
+        let Registration { node, service, checks, .. } = self.with_addresses(in_wan).into();
+        let service = Service { node: node.name.clone(), ..service.unwrap_or_default() };
+        let checks = checks.into_iter().map(Arc::new).collect();
+        Instance { node: Arc::new(node), service: Arc::new(service), checks, hint: None }
+    }
+
+    /// If `in_wan`, replaces tagged LAN addresses by the WAN ones. `Address` and `Port` are the WAN ones already.
+    fn with_addresses(mut self, in_wan: bool) -> Self {
+        if in_wan {
+            self.node.tagged_addresses.as_mut().map(use_wan_addresses);
+            self.service.as_mut().and_then(|service| service.tagged_addresses.as_mut()).map(use_wan_addresses);
+        }
+        self
     }
 }
 
@@ -299,9 +249,7 @@ impl From<RemoteServiceRow> for Service {
         };
         let weights = remote.weights.map(|remote| Weights { passing: remote.passing, warning: remote.warning });
         let port = |remote: RemotePort| NamedPort { name: remote.name, port: remote.port, is_default: remote.default };
-        let mesh = MeshFields { is_native: remote.is_native, ..MeshFields::default() };
         Self {
-            mesh: mesh.into(),
             id: remote.id.into(),
             name: remote.service.into(),
             tags: remote.tags.unwrap_or_default(),
@@ -347,54 +295,43 @@ mod tests {
                 skip_node_update: false,
             })),
         );
-        let rows: Vec<InstanceRow<'_>> = state.instances("web").map(|row| InstanceRow::new(row, "dc2")).collect();
-        let remote_rows = instances(&serde_json::to_vec(&rows).unwrap(), false).unwrap();
-        let shown = |state: &State| {
-            let show = |row: &Instance| {
-                (row.node.name.clone(), row.node.meta.clone(), row.service.weights, row.checks[0].status)
-            };
-            state.instances("web").map(|row| show(row)).collect::<Vec<_>>()
-        };
-        assert_eq!((shown(&remote_rows.state), remote_rows.datacenter.as_str()), (shown(&state), "dc2"));
+        let sent = state.instances("web").next().unwrap();
+        let received = instance(&serde_json::to_string(&InstanceRow::new(sent, "dc2")).unwrap(), false).unwrap();
+        let show =
+            |row: &Instance| (row.node.name.clone(), row.node.meta.clone(), row.service.weights, row.checks[0].status);
+        assert_eq!(show(&received), show(sent));
     }
 
     #[test]
     fn sparse_responses_are_valid_and_others_rejected() {
-        for body in ["[]", "null"] {
-            let remote_rows = instances(body.as_bytes(), false).unwrap();
-            assert!(remote_rows.state.index() > Index(0) && remote_rows.state.nodes().next().is_none());
-        }
-        assert!(node(b"null", false).unwrap().state.nodes().next().is_none());
-        let remote_rows =
-            execution(br#"{"Service": "web", "Nodes": null, "Datacenter": "dc3"}"#, "q", |_| false).unwrap();
-        assert!(remote_rows.state.find_query("q").unwrap().is_some());
-        assert_eq!(remote_rows.datacenter, "dc3");
-        assert!(instances(b"No path", false).is_err() && node(b"[", false).is_err());
-        assert!(execution(b"7", "q", |_| false).is_err() && instance("7").is_err());
+        let missing = node(b"null", false).unwrap();
+        assert!(missing.index() > Index(0) && missing.nodes().next().is_none());
+        let executed = execution(br#"{"Service": "web", "Nodes": null, "Datacenter": "dc3"}"#, |_| false).unwrap();
+        assert_eq!((executed.instances.len(), executed.datacenter.as_str()), (0, "dc3"));
+        assert!(node(b"[", false).is_err() && execution(b"7", |_| false).is_err() && instance("7", false).is_err());
     }
 
     #[test]
     fn lists_are_read() {
-        let remote_rows = nodes(br#"[{"Node": "a.b", "Address": "10.0.0.1"}, {"Node": "b"}]"#).unwrap();
-        assert_eq!(remote_rows.state.nodes().map(|node| node.name.as_str()).collect::<Vec<_>>(), ["a.b", "b"]);
-        let remote_rows = services(br#"{"web": ["v1", "v2"], "db": []}"#, "").unwrap();
-        assert!(remote_rows.state.instances("web").next().unwrap().has_tag("v2"));
-        assert!(remote_rows.state.instances("db").next().is_some());
+        let state = nodes(br#"[{"Node": "a.b", "Address": "10.0.0.1"}, {"Node": "b"}]"#).unwrap();
+        assert_eq!(state.nodes().map(|node| node.name.as_str()).collect::<Vec<_>>(), ["a.b", "b"]);
+        let state = services(br#"{"web": ["v1", "v2"], "db": []}"#, "").unwrap();
+        assert!(state.instances("web").next().unwrap().has_tag("v2"));
+        assert!(state.instances("db").next().is_some());
     }
 
     #[test]
     fn addresses_by_family_are_those_of_the_wan() {
-        let body = br#"[{
+        let text = r#"{
             "Node": {"Node": "n", "Address": "198.51.100.1", "TaggedAddresses": {
                 "lan_ipv4": "10.0.0.1", "lan_ipv6": "fd00::1", "wan_ipv4": "198.51.100.1"}},
             "Service": {"Service": "web", "TaggedAddresses": {
                 "lan_ipv6": {"Address": "fd00::2"}, "wan_ipv6": {"Address": "2001:db8::2"}}}
-        }]"#;
+        }"#;
         for (in_wan, expected) in
             [(false, ["10.0.0.1", "fd00::1", "fd00::2"]), (true, ["198.51.100.1", "fd00::1", "2001:db8::2"])]
         {
-            let remote_rows = instances(body, in_wan).unwrap();
-            let row = remote_rows.state.instances("web").next().unwrap();
+            let row = instance(text, in_wan).unwrap();
             let node = &row.node.tagged_addresses;
             let service = &row.service.tagged_addresses["lan_ipv6"].address;
             assert_eq!([&node["lan_ipv4"], &node["lan_ipv6"], service], expected);

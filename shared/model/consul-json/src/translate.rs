@@ -8,15 +8,8 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// The endpoints whose responses may contain addresses.
-const WITH_ADDRESSES: [&str; 3] = ["/v1/catalog/", "/v1/health/", "/v1/query/"];
 /// The fields that contain further rows.
 const NESTED: [&str; 4] = ["Node", "Nodes", "Service", "Services"];
-
-/// Whether the response to this request may contain addresses.
-pub fn has_addresses(target: &str) -> bool {
-    WITH_ADDRESSES.iter().any(|prefix| target.starts_with(prefix))
-}
 
 /// Replaces the addresses in a response. A body that is not JSON is not changed.
 pub fn translate(body: Bytes) -> Bytes {

@@ -36,8 +36,8 @@ pub fn run(data: &[u8]) {
         6 => drop(operator::autopilot(body)),
         7 => drop(parse(body).map(|value| ServiceDefinition::from_json(&value).map_err(|error| error.explain()))),
         8 => drop(parse(body).map(|value| CheckRegistration::from_json(&value).map_err(|error| error.explain()))),
-        9 => drop(remote::instances(body, false)),
-        _ => drop((remote::node(body, false), remote::execution(body, "name", |_| false))),
+        9 => drop(remote::instance(&String::from_utf8_lossy(body), false)),
+        _ => drop((remote::node(body, false), remote::execution(body, |_| false))),
     }
 }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use hickory_proto::rr::Name;
 use lictor_base::{consul_version::ConsulVersion, network::Network};
 use lictor_net::limits::Rate;
-use lictor_registry::state::{Protection, Requester};
+use lictor_registry::state::Requester;
 use smol_str::SmolStr;
 
 pub use super::recursors::{InvalidRecursor, Recursor, RecursorStrategy};
@@ -27,10 +27,8 @@ pub struct Settings {
     pub alt_domain: Option<Name>,
     /// The local datacenter.
     pub datacenter: SmolStr,
-    /// This agent's node, from which prepared queries with `_agent` measure distances.
-    pub node_name: SmolStr,
-    /// This agent, for services that prefer nearby instances; `None`: no instance is nearby.
-    pub requester: Option<Requester>,
+    /// The settings that select instances.
+    pub host: lictor_reads::Host,
     /// The TTL of node and address records.
     pub node_ttl: Duration,
     /// The TTLs of service records, by lower-case service name. A key that ends in `*` matches by prefix. An exact
@@ -46,8 +44,6 @@ pub struct Settings {
     pub enable_truncate: bool,
     /// Omit instances in the warning state, too.
     pub only_passing: bool,
-    /// When the instances of vanished nodes are served nevertheless; `None`: never.
-    pub protection: Option<Protection>,
     /// The version of Consul whose answers apply.
     pub consul_version: ConsulVersion,
     /// Add TXT records with the node's metadata to answers that name a node.
@@ -101,15 +97,13 @@ impl Default for Settings {
             domain: domain("consul.").expect("a valid domain"),
             alt_domain: None,
             datacenter: "dc1".into(),
-            node_name: SmolStr::default(),
-            requester: None,
+            host: lictor_reads::Host::default(),
             node_ttl: Duration::ZERO,
             service_ttl: BTreeMap::new(),
             udp_answer_limit: 3,
             a_record_limit: 0,
             enable_truncate: false,
             only_passing: false,
-            protection: None,
             consul_version: ConsulVersion::default(),
             node_meta_txt: true,
             disable_compression: false,
@@ -131,9 +125,8 @@ impl Default for Settings {
 impl Settings {
     /// The settings after a reload: `new`, except for those that need a restart.
     pub fn reloaded(&self, new: &Self) -> Self {
-        let Self { domain, alt_domain, datacenter, node_name, requester, protection, consul_version, .. } =
-            self.clone();
-        Self { domain, alt_domain, datacenter, node_name, requester, protection, consul_version, ..new.clone() }
+        let Self { domain, alt_domain, datacenter, host, consul_version, .. } = self.clone();
+        Self { domain, alt_domain, datacenter, host, consul_version, ..new.clone() }
     }
 
     /// Whether recursors or files answer for names outside our domains.
@@ -141,10 +134,9 @@ impl Settings {
         !self.recursors.is_empty() || !self.zone_files.is_empty() || self.hosts_file.is_some()
     }
 
-    /// The settings for the names of another datacenter. Its rows do not say when a node vanished, so it has already applied its
-    /// own protection.
+    /// The settings for the names of another datacenter.
     pub fn of_datacenter(&self, datacenter: &str) -> Self {
-        Self { datacenter: datacenter.into(), protection: None, requester: None, ..self.clone() }
+        Self { datacenter: datacenter.into(), ..self.clone() }
     }
 
     /// The TTL of a service's records, in seconds.
@@ -200,19 +192,18 @@ pub(crate) fn dns_settings(
     let own_domains = Vec::from_iter(alt_domain.iter().chain([&domain]));
     let recursors = recursors::recursors(given, &own_domains, listen, host)?;
     let zone_files = zone_files(given, &own_domains)?;
+    let requester = Requester::new(node_name, locality(given).as_deref(), &given.node_meta);
     Ok(Settings {
         domain,
         alt_domain,
         datacenter: datacenter.into(),
-        node_name: node_name.into(),
-        requester: Some(Requester::new(node_name, locality(given).as_deref(), &given.node_meta)),
+        host: lictor_reads::Host { requester, protection: protection(given)? },
         node_ttl: given.node_ttl.unwrap_or(default.node_ttl),
         service_ttl: given.service_ttl.clone(),
         udp_answer_limit: given.udp_answer_limit.unwrap_or(default.udp_answer_limit),
         a_record_limit: given.a_record_limit.unwrap_or(default.a_record_limit),
         enable_truncate: given.enable_truncate.unwrap_or(default.enable_truncate),
         only_passing: given.only_passing.unwrap_or(default.only_passing),
-        protection: protection(given)?,
         consul_version: consul_version(given)?,
         node_meta_txt: given.node_meta_txt.unwrap_or(default.node_meta_txt),
         disable_compression: given.disable_compression.unwrap_or(default.disable_compression),

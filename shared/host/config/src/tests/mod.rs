@@ -212,7 +212,7 @@ fn behaviour_without_servers() {
     assert_eq!((config.without_servers, config.protection), (OfflineRegistrations::Refuse, Some(usual)));
     let config = load(&["-dev", r#"-hcl=discovery_protection { threshold = 0.25 window = "5m" }"#]).unwrap();
     let protection = Some(Protection { threshold: 0.25, window: Duration::from_secs(300) });
-    assert_eq!((config.protection, config.dns.protection), (protection, protection));
+    assert_eq!((config.protection, config.dns.host.protection), (protection, protection));
     for (setting, expected) in [
         ("discovery_protection { threshold = 1 }", "discovery_protection.threshold: 1 is out of range"),
         (r#"local_registrations_without_servers = "keep""#, "(give \"queue\" or \"refuse\")"),

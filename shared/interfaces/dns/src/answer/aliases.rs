@@ -13,9 +13,6 @@ impl<R: Rng> Search<'_, R> {
         self.has_followed_alias = true;
         if self.aliases_left > 0 && self.record_type != RecordType::CNAME {
             let next = self.find_target(target, self.record_type);
-            if let Some(missing) = next.missing {
-                return DnsAnswer::incomplete(missing);
-            }
             answer.answers.extend(next.answers);
             answer.shuffled_records = next.shuffled_records;
             answer.unresolved = next.unresolved;
@@ -31,9 +28,7 @@ impl<R: Rng> Search<'_, R> {
             may_resolve(self.settings, &target)
         } else {
             self.has_followed_alias = true;
-            found.lookup.is_some()
-                || found.missing.is_some()
-                || (self.context.has_only_subject && found.answers.is_empty())
+            found.pending.is_some() || (self.context.has_only_subject && found.answers.is_empty())
         };
         found.unresolved.extend(needs_query.then_some(target));
         found

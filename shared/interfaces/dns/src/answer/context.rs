@@ -3,6 +3,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use lictor_acl::{Level, Resource, Rights};
+use lictor_reads::{Known, Question};
 use lictor_registry::{model::Node, state::Instance};
 use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
@@ -26,6 +27,8 @@ pub(crate) struct QueryContext<R> {
     /// Whether the state has only the rows that a server has sent for the question, and so lacks the targets of
     /// aliases.
     pub has_only_subject: bool,
+    /// The question for which the answer has waited, and its instances.
+    pub awaited: Option<(Box<Question<'static>>, Box<Known>)>,
     /// Whether the query has the form of a C library's: see `empty_names`.
     pub is_stub: bool,
     /// Set by the answer: the service of this datacenter that the question is about, for counting.
@@ -43,6 +46,7 @@ impl<R: Rng> QueryContext<R> {
             may_miss_names: false,
             asks_servers: false,
             has_only_subject: false,
+            awaited: None,
             is_stub: false,
             service: None,
         }

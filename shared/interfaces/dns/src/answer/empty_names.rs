@@ -8,11 +8,10 @@
 //! A C library needs the opposite: musl tries the next domain of its search list only after NXDOMAIN. So a query in its form, for an address
 //! with RD and without EDNS, gets NXDOMAIN for all these names. Resolvers send EDNS, and no RD while they query label by label.
 
-use lictor_reads::explanation::Standing;
-use lictor_registry::state::{Instance, Verdict};
+use lictor_reads::{Known, Standing};
 use rand::Rng;
 
-use super::{Search, selection::Selection};
+use super::Search;
 
 /// Whether `name` is `ANYTHING.parent`, in any letter case.
 fn is_below(name: &str, parent: &str) -> bool {
@@ -22,26 +21,17 @@ fn is_below(name: &str, parent: &str) -> bool {
     dot.is_some_and(|dot| name[dot] == b'.' && name[dot + 1..].eq_ignore_ascii_case(parent))
 }
 
+/// Whether an instance has a tag that ends in this one. Its health does not count: NXDOMAIN may outlast a failure.
+pub(super) fn has_longer_tag(known: &Known, tag: &str) -> bool {
+    let visible = known.candidates().iter().filter(|candidate| candidate.standing != Standing::Hidden);
+    visible.flat_map(|candidate| &candidate.instance.service.tags).any(|longer| is_below(longer, tag))
+}
+
 impl<R: Rng> Search<'_, R> {
-    pub(super) fn is_above_service(&self, service: &str, tag: Option<&str>) -> bool {
-        match (tag, service.strip_prefix('_')) {
-            (Some(tag), _) => {
-                let all = Selection { service, tag: None, port: None, rights: self.context.rights.as_deref() };
-                // A distant instance is served under a tag that the nearby ones lack.
-                let is_available = |standing| match standing {
-                    Standing::Evaluated(verdict) => verdict != Verdict::Unhealthy,
-                    other => other == Standing::InvalidAddress,
-                };
-                let has_longer = |instance: &Instance| instance.service.tags.iter().any(|longer| is_below(longer, tag));
-                let (standings, _) = all.standings(self.state, self.settings);
-                standings.into_iter().any(|(instance, standing)| is_available(standing) && has_longer(instance))
-            }
-            (None, Some(tag)) if !tag.is_empty() => {
-                let mut tagged = self.state.all_instances().filter(|instance| instance.has_tag(tag));
-                tagged.any(|instance| self.context.sees(instance))
-            }
-            _ => false,
-        }
+    /// Whether the name is `_TAG`, and an instance has that tag.
+    pub(super) fn is_above_service(&self, name: &str) -> bool {
+        let Some(tag) = name.strip_prefix('_').filter(|tag| !tag.is_empty()) else { return false };
+        self.state.all_instances().any(|instance| instance.has_tag(tag) && self.context.sees(instance))
     }
 
     pub(super) fn is_above_node(&self, node: &str) -> bool {

@@ -1,8 +1,9 @@
 //! Turns the selected instances into address records or SRV records.
 
-use std::{collections::HashSet, net::IpAddr, sync::Arc};
+use std::{collections::HashSet, net::IpAddr};
 
 use hickory_proto::rr::{Name, RecordType};
+use lictor_reads::Candidate;
 use lictor_registry::state::Instance;
 use rand::Rng;
 
@@ -16,7 +17,7 @@ use crate::{
 const MAX_HOSTS: usize = 8;
 
 impl<R: Rng> Search<'_, R> {
-    pub(super) fn instances(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
+    pub(super) fn instances(&mut self, instances: &[&Candidate], ttl: u32) -> DnsAnswer {
         if self.record_type == RecordType::SRV {
             self.srv_records(instances, ttl)
         } else {
@@ -24,11 +25,11 @@ impl<R: Rng> Search<'_, R> {
         }
     }
 
-    fn address_records(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
+    fn address_records(&mut self, instances: &[&Candidate], ttl: u32) -> DnsAnswer {
         let mut seen = HashSet::new();
         let mut answers = Vec::new();
         let mut alias = None;
-        for instance in instances {
+        for Candidate { instance, .. } in instances {
             match address::of_instance(instance, self.record_type, self.name) {
                 Some(Location::Node(ip) | Location::Address(ip))
                     if records::fits(self.record_type, ip) && seen.insert(ip) =>
@@ -50,7 +51,7 @@ impl<R: Rng> Search<'_, R> {
         }
     }
 
-    fn srv_records(&mut self, instances: &[&Arc<Instance>], ttl: u32) -> DnsAnswer {
+    fn srv_records(&mut self, instances: &[&Candidate], ttl: u32) -> DnsAnswer {
         let mut answers = Vec::new();
         let mut additional = Vec::new();
         let mut seen = HashSet::new();
@@ -58,7 +59,7 @@ impl<R: Rng> Search<'_, R> {
         let mut nodes = HashSet::new();
         let mut hosts = 0;
         let mut unresolved = Vec::new();
-        for instance in instances {
+        for candidate @ Candidate { instance, .. } in instances {
             if answers.len() >= self.context.max_records {
                 break;
             }
@@ -80,7 +81,7 @@ impl<R: Rng> Search<'_, R> {
                     }
                 }
             }
-            answers.push(records::server(self.name.clone(), ttl, instance, port, target));
+            answers.push(records::server(self.name.clone(), ttl, candidate.weight(), port, target));
 
             let adds_meta = self.settings.node_meta_txt && nodes.insert(&instance.node.name);
             let named = || records::node_name(&instance.node, self.settings, self.domain);

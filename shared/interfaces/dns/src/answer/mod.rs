@@ -12,22 +12,20 @@ mod empty_names;
 mod instances;
 mod nodes;
 mod reverse;
-pub(super) mod selection;
 mod services;
 
 use hickory_proto::{
-    op::{Query, ResponseCode},
+    op::ResponseCode,
     rr::{Name, Record, RecordType},
 };
 use lictor_config::dns::{Settings, seconds};
-use lictor_reads::{Lookup, LookupSubject};
+use lictor_reads::{Lookup, LookupSubject, Question, Source};
 use lictor_registry::{model::Index, state::State};
 use rand::Rng;
 use smol_str::SmolStr;
 
 pub(super) use self::context::QueryContext;
 use super::{
-    partial_view::MissingData,
     question::{self, Subject},
     records,
 };
@@ -35,7 +33,7 @@ use super::{
 /// Limit on the length of an alias chain within our own domains.
 const MAX_ALIASES: usize = 3;
 /// The content of a response.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct DnsAnswer {
     pub code: ResponseCode,
     /// Whether the name is in our domains (AA).
@@ -53,16 +51,23 @@ pub struct DnsAnswer {
     pub inherits_denial: bool,
     /// The name is outside our domains, or it is the reverse name of an unknown address.
     pub is_elsewhere: bool,
-    /// Set if another datacenter has to answer: the question for it.
-    pub lookup: Option<Lookup>,
-    /// Set if the state lacks data for the answer, which is then incomplete.
-    pub missing: Option<MissingData>,
+    /// Set if the answer has to wait. Until then, the name does not exist.
+    pub pending: Option<Pending>,
     /// The data that the answer depends on.
     pub source: AnswerSource,
     /// The number of records in random order; below 2, the answer does not vary.
     pub shuffled_records: usize,
     /// Whether the answer is valid for the client's subnet only (RFC 7871).
     pub is_for_requester: bool,
+}
+
+/// What an answer waits for.
+#[derive(Clone, Debug)]
+pub enum Pending {
+    /// Instances that the snapshot does not have.
+    Instances(Box<Question<'static>>),
+    /// Other rows that the snapshot does not have.
+    Rows(Lookup),
 }
 
 /// The data that an answer depends on.
@@ -88,8 +93,7 @@ impl DnsAnswer {
             unresolved: Vec::new(),
             inherits_denial: false,
             is_elsewhere: false,
-            lookup: None,
-            missing: None,
+            pending: None,
             source: AnswerSource::State,
             shuffled_records: 0,
             is_for_requester: false,
@@ -98,11 +102,6 @@ impl DnsAnswer {
 
     pub(super) fn of(answers: Vec<Record>) -> Self {
         Self { answers, ..Self::with(ResponseCode::NoError) }
-    }
-
-    /// An answer that needs other data first.
-    fn incomplete(missing: MissingData) -> Self {
-        Self { missing: Some(missing), ..Self::with(ResponseCode::ServFail) }
     }
 
     pub(super) fn not_ours(code: ResponseCode) -> Self {
@@ -122,25 +121,12 @@ pub(super) fn answer_question(
         return DnsAnswer::with(ResponseCode::NotImp);
     }
     let answer = find(state, settings, name, record_type, MAX_ALIASES, context);
-    // Recursors, and a query with its own token, do not depend on the permissions of DNS.
-    let is_final = answer.lookup.is_none() && !answer.is_elsewhere;
+    // Recursors and servers do not depend on the permissions of DNS.
+    let is_final = answer.pending.is_none() && !answer.is_elsewhere;
     if context.may_miss_names && is_final && answer.code == ResponseCode::NXDomain {
         return DnsAnswer::with(ResponseCode::ServFail);
     }
     answer
-}
-
-/// Answers with the result of a prepared query that a server has executed, whatever datacenter the question names.
-pub(super) fn answer_executed_query(
-    state: &State,
-    settings: &Settings,
-    asked: &Query,
-    query: &str,
-    context: &mut QueryContext<impl Rng>,
-) -> DnsAnswer {
-    let domain = question::parse(&asked.name, settings).domain;
-    let search = Search::new(state, settings, &asked.name, asked.query_type, domain, MAX_ALIASES, context);
-    Search { keeps_order: true, ..search }.query(query)
 }
 
 /// Answers the question itself, or looks up the target of an alias.
@@ -154,77 +140,56 @@ fn find(
 ) -> DnsAnswer {
     let question = question::parse(name, settings);
     if aliases_left == MAX_ALIASES {
-        context.service = service_of(&question.subject, state, settings);
-    }
-
-    if let Some(missing) = MissingData::of(state, &question.subject, settings, context.rights.as_deref()) {
-        return DnsAnswer::incomplete(missing);
-    }
-    let asks_servers = context.asks_servers;
-    if asks_servers && let Some(missing) = MissingData::without_view(&question.subject, settings) {
-        return DnsAnswer::incomplete(missing);
+        context.service = service_of(&question.subject, state);
     }
 
     let mut search = Search::new(state, settings, name, record_type, question.domain, aliases_left, context);
     match question.subject {
         Subject::Elsewhere => DnsAnswer { is_elsewhere: true, ..DnsAnswer::not_ours(ResponseCode::Refused) },
-        Subject::Reverse(addresses) => search.reverse(addresses),
+        Subject::Reverse(addresses) => match addresses.and_then(|network| network.single()).map(LookupSubject::Address)
+        {
+            Some(rows) if search.lacks(&rows) => search.wait_for(None, rows),
+            _ => search.reverse(addresses),
+        },
         _ if record_type == RecordType::SOA && name == question.domain => search.start_of_authority(),
         _ if record_type == RecordType::NS && name == question.domain => search.name_servers(),
         Subject::Unknown => search.no_such_name(),
         Subject::NoAddress => DnsAnswer::with(ResponseCode::NoError),
         Subject::Address(ip) => search.address(ip),
         Subject::Parent { .. } if search.context.is_stub => search.no_such_name(),
-        Subject::Parent { datacenter: Some(other) } if is_other_datacenter(&other, settings) => {
-            search.remote(other, LookupSubject::Datacenter)
-        }
+        Subject::Parent { datacenter: other @ Some(_) } => search.wait_for(other, LookupSubject::Datacenter),
         Subject::Parent { .. } => search.negative(ResponseCode::NoError),
-        Subject::Service { datacenter: Some(other), name, .. } if is_other_datacenter(&other, settings) => {
-            search.remote(other, LookupSubject::Service(name))
-        }
-        Subject::Node { datacenter: Some(other), name } if is_other_datacenter(&other, settings) => {
-            search.remote(other, LookupSubject::Node(name))
-        }
-        Subject::Query { datacenter: Some(other), name } if is_other_datacenter(&other, settings) => {
-            search.remote(other, LookupSubject::Query(name, None))
-        }
-        Subject::Connect { datacenter: Some(other), .. } if is_other_datacenter(&other, settings) => {
-            search.no_such_name()
-        }
-        Subject::Query { name, .. } if asks_servers => {
-            search.remote(SmolStr::default(), LookupSubject::Query(name, None))
+        Subject::Node { name, datacenter }
+            if datacenter.is_some() || search.lacks(&LookupSubject::Node(name.clone())) =>
+        {
+            search.wait_for(datacenter, LookupSubject::Node(name))
         }
         // The view is still empty, so it is unknown whether the name exists.
-        _ if state.index() == Index(0) => DnsAnswer::with(ResponseCode::ServFail),
-        Subject::Service { name, tag, port, is_short, .. } => {
-            search.port = port;
-            let found = search.service(&name, tag.as_deref());
-            let has_records = !is_short || record_type == RecordType::SRV || found.code != ResponseCode::NoError;
-            if has_records { found } else { search.negative(ResponseCode::NoError) }
-        }
+        Subject::Node { .. } if state.index() == Index(0) => DnsAnswer::with(ResponseCode::ServFail),
         Subject::Node { name, .. } => search.node(&name),
-        Subject::Connect { name, .. } => search.mesh_service(&name),
-        Subject::Query { name, .. } => search.query(&name),
+        Subject::Connect { datacenter: Some(_), .. } => search.no_such_name(),
+        Subject::Service { is_short: true, .. } if record_type != RecordType::SRV => {
+            let found = search.resolve(&question.subject);
+            if found.code == ResponseCode::NoError { search.negative(ResponseCode::NoError) } else { found }
+        }
+        Subject::Service { .. } | Subject::Connect { .. } | Subject::Query { .. } => search.resolve(&question.subject),
     }
 }
 
 /// The service of this datacenter that a question is about.
-fn service_of(subject: &Subject, state: &State, settings: &Settings) -> Option<SmolStr> {
-    let (name, datacenter) = match subject {
-        Subject::Service { name, datacenter, .. } | Subject::Connect { name, datacenter } => (name.clone(), datacenter),
-        Subject::Query { name, datacenter } => (state.find_query(name).ok()??.service.service.clone(), datacenter),
-        _ => return None,
-    };
-    datacenter.as_ref().is_none_or(|datacenter| !is_other_datacenter(datacenter, settings)).then_some(name)
+fn service_of(subject: &Subject, state: &State) -> Option<SmolStr> {
+    match subject {
+        Subject::Service { name, datacenter: None, .. } | Subject::Connect { name, datacenter: None } => {
+            Some(name.clone())
+        }
+        Subject::Query { name, datacenter: None } => Some(state.find_query(name).ok()??.service.service.clone()),
+        _ => None,
+    }
 }
 
 /// Whether recursors or local names may answer for a name outside our domains.
 pub(super) fn may_resolve(settings: &Settings, name: &Name) -> bool {
     settings.has_other_names() || name.is_localhost()
-}
-
-pub(super) fn is_other_datacenter(datacenter: &str, settings: &Settings) -> bool {
-    !datacenter.eq_ignore_ascii_case(&settings.datacenter)
 }
 
 /// The search for the records of one name.
@@ -240,8 +205,6 @@ struct Search<'a, R> {
     context: &'a mut QueryContext<R>,
     /// Whether the answer includes records of another name in our domains.
     has_followed_alias: bool,
-    /// Whether the state has the result of a query that a server has executed, whose order may be by distance.
-    keeps_order: bool,
     /// The name of the port that is asked for; `None`: the default one.
     port: Option<SmolStr>,
 }
@@ -265,7 +228,6 @@ impl<'a, R: Rng> Search<'a, R> {
             aliases_left,
             context,
             has_followed_alias: false,
-            keeps_order: false,
             port: None,
         }
     }
@@ -284,9 +246,16 @@ impl<'a, R: Rng> Search<'a, R> {
         if is_parent && !self.context.is_stub { self.negative(ResponseCode::NoError) } else { self.no_such_name() }
     }
 
-    /// An answer from another datacenter. Until that responds, the name does not exist.
-    fn remote(&self, datacenter: SmolStr, subject: LookupSubject) -> DnsAnswer {
-        DnsAnswer { lookup: Some(Lookup { datacenter, subject }), ..self.no_such_name() }
+    /// Whether the state lacks these rows of this datacenter. Marks a node as used. Rows that the caller may not read are not needed.
+    fn lacks(&self, rows: &LookupSubject) -> bool {
+        let source = Source::of(self.state, &[rows.topic()], self.context.rights.as_deref());
+        self.context.asks_servers || matches!(source, Source::Copy | Source::Server)
+    }
+
+    /// An answer that needs these rows of a datacenter, or else of this one.
+    fn wait_for(&self, datacenter: Option<SmolStr>, subject: LookupSubject) -> DnsAnswer {
+        let datacenter = datacenter.unwrap_or_else(|| self.settings.datacenter.clone());
+        DnsAnswer { pending: Some(Pending::Rows(Lookup { datacenter, subject })), ..self.no_such_name() }
     }
 
     /// The answer with these records. Without any, the name exists but has no record of the queried type.

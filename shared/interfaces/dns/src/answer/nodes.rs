@@ -8,14 +8,14 @@ use lictor_registry::state::Topic;
 use rand::Rng;
 
 use super::{AnswerSource, DnsAnswer, Search};
-use crate::{address, partial_view::MissingData, records};
+use crate::{address, records};
 
 impl<R: Rng> Search<'_, R> {
     pub(super) fn node(&mut self, name: &str) -> DnsAnswer {
         let node = self.state.node(name).filter(|node| self.context.sees_node(node));
         let Some(node) = node else {
             if !self.context.is_stub && !self.state.covers(&Topic::Nodes) && !name.contains('`') {
-                return DnsAnswer::incomplete(MissingData::Rows(LookupSubject::NodesBelow(name.into())));
+                return self.wait_for(None, LookupSubject::NodesBelow(name.into()));
             }
             return self.without_records(self.is_above_node(name));
         };
@@ -34,9 +34,6 @@ impl<R: Rng> Search<'_, R> {
                 None => DnsAnswer::with(ResponseCode::NoError),
             },
         };
-        if answer.missing.is_some() {
-            return answer;
-        }
 
         let meta = records::meta(self.name, ttl, node);
         match self.record_type {

@@ -1,110 +1,82 @@
-//! Answers for the names of services, of their mesh proxies, and of prepared queries.
-
-use std::sync::Arc;
+//! Answers for the names of services, of their mesh proxies, and of prepared queries. `lictor_reads` selects the instances.
 
 use hickory_proto::op::ResponseCode;
-use lictor_backend::prepared::{self, ExecutionOptions};
+use lictor_base::duration;
 use lictor_config::dns::seconds;
-use lictor_reads::{Lookup, LookupSubject, explanation::Standing};
-use lictor_registry::{
-    model::Key,
-    state::{Instance, Topic, leave_out_doubted},
-};
+use lictor_reads::{ASKER, Known, LookupSubject, Question, Snapshot, Standing, Target};
+use lictor_registry::{model::Index, state::Topic};
 use rand::Rng;
-use smol_str::SmolStr;
 
-use super::{
-    AnswerSource, DnsAnswer, Search,
-    selection::{self, Selection},
-};
-use crate::partial_view::{MissingData, needs_server};
+use super::{AnswerSource, DnsAnswer, Pending, Search, empty_names::has_longer_tag};
+use crate::question::{Subject, about_instances};
 
-impl<'a, R: Rng> Search<'a, R> {
-    pub(super) fn service(&mut self, service: &str, tag: Option<&str>) -> DnsAnswer {
-        let mut instances = self.served(service, tag);
-        if instances.is_empty() {
-            if tag.is_none() && service.starts_with('_') && !self.state.covers(&Topic::Services) {
-                return DnsAnswer::incomplete(MissingData::Rows(LookupSubject::Services));
-            }
-            if self.may_lack_instances(service) {
-                return DnsAnswer::with(ResponseCode::ServFail);
-            }
-            return self.without_records(self.is_above_service(service, tag));
+impl<R: Rng> Search<'_, R> {
+    pub(super) fn resolve(&mut self, subject: &Subject) -> DnsAnswer {
+        if let Some((question, known)) = self.context.awaited.take() {
+            return self.encode(&question, &known);
         }
+        let Some(mut question) = about_instances(subject, self.settings) else { return self.no_such_name() };
+        question.execution.client = self.context.requester.filter(|_| self.is_by_client(&question));
 
-        self.context.shuffle(&mut instances);
-        let found = self.instances(&instances, self.settings.service_ttl(service));
-        let shuffled_records = instances.len().max(found.shuffled_records);
-        let source = self.source_of(&found, AnswerSource::Service(service.into()));
-        DnsAnswer { shuffled_records, source, ..found }
+        let is_remote = self.context.asks_servers || question.datacenter.is_some();
+        if !is_remote && self.state.index() == Index(0) {
+            return DnsAnswer::with(ResponseCode::ServFail);
+        }
+        match self.snapshot().resolve(&question).filter(|_| !is_remote) {
+            Some(Ok(known)) => self.encode(&question, &known),
+            Some(Err(_)) => DnsAnswer::with(ResponseCode::ServFail),
+            None => DnsAnswer { pending: Some(Pending::Instances(Box::new(question))), ..self.no_such_name() },
+        }
     }
 
-    /// Whether the state has only this host's instances of a service that the caller may see.
-    fn may_lack_instances(&self, service: &str) -> bool {
-        let topic = Topic::Service(Key::new(service));
-        self.state.has_own_only(&topic) && self.context.rights.as_ref().is_none_or(|rights| rights.sees_topic(&topic))
+    fn snapshot(&self) -> Snapshot<'_> {
+        let rights = self.context.rights.as_deref();
+        Snapshot { state: self.state, host: &self.settings.host, rights, may_miss_names: self.context.may_miss_names }
     }
 
-    /// The instances of a service that the answer may have.
-    fn served(&self, service: &str, tag: Option<&str>) -> Vec<&'a Arc<Instance>> {
-        let selection = Selection { service, tag, port: self.port.as_deref(), rights: self.context.rights.as_deref() };
-        let (standings, _) = selection.standings(self.state, self.settings);
+    /// Whether the order of the result depends on the client's address.
+    fn is_by_client(&self, question: &Question<'_>) -> bool {
+        let (Target::Query(name), None) = (&question.target, &question.datacenter) else { return false };
+        matches!(self.state.find_query(name), Ok(Some(query)) if query.service.near == ASKER)
+    }
+
+    fn encode(&mut self, question: &Question<'_>, known: &Known) -> DnsAnswer {
         // An instance with an invalid address gets no record, but its name exists.
-        let is_included = |standing: Standing| standing.is_served() || standing == Standing::InvalidAddress;
-        standings.into_iter().filter(|(_, standing)| is_included(*standing)).map(|(instance, _)| instance).collect()
-    }
-
-    /// The mesh proxies of a service, and its instances that need none.
-    pub(super) fn mesh_service(&mut self, service: &str) -> DnsAnswer {
-        let state = self.state;
-        let worst = selection::worst_served(self.settings);
-        let mut instances = state.connect_instances(service);
-        instances.retain(|instance| instance.status() <= worst && self.context.sees(instance));
-        leave_out_doubted(&mut instances, Instance::is_doubted);
+        let exists = |standing: Standing| standing.is_served() || standing == Standing::InvalidAddress;
+        let mut instances: Vec<_> = known.candidates().iter().filter(|own| exists(own.standing)).collect();
+        let is_for_requester = question.execution.client.is_some();
         if instances.is_empty() {
-            return self.no_such_name();
-        }
-        self.context.shuffle(&mut instances);
-        let found = self.instances(&instances, self.settings.service_ttl(service));
-        DnsAnswer { shuffled_records: instances.len().max(found.shuffled_records), ..found }
-    }
-
-    /// The answer for a prepared query. It depends on several tables, so it is valid for one snapshot only.
-    pub(super) fn query(&mut self, name: &str) -> DnsAnswer {
-        let Ok(Some(query)) = self.state.find_query(name) else {
-            return self.without_records(self.is_above_query(name));
-        };
-        let is_for_requester = prepared::depends_on_requester(&query);
-        let subject = LookupSubject::Query(name.into(), self.context.requester.filter(|_| is_for_requester));
-        let by_server = Lookup { datacenter: SmolStr::default(), subject };
-        if needs_server(self.state, &query) {
-            return DnsAnswer { is_for_requester, lookup: Some(by_server), ..self.no_such_name() };
+            return DnsAnswer { is_for_requester, ..self.without_instances(question, known) };
         }
 
-        let options = ExecutionOptions {
-            own_node: &self.settings.node_name,
-            requester: self.context.requester,
-            protection: self.settings.protection,
-            rights: self.context.rights.as_deref(),
-            ..ExecutionOptions::default()
-        };
-        let mut instances = prepared::execute(self.state, &query, &options, &mut self.context.random);
-        if self.keeps_order {
-            instances.sort_by_key(|instance| instance.service.create_index);
+        // A prepared query has its own order.
+        let is_service = matches!(question.target, Target::Service(_));
+        if is_service {
+            self.context.shuffle(&mut instances);
         }
-        if instances.is_empty() {
-            // Another datacenter may have instances, or the query's own token, which only servers know, may see some.
-            let may_see_more = self.context.rights.is_some() && !query.token.0.is_empty();
-            let lookup = (query.service.failover.names_others() || may_see_more).then_some(by_server);
-            if lookup.is_none() && self.may_lack_instances(&query.service.service) {
-                return DnsAnswer::with(ResponseCode::ServFail);
-            }
-            return DnsAnswer { is_for_requester, lookup, ..self.without_records(self.is_above_query(name)) };
-        }
-
-        let ttl = prepared::dns_ttl(&query).as_ref().map(seconds);
-        let ttl = ttl.unwrap_or_else(|| self.settings.service_ttl(&query.service.service));
+        self.port.clone_from(&question.port);
+        let own_ttl = Some(&known.dns_ttl).filter(|ttl| !ttl.is_empty()).and_then(|ttl| duration::parse(ttl).ok());
+        let ttl = own_ttl.as_ref().map_or_else(|| self.settings.service_ttl(&known.service), seconds);
         let found = self.instances(&instances, ttl);
-        DnsAnswer { shuffled_records: instances.len().max(found.shuffled_records), is_for_requester, ..found }
+
+        // The other answers depend on several tables, so they are valid for one snapshot only.
+        let source = match is_service && !question.wants_proxies {
+            true => self.source_of(&found, AnswerSource::Service(known.service.clone())),
+            false => AnswerSource::State,
+        };
+        DnsAnswer { shuffled_records: instances.len().max(found.shuffled_records), source, is_for_requester, ..found }
+    }
+
+    fn without_instances(&self, question: &Question<'_>, known: &Known) -> DnsAnswer {
+        let has_all_services = || self.state.index() > Index(0) && self.state.covers(&Topic::Services);
+        match (&question.target, question.tags.first()) {
+            _ if question.wants_proxies => self.no_such_name(),
+            (Target::Query(name), _) => self.without_records(self.is_above_query(name)),
+            (Target::Service(_), Some(tag)) => self.without_records(has_longer_tag(known, tag)),
+            (Target::Service(name), None) if name.starts_with('_') && !has_all_services() => {
+                self.wait_for(None, LookupSubject::Services)
+            }
+            (Target::Service(name), None) => self.without_records(self.is_above_service(name)),
+        }
     }
 }

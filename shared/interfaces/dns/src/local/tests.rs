@@ -103,7 +103,7 @@ fn other_names_are_left_to_the_recursors() {
         ("a.apps.corp.example.", A, 3),
         ("app.localhost.", A, 1),
     ] {
-        assert_eq!(answer(name, kind, recursor_labels), None, "{name}");
+        assert!(answer(name, kind, recursor_labels).is_none(), "{name}");
     }
 }
 

@@ -253,9 +253,11 @@ impl Worker {
 
         let Self { socket, responder, cache, recent, freshness, batch, tally, settings, .. } = self;
         let is_limited = setup.limiter.limits(socket.address);
-        let bypasses_cache = freshness.bypasses_cache(&responder.reads, now) || !responder.can_use_view();
+        let rights = responder.rights();
+        let bypasses_cache =
+            rights.as_ref().map_or(true, |rights| freshness.bypasses_cache(&responder.reads, rights.as_deref(), now));
         let state = responder.reads.reader.load();
-        cache.set_snapshot(&state, responder.rights());
+        cache.set_snapshot(&state, rights.unwrap_or_default());
         let usage = Some(&*responder.reads.usage).filter(|usage| usage.is_enabled());
 
         for exchange in batch.exchanges() {

@@ -106,7 +106,8 @@ fn the_nearest_come_first() {
     };
     catalog.query(1, near("agent", "_agent"));
     catalog.query(2, near("ip", "_ip"));
-    let settings = Settings { node_name: "n4".into(), ..Settings::default() };
+    let mut settings = Settings::default();
+    settings.host.requester.node = "n4".into();
     let ask = |message: &Message| ask(&catalog.state, &settings, message, Transport::Udp).0;
     let subnet = |message: &Message| match message.edns.as_ref()?.option(EdnsCode::Subnet)? {
         EdnsOption::Subnet(subnet) => Some(*subnet),

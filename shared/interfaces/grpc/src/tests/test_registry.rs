@@ -66,7 +66,8 @@ impl World {
         let backend: Arc<dyn Backend> = Arc::new(Silent);
         let tasks = Tasks::new();
         let requester = Requester::new("n1", Locality::new("r", "near").as_deref(), &Meta::new());
-        let own = lictor_reads::Settings { requester, ..lictor_reads::Settings::new("n1", "dc1") };
+        let mut own = lictor_reads::Settings::new("n1", "dc1");
+        own.host.requester = requester;
         let usage = Usage::new(true, reader.clone());
         let reads = Reads::start(own, reader.clone(), backend, authority, None, usage, &tasks);
         let service = RegistryService::new(&reads, usize::MAX, &tasks);

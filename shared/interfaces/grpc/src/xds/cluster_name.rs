@@ -1,10 +1,13 @@
 //! The names by which clients ask for instances, as in DNS.
 
-use lictor_reads::RemoteService;
+use lictor_reads::{Question, RemoteService, names::Subject};
 use lictor_registry::{
     model::Key,
-    state::{Instance, State, Topic},
+    state::{State, Topic},
 };
+use smol_str::SmolStr;
+
+use super::endpoints::has_valid_address;
 
 /// The longest name of a cluster, in bytes.
 const MAX_BYTES: usize = 255;
@@ -14,26 +17,43 @@ const MAX_BYTES: usize = 255;
 pub(super) struct ClusterName {
     pub service: Key,
     /// Only instances with this tag.
-    tag: Option<String>,
+    tag: Option<SmolStr>,
     /// Another datacenter.
-    datacenter: Option<String>,
+    datacenter: Option<SmolStr>,
     /// The name of a port; `None`: the default one.
-    pub port: Option<String>,
+    pub port: Option<SmolStr>,
     /// The whole name, if it has dots and is no DNS name. A service with this name takes precedence.
     pub whole: Option<Key>,
 }
 
 impl ClusterName {
-    /// Parses `NAME` or `TAG.NAME`, optionally followed by the datacenter, or by `.service` and the rest of a DNS name, and by
-    /// a port. `None` if the name is none of these. See also [`ClusterName::remote`].
+    /// Parses the DNS name of a service, or a short one: `NAME` or `TAG.NAME`, optionally followed by the datacenter. A port may
+    /// follow both. `None` if the name is none of these. See also [`ClusterName::remote`].
     pub fn parse(name: &str, datacenter: &str, domain: &str) -> Option<Self> {
         let name = name.rsplit_once(':').map_or(name, |(name, _)| name).to_lowercase();
         let plain = Self::of_service(&name)?;
-        let whole = (name.contains('.') && !name.ends_with(&format!(".{domain}"))).then(|| plain.service.clone());
-        match Self::parse_labels(&name, datacenter, domain) {
-            Some(parsed) => Some(Self { whole, ..parsed }),
-            None => whole.map(|_| plain),
-        }
+        let Some(in_domain) = name.strip_suffix(domain).and_then(|rest| rest.strip_suffix('.')) else {
+            return Some(plain.as_short_name(datacenter));
+        };
+
+        let labels: Vec<&[u8]> = in_domain.split('.').map(str::as_bytes).collect();
+        let Subject::Service { name, tag, port, datacenter, .. } = Subject::in_domain(&labels, datacenter) else {
+            return None;
+        };
+        Some(Self { service: Key::new(&name), tag, datacenter, port, whole: None })
+    }
+
+    /// What the name of this service means if there is no such service.
+    fn as_short_name(&self, own_datacenter: &str) -> Self {
+        let is_own = |label: &str| label.eq_ignore_ascii_case(own_datacenter);
+        let (tag, service, datacenter) = match self.service.as_str().split('.').collect::<Vec<_>>()[..] {
+            [_] => return self.clone(),
+            [service, last] if is_own(last) => (None, service, None),
+            [tag, service] => (Some(tag.into()), service, None),
+            [tag, service, last] => (Some(tag.into()), service, (!is_own(last)).then(|| last.into())),
+            _ => return self.clone(),
+        };
+        Self { service: Key::new(service), tag, datacenter, port: None, whole: Some(self.service.clone()) }
     }
 
     /// The cluster of the service with exactly this name. `None` if a URL cannot have the name as its host.
@@ -50,41 +70,7 @@ impl ClusterName {
         exists.then(|| Self::of_service(whole.as_str()))?
     }
 
-    fn parse_labels(name: &str, datacenter: &str, domain: &str) -> Option<Self> {
-        let datacenter = datacenter.to_lowercase();
-        let labels: Vec<&str> = name.split('.').collect();
-        let domain: Vec<&str> = domain.split('.').collect();
-
-        let mut port = None;
-        let (labels, named_datacenter) = match labels.strip_suffix(&domain[..]) {
-            Some([rest @ .., "service", name, "port"]) => {
-                port = Some((*name).to_owned());
-                (rest, None)
-            }
-            Some([rest @ .., "service", name, "port", last]) => {
-                port = Some((*name).to_owned());
-                (rest, Some(*last))
-            }
-            Some([rest @ .., "service"]) => (rest, None),
-            Some([rest @ .., "service", last]) => (rest, Some(*last)),
-            Some(_) => return None,
-            None => match &labels[..] {
-                [rest @ .., last] if !rest.is_empty() && *last == datacenter => (rest, None),
-                [tag, service, last] => (&[*tag, *service][..], Some(*last)),
-                whole => (whole, None),
-            },
-        };
-
-        let (tag, service) = match labels {
-            [service] => (None, service),
-            [tag, service] => (Some((*tag).to_owned()), service),
-            _ => return None,
-        };
-        let elsewhere = named_datacenter.filter(|named_datacenter| *named_datacenter != datacenter).map(str::to_owned);
-        Some(Self { service: Key::new(service), tag, datacenter: elsewhere, port, whole: None })
-    }
-
-    /// The service in another datacenter that the name may mean. `is_certain` is false for `A.B`, which is the service `B`
+    /// The service in another datacenter that the name may mean. `is_certain` is false for the short name `A.B`, which is the service `B`
     /// with the tag `A` if there is a service with this name.
     pub fn remote(&self) -> Option<(RemoteService, bool)> {
         let name = |service: &str, datacenter: &str| RemoteService {
@@ -93,14 +79,16 @@ impl ClusterName {
         };
         match (&self.datacenter, &self.tag) {
             (Some(datacenter), _) => Some((name(self.service.as_str(), datacenter), true)),
-            (None, Some(tag)) => Some((name(tag, self.service.as_str()), false)),
-            (None, None) => None,
+            (None, Some(tag)) if self.whole.is_some() => Some((name(tag, self.service.as_str()), false)),
+            (None, _) => None,
         }
     }
 
-    /// Whether an instance of the service belongs to the cluster.
-    pub fn selects(&self, instance: &Instance) -> bool {
-        self.tag.as_ref().is_none_or(|tag| instance.has_tag(tag))
+    /// The question, for this datacenter or for a subscription to [`ClusterName::remote`].
+    pub fn question(&self, is_remote: bool) -> Question<'static> {
+        let is_tag_a_service = is_remote && self.datacenter.is_none();
+        let tags = self.tag.iter().filter(|_| !is_tag_a_service).cloned().collect();
+        Question { tags, port: self.port.clone(), has_valid_address, ..Question::service(self.service.as_str()) }
     }
 
     /// What changes with the cluster.
@@ -137,8 +125,10 @@ mod tests {
 
     #[test]
     fn names_are_those_of_dns() {
-        let parse =
-            |name: &str| ClusterName::parse(name, "DC1", "my.consul").map(|name| (name.service.to_string(), name.tag));
+        let parse = |name: &str| {
+            ClusterName::parse(name, "DC1", "my.consul")
+                .map(|name| (name.service.to_string(), name.tag.map(String::from)))
+        };
         let web = |tag: Option<&str>| Some(("web".to_owned(), tag.map(str::to_owned)));
         for name in ["web", "Web:80", "web.dc1", "web.service.my.consul", "WEB.service.dc1.my.consul:8080"] {
             assert_eq!(parse(name), web(None), "{name}");
@@ -146,12 +136,13 @@ mod tests {
         for name in ["v1.web", "v1.web.dc1", "v1.web.service.my.consul", "v1.web.service.dc1.my.consul"] {
             assert_eq!(parse(name), web(Some("v1")), "{name}");
         }
+        assert_eq!(parse("v1.2.web.service.my.consul"), web(Some("v1.2")));
         let remote = |name: &str| ClusterName::parse(name, "dc1", "my.consul").and_then(|name| name.remote());
         let in_dc2 = |is_certain| Some((RemoteService { service: "web".into(), datacenter: "dc2".into() }, is_certain));
         assert_eq!(remote("web.dc2"), in_dc2(false));
         assert_eq!(remote("web.service.dc2.my.consul"), in_dc2(true));
         assert_eq!(remote("v1.web.dc2"), in_dc2(true));
-        assert_eq!(remote("web.dc1"), None);
+        assert_eq!([remote("web.dc1"), remote("v1.web.service.my.consul")], [None, None]);
         for name in ["", ".", "web.", "web.node.my.consul", "a b", "*", "web/"] {
             assert_eq!(parse(name), None, "{name}");
         }

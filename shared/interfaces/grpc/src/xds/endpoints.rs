@@ -6,21 +6,24 @@ use lictor_proto::discovery::{
     Address, ClusterLoadAssignment, Endpoint, HealthStatus, LbEndpoint, Locality, LocalityEndpoints, SocketAddress,
     UInt32Value,
 };
-use lictor_registry::{
-    model::Status,
-    state::{Instance, Requester, Steering, Verdict},
-};
+use lictor_reads::{Candidate, Known, Standing};
+use lictor_registry::{model::Status, state::Instance};
 
-/// The endpoints of a cluster at the port with this name, by locality. `requester` is `None` for another datacenter.
-pub(super) fn endpoints<'a>(
-    cluster: &str,
-    port: Option<&str>,
-    instances: impl Iterator<Item = &'a Instance>,
-    requester: Option<&Requester>,
-) -> ClusterLoadAssignment {
+/// Clients accept only IP addresses, and need a port.
+fn socket_address(instance: &Instance, port: Option<&str>) -> Option<(IpAddr, u16)> {
+    Some((instance.address().parse().ok()?, instance.service.port_named(port).filter(|port| *port > 0)?))
+}
+
+/// Whether an instance can be an endpoint. One with named ports has a default one.
+pub(super) fn has_valid_address(instance: &Instance) -> bool {
+    socket_address(instance, None).is_some()
+}
+
+/// The endpoints of a cluster at the port with this name, by locality.
+pub(super) fn endpoints(cluster: &str, port: Option<&str>, known: &Known) -> ClusterLoadAssignment {
     let mut localities: BTreeMap<[&str; 2], Vec<LbEndpoint>> = BTreeMap::new();
-    for ((address, port), (instance, verdict)) in by_address(instances, port, requester) {
-        localities.entry(instance.place()).or_default().push(endpoint(address, port, instance, verdict));
+    for ((address, port), candidate) in by_address(known, port) {
+        localities.entry(candidate.instance.place()).or_default().push(endpoint(address, port, candidate));
     }
 
     let endpoints = localities.into_iter().map(|([region, zone], lb_endpoints)| {
@@ -38,53 +41,37 @@ pub(super) fn endpoints<'a>(
     ClusterLoadAssignment { cluster_name: cluster.to_owned(), endpoints: endpoints.collect() }
 }
 
-/// Clients accept only IP addresses, and each of them once: of instances with the same address, the healthiest counts.
-fn by_address<'a>(
-    instances: impl Iterator<Item = &'a Instance>,
-    port: Option<&str>,
-    requester: Option<&Requester>,
-) -> BTreeMap<(IpAddr, u16), (&'a Instance, Verdict)> {
-    let usable = instances.filter_map(|instance| {
-        let port = instance.service.port_named(port).filter(|port| *port > 0)?;
-        Some(((instance.address().parse().ok()?, port), instance, instance.status() != Status::Critical))
-    });
-    let usable: Vec<((IpAddr, u16), &Instance, bool)> = usable.collect();
-    let steering = Steering::of(usable.iter().map(|(_, instance, is_healthy)| (*instance, *is_healthy)), requester);
-
-    let mut unique: BTreeMap<(IpAddr, u16), (&Instance, Verdict)> = BTreeMap::new();
-    for (address, instance, is_healthy) in usable {
-        let verdict = steering.verdict(instance, is_healthy);
-        if verdict != Verdict::Distant {
-            let known = unique.entry(address).or_insert((instance, verdict));
-            if (!verdict.is_served(), instance.status()) < (!known.1.is_served(), known.0.status()) {
-                *known = (instance, verdict);
-            }
+/// Clients accept each address once: of instances with the same address, the healthiest counts.
+fn by_address<'a>(known: &'a Known, port: Option<&str>) -> BTreeMap<(IpAddr, u16), &'a Candidate> {
+    let rank = |candidate: &Candidate| (!candidate.standing.is_served(), candidate.instance.status());
+    let is_listed = |own: &&Candidate| own.standing.is_served() || own.standing == Standing::Unhealthy;
+    let mut unique = BTreeMap::new();
+    for candidate in known.candidates().iter().filter(is_listed) {
+        let Some(address) = socket_address(&candidate.instance, port) else { continue };
+        let best = unique.entry(address).or_insert(candidate);
+        if rank(candidate) < rank(best) {
+            *best = candidate;
         }
     }
     unique
 }
 
-fn endpoint(address: IpAddr, port: u16, instance: &Instance, verdict: Verdict) -> LbEndpoint {
+fn endpoint(address: IpAddr, port: u16, candidate: &Candidate) -> LbEndpoint {
     let socket = SocketAddress { address: address.to_string(), port_value: port.into() };
-    let weight = instance.weight().max(1);
     LbEndpoint {
         endpoint: Some(Endpoint { address: Some(Address { socket_address: Some(socket) }) }),
-        health_status: health(instance, verdict).into(),
-        load_balancing_weight: Some(UInt32Value { value: weight }),
+        health_status: health(candidate).into(),
+        load_balancing_weight: Some(UInt32Value { value: candidate.weight().max(1) }),
     }
 }
 
-fn health(instance: &Instance, verdict: Verdict) -> HealthStatus {
-    match instance.status() {
-        // A hint leaves it out.
-        Status::Passing | Status::Warning if !verdict.is_served() => HealthStatus::Unhealthy,
+fn health(candidate @ Candidate { instance, standing }: &Candidate) -> HealthStatus {
+    match standing.is_served() {
         // The protocol has no weight 0. Envoy uses such an endpoint only if too few are healthy, and gRPC never does.
-        Status::Warning if instance.weight() == 0 => HealthStatus::Degraded,
-        Status::Passing | Status::Warning => HealthStatus::Healthy,
-        // Clients would not use it with any other status.
-        Status::Critical if verdict == Verdict::LastResort => HealthStatus::Healthy,
+        true if instance.status() == Status::Warning && candidate.weight() == 0 => HealthStatus::Degraded,
+        true => HealthStatus::Healthy,
         // It finishes the requests that it has.
-        Status::Critical if instance.is_in_maintenance() => HealthStatus::Draining,
-        Status::Critical => HealthStatus::Unhealthy,
+        false if instance.is_in_maintenance() => HealthStatus::Draining,
+        false => HealthStatus::Unhealthy,
     }
 }

@@ -18,15 +18,10 @@ mod service_list;
 mod stream;
 mod subscription;
 
-use std::sync::Arc;
-
-use lictor_acl::Credential;
 use lictor_proto::discovery::{
     DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest, DiscoveryResponse,
     aggregated_discovery_service_server::AggregatedDiscoveryService,
 };
-use lictor_reads::{MAX_SUBSCRIBED_SERVICES, Reads, RemoteService, SubscribedInstances};
-use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::service_list::ServiceLists;
@@ -44,19 +39,6 @@ pub(crate) struct DiscoveryService {
     pub domain: String,
     /// The names of all services.
     pub lists: ServiceLists,
-    /// Follows the services of other datacenters that clients ask for.
-    pub reads: Arc<Reads>,
-}
-
-impl DiscoveryService {
-    /// Follows a service in another datacenter until the receiver is dropped.
-    fn follow(&self, name: RemoteService, token: &Credential) -> Result<watch::Receiver<SubscribedInstances>, Status> {
-        self.reads.subscribe(name, token).ok_or_else(|| {
-            Status::resource_exhausted(format!(
-                "this agent has reached its limit of {MAX_SUBSCRIBED_SERVICES} services of other datacenters (try again later)"
-            ))
-        })
-    }
 }
 
 #[tonic::async_trait]

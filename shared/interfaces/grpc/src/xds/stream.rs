@@ -6,27 +6,22 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
+    sync::Arc,
     time::Duration,
 };
 
-use futures_util::{
-    FutureExt,
-    future::{BoxFuture, select_all},
-};
+use futures_util::{FutureExt, future::select_all};
 use lictor_acl::{Credential, Level, Resource};
 use lictor_net::limits::Claimant;
 use lictor_proto::{connection::ConnectInfo, discovery::Any, metering::Meter};
-use lictor_reads::{ServiceSettings, SubscribedInstances};
+use lictor_reads::{Known, MAX_SUBSCRIBED_SERVICES, Mode, Reads, Resolution, ViewFault};
 use lictor_registry::{
     model::{Index, Key},
     state::{State, Topic},
     view::{RequiresWhole, TopicWatch},
 };
 use lictor_usage::{ALL_SERVICES, Interface, Watching};
-use tokio::{
-    sync::{mpsc, watch},
-    time::sleep,
-};
+use tokio::{sync::mpsc, time::sleep};
 use tonic::{Request, Status, Streaming};
 use tracing::{debug, debug_span, warn};
 
@@ -38,7 +33,7 @@ use super::{
     request::{NamedResource, Update, Variant, XdsRequest},
     resources::{ResourceType, SERVICES, client_listener, cluster, proxy_listener, routes},
     service_list::ServiceList,
-    subscription::{MAX_NAMES, Subscription, Version},
+    subscription::{Basis, MAX_NAMES, Subscription, Version},
 };
 use crate::{
     stream::{Authorization, CloseReason, Events, enqueue, spawn_stream},
@@ -76,6 +71,7 @@ pub(super) async fn start<V: Variant>(
     let service = service.clone();
     Ok(spawn_stream(tasks, debug_span!("discovery"), stream_permits, move |sender| {
         let session = Session {
+            reads: service.registry.reads().clone(),
             service,
             authorization,
             meter,
@@ -94,6 +90,7 @@ pub(super) async fn start<V: Variant>(
 
 struct Session<V: Variant> {
     service: DiscoveryService,
+    reads: Arc<Reads>,
     authorization: Authorization,
     meter: Meter,
     claimant: Claimant,
@@ -103,7 +100,7 @@ struct Session<V: Variant> {
     /// By kind; `None` until the client asks.
     subscriptions: [Option<Subscription>; ResourceType::ALL.len()],
     /// The instances in other datacenters, by the name of their cluster.
-    remotes: BTreeMap<ClusterName, watch::Receiver<SubscribedInstances>>,
+    remotes: BTreeMap<ClusterName, lictor_reads::Subscription>,
     /// Counts the client as a consumer of these services.
     consumed: BTreeMap<Key, Watching>,
     /// The number of responses.
@@ -116,32 +113,19 @@ struct Watched {
     whole: Option<RequiresWhole>,
 }
 
-/// Returns when the instances have changed. They count as seen from now on.
-fn change(remote: &mut watch::Receiver<SubscribedInstances>) -> BoxFuture<'static, ()> {
-    remote.mark_unchanged();
-    let mut remote = remote.clone();
-    let changed = async move {
-        if remote.changed().await.is_err() {
-            // The node is stopping.
-            std::future::pending::<()>().await;
-        }
-    };
-    changed.boxed()
-}
-
 fn for_log(text: &str) -> String {
     text.chars().take(MAX_LOGGED_CHARACTERS).collect()
 }
 
 impl<V: Variant> Session<V> {
     async fn run(mut self) -> Result<Infallible, CloseReason> {
-        let reader = self.service.registry.reader().clone();
+        let reader = self.reads.reader.clone();
         let access = self.authorization.authority.changes();
         let mut watched = self.watched().map_err(CloseReason::Refused)?;
         loop {
             // Register before reading the state, so that no change is missed in between.
             let local = watched.waiting.iter().map(|waiting| waiting.next().boxed());
-            let changed = select_all(local.chain(self.remotes.values_mut().map(change)));
+            let changed = select_all(local.chain(self.remotes.values().map(|remote| remote.next().boxed())));
             let revoked = access.next();
             if !self.authorization.is_current() {
                 return Err(CloseReason::Revoked);
@@ -150,13 +134,15 @@ impl<V: Variant> Session<V> {
             let state = reader.load_full();
             // A proxy would drop the services that a partial view lacks. Without servers, a part is better than nothing.
             let awaits_whole =
-                watched.whole.is_some() && state.is_partial() && self.service.registry.backend().contact().known_leader;
-            // Resources cannot state their age, and the client may have newer ones.
-            let must_wait = awaits_whole || self.service.reads.is_too_old();
-            // An empty view has not been filled yet.
-            if state.index() > Index(0) && !must_wait {
+                watched.whole.is_some() && state.is_partial() && self.reads.backend.contact().known_leader;
+            let fault = self.reads.check_view(&state, Mode::Recent).err();
+            if fault.is_none() && !awaits_whole {
                 self.update(&state).await?;
             }
+            // These end without a change of the view.
+            let must_poll = awaits_whole
+                || fault.is_some_and(|fault| fault != ViewFault::Unfilled)
+                || self.reads.snapshot(&state, &self.authorization.rights, Mode::Recent).may_miss_names;
 
             tokio::select! {
                 request = self.requests.message() => {
@@ -168,8 +154,8 @@ impl<V: Variant> Session<V> {
                 _ = changed => {}
                 () = revoked => {}
                 // The change that fills the view need not touch the watched topics.
-                () = reader.reach(Index(1)), if state.index() == Index(0) => {}
-                () = sleep(CONTACT_PAUSE), if must_wait => {}
+                () = reader.reach(Index(1)), if fault == Some(ViewFault::Unfilled) => {}
+                () = sleep(CONTACT_PAUSE), if must_poll => {}
             }
             sleep(PACE).await;
         }
@@ -214,7 +200,7 @@ impl<V: Variant> Session<V> {
 
     /// A partial view copies what streams wait for, so a stream waits only for services that its client may read.
     fn watched(&mut self) -> Result<Watched, Status> {
-        let reader = self.service.registry.reader().clone();
+        let reader = self.reads.reader.clone();
         let subscriptions = self.subscriptions.iter().flatten();
         let is_whole = self.client.services.is_empty()
             && self.authorization.rights.sees_any_service()
@@ -240,7 +226,7 @@ impl<V: Variant> Session<V> {
 
     /// Counts the client as a consumer of those clusters that are in this datacenter, or of all services.
     fn count_as_consumer(&mut self, state: &State, clusters: &BTreeSet<ClusterName>, is_whole: bool) {
-        let usage = &self.service.reads.usage;
+        let usage = &self.reads.usage;
         let service = |cluster: &ClusterName| match cluster.exact(state) {
             Some(exact) => Some(exact.service),
             None => (!self.remotes.contains_key(cluster)).then(|| cluster.service.clone()),
@@ -274,9 +260,13 @@ impl<V: Variant> Session<V> {
 
         let mut known = std::mem::take(&mut self.remotes);
         for (cluster, name) in wanted {
-            let remote =
-                known.remove(&cluster).map_or_else(|| self.service.follow(name, &self.authorization.token), Ok)?;
-            self.remotes.insert(cluster, remote);
+            let remote = known.remove(&cluster).or_else(|| self.reads.subscribe(name, &self.authorization.token));
+            let reason = || {
+                format!(
+                    "this agent has reached its limit of {MAX_SUBSCRIBED_SERVICES} services of other datacenters (try again later)"
+                )
+            };
+            self.remotes.insert(cluster, remote.ok_or_else(|| Status::resource_exhausted(reason()))?);
         }
         Ok(())
     }
@@ -337,22 +327,24 @@ impl<V: Variant> Session<V> {
         let needs_all = !V::IS_INCREMENTAL && matches!(kind, ResourceType::Cluster | ResourceType::Listener);
         let mut is_complete = true;
         for (name, item) in subscription.items.iter_mut().filter(|(name, _)| !subscription.gone.contains(*name)) {
-            let index = self.data_index(state, &services, kind, item.cluster.as_ref());
-            if item.compared_at == index && item.version != Version::Unsent {
+            let basis = self.basis(state, &services, kind, item.cluster.as_ref());
+            if item.compared_with == Some(basis) && item.version != Version::Unsent {
                 continue;
             }
-            if let Some(cluster) = item.cluster.as_ref().filter(|_| index == Index(0)) {
-                self.service.registry.reader().request_copy(&cluster.topic());
+            if let Some(cluster) = item.cluster.as_ref().filter(|_| basis == Basis::Service(Index(0))) {
+                self.reads.reader.request_copy(&cluster.topic());
                 is_complete = false;
                 continue;
             }
+
+            let resolution = self.resolve(state, kind, item.cluster.as_ref());
             // The client keeps what it has. Where it would miss all other resources, it gets default settings for this one.
-            if !needs_all && item.cluster.as_ref().is_some_and(|cluster| self.awaits_remote(state, cluster)) {
+            if !needs_all && matches!(resolution, Some(Err(_))) {
                 continue;
             }
-            let resource = self.resource(state, &services, kind, name, item.cluster.as_ref());
+            item.compared_with = resolution.as_ref().is_none_or(Result::is_ok).then_some(basis);
+            let resource = self.resource(&services, kind, name, item.cluster.as_ref(), resolution);
             let version = resource.as_ref().map_or(Version::Missing, |resource| Version::Sent(digest(resource)));
-            item.compared_at = index;
             if std::mem::replace(&mut item.version, version) == version {
                 continue;
             }
@@ -374,7 +366,8 @@ impl<V: Variant> Session<V> {
                 return None;
             }
             let all = subscription.items.iter().filter_map(|(name, item)| {
-                let resource = self.resource(state, &services, kind, name, item.cluster.as_ref())?;
+                let cluster = item.cluster.as_ref();
+                let resource = self.resource(&services, kind, name, cluster, self.resolve(state, kind, cluster))?;
                 Some(NamedResource { name: name.clone(), version: 0, resource })
             });
             update.resources = all.collect();
@@ -408,54 +401,46 @@ impl<V: Variant> Session<V> {
         }
     }
 
+    /// The instances of a resource. `None` if it is about no cluster, or about one that the client may not read.
+    fn resolve(&self, state: &State, kind: ResourceType, cluster: Option<&ClusterName>) -> Option<Resolution> {
+        let cluster = cluster.filter(|_| kind != ResourceType::Routes)?;
+        let snapshot = self.reads.snapshot(state, &self.authorization.rights, Mode::Recent);
+        if let Some(exact) = self.exact(state, cluster) {
+            return Some(snapshot.select(&exact.question(false)));
+        }
+        match self.remote(state, cluster) {
+            // Another datacenter checks the permissions itself.
+            Some(remote) => Some(remote.resolve(&cluster.question(true))),
+            None => self.sees(&cluster.service).then(|| snapshot.select(&cluster.question(false))),
+        }
+    }
+
     /// A resource, if it exists for this client.
     fn resource(
         &self,
-        state: &State,
         services: &ServiceList,
         kind: ResourceType,
         name: &str,
         cluster_name: Option<&ClusterName>,
+        resolution: Option<Resolution>,
     ) -> Option<Any> {
-        let exact = cluster_name.and_then(|cluster| self.exact(state, cluster));
-        let cluster_name = exact.as_ref().or(cluster_name);
-        let remote = cluster_name.and_then(|cluster| self.remote(state, cluster));
-        // Another datacenter checks the permissions itself.
-        let selected = cluster_name.filter(|cluster| remote.is_some() || self.sees(&cluster.service));
-        let requester = remote.is_none().then_some(&self.service.reads.settings.requester);
-        let rights = &self.authorization.rights;
-        let remote = remote.unwrap_or_default();
-
-        let instances = |cluster: &ClusterName| {
-            if remote.is_known() {
-                let is_certain = cluster.remote().is_some_and(|(_, is_certain)| is_certain);
-                return remote.instances.iter().filter(|row| !is_certain || cluster.selects(row)).collect::<Vec<_>>();
-            }
-            let all = state.instances(cluster.service.as_str()).filter(|instance| cluster.selects(instance));
-            let visible = all.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
-            visible.map(|instance| &**instance).collect::<Vec<_>>()
-        };
-        let settings = |cluster| ServiceSettings::of(instances(cluster).into_iter());
-
+        let known: Option<Known> = resolution.map(Result::unwrap_or_default);
+        let settings = || known.as_ref().map(Known::settings);
         match kind {
             ResourceType::Listener if name == SERVICES && !self.client.is_grpc => {
                 Some(kind.wrap(&proxy_listener(&self.client)))
             }
-            ResourceType::Listener => selected.map(|selected| kind.wrap(&client_listener(name, settings(selected)))),
+            ResourceType::Listener => Some(kind.wrap(&client_listener(name, settings()?))),
             ResourceType::Routes if name == SERVICES => {
-                let datacenter = self.service.registry.datacenter();
+                let datacenter = &self.reads.settings.datacenter;
                 let domain = &self.service.domain;
                 let clusters = self.all(services, ResourceType::Cluster).into_iter();
                 let hosts = clusters.filter_map(|(name, cluster)| Some((name, cluster?.hosts(datacenter, domain))));
                 Some(kind.wrap(&routes(hosts)))
             }
             ResourceType::Routes => None,
-            ResourceType::Cluster => {
-                selected.map(|selected| kind.wrap(&cluster(name, settings(selected), &self.client)))
-            }
-            ResourceType::Endpoints => selected.map(|selected| {
-                kind.wrap(&endpoints(name, selected.port.as_deref(), instances(selected).into_iter(), requester))
-            }),
+            ResourceType::Cluster => Some(kind.wrap(&cluster(name, settings()?, &self.client))),
+            ResourceType::Endpoints => Some(kind.wrap(&endpoints(name, cluster_name?.port.as_deref(), &known?))),
         }
     }
 
@@ -469,42 +454,30 @@ impl<V: Variant> Session<V> {
     }
 
     fn parse(&self, name: &str) -> Option<ClusterName> {
-        ClusterName::parse(name, self.service.registry.datacenter(), &self.service.domain)
+        ClusterName::parse(name, &self.reads.settings.datacenter, &self.service.domain)
     }
 
     /// The instances of a cluster in another datacenter; `None` if it is not there.
-    fn remote(&self, state: &State, cluster: &ClusterName) -> Option<SubscribedInstances> {
+    fn remote(&self, state: &State, cluster: &ClusterName) -> Option<&lictor_reads::Subscription> {
         let remote = self.remotes.get(cluster)?;
         let (_, is_certain) = cluster.remote()?;
         let has_service = || !state.covers(&cluster.topic()) || state.service(cluster.service.as_str()).is_some();
-        (is_certain || !self.sees(&cluster.service) || !has_service()).then(|| remote.borrow().clone())
+        (is_certain || !self.sees(&cluster.service) || !has_service()).then_some(remote)
     }
 
-    /// Whether a cluster is in another datacenter that has not answered yet.
-    fn awaits_remote(&self, state: &State, cluster: &ClusterName) -> bool {
-        self.exact(state, cluster).is_none() && self.remote(state, cluster).is_some_and(|remote| !remote.is_known())
-    }
-
-    /// The index of the data that a resource is made of; 0 if this node does not have the data yet.
-    fn data_index(
-        &self,
-        state: &State,
-        services: &ServiceList,
-        kind: ResourceType,
-        cluster: Option<&ClusterName>,
-    ) -> Index {
+    /// The data that a resource is made of. A service that this node does not have yet has the index 0.
+    fn basis(&self, state: &State, services: &ServiceList, kind: ResourceType, cluster: Option<&ClusterName>) -> Basis {
         let has_instances = matches!(kind, ResourceType::Cluster | ResourceType::Endpoints)
             || kind == ResourceType::Listener && self.client.is_grpc;
         match (kind, cluster) {
-            // The indexes of the three sources must differ from each other.
             (_, Some(cluster)) if has_instances => match (self.exact(state, cluster), self.remote(state, cluster)) {
-                (Some(exact), _) => Index(u64::MAX / 2 - state.index_of(&exact.topic()).0),
-                (None, Some(remote)) => Index(u64::MAX - remote.index.0),
-                (None, None) if self.sees(&cluster.service) => state.index_of(&cluster.topic()),
-                (None, None) => Index(1),
+                (Some(exact), _) => Basis::WholeName(state.index_of(&exact.topic())),
+                (None, Some(remote)) => Basis::Remote(remote.version()),
+                (None, None) if self.sees(&cluster.service) => Basis::Service(state.index_of(&cluster.topic())),
+                (None, None) => Basis::Client,
             },
-            (ResourceType::Routes, _) => Index(services.version + 1),
-            _ => Index(1),
+            (ResourceType::Routes, _) => Basis::Services(services.version),
+            _ => Basis::Client,
         }
     }
 }

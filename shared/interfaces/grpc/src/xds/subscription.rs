@@ -43,10 +43,25 @@ pub(super) struct Item {
     pub is_named: bool,
     /// What the name selects; `None` if it is not that of a cluster.
     pub cluster: Option<ClusterName>,
-    /// The index of the data when the client's version was last compared.
-    pub compared_at: Index,
+    /// The data with which the client's version was last compared.
+    pub compared_with: Option<Basis>,
     /// What the client has.
     pub version: Version,
+}
+
+/// Identifies the data that a resource is made of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Basis {
+    /// Only the client's settings and permissions.
+    Client,
+    /// The list of services with this version.
+    Services(u64),
+    /// The service in the cluster's name.
+    Service(Index),
+    /// The service that has the whole name of the cluster.
+    WholeName(Index),
+    /// A subscription with this version.
+    Remote(u64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -170,6 +185,6 @@ impl Subscription {
 
 impl Item {
     fn new(cluster: Option<ClusterName>, is_named: bool) -> Self {
-        Self { is_named, cluster, compared_at: Index(0), version: Version::Unsent }
+        Self { is_named, cluster, compared_with: None, version: Version::Unsent }
     }
 }

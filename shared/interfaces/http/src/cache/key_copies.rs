@@ -25,7 +25,7 @@ use lictor_acl::{AuthenticatedCaller, Authority};
 use lictor_backend::{Backend, Fetch, Fetched};
 use lictor_base::{query::encode, tasks::Tasks};
 use lictor_reads::{
-    FollowError, Followed, Follower, Pace,
+    Followed, Follower, LookupError, Pace,
     copy_terms::{self, CopyTerms},
 };
 use lictor_registry::{model::Index, view::Reader};
@@ -264,12 +264,12 @@ impl Updater {
             }
 
             let answer = match followed {
-                Err(FollowError::Unavailable(_)) => continue,
+                Err(LookupError::Unavailable(_)) => continue,
                 _ if !self.is_same_caller() => break,
                 // After older data from a server that lags, the follower asks the leader.
-                Err(FollowError::Refused { status: 500.., .. }) | Ok(Followed { is_older: true, .. }) => continue,
+                Err(LookupError::Refused(500.., _)) | Ok(Followed { is_older: true, .. }) => continue,
                 Ok(followed) => self.answer(followed),
-                Err(FollowError::Refused { .. } | FollowError::TooLarge(_) | FollowError::NoIndex) => None,
+                Err(_) => None,
             };
 
             if answer.is_none() {

@@ -103,7 +103,7 @@ async fn list(context: &Context, request: &Request, scope: Scope) -> Result<Vec<
 
 /// The checks of the explained service that nobody runs; none if its leader does not answer.
 pub(crate) async fn idle_checks(context: &Context, request: &Request, facts: &Explanation) -> Vec<AgentlessCheckRow> {
-    if !facts.instances.iter().any(|(instance, _)| instance.node.is_external() || asks_for_pings(&instance.node)) {
+    if !facts.instances.iter().any(|own| own.instance.node.is_external() || asks_for_pings(&own.instance.node)) {
         return Vec::new();
     }
     let ask = async {

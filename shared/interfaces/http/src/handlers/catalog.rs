@@ -17,6 +17,7 @@ use lictor_registry::{
 use crate::{
     Context, Failure,
     answer::Answer,
+    instances::InstanceRequest,
     json::registration::{self, Addressed},
     params::NodeMeta,
     read::{Read, Rows, read},
@@ -103,41 +104,23 @@ fn required_address(rows: &Rows) -> Option<&str> {
 }
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = request.required_parameter("Missing service name")?;
-    let selector = InstanceSelector::parse(request);
-    let near = context.near(request);
-    let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
-    let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
-
-    read(context, request, question, |state, rows| {
-        let instances = state.instances(name).filter(|instance| selector.matches(instance));
-        let instances = near.sort(state, instances, |instance| &instance.node.name);
-        rows.list(instances.into_iter().map(|instance| ServiceOnNodeRow::new(instance, context.datacenter())))
-    })
-    .await
+    instances(context, request, InstanceRequest::of_catalog(context, request, false)?).await
 }
 
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = request.required_parameter("Missing service name")?;
-    let selector = InstanceSelector::parse(request);
-    let near = context.near(request);
-    let question = Read::about(Topic::Service(Key::new(name)), &schema::CATALOG_SERVICE);
-    let question =
-        question.with_topic(Topic::Proxies(Key::new(name))).depends_on_if(!near.is_empty(), Topic::Coordinates);
-
-    read(context, request, question, |state, rows| {
-        let instances = connected(state, rows, name).into_iter().filter(|instance| selector.matches(instance));
-        let instances = near.sort(state, instances, |instance| &instance.node.name);
-        rows.list(instances.into_iter().map(|instance| ServiceOnNodeRow::new(instance, context.datacenter())))
-    })
-    .await
+    instances(context, request, InstanceRequest::of_catalog(context, request, true)?).await
 }
 
-/// The instances for a `connect` lookup. The caller also needs the permission to read the service itself.
-pub(crate) fn connected<'a>(state: &'a State, rows: &Rows, name: &str) -> Vec<&'a Arc<Instance>> {
-    let may_read = rows.record_visibility(rows.rights().allow(Resource::Service, Level::Read, name));
-    if may_read { state.connect_instances(name) } else { Vec::new() }
+async fn instances(context: &Context, request: &Request, wanted: InstanceRequest) -> Result<Answer, Failure> {
+    let datacenter = context.datacenter();
+    read(context, request, wanted.read(&schema::CATALOG_SERVICE), |state, rows| {
+        let passes = |instance: &Instance| rows.passes_filter(|| ServiceOnNodeRow::new(instance, datacenter));
+        wanted.answer(context, (state, rows), passes, |_, served| {
+            rows.selected(served.iter().map(|instance| ServiceOnNodeRow::new(instance, datacenter)))
+        })
+    })
+    .await
 }
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -179,23 +162,6 @@ fn visible_services<'a>(state: &'a State, rows: &Rows, node: &str) -> impl Itera
     let services = state.node_services(node).map(|service| &**service);
     services.filter(|service| {
         rows.record_visibility(rows.rights().allow(Resource::Service, Level::Read, &service.name))
-            && rows.matches_filter(&ServiceRow::new(service))
+            && rows.passes_filter(|| ServiceRow::new(service))
     })
-}
-
-/// Selects instances of a service that have all of these tags, on nodes with all of this metadata.
-pub(crate) struct InstanceSelector {
-    tags: Vec<String>,
-    meta: NodeMeta,
-}
-
-impl InstanceSelector {
-    pub fn parse(request: &Request) -> Self {
-        let tags = request.query.all("tag").map(str::to_string).collect();
-        Self { tags, meta: NodeMeta::parse(&request.query) }
-    }
-
-    pub fn matches(&self, instance: &Instance) -> bool {
-        self.tags.iter().all(|tag| instance.has_tag(tag)) && self.meta.matches(&instance.node)
-    }
 }

@@ -1,29 +1,25 @@
 //! `/v1/health/...`: checks, and instances with their checks. With `?since`, each check includes
 //! the time of its last status change.
 
-use std::sync::Arc;
-
-use http::HeaderName;
 use lictor_consul_json::rows::{CheckRow, InstanceRow};
 use lictor_filter::schema;
+use lictor_reads::verdicts;
 use lictor_registry::{
     model::{Check, Key, Status},
-    state::{Instance, State, Topic, leave_out_doubted},
+    state::{Instance, State, Topic},
 };
 
-use super::catalog::{InstanceSelector, connected};
 use crate::{
     Context, Failure,
     answer::Answer,
-    params::{NodeMeta, switch},
-    read::{Read, Rows, read},
+    instances::InstanceRequest,
+    params::NodeMeta,
+    read::{Read, read},
     route::Request,
 };
 
 /// The parameter that adds this time to checks.
 pub(crate) const SINCE: &str = "since";
-/// The number of returned instances on vanished nodes.
-const PROTECTED: HeaderName = HeaderName::from_static("x-lictor-protected");
 
 pub(crate) async fn node(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let name = request.required_parameter("Missing node name")?;
@@ -57,65 +53,34 @@ pub(crate) async fn checks(context: &Context, request: &Request) -> Result<Answe
 }
 
 pub(crate) async fn service(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = request.required_parameter("Missing service name")?;
-    let selector = InstanceSelector::parse(request);
-    let near = context.near(request);
-    let passing = switch(&request.query, "passing")?;
-    let since = request.query.has(SINCE);
-    let question = about_instances(name).depends_on_if(!near.is_empty(), Topic::Coordinates);
-
-    read(context, request, question, |state, rows| {
-        let worst = if passing { Status::Passing } else { Status::Critical };
-        let mut instances = state.served(name, worst, context.reads.settings.protection);
-        instances.retain(|instance| selector.matches(instance));
-        if passing {
-            follow_hints(&mut instances, rows, context);
-        }
-        let protected = instances.iter().filter(|instance| instance.is_protected(worst));
-        let protected =
-            protected.filter(|instance| rows.includes(&InstanceRow::new(instance, context.datacenter()))).count();
-        let instances = near.sort(state, instances.into_iter(), |instance| &instance.node.name).into_iter();
-        let row = |instance| InstanceRow::new(instance, context.datacenter()).since_if(since, instance);
-        let answer = Answer::json(rows.list(instances.map(|instance| row(instance))));
-        if protected > 0 { answer.with_header(PROTECTED, protected) } else { answer }
-    })
-    .await
+    instances(context, request, InstanceRequest::of_health(context, request, false)?).await
 }
 
 /// The mesh proxies of a service, and its instances that need none.
 pub(crate) async fn connect(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = request.required_parameter("Missing service name")?;
-    let selector = InstanceSelector::parse(request);
-    let near = context.near(request);
-    let passing = switch(&request.query, "passing")?;
+    instances(context, request, InstanceRequest::of_health(context, request, true)?).await
+}
+
+async fn instances(context: &Context, request: &Request, wanted: InstanceRequest) -> Result<Answer, Failure> {
     let since = request.query.has(SINCE);
-    let question = about_instances(name).with_topic(Topic::Proxies(Key::new(name)));
-    let question = question.depends_on_if(!near.is_empty(), Topic::Coordinates);
+    let has_verdicts = request.query.has(verdicts::PARAMETER) && !wanted.question.wants_proxies;
+    let question = Read { headers_on_failure: false, ..wanted.read(&schema::HEALTH_SERVICE) };
+    let datacenter = context.datacenter();
 
     read(context, request, question, |state, rows| {
-        let worst = if passing { Status::Passing } else { Status::Critical };
-        let mut instances = connected(state, rows, name);
-        instances.retain(|instance| instance.status() <= worst && selector.matches(instance));
-        if passing {
-            follow_hints(&mut instances, rows, context);
-        }
-        let instances = near.sort(state, instances.into_iter(), |instance| &instance.node.name).into_iter();
-        rows.list(instances.map(|instance| InstanceRow::new(instance, context.datacenter()).since_if(since, instance)))
+        let passes = |instance: &Instance| {
+            rows.passes_filter(|| InstanceRow::new(instance, datacenter).since_if(since, instance))
+        };
+        wanted.answer(context, (state, rows), passes, |snapshot, served| {
+            let answer = rows.selected(served.iter().map(|own| InstanceRow::new(own, datacenter).since_if(since, own)));
+            let served = served.iter().map(|instance| &***instance);
+            match has_verdicts.then(|| snapshot.verdicts(wanted.question.name(), served)).flatten() {
+                Some(digits) => answer.with_header(verdicts::HEADER, digits),
+                None => answer,
+            }
+        })
     })
     .await
-}
-
-/// Leaves out doubted instances, if the caller's filter and permissions admit another one.
-fn follow_hints(instances: &mut Vec<&Arc<Instance>>, rows: &Rows, context: &Context) {
-    if instances.iter().any(|instance| instance.is_doubted()) {
-        instances.retain(|instance| rows.includes(&InstanceRow::new(instance, context.datacenter())));
-        leave_out_doubted(instances, Instance::is_doubted);
-    }
-}
-
-fn about_instances(name: &str) -> Read {
-    let question = Read::about(Topic::Service(Key::new(name)), &schema::HEALTH_SERVICE);
-    Read { headers_on_failure: false, ..question }
 }
 
 pub(crate) async fn state(context: &Context, request: &Request) -> Result<Answer, Failure> {

@@ -9,8 +9,7 @@ use std::{
 use http::StatusCode;
 use lictor_acl::Membership;
 use lictor_agent::SyncState;
-use lictor_reads::Reads;
-use lictor_registry::model::Index;
+use lictor_reads::{Mode, Reads, ViewFault};
 use tokio::time::timeout;
 
 use crate::{Context, Failure, answer::Answer, route::Request};
@@ -122,16 +121,11 @@ async fn check_view(context: &Context) -> Result<(), NotReady> {
 }
 
 fn check_lookups(reads: &Reads) -> Result<(), NotReady> {
-    let Reads { reader, authority, backend, .. } = reads;
-    if reader.is_withheld() {
-        // The servers then answer each lookup.
-        if !backend.contact().known_leader {
-            return Err(NotReady::NoLeader);
-        }
-    } else if reader.load().index() == Index(0) {
-        return Err(NotReady::NoCopy);
-    } else if reads.is_too_old() {
-        return Err(NotReady::TooOld);
+    match reads.check_view(&reads.reader.load(), Mode::Recent) {
+        Err(ViewFault::Unfilled) => Err(NotReady::NoCopy),
+        Err(ViewFault::TooOld) => Err(NotReady::TooOld),
+        // The servers answer each lookup in place of a withheld view.
+        Err(ViewFault::Withheld) if !reads.backend.contact().known_leader => Err(NotReady::NoLeader),
+        Ok(()) | Err(ViewFault::Withheld) => reads.authority.dns_caller().map(drop).ok_or(NotReady::NoPermissions),
     }
-    authority.dns_caller().map(drop).ok_or(NotReady::NoPermissions)
 }

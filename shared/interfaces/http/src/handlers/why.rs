@@ -41,7 +41,7 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
         silent_nodes,
         contact: context.backend.contact(),
         has_dns_port: context.settings.dns.1 > 0,
-        has_zone: context.reads.settings.requester.has_zone(),
+        has_zone: context.reads.settings.host.requester.has_zone(),
     };
     Ok(request.json_answer(&WhyRow::new(explanation, &agent)))
 }

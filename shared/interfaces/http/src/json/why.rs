@@ -14,12 +14,12 @@ use lictor_base::{
 };
 use lictor_doctor::kubernetes::{CLUSTER_META, READINESS, silent_sync};
 use lictor_reads::{
-    ServiceSettings,
-    explanation::{Explanation, Finding, Standing},
+    Candidate, ServiceSettings, Standing, ViewFault,
+    explanation::{Explanation, Finding},
 };
 use lictor_registry::{
     model::{AGENTLESS_NODE, Check, Key, Node, SERF_HEALTH, Service, Status},
-    state::{Hint, Instance, PREFER, Verdict, Vicinity, WHEN_UNHEALTHY},
+    state::{Hint, Instance, PREFER, Vicinity, WHEN_UNHEALTHY},
     view::{Age, Contact},
 };
 use schemars::JsonSchema;
@@ -111,22 +111,25 @@ const PROXY_TOKEN: &str =
 
 impl WhyRow {
     pub fn new(facts: Explanation, agent: &AgentFacts<'_>) -> Self {
-        let blocks = |finding: &Finding| matches!(finding, Finding::NoState | Finding::TooOld);
+        let blocks = |finding: &Finding| matches!(finding, Finding::View(ViewFault::Unfilled | ViewFault::TooOld));
         let can_serve = agent.has_dns_port && !facts.findings.iter().any(blocks);
-        let rows = facts.instances.iter().map(|(instance, standing)| InstanceReasons {
+        let rows = facts.instances.iter().map(|candidate @ Candidate { instance, standing }| InstanceReasons {
             served: can_serve && standing.is_served(),
-            weight: instance.weight(),
+            weight: candidate.weight(),
             reasons: reasons(instance, *standing, &facts),
             ..InstanceReasons::of(&instance.node, &instance.service, facts.port.as_deref())
         });
         let mut instances: Vec<_> = rows.collect();
         add_idle_checks(&mut instances, &agent.idle_checks);
-        for (row, (instance, _)) in instances.iter_mut().zip(&facts.instances) {
+        for (row, Candidate { instance, .. }) in instances.iter_mut().zip(&facts.instances) {
             if agent.silent_nodes.contains(&row.node) {
                 row.reasons.push(silence_reason(&instance.node));
             }
         }
-        let lacks_catalog = facts.findings.iter().any(|own| matches!(own, Finding::NoState | Finding::Unavailable(_)));
+        let lacks_catalog = facts
+            .findings
+            .iter()
+            .any(|own| matches!(own, Finding::View(ViewFault::Unfilled) | Finding::Unavailable(_)));
         for LocalInstance { service, rejection } in &agent.instances {
             add_local_instance(&mut instances, agent.node, service, rejection.as_deref(), lacks_catalog);
         }
@@ -233,7 +236,6 @@ fn add_local_instance(
 fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation) -> Option<Reason> {
     let service = &instance.service;
     let listed = |names: Vec<&str>| if names.is_empty() { "none".into() } else { names.join(", ") };
-    let worst = if facts.only_passing { Status::Passing } else { Status::Warning };
     match standing {
         Standing::Hidden => {
             Some(reason("dns-token", "The agent's token for DNS may not read this service or its node", DNS_TOKEN))
@@ -260,7 +262,7 @@ fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation
             let summary = format!("Its address {:?} is neither an IP address nor a host name", instance.address());
             Some(reason("address", summary, "Register it with a valid address"))
         }
-        Standing::Evaluated(Verdict::Distant) => {
+        Standing::Distant => {
             let near =
                 if facts.policies.prefer == Some(Vicinity::Node) { "on this node" } else { "in this agent's zone" };
             Some(reason(
@@ -269,17 +271,17 @@ fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation
                 "",
             ))
         }
-        Standing::Evaluated(Verdict::LastResort) => Some(reason(
+        Standing::LastResort => Some(reason(
             "last-resort",
             format!("No instance is healthy, so it is served nevertheless ({WHEN_UNHEALTHY})"),
             "",
         )),
-        Standing::Evaluated(Verdict::Served) if instance.is_protected(worst) => Some(reason(
+        Standing::Protected => Some(reason(
             "protected",
             "Many nodes have vanished together, so it is served nevertheless (protection)",
             "",
         )),
-        Standing::Evaluated(Verdict::Served | Verdict::Unhealthy) => None,
+        Standing::Served | Standing::Unhealthy | Standing::Filtered => None,
     }
 }
 
@@ -411,15 +413,15 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             "The service is registered, but its name is no single DNS label",
             "Register it under a name without dots, of up to 63 characters",
         ),
-        Finding::NoState => reason(
+        Finding::View(ViewFault::Unfilled) => reason(
             "no-state",
             "This agent has not received the catalog yet",
             "Check that it reaches the servers (-retry-join)",
         ),
-        Finding::TooOld => {
+        Finding::View(ViewFault::TooOld) => {
             reason("too-old", "This agent's copy is older than discovery_max_stale, so it does not answer", servers)
         }
-        Finding::Withheld => reason(
+        Finding::View(ViewFault::Withheld) => reason(
             "withheld",
             "The servers do not send the catalog to this agent, so it asks them for every lookup",
             "Give it a token that may write its node (acl.tokens.agent)",
@@ -475,7 +477,7 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
 
 /// Findings about the agent, the service's policies and the caller's token.
 fn remarks(facts: &Explanation, agent: &AgentFacts<'_>) -> impl Iterator<Item = Reason> {
-    let is_stale = !agent.contact.is_current() && !facts.findings.contains(&Finding::NoState);
+    let is_stale = !agent.contact.is_current() && !facts.findings.contains(&Finding::View(ViewFault::Unfilled));
     let stale = is_stale.then(|| {
         let age = describe_age(agent.contact.age);
         if agent.contact.lags() {

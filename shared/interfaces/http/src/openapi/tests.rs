@@ -134,6 +134,22 @@ fn every_endpoint_is_described_and_nothing_else() {
 }
 
 #[test]
+fn an_endpoint_that_offers_dc_has_a_route_to_other_datacenters() {
+    // An invitation has the files of the agent's datacenter. The others have the same answer everywhere.
+    let local = [
+        "/v1/lictor/invitations",
+        "/v1/coordinate/datacenters",
+        "/v1/peerings",
+        "/v1/exported-services",
+        "/v1/config/",
+    ];
+    for Operation { path, .. } in OPERATIONS.iter().filter(|operation| operation.kind.query().starts_with("dc ")) {
+        let is_local = local.iter().any(|prefix| path.starts_with(prefix));
+        assert_eq!(lictor_backend::routes::Route::of(path).crosses_datacenters, !is_local, "{path}: see `routes.rs`");
+    }
+}
+
+#[test]
 fn handler_checked_permissions_are_documented() {
     for operation in OPERATIONS.iter().copied() {
         let guard = guard_of(operation.method, &operation.endpoint()).unwrap();

@@ -22,8 +22,8 @@ use lictor_base::tasks::Tasks;
 use lictor_config::service_proxy::{ProxyPort, ServiceProxy};
 use lictor_net::listeners::Listeners;
 use lictor_reads::{
-    Reads, ServiceSettings,
-    destination::{Destination, ResolveError, Resolver, Target},
+    Reads, ServiceSettings, Unresolved,
+    destination::{Destination, Resolver, Target},
 };
 use lictor_test_support::ReservedPort;
 use lictor_usage::Usage;
@@ -49,7 +49,7 @@ impl Resolver for Registry {
         Some(host.into())
     }
 
-    async fn resolve(&self, name: &str, _: &Credential) -> Result<Destination, ResolveError> {
+    async fn resolve(&self, name: &str, _: &Credential) -> Result<Destination, Unresolved> {
         Ok(self.0.lock().get(name).cloned().unwrap_or_default())
     }
 

@@ -15,7 +15,7 @@ use lictor_base::{
     time::moment,
 };
 
-use super::{Instance, Row, State, Steering, apply::Changes, keys::time_after};
+use super::{Instance, Policies, Row, State, apply::Changes, keys::time_after};
 use crate::{
     command::{DrainCommand, NewDrain, Refusal},
     model::{Check, Drain, Key, MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector, Service, ServiceName, Status},
@@ -134,14 +134,15 @@ impl State {
         Ok(())
     }
 
-    /// Whether lookups return instances, and the selector selects all of them.
+    /// Whether lookups return instances, and the selector selects all of them. All servers must agree on that, so no setting counts.
     fn selects_last_served(&self, selector: &Selector) -> bool {
+        let all = || self.instances(&selector.service).map(|instance| &**instance);
         let is_healthy = |instance: &Instance| instance.status() != Status::Critical;
-        let all = || self.instances(&selector.service).map(|instance| (&**instance, is_healthy(instance)));
-        let steering = Steering::of(all(), None);
-        let mut served =
-            all().filter(|(instance, is_healthy)| steering.verdict(instance, *is_healthy).is_served()).peekable();
-        served.peek().is_some() && served.all(|(instance, _)| selector.selects(&instance.service))
+        let is_last_resort = !all().any(is_healthy) && Policies::of(all()).has_last_resort;
+        let mut served = all()
+            .filter(|instance| is_healthy(instance) || (is_last_resort && !instance.is_in_maintenance()))
+            .peekable();
+        served.peek().is_some() && served.all(|instance| selector.selects(&instance.service))
     }
 
     fn end_drains(&mut self, selector: &Selector, changes: &mut Changes) -> Result<(), DrainError> {

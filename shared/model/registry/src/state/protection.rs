@@ -10,7 +10,7 @@
 //! ([`Check::since`](crate::model::Check)), so no clock is needed. For a service without vanished
 //! instances, protection adds no cost.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use lictor_base::time::Time;
 
@@ -30,9 +30,9 @@ pub struct Protection {
 impl Eq for Protection {}
 
 impl Instance {
-    /// Whether the instance is served only because of protection, given the worst accepted status `worst`.
-    pub fn is_protected(&self, worst: Status) -> bool {
-        self.status() > worst
+    /// Whether its node has vanished, and no other check is worse than `worst`.
+    pub fn has_vanished(&self, worst: Status) -> bool {
+        self.vanished(worst).is_some()
     }
 
     /// When its node vanished, if that is the only reason not to serve the instance.
@@ -49,27 +49,35 @@ impl Instance {
     }
 }
 
-impl State {
-    /// The instances of a service whose status is `worst` or better, and the protected ones, by node and ID.
-    pub fn served(&self, name: &str, worst: Status, protection: Option<Protection>) -> Vec<&Arc<Instance>> {
-        let mut vanished = Vec::new();
-        let mut candidates: Vec<&Arc<Instance>> = self.instances(name).collect();
-        candidates.retain(|instance| {
-            let served = instance.status() <= worst;
-            let gone = if served || protection.is_none() { None } else { instance.vanished(worst) };
-            vanished.extend(gone);
-            served || gone.is_some()
-        });
+/// The protected instances of a service.
+#[derive(Debug, Default)]
+pub struct Protected {
+    worst: Status,
+    /// When their nodes vanished.
+    spans: Vec<(Time, Time)>,
+}
 
-        if let Some(protection) = protection.filter(|_| !vanished.is_empty()) {
-            let healthy = candidates.len() - vanished.len();
-            let spans = protection.spans(vanished, healthy);
-            candidates.retain(|instance| {
-                let protected = |since: Time| spans.iter().any(|(first, last)| (*first..=*last).contains(&since));
-                !instance.is_protected(worst) || instance.vanished(worst).is_some_and(protected)
-            });
+impl Protected {
+    pub fn contains(&self, instance: &Instance) -> bool {
+        let is_within = |since: Time| self.spans.iter().any(|(first, last)| (*first..=*last).contains(&since));
+        !self.spans.is_empty() && instance.vanished(self.worst).is_some_and(is_within)
+    }
+}
+
+impl State {
+    /// The protected instances of a service, for a lookup to which `worst` is the worst healthy status.
+    pub fn protected(&self, name: &str, worst: Status, protection: Option<Protection>) -> Protected {
+        let Some(protection) = protection.filter(|_| worst != Status::Critical) else { return Protected::default() };
+        let mut vanished = Vec::new();
+        let mut healthy = 0;
+        for instance in self.instances(name) {
+            if instance.status() <= worst {
+                healthy += 1;
+            } else {
+                vanished.extend(instance.vanished(worst));
+            }
         }
-        candidates
+        Protected { worst, spans: protection.spans(vanished, healthy) }
     }
 }
 
@@ -140,7 +148,10 @@ mod tests {
     }
 
     fn served(state: &StateWithKeys, worst: Status, protection: Option<Protection>) -> String {
-        let nodes = state.served("web", worst, protection).into_iter().map(|i| i.node.name[3..].to_string());
+        let protected = state.protected("web", worst, protection);
+        let served =
+            state.instances("web").filter(|instance| instance.status() <= worst || protected.contains(instance));
+        let nodes = served.map(|instance| instance.node.name[3..].to_string());
         nodes.collect::<Vec<_>>().join("")
     }
 
@@ -179,7 +190,6 @@ mod tests {
     }
 
     proptest! {
-        /// Without protection, exactly the healthy instances are served. Protection only adds vanished ones.
         #[test]
         fn protection_only_adds_what_vanished(
             instances in prop::collection::vec((prop::sample::select(&Status::ALL[..]), prop::option::of(1..500_u64)), 0..12),
@@ -188,16 +198,10 @@ mod tests {
         ) {
             let state = state(&instances);
             let protection = Protection { threshold, window: Duration::from_secs(window_s) };
-            let ids = |instances: Vec<&Arc<Instance>>| instances.iter().map(|i| i.node.name.clone()).collect::<Vec<_>>();
-            let plain = ids(state.served("web", Status::Warning, None));
-            let with = state.served("web", Status::Warning, Some(protection));
-            for instance in &with {
-                let vanished = instance.vanished(Status::Warning).is_some();
-                prop_assert!(vanished != plain.contains(&instance.node.name));
+            let protected = state.protected("web", Status::Warning, Some(protection));
+            for (instance, (status, vanished)) in state.instances("web").zip(&instances) {
+                prop_assert!(!protected.contains(instance) || (vanished.is_some() && *status != Status::Critical));
             }
-            let with = ids(with);
-            prop_assert!(plain.iter().all(|name| with.contains(name)));
-            prop_assert!(with.is_sorted());
         }
     }
 }

@@ -9,6 +9,8 @@ use super::Age;
 pub struct Contact {
     /// Whether this node knows a leader, which says nothing about its data.
     pub known_leader: bool,
+    /// Whether a server answers, with or without a leader.
+    pub has_server: bool,
     /// How long this node has waited for a message of a leader, which shows whether an election may still be in progress.
     pub silence: Duration,
     pub age: Age,
@@ -22,7 +24,8 @@ impl Contact {
 
     /// A leader has confirmed the data with its last message, `silence` ago.
     pub fn new(known_leader: bool, silence: Duration) -> Self {
-        Self { known_leader, silence, age: Age::from_reported(silence), has_undecided_writes: false }
+        let age = Age::from_reported(silence);
+        Self { known_leader, has_server: known_leader, silence, age, has_undecided_writes: false }
     }
 
     /// Whether there is a leader, but its changes do not arrive in time.

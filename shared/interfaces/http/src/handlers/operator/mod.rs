@@ -116,7 +116,7 @@ pub(crate) async fn usage(context: &Context, request: &Request) -> Result<Answer
     let level = match Options::parse(&request.query)?.mode {
         Mode::Leader => "leader",
         Mode::Consistent => "consistent",
-        Mode::Stale(_) | Mode::Cached => "stale",
+        Mode::Stale(_) | Mode::Cached | Mode::Recent => "stale",
     };
     // Not cached, because the body includes whether a leader is known.
     let question = Read::uncached(topics());

@@ -1,40 +1,35 @@
 //! `/v1/query/...`: prepared queries and their execution.
 //!
-//! Every node has all prepared queries and executes them on its own view. The path after the ID or name selects
+//! Every node has all prepared queries. The path after the ID or name selects
 //! the operation: `/execute` runs the query, `/explain` returns the query that a name resolves to, and without
 //! a suffix the definition is returned.
 
-pub mod failover;
+pub mod execution;
 mod query_tokens;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use lictor_acl::{AuthenticatedCaller, Credential, Denial, Level, Resource};
-use lictor_backend::prepared::{ExecutionOptions, execute};
+use lictor_acl::{Denial, Level, Resource};
 use lictor_consul_json::{
     AccessControlled, lookup_id,
-    prepared::{ExecutionRow, ExplanationRow, FreshnessRow, QueryRow, query},
+    prepared::{ExplanationRow, FreshnessRow, QueryRow, query},
     session::created,
 };
 use lictor_reads::Source;
 use lictor_registry::{
     command::{Command, Outcome, QueryCommand, Refusal},
-    model::{Index, Key, PreparedQuery},
+    model::{Key, PreparedQuery},
     state::{State, Topic},
 };
 use uuid::Uuid;
 
-use self::failover::failover;
 use crate::{
     Context, Failure,
-    answer::{Answer, encode},
-    memory,
-    params::{Options, switch},
-    partial_view,
+    answer::Answer,
+    params::Options,
     read::{INDEX, Rows, read, with_freshness},
     remote,
-    route::{Origin, Request},
+    route::Request,
 };
 
 pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -80,7 +75,7 @@ pub(crate) async fn all(context: &Context, request: &Request) -> Result<Answer, 
 
 pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, Failure> {
     if let Some(name) = request.parameter.strip_suffix("/execute") {
-        return execute_query(context, request, name).await;
+        return execution::execute(context, request, name).await;
     }
     if let Some(name) = request.parameter.strip_suffix("/explain") {
         return explain(context, request, name).await;
@@ -105,77 +100,6 @@ fn row<'a>(context: &Context, query: &'a PreparedQuery, rows: &Rows) -> Result<Q
     if query.is_only_known_by_id() || row.is_visible(rows.rights()) { Ok(row) } else { Err(denied(query)) }
 }
 
-/// Executes a query. Not cached, because the order is random. If there is no local
-/// instance, other datacenters may be asked.
-async fn execute_query(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
-    if let Some(answer) = answer_from_server(context, request, name).await {
-        return answer;
-    }
-
-    let parameters = &request.query;
-    let limit = parameters.filled("limit").map(limit).transpose()?;
-    let passing = switch(parameters, "passing")?;
-    let connect = switch(parameters, "connect")?;
-
-    let mut needs_failover = None;
-    let mut needs_server = false;
-    resolve_token(context, request, name).await?;
-    let answer = find(context, request, name, |state, rows, query, freshness| {
-        let Some(caller) = effective_caller(context, request, query)? else {
-            needs_server = true;
-            return Ok(Bytes::new());
-        };
-        let options = ExecutionOptions {
-            near: parameters.get("near").unwrap_or_default(),
-            own_node: context.receiving_agent(request),
-            requester: request.client,
-            passing,
-            connect,
-            limit: limit.unwrap_or_default(),
-            protection: context.reads.settings.protection,
-            rights: Some(&caller.rights),
-        };
-        let instances = execute(state, query, &options, &mut rand::rng());
-        needs_failover = instances.is_empty().then(|| query.clone());
-        let instances = instances.into_iter().map(|instance| &**instance);
-        Ok(rows.value(&ExecutionRow::new(query, instances, context.datacenter(), freshness)))
-    })
-    .await?;
-
-    if needs_server {
-        return remote::fetch_from_any(context, request).await;
-    }
-    let Some(query) = needs_failover else { return Ok(answer) };
-    let mut lease = context.memory.call(request, false)?;
-    memory::count_body(&mut lease, 2 * encode(&query.service, false).len())?;
-    Ok(failover(context, request, &query, limit.unwrap_or_default()).await?.unwrap_or(answer))
-}
-
-/// Lets a server execute a query that needs coordinates or a service's mesh proxies, if this node's view does not have them,
-/// or a copy of a service that the caller may not read. `None` if this node can execute it, or must because there is no server.
-async fn answer_from_server(context: &Context, request: &Request, name: &str) -> Option<Result<Answer, Failure>> {
-    let state = context.reader.load_full();
-    if state.covers(&Topic::Coordinates) || request.origin == Origin::OtherDatacenter {
-        return None;
-    }
-    context.require_local_datacenter(request).ok()?;
-    let query = state.find_query(name).ok()??;
-    let near = request.query.filled("near").unwrap_or(&query.service.near);
-    if is_copy_denied(&state, request, &query) || query.service.connect || switch(&request.query, "connect").ok()? {
-        return Some(partial_view::ask_server(context, request, near).await);
-    }
-    if near.is_empty() || !context.backend.contact().known_leader {
-        return None;
-    }
-    // Without servers, the copy still has the instances, if not their distances.
-    let service = Topic::Service(Key::new(&query.service.service));
-    if !state.covers(&service) {
-        context.reader.request_copy_later(&service);
-    }
-    let answer = partial_view::ask_server(context, request, near).await.ok()?;
-    (!answer.status().is_server_error()).then_some(Ok(answer))
-}
-
 /// Whether the view lacks the query's service, and the caller may not cause a copy of it.
 fn is_copy_denied(state: &State, request: &Request, query: &PreparedQuery) -> bool {
     let service = Topic::Service(Key::new(&query.service.service));
@@ -189,68 +113,30 @@ async fn explain(context: &Context, request: &Request, name: &str) -> Result<Ans
     if needs_server(&context.reader.load()) {
         return remote::fetch(context, request).await;
     }
-    let from_view = find(context, request, name, |_, rows, query, freshness| {
-        Ok(rows.value(&ExplanationRow { query: row(context, query, rows)?, freshness }))
-    });
+    let from_view = explain_from_view(context, request, name);
     let found_has_token = |state: &State| state.find_query(name).ok().flatten().is_some_and(|query| has_token(&query));
     query_tokens::answer(context, request, found_has_token, from_view).await
 }
 
-/// Finds the query in a view with the requested consistency.
-async fn find(
-    context: &Context,
-    request: &Request,
-    name: &str,
-    encode: impl FnOnce(&State, &Rows, &PreparedQuery, FreshnessRow) -> Result<Bytes, Failure>,
-) -> Result<Answer, Failure> {
+async fn explain_from_view(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
     let options = Options::parse(&request.query)?;
     context.require_local_datacenter(request)?;
     let rows = Rows::for_request(request, None)?;
     let freshness = context.reads.ensure(options.mode).await?;
 
-    let found = context.reader.load_full().find_query(name).map_err(|error| Failure::Rejected(error.to_string()))?;
-    let query = found.ok_or_else(not_found)?;
-    let state = context.backend.copy(&context.reader, &Topic::Service(Key::new(&query.service.service))).await?;
+    let query = find(&context.reader.load(), name)?;
+    let service = Topic::Service(Key::new(&query.service.service));
+    let state = context.backend.copy(&context.reader, &service).await?;
+    let index = state.index_of(&service).max(state.index_of(&Topic::Query(query.id)));
 
-    let index = index(&state, &query);
-    let body =
-        encode(&state, &rows, &query, FreshnessRow::new(index, freshness.contact, freshness.consistency.name()))?;
-    Ok(with_freshness(rows.mark_filtered(body).with_header(INDEX, index.0), options.mode, freshness))
+    let in_body = FreshnessRow::new(index, freshness.contact, freshness.consistency.name());
+    let body = rows.value(&ExplanationRow { query: row(context, &query, &rows)?, freshness: in_body });
+    Ok(with_freshness(Answer::json(body).with_header(INDEX, index.0), options.mode, freshness))
 }
 
-/// The index at which the query or its service last changed.
-fn index(state: &State, query: &PreparedQuery) -> Index {
-    let topics = [Topic::Query(query.id), Topic::Service(Key::new(&query.service.service))];
-    topics.iter().map(|topic| state.index_of(topic)).max().unwrap_or_default()
-}
-
-/// The permissions for executing a query: those of the query's own token, or else the caller's. `None` if the query
-/// has a token that only servers know.
-fn effective_caller(
-    context: &Context,
-    request: &Request,
-    query: &PreparedQuery,
-) -> Result<Option<Arc<AuthenticatedCaller>>, Failure> {
-    if query.token.0.is_empty() || !context.authority.is_enabled() {
-        return Ok(Some(request.caller.clone()));
-    }
-    if !context.is_server() {
-        return Ok(None);
-    }
-    Ok(Some(context.authority.identify_locally(&Credential::new(&query.token.0)).ok_or(Denial::NotFound)?))
-}
-
-/// Gets the token of a query from the primary datacenter, if this server has no copy of it.
-async fn resolve_token(context: &Context, request: &Request, name: &str) -> Result<(), Failure> {
-    if !context.is_server() || !context.authority.settings().has_other_primary() {
-        return Ok(());
-    }
-    let Ok(Some(query)) = context.reader.load().find_query(name) else { return Ok(()) };
-    let _lease = context.memory.call(request, false)?;
-    match context.authority.identify_for(&Credential::new(&query.token.0), request.claimant).await {
-        Err(unknown @ Denial::Unknown(_)) => Err(unknown.into()),
-        _ => Ok(()),
-    }
+/// The query with this name or ID, or the template that matches the name.
+fn find(state: &State, name: &str) -> Result<Arc<PreparedQuery>, Failure> {
+    state.find_query(name).map_err(|error| Failure::Rejected(error.to_string()))?.ok_or_else(not_found)
 }
 
 fn denied(query: &PreparedQuery) -> Failure {
@@ -265,10 +151,4 @@ fn not_found() -> Failure {
 fn id(text: &str) -> Result<Uuid, Failure> {
     let failed = |reason| format!("Prepared Query lookup failed: failed prepared query lookup: index error: {reason}");
     lookup_id(text).map(Option::unwrap_or_default).map_err(|reason| Failure::Rejected(failed(reason)))
-}
-
-/// Parses a limit on the number of instances. Negative values mean no limit.
-fn limit(text: &str) -> Result<usize, Failure> {
-    let number: i64 = text.parse().map_err(|_| Failure::Rejected(format!("Bad limit: invalid number {text:?}")))?;
-    Ok(usize::try_from(number).unwrap_or_default())
 }

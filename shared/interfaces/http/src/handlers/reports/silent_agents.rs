@@ -46,7 +46,7 @@ struct SilentAgents {
 /// The names of their nodes. Empty if the leader does not answer in time, or has an earlier release.
 pub(crate) async fn of_instances(context: &Context, request: &Request, facts: &Explanation) -> BTreeSet<String> {
     let may_be_silent = |instance: &Instance| should_report(instance) || instance.node.meta.contains_key(CLUSTER_META);
-    if !context.backend.contact().known_leader || !facts.instances.iter().any(|(instance, _)| may_be_silent(instance)) {
+    if !context.backend.contact().known_leader || !facts.instances.iter().any(|own| may_be_silent(&own.instance)) {
         return BTreeSet::new();
     }
     let question = Question { service: facts.service.to_string() };

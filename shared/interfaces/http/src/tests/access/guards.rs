@@ -139,7 +139,7 @@ async fn members_and_events_report_that_they_are_filtered() {
 #[tokio::test]
 async fn only_returned_instances_count_as_protected() {
     let protection = Protection { threshold: 0.1, window: Duration::from_secs(3600) };
-    let server = server_in("dc1", |settings| settings.reads.protection = Some(protection)).await;
+    let server = server_in("dc1", |settings| settings.reads.host.protection = Some(protection)).await;
     for node in ["a", "b", "c", "d"] {
         let check = json!({"CheckID": SERF_HEALTH, "Name": "serf", "Status": "critical"});
         let row = json!({"Node": node, "Address": "192.0.2.1", "Service": {"Service": "web"}, "Check": check});

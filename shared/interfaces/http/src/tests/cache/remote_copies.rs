@@ -1,8 +1,7 @@
 //! Copies of services of other datacenters: `dc1` has a copy of `payments` in `dc2`.
 
 use lictor_acl::Credential;
-use lictor_reads::{FailoverRequest, Lookup, LookupSubject, ServerResult};
-use lictor_registry::model::PreparedQuery;
+use lictor_reads::{Caller, Question};
 use serde_json::json;
 
 use super::*;
@@ -114,21 +113,24 @@ async fn consistent_reads_bypass_copies() {
 
 #[tokio::test]
 async fn a_copy_overtakes_no_datacenter_that_a_server_may_reach() {
-    let (near, _remote) = world(|_| ()).await;
+    let (near, _remote) = world(|settings| settings.http.identity.server_address = None).await;
     until("the copy comes", async || near.get(&format!("{PATH}&cached")).await.header("x-cache") == Some("HIT")).await;
+    for (name, datacenters) in [("first", ["dc2", "dc3"]), ("second", ["dc3", "dc2"])] {
+        let query = json!({"Name": name, "Service": {"Service": "payments", "Failover": {"Datacenters": datacenters}}});
+        assert_eq!(near.send(Method::POST, "/v1/query", &query.to_string()).await.status, 200);
+    }
     near.backend.cut(true);
-    let uses_copy = async |datacenters: &[&str], servers| {
-        let mut query = PreparedQuery::default();
-        query.service.service = "payments".into();
-        query.service.failover.datacenters = datacenters.iter().map(|name| (*name).into()).collect();
-        let request = FailoverRequest::stale(&query);
-        near.context.reads.fail_over_to_copies(&query, &request, &Credential::none(), servers).await.is_some()
-    };
-
+    near.backend.lose_leader(Duration::ZERO);
     assert_eq!(near.get(PATH).await.header("x-consul-knownleader"), Some("false"));
-    until("the outage is noticed", async || uses_copy(&["dc2", "dc3"], ServerResult::NotAsked).await).await;
-    assert!(!uses_copy(&["dc3", "dc2"], ServerResult::NotAsked).await);
-    assert!(uses_copy(&["dc3", "dc2"], ServerResult::Failed).await);
+    let stale = format!("{PATH}&stale");
+    until("the outage is noticed", async || near.get(&stale).await.header("x-consul-knownleader") == Some("false"))
+        .await;
+
+    for (name, asks_server) in [("first", false), ("second", true)] {
+        let path = format!("/v1/query/{name}/execute");
+        assert_eq!(near.get(&path).await.json()["Datacenter"], "dc2");
+        assert_eq!(near.backend.fetches().iter().any(|fetch| fetch.path_and_query.starts_with(&path)), asks_server);
+    }
 }
 
 #[tokio::test]
@@ -151,12 +153,8 @@ async fn a_failover_that_cannot_ask_uses_the_copy_or_fails() {
         }
 
         for (name, expected) in [("payments", Ok(1)), ("other", Err(true))] {
-            let lookup = Lookup { datacenter: "".into(), subject: LookupSubject::Query(name.into(), None) };
-            let rows = near.context.reads.look_up(&lookup, &Credential::none()).await;
-            assert_eq!(
-                rows.map(|rows| rows.unwrap().state.instance_count()).map_err(|error| error.is_outage()),
-                expected
-            );
+            let known = near.context.reads.resolve(&Question::query(name), Caller::agent(&Credential::none())).await;
+            assert_eq!(known.map(|known| known.served().count()).map_err(|error| error.is_outage()), expected);
         }
     }
 }

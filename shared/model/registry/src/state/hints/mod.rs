@@ -2,7 +2,7 @@
 //!
 //! A hint is a mark on an [`Instance`], and changes no row. So sessions, alias checks, lists of checks and stored states never
 //! see it. A lookup first selects its instances by their rows. It then leaves out those with a hint against them, unless none
-//! would remain ([`leave_out_doubted`], `steering`). That holds for each answer, whatever its tags, filter or token.
+//! would remain. That holds for each answer, whatever its tags, filter or token.
 //!
 //! Servers that were cut off consider all hosts failed. [`Hint::Reachable`] suspends that verdict for the hosts that this node
 //! still reaches. It is the only hint that changes a status: that of the instance's copy of `serfHealth`.
@@ -139,18 +139,4 @@ fn as_reachable(instance: &Instance) -> Instance {
         *check = Arc::new(Check { status: Status::Passing, output: REACHABLE_OUTPUT.into(), ..Check::clone(check) });
     }
     Instance { checks: checks.into(), hint: Some(Hint::Reachable), ..instance.clone() }
-}
-
-impl Instance {
-    /// Whether there is a hint against it.
-    pub fn is_doubted(&self) -> bool {
-        matches!(self.hint, Some(Hint::HostGone | Hint::Reported))
-    }
-}
-
-/// Removes the doubted instances from an answer, unless that would empty it. Apply it after all other conditions.
-pub fn leave_out_doubted(answer: &mut Vec<&Arc<Instance>>, is_doubted: impl Fn(&Instance) -> bool) {
-    if !answer.iter().all(|instance| is_doubted(instance)) {
-        answer.retain(|instance| !is_doubted(instance));
-    }
 }

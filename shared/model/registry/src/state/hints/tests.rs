@@ -7,7 +7,7 @@ use super::*;
 use crate::{
     command::{Command, Deregistration, KeyCommand, KeyEntry, Registration},
     model::{Node, SERF_HEALTH, Service},
-    state::{State, StateWithKeys, Steering, Topic},
+    state::{State, StateWithKeys, Topic},
     view::{self, Reader, Writer},
 };
 
@@ -64,26 +64,24 @@ impl View {
         index
     }
 
-    /// The numbers of the nodes in an answer.
-    fn served(&self) -> String {
+    /// The numbers of the nodes whose instances are healthy, and have no hint against them.
+    fn trusted(&self) -> String {
         let state = self.reader.load();
-        let all = || state.instances("web").map(|instance| (&**instance, instance.status() != Status::Critical));
-        let steering = Steering::of(all(), None);
-        let served = all().filter(|(instance, is_healthy)| steering.verdict(instance, *is_healthy).is_served());
-        served.map(|(instance, _)| &instance.node.name[1..]).collect()
+        let is_doubted = |instance: &Instance| matches!(instance.hint, Some(Hint::HostGone | Hint::Reported));
+        let trusted = state.instances("web").filter(|own| own.status() != Status::Critical && !is_doubted(own));
+        trusted.map(|instance| &instance.node.name[1..]).collect()
     }
 }
 
 #[test]
-fn hints_leave_out_instances_but_never_all() {
+fn hints_mark_instances_and_change_no_row() {
     let mut partial = View::new();
     partial.writer.replace(partial.writer.state().restricted_to([Topic::Service(Key::new("web"))]));
     for view in [View::new(), partial] {
-        for (letters, expected) in
-            [("+++", "012"), ("!++", "12"), ("+*-", "0"), ("!*-", "012"), ("--", "2"), ("", "012")]
+        for (letters, expected) in [("+++", "012"), ("!++", "12"), ("+*-", "0"), ("!*-", ""), ("--", "2"), ("", "012")]
         {
             view.reader.set_hints(hints(letters, OutageIndexes::default()));
-            assert_eq!(view.served(), expected, "{letters}");
+            assert_eq!(view.trusted(), expected, "{letters}");
             assert_eq!(view.reader.load().critical_checks().count(), 0);
             assert!(view.reader.base().all_instances().all(|instance| instance.hint.is_none()));
         }
@@ -95,7 +93,7 @@ fn an_external_node_is_not_the_member_with_its_name() {
     let mut view = View::new();
     view.apply(&check(3, OWN, Status::Passing));
     view.reader.set_hints(hints("+++-", OutageIndexes::default()));
-    assert_eq!(view.served(), "0123");
+    assert_eq!(view.trusted(), "0123");
 }
 
 #[test]
@@ -107,7 +105,7 @@ fn only_a_living_host_that_was_lost_in_the_outage_is_kept() {
         for (node, id) in [(1, OWN), (1, SERF_HEALTH), (2, SERF_HEALTH)] {
             view.apply(&check(node, id, Status::Critical));
         }
-        assert_eq!(view.served(), expected, "{letters}");
+        assert_eq!(view.trusted(), expected, "{letters}");
         assert_eq!(view.reader.hint_counts(), HintCounts { doubted: 0, reachable: expected.len() });
     }
 }
@@ -120,7 +118,7 @@ fn a_hint_ends_when_the_servers_have_newer_rows() {
     for (node, id, expected) in [(0, SERF_HEALTH, "2"), (0, OWN, "02"), (1, SERF_HEALTH, "012")] {
         view.apply(&check(node, id, Status::Critical));
         view.apply(&check(node, id, Status::Passing));
-        assert_eq!(view.served(), expected);
+        assert_eq!(view.trusted(), expected);
     }
 }
 
@@ -133,7 +131,7 @@ fn newer_rows_do_not_revive_a_reported_instance_of_a_lost_host() {
         view.apply(&check(node, OWN, Status::Passing));
         view.apply(&check(node, SERF_HEALTH, Status::Critical));
     }
-    assert_eq!(view.served(), "2");
+    assert_eq!(view.trusted(), "2");
 }
 
 #[test]
@@ -220,7 +218,6 @@ proptest! {
             let after = hinted.reader.load_full();
             let expected = instances(&plain.reader.load()).into_iter().map(|row| current.mark(&row).unwrap_or(row));
             prop_assert_eq!(instances(&after), expected.collect::<Vec<_>>());
-            prop_assert!(!hinted.served().is_empty() || plain.served().is_empty());
 
             let [was, is] = [&before, &after].map(|state| state.index_of(&Topic::Service(Key::new("web"))));
             prop_assert!(is > was || (is == was && instances(&before) == instances(&after)), "{event:?}: {was} to {is}");

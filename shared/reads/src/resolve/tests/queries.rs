@@ -1,12 +1,30 @@
+//! The conditions and the order of prepared queries.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
 use lictor_base::{coordinate::Coordinate, time::Time};
 use lictor_registry::{
     command::{Command, Registration},
-    model::{Index, MeshFields, Node, NodeCoordinate, SERF_HEALTH, Service},
-    state::StateWithKeys,
+    model::{
+        Check, Index, MeshFields, Node, NodeCoordinate, PreparedQuery, SERF_HEALTH, Service, ServiceQuery, Status,
+    },
+    state::{Hint, Instance, Protection, Requester, StateWithKeys},
 };
-use rand::{SeedableRng, rngs::SmallRng};
+use smol_str::SmolStr;
 
-use super::*;
+use crate::{Execution, Host, Question, Snapshot, resolve::select::Selector};
+
+/// The parts of a question and of the agent's settings that the tests vary.
+#[derive(Clone, Copy, Debug, Default)]
+struct Asked<'a> {
+    near: &'a str,
+    own_node: &'a str,
+    requester: Option<IpAddr>,
+    passing: bool,
+    connect: bool,
+    limit: usize,
+    protection: Option<Protection>,
+}
 
 fn apply(state: &mut StateWithKeys, command: &Command) {
     let index = Index(state.index().0 + 1);
@@ -55,14 +73,30 @@ fn state() -> StateWithKeys {
 }
 
 /// The node numbers of the result, in order.
-fn numbers(state: &StateWithKeys, service: ServiceQuery, asked: &ExecutionOptions<'_>, seed: u64) -> Vec<u32> {
+fn numbers(state: &StateWithKeys, service: ServiceQuery, asked: &Asked<'_>) -> Vec<u32> {
     let query = PreparedQuery { service: ServiceQuery { service: "db".into(), ..service }, ..PreparedQuery::default() };
-    let instances = execute(state, &query, asked, &mut SmallRng::seed_from_u64(seed));
-    instances.iter().map(|instance| instance.node.name[1..].parse().unwrap()).collect()
+    let question = Question {
+        worst: if asked.passing { Status::Passing } else { Status::Warning },
+        wants_proxies: asked.connect,
+        execution: Execution {
+            near: asked.near.into(),
+            client: asked.requester,
+            limit: asked.limit,
+            ..Execution::default()
+        },
+        ..Question::query("")
+    };
+    let host = Host {
+        requester: Requester { node: asked.own_node.into(), ..Requester::default() },
+        protection: asked.protection,
+    };
+    let known =
+        Snapshot { state, host: &host, rights: None, may_miss_names: false }.execute(&query, &question).unwrap();
+    known.served().map(|candidate| candidate.instance.node.name[1..].parse().unwrap()).collect()
 }
 
-fn found(service: ServiceQuery, asked: &ExecutionOptions<'_>) -> Vec<u32> {
-    let mut numbers = numbers(&state(), service, asked, 1);
+fn found(service: ServiceQuery, asked: &Asked<'_>) -> Vec<u32> {
+    let mut numbers = numbers(&state(), service, asked);
     numbers.sort_unstable();
     numbers
 }
@@ -93,12 +127,10 @@ fn which_instances_are_wanted() {
         (ServiceQuery { service_meta: pair("1"), node_meta: pair("node-2"), ..any() }, &[]),
         (ServiceQuery { connect: true, ..any() }, &[]),
     ] {
-        assert_eq!(found(service.clone(), &ExecutionOptions::default()), expected, "{service:?}");
+        assert_eq!(found(service.clone(), &Asked::default()), expected, "{service:?}");
     }
-    assert_eq!(found(any(), &ExecutionOptions { passing: true, ..ExecutionOptions::default() }), [1, 5]);
-    assert_eq!(found(any(), &ExecutionOptions { connect: true, ..ExecutionOptions::default() }), [0; 0]);
-    let elsewhere = PreparedQuery { service: ServiceQuery { service: "x".into(), ..any() }, ..Default::default() };
-    assert!(execute(&state(), &elsewhere, &ExecutionOptions::default(), &mut SmallRng::seed_from_u64(1)).is_empty());
+    assert_eq!(found(any(), &Asked { passing: true, ..Asked::default() }), [1, 5]);
+    assert_eq!(found(any(), &Asked { connect: true, ..Asked::default() }), [0; 0]);
 }
 
 #[test]
@@ -120,19 +152,19 @@ fn connect_queries_find_proxies_and_native_instances() {
         apply(&mut state, &Command::Register(Box::new(registration)));
     }
     let connect = || ServiceQuery { connect: true, near: "n1".into(), ..ServiceQuery::default() };
-    let any = ExecutionOptions::default();
-    assert_eq!(numbers(&state, connect(), &any, 1), [2, 5]);
-    assert_eq!(numbers(&state, connect(), &ExecutionOptions { passing: true, ..any }, 1), [5]);
-    assert_eq!(numbers(&state, ServiceQuery { ignored_checks: texts(&["own-p"]), ..connect() }, &any, 1), [2, 3, 5]);
-    let asked = ExecutionOptions { connect: true, ..any };
-    assert_eq!(numbers(&state, ServiceQuery { connect: false, ..connect() }, &asked, 1), [2, 5]);
+    let any = Asked::default();
+    assert_eq!(numbers(&state, connect(), &any), [2, 5]);
+    assert_eq!(numbers(&state, connect(), &Asked { passing: true, ..any }), [5]);
+    assert_eq!(numbers(&state, ServiceQuery { ignored_checks: texts(&["own-p"]), ..connect() }, &any), [2, 3, 5]);
+    let asked = Asked { connect: true, ..any };
+    assert_eq!(numbers(&state, ServiceQuery { connect: false, ..connect() }, &asked), [2, 5]);
 }
 
 #[test]
 fn the_nearest_come_first_where_a_place_is_known() {
     let near = |near: &str| ServiceQuery { near: near.into(), ..ServiceQuery::default() };
-    let asked = ExecutionOptions { own_node: "n5", ..ExecutionOptions::default() };
-    let from = |ip: &str| ExecutionOptions { requester: Some(ip.parse().unwrap()), ..asked };
+    let asked = Asked { own_node: "n5", ..Asked::default() };
+    let from = |ip: &str| Asked { requester: Some(ip.parse().unwrap()), ..asked };
     for (service, asked, expected) in [
         (near("n1"), asked, [1, 2, 5]),
         (near("N5"), asked, [5, 2, 1]),
@@ -141,10 +173,10 @@ fn the_nearest_come_first_where_a_place_is_known() {
         (near("_agent"), asked, [5, 2, 1]),
         (near("_ip"), from("10.0.0.1"), [1, 2, 5]),
         (near("_ip"), from("::ffff:10.0.0.5"), [5, 2, 1]),
-        (near("n1"), ExecutionOptions { near: "n5", ..asked }, [5, 2, 1]),
-        (near(""), ExecutionOptions { near: "_ip", ..from("10.0.0.5") }, [5, 2, 1]),
+        (near("n1"), Asked { near: "n5", ..asked }, [5, 2, 1]),
+        (near(""), Asked { near: "_ip", ..from("10.0.0.5") }, [5, 2, 1]),
     ] {
-        assert_eq!(numbers(&state(), service.clone(), &asked, 7), expected, "{service:?} {asked:?}");
+        assert_eq!(numbers(&state(), service.clone(), &asked), expected, "{service:?} {asked:?}");
     }
     // The own node's instances come first even if no distances are known.
     let mut state = StateWithKeys::default();
@@ -154,21 +186,19 @@ fn the_nearest_come_first_where_a_place_is_known() {
         let registration = Registration { node, service: Some(service), ..Registration::default() };
         apply(&mut state, &Command::Register(Box::new(registration)));
     }
-    assert!((0..20).all(|seed| numbers(&state, near("n4"), &asked, seed)[0] == 4));
+    assert!((0..20).all(|_| numbers(&state, near("n4"), &asked)[0] == 4));
 }
 
 #[test]
 fn the_order_is_drawn_where_no_place_is_known_and_the_limit_cuts_what_was_ordered() {
     for near in ["", "_ip", "never"] {
         let service = || ServiceQuery { near: near.into(), ..ServiceQuery::default() };
-        let asked =
-            ExecutionOptions { requester: Some("10.9.9.9".parse().unwrap()), limit: 1, ..ExecutionOptions::default() };
-        let first: std::collections::BTreeSet<_> =
-            (0..200).map(|seed| numbers(&state(), service(), &asked, seed)).collect();
+        let asked = Asked { requester: Some("10.9.9.9".parse().unwrap()), limit: 1, ..Asked::default() };
+        let first: std::collections::BTreeSet<_> = (0..200).map(|_| numbers(&state(), service(), &asked)).collect();
         assert_eq!(first, [vec![1], vec![2], vec![5]].into(), "{near:?}");
     }
-    let nearest = ExecutionOptions { near: "n1", limit: 2, ..ExecutionOptions::default() };
-    assert_eq!(numbers(&state(), ServiceQuery::default(), &nearest, 3), [1, 2]);
+    let nearest = Asked { near: "n1", limit: 2, ..Asked::default() };
+    assert_eq!(numbers(&state(), ServiceQuery::default(), &nearest), [1, 2]);
 }
 
 #[test]
@@ -185,7 +215,7 @@ fn instances_of_nodes_that_vanished_together_are_served_where_that_is_wanted() {
         [(&[][..], None, &[5][..]), (&[], protection, &[1, 2, 5]), (&["own"], protection, &[1, 2, 3, 5])]
     {
         let service = ServiceQuery { ignored_checks: texts(ignored), ..ServiceQuery::default() };
-        let mut numbers = numbers(&state, service, &ExecutionOptions { protection, ..ExecutionOptions::default() }, 1);
+        let mut numbers = numbers(&state, service, &Asked { protection, ..Asked::default() });
         numbers.sort_unstable();
         assert_eq!(numbers, expected);
     }
@@ -202,8 +232,11 @@ fn a_hint_counts_unless_it_may_be_about_an_ignored_check() {
         (Hint::HostGone, &[SERF_HEALTH], false),
         (Hint::Reachable, &[], false),
     ] {
-        let instance = Instance { hint: Some(hint), ..with_own_check.clone() };
+        let doubted = Arc::new(Instance { hint: Some(hint), ..with_own_check.clone() });
+        let other = Arc::new(with_own_check.clone());
         let query = ServiceQuery { ignored_checks: texts(ignored), ..ServiceQuery::default() };
-        assert_eq!(is_doubted(&instance, &query), expected, "{hint:?} {ignored:?}");
+        let selector = Selector { question: &Question::query(""), query: Some(&query), rights: None, requester: None };
+        let known = selector.select([(&doubted, false), (&other, false)].into_iter());
+        assert_eq!(known.served().count() == 1, expected, "{hint:?} {ignored:?}");
     }
 }

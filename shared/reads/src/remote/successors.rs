@@ -10,10 +10,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_backend::{Backend, BackendError, Fetch, Fetched, Request, Response, datacenters::CLUSTER_HEADER};
-use lictor_base::{
-    cluster::ClusterId,
-    query::{Query, decode_path},
-};
+use lictor_base::cluster::ClusterId;
 use lictor_registry::{
     lineage::Lineage,
     model::{Index, Key},
@@ -21,9 +18,10 @@ use lictor_registry::{
 };
 use parking_lot::Mutex;
 use serde_json::Value;
+use smol_str::SmolStr;
 use tokio::time::Instant;
 
-use crate::{FAILOVER_PATH, FailoverRequest, MAX_SUBSCRIBED_SERVICES, RemoteService, lookup::MAX_BYTES};
+use crate::{MAX_SUBSCRIBED_SERVICES, Reads, RemoteService, lookup::MAX_BYTES};
 
 /// Limit on the remembered names. The one that was found longest ago makes room.
 const MAX_NAMES: usize = 2 * MAX_SUBSCRIBED_SERVICES;
@@ -32,7 +30,7 @@ const MAX_NAME_BYTES: usize = 256;
 /// A longer response has rows, and is not parsed.
 const MAX_EMPTY_BYTES: usize = 1024;
 
-/// A backend that turns these denials into errors.
+/// Turns these denials into errors.
 pub(crate) struct SuccessorGuard {
     backend: Arc<dyn Backend>,
     authority: Arc<Authority>,
@@ -54,30 +52,16 @@ impl SuccessorGuard {
     }
 
     /// The name that a request looks up, if this guard applies to it.
-    fn name_of(&self, fetch: &Fetch) -> Option<RemoteName> {
-        let (path, query) = fetch.path_and_query.split_once('?').unwrap_or((&fetch.path_and_query, ""));
-        if fetch.datacenter.is_empty() || fetch.once || Query::parse(query).has("consistent") {
-            return None;
-        }
-        let (resource, name) = match path.splitn(5, '/').collect::<Vec<_>>()[..] {
-            ["", "v1", "health" | "catalog", "service", name] => (Resource::Service, decode_path(name)),
-            ["", "v1", "catalog", "node", name] => (Resource::Node, decode_path(name)),
-            ["", "v1", "query", name, "execute"] => (Resource::Query, decode_path(name)),
-            _ if path == FAILOVER_PATH => {
-                let request: FailoverRequest = serde_json::from_slice(&fetch.body).ok()?;
-                (Resource::Service, request.service.service.into())
-            }
-            _ => return None,
-        };
-
+    fn name_of(&self, fetch: &Fetch, (resource, name): &(Resource, SmolStr)) -> Option<RemoteName> {
+        let resource = *resource;
         // An error would reveal that the name has existed. The execution of a query needs no permission for its name.
         let caller = self.authority.identify_locally(&fetch.token)?;
         let there = self.authority.identify_in(&fetch.datacenter, true, &fetch.token).unwrap_or(caller);
-        let may_know = resource == Resource::Query || there.rights.allow(resource, Level::Read, &name);
+        let may_know = resource == Resource::Query || there.rights.allow(resource, Level::Read, name);
         if !may_know || name.len() > MAX_NAME_BYTES {
             return None;
         }
-        Some(RemoteName { datacenter: Key::new(&fetch.datacenter), resource, name: Key::new(&name) })
+        Some(RemoteName { datacenter: Key::new(&fetch.datacenter), resource, name: Key::new(name) })
     }
 
     async fn look_up(&self, name: RemoteName, fetch: Fetch) -> Result<Fetched, BackendError> {
@@ -159,33 +143,49 @@ fn is_denial(fetched: &Fetched) -> bool {
 }
 
 /// Whether a body is an empty list, a missing node, or the result of a query without instances.
-pub fn has_no_rows(body: &[u8]) -> bool {
+fn has_no_rows(body: &[u8]) -> bool {
     let is_empty = |rows: &Value| rows.is_null() || rows.as_array().is_some_and(Vec::is_empty);
     body.len() <= MAX_EMPTY_BYTES
         && serde_json::from_slice::<Value>(body).is_ok_and(|body| is_empty(body.get("Nodes").unwrap_or(&body)))
 }
 
+/// The backend for the requests about one name.
+struct Guarded {
+    guard: Arc<SuccessorGuard>,
+    subject: Option<(Resource, SmolStr)>,
+}
+
+impl Reads {
+    /// The backend for requests to another datacenter. `subject` is the service, node or prepared query that they look up. Omit it
+    /// for writes and for consistent reads.
+    pub fn remote_backend(&self, subject: Option<(Resource, &str)>) -> Arc<dyn Backend> {
+        let subject = subject.map(|(resource, name)| (resource, name.into()));
+        Arc::new(Guarded { guard: self.successors.clone(), subject })
+    }
+}
+
 #[async_trait]
-impl Backend for SuccessorGuard {
+impl Backend for Guarded {
     async fn send(&self, request: Request, by: &Credential) -> Result<Response, BackendError> {
-        let Request::Fetch(fetch) = request else { return self.backend.send(request, by).await };
-        let mut fetched = match self.name_of(&fetch) {
-            Some(name) => Box::pin(self.look_up(name, fetch)).await?,
-            None => self.backend.fetch(fetch).await?,
+        let guard = &self.guard;
+        let Request::Fetch(fetch) = request else { return guard.backend.send(request, by).await };
+        let mut fetched = match self.subject.as_ref().and_then(|subject| guard.name_of(&fetch, subject)) {
+            Some(name) => Box::pin(guard.look_up(name, fetch)).await?,
+            None => guard.backend.fetch(fetch).await?,
         };
         fetched.headers.remove(CLUSTER_HEADER);
         Ok(Response::Fetched(fetched))
     }
 
     fn contact(&self) -> Contact {
-        self.backend.contact()
+        self.guard.backend.contact()
     }
 
     fn leader(&self) -> Option<String> {
-        self.backend.leader()
+        self.guard.backend.leader()
     }
 
     fn peers(&self) -> Vec<String> {
-        self.backend.peers()
+        self.guard.backend.peers()
     }
 }

@@ -1,0 +1,205 @@
+//! Decides who executes a prepared query that one snapshot cannot answer.
+//!
+//! A server has everything: the query's own token, the coordinates, the mesh proxies and the other datacenters. A sidecar asks one.
+//! If none answers, it returns what the caller may read in its view, or else in its copies of other datacenters.
+
+use std::{sync::Arc, time::Duration};
+
+use lictor_acl::{Credential, Resource, Rights};
+use lictor_backend::BackendError;
+use lictor_base::query::encode;
+use lictor_consul_json::{remote, translate::translate_of_others};
+use lictor_registry::{
+    level::Feature,
+    model::{Key, PreparedQuery, Status},
+    state::{Instance, Topic},
+};
+use tokio::time::timeout;
+
+use super::{
+    failover::Servers,
+    snapshot::{has_instances, may_fail_over},
+};
+use crate::{
+    Caller, Candidate, Confirmed, Known, LookupError, Missing, Mode, Question, Reads, Reply, Resolution, Standing,
+    Unknown, Unresolved, forwarded_near, lookup::ServerRequest,
+};
+
+/// How long a DNS client waits for a server if the view has a result. The server may have vanished a moment ago.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+impl Reads {
+    pub(super) async fn resolve_query(
+        &self,
+        question: &Question<'_>,
+        caller: Caller<'_>,
+        rights: &Rights,
+    ) -> Resolution {
+        let Ok(Some(query)) = self.reader.load().find_query(question.name()) else {
+            return Ok(Known::missing(Missing::Query));
+        };
+        if !self.settings.is_server {
+            return self.execute_at_sidecar(&query, question, caller, rights).await;
+        }
+
+        let own = match self.own_token(&query) {
+            Some(token) => Some(self.authority.identify_for(&token, caller.claimant).await?),
+            None => None,
+        };
+        let rights = own.as_ref().map_or(rights, |own| &own.rights);
+        let local = self.snapshot(&self.reader.load(), rights, question.mode).execute(&query, question);
+        if has_instances(&local) || !may_fail_over(&query.service, question) {
+            return local;
+        }
+        match self.fail_over(&query, question, caller).await? {
+            Some(reply) => Ok(self.executed(reply)?),
+            None => local,
+        }
+    }
+
+    /// A sidecar has only a placeholder for it.
+    fn own_token(&self, query: &PreparedQuery) -> Option<Credential> {
+        (!query.token.0.is_empty() && self.authority.is_enabled()).then(|| Credential::new(&query.token.0))
+    }
+
+    async fn execute_at_sidecar(
+        &self,
+        query: &PreparedQuery,
+        question: &Question<'_>,
+        caller: Caller<'_>,
+        rights: &Rights,
+    ) -> Resolution {
+        let contact = self.backend.contact();
+        let lacks_tables =
+            self.snapshot(&self.reader.load(), rights, question.mode).lacks_tables(&query.service, question);
+        let needs_server = lacks_tables || self.own_token(query).is_some();
+        let prefers_server = needs_server && contact.has_server;
+        let ask_server = self.ask_for_query(question, Some(query), caller);
+
+        let local = self.execute_in_view(query, question, rights, prefers_server).await;
+        let has_rows = !local.as_ref().is_err_and(Unresolved::is_outage);
+        if has_instances(&local) || (local.is_ok() && !may_fail_over(&query.service, question)) {
+            if !prefers_server {
+                return local;
+            }
+            let limit = if question.mode == Mode::Recent { PATIENCE } else { Duration::MAX };
+            return match timeout(limit, ask_server).await {
+                Ok(answer) if !answer.as_ref().is_err_and(Unresolved::is_outage) => answer,
+                _ => local,
+            };
+        }
+        if !has_rows && !needs_server {
+            return local;
+        }
+
+        // The servers are probably unreachable, and the client does not wait long.
+        if has_rows
+            && !contact.known_leader
+            && !prefers_server
+            && let Some(reply) = self.fail_over_to_copies(query, question, caller, Servers::NotAsked).await
+        {
+            return Ok(self.executed(reply)?);
+        }
+
+        let answer = ask_server.await;
+        let servers = match &answer {
+            Ok(known) if known.is_empty() && known.missing.is_none() => Servers::FoundNone,
+            Err(error) if error.is_outage() && has_rows => Servers::Failed,
+            _ => return answer,
+        };
+        match self.fail_over_to_copies(query, question, caller, servers).await {
+            Some(reply) => Ok(self.executed(reply)?),
+            None if servers == Servers::FoundNone && self.may_hide_outage(query) => Err(BackendError::NoLeader.into()),
+            None => answer,
+        }
+    }
+
+    /// The local result with the caller's permissions, possibly in another order than at a server.
+    async fn execute_in_view(
+        &self,
+        query: &PreparedQuery,
+        question: &Question<'_>,
+        rights: &Rights,
+        prefers_server: bool,
+    ) -> Resolution {
+        let mut state = self.reader.load_full();
+        let service = &query.service.service;
+        if state.is_partial() && (query.service.connect || question.wants_proxies) {
+            return Err(BackendError::NoServers.into());
+        }
+        if !self.snapshot(&state, rights, question.mode).has_rows(service, false) {
+            let topic = Topic::Service(Key::new(service));
+            if prefers_server {
+                // The copy lets the view answer if the servers become unreachable.
+                self.reader.request_copy_later(&topic);
+                return Err(BackendError::NoServers.into());
+            }
+            state = self.backend.copy(&self.reader, &topic).await?;
+        }
+
+        let known = self.snapshot(&state, rights, question.mode).execute(query, question)?;
+        if known.is_empty() && self.own_token(query).is_some() {
+            return Err(Unresolved::Unknown(Unknown::Incomplete(Box::new(known))));
+        }
+        Ok(known)
+    }
+
+    /// Whether an empty result may come from a server that is cut off, and whose release skips unreachable datacenters.
+    fn may_hide_outage(&self, query: &PreparedQuery) -> bool {
+        query.service.failover.names_others()
+            && !self.backend.contact().known_leader
+            && !self.reader.load().level().has(Feature::FailoverErrors)
+    }
+
+    /// Lets a server of the question's datacenter execute it. `query` is the definition, if this node has it.
+    pub(super) async fn ask_for_query(
+        &self,
+        question: &Question<'_>,
+        query: Option<&PreparedQuery>,
+        caller: Caller<'_>,
+    ) -> Resolution {
+        let execution = &question.execution;
+        let near = query.map_or(&*execution.near, |query| execution.near(&query.service));
+        let near = forwarded_near(near, &self.settings.node_name, execution.client);
+        let near = near.as_deref().unwrap_or(&execution.near);
+
+        let mut parameters = vec![question.mode.parameter()];
+        parameters.extend((!near.is_empty()).then(|| format!("near={}", encode(near))));
+        parameters.extend((execution.limit > 0).then(|| format!("limit={}", execution.limit)));
+        parameters.extend((question.worst == Status::Passing).then(|| "passing".into()));
+        parameters.extend(question.wants_proxies.then(|| "connect".into()));
+        let target = format!("/v1/query/{}/execute?{}", encode(question.name()), parameters.join("&"));
+
+        let datacenter = question.datacenter.as_deref().unwrap_or_default();
+        let mut request = ServerRequest::new(target, datacenter, Some((Resource::Query, question.name())));
+        request.accepts_any_age = question.mode != Mode::Recent;
+        let Some(reply) = self.ask_server(request, caller).await? else {
+            return Ok(self.missing_there(question, Missing::Query));
+        };
+        let mut known = self.executed(reply)?;
+        known.is_by_distance =
+            known.datacenter.is_none() && query.is_some_and(|own| execution.is_by_distance(&own.service));
+        Ok(known)
+    }
+
+    /// The result of a query that another node has executed. That node has selected the instances.
+    fn executed(&self, mut reply: Reply) -> Result<Known, LookupError> {
+        if self.settings.translates_wan {
+            reply.body = translate_of_others(reply.body, &self.settings.datacenter);
+        }
+        let result = remote::execution(&reply.body, |datacenter| self.translates(datacenter))?;
+        let candidate = |instance: Instance| {
+            let standing = if instance.has_vanished(Status::Warning) { Standing::Protected } else { Standing::Served };
+            Candidate { instance: Arc::new(instance), standing }
+        };
+        Ok(Known {
+            service: result.service,
+            datacenter: Some(result.datacenter).filter(|name| !self.is_local(name)),
+            confirmed: Some(Confirmed::now(result.contact)),
+            dns_ttl: result.dns_ttl,
+            instances: result.instances.into_iter().map(candidate).collect(),
+            reply: Some(reply),
+            ..Known::default()
+        })
+    }
+}

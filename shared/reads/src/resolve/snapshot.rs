@@ -1,0 +1,112 @@
+//! Answers questions from one state of the view, without waiting.
+
+use lictor_acl::{Level, Resource, Rights};
+use lictor_registry::{
+    model::{Key, PreparedQuery, ServiceQuery},
+    state::{Protection, Requester, State, Topic},
+};
+
+use super::select::Selector;
+use crate::{Known, Missing, Question, Resolution, Source, Target, Unknown, Unresolved};
+
+/// The settings of this agent that select instances.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Host {
+    /// For services that prefer nearby instances, and for prepared queries with `_agent`.
+    pub requester: Requester,
+    /// When the instances of vanished nodes are served nevertheless; `None`: never.
+    pub protection: Option<Protection>,
+}
+
+/// A state, as one caller sees it.
+#[derive(Clone, Copy)]
+pub struct Snapshot<'a> {
+    pub state: &'a State,
+    pub host: &'a Host,
+    /// `None`: no restriction.
+    pub rights: Option<&'a Rights>,
+    /// Whether an instance may be missing only because the servers are out of reach.
+    pub may_miss_names: bool,
+}
+
+impl Snapshot<'_> {
+    /// `None` if the answer needs a copy, a token or a server: [`Reads::resolve`](crate::Reads::resolve) waits for these.
+    pub fn resolve(&self, question: &Question<'_>) -> Option<Resolution> {
+        if question.datacenter.is_some() {
+            return None;
+        }
+        let Target::Query(name) = &question.target else {
+            return self.has_rows(question.name(), question.wants_proxies).then(|| self.select(question));
+        };
+
+        let Ok(Some(query)) = self.state.find_query(name) else { return Some(Ok(Known::missing(Missing::Query))) };
+        let wanted = &query.service;
+        if !query.token.0.is_empty() || self.lacks_tables(wanted, question) || !self.has_rows(&wanted.service, false) {
+            return None;
+        }
+        let resolution = self.execute(&query, question);
+        (has_instances(&resolution) || !may_fail_over(wanted, question)).then_some(resolution)
+    }
+
+    /// Answers a question about a service that the state has.
+    pub fn select(&self, question: &Question<'_>) -> Resolution {
+        self.complete(Known { index: self.state.index(), ..self.candidates(question, None) })
+    }
+
+    /// Executes a prepared query on the rows that the state has, and with the caller's permissions.
+    pub(crate) fn execute(&self, query: &PreparedQuery, question: &Question<'_>) -> Resolution {
+        let mut known = self.candidates(question, Some(&query.service));
+        question.execution.order(&mut known, &query.service, self.state, &self.host.requester.node);
+
+        let topics = [Topic::Query(query.id), Topic::Service(Key::new(&known.service))];
+        let index = topics.iter().map(|topic| self.state.index_of(topic)).max().unwrap_or_default();
+        self.complete(Known { index, dns_ttl: query.dns_ttl.clone(), ..known })
+    }
+
+    /// Whether a prepared query needs the coordinates or the mesh proxies, which a partial state does not have.
+    pub(crate) fn lacks_tables(&self, query: &ServiceQuery, question: &Question<'_>) -> bool {
+        self.state.is_partial() && (query.connect || question.wants_proxies || question.execution.is_by_distance(query))
+    }
+
+    /// Whether the state has all instances of a service that the caller may see. Marks the service as used.
+    pub(crate) fn has_rows(&self, service: &str, wants_proxies: bool) -> bool {
+        let key = Key::new(service);
+        let topic = if wants_proxies { Topic::Proxies(key) } else { Topic::Service(key) };
+        matches!(Source::of(self.state, &[topic], self.rights), Source::View | Source::Hidden)
+    }
+
+    fn candidates(&self, question: &Question<'_>, query: Option<&ServiceQuery>) -> Known {
+        let service = query.map_or(question.name(), |query| &query.service);
+        let selector = Selector { question, query, rights: self.rights, requester: Some(&self.host.requester) };
+        if question.wants_proxies || query.is_some_and(|query| query.connect) {
+            // The proxies have their own names, so the permission for the service itself is a further condition.
+            let proxies = if self.may_read(service) { self.state.connect_instances(service) } else { Vec::new() };
+            return selector.select(proxies.into_iter().map(|instance| (instance, false)));
+        }
+
+        let protected = self.state.protected(service, selector.worst(), self.host.protection);
+        selector.select(self.state.instances(service).map(|instance| (instance, protected.contains(instance))))
+    }
+
+    /// An empty result counts only if the state cannot lack an instance.
+    fn complete(&self, known: Known) -> Resolution {
+        let has_own_only =
+            || self.state.has_own_only(&Topic::Service(Key::new(&known.service))) && self.may_read(&known.service);
+        if known.is_empty() && (self.may_miss_names || has_own_only()) {
+            return Err(Unresolved::Unknown(Unknown::Incomplete(Box::new(known))));
+        }
+        Ok(known)
+    }
+
+    fn may_read(&self, service: &str) -> bool {
+        self.rights.is_none_or(|rights| rights.allow(Resource::Service, Level::Read, service))
+    }
+}
+
+pub(super) fn has_instances(resolution: &Resolution) -> bool {
+    resolution.as_ref().is_ok_and(|known| !known.is_empty())
+}
+
+pub(super) fn may_fail_over(query: &ServiceQuery, question: &Question<'_>) -> bool {
+    query.failover.names_others() && !question.execution.is_for_other_datacenter
+}

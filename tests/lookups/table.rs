@@ -1,0 +1,243 @@
+//! Each situation, with the result of DNS, HTTP (`?passing`), `Resolve` and `WatchService` of `lictor.v1`, xDS, and the proxy.
+
+use std::time::Duration;
+
+use lictor_proto::v1::Wanted;
+use lictor_registry::{model::Key, state::Topic};
+use lictor_tests::wait;
+use serde_json::{Value, json};
+
+use crate::{
+    ask::{LIMIT, Lookup, SILENT},
+    world::{
+        Health::{Critical, Drained, Passing, Vanished, Warning},
+        MAX_STALE, Setup, World,
+    },
+};
+
+/// How long a test watches a stream that must send nothing.
+const QUIET: Duration = Duration::from_millis(300);
+const NONE: [&str; 6] = [""; 6];
+/// What an agent says if it cannot tell.
+const UNKNOWN: [&str; 6] = ["ServFail", "status 500", "Unavailable", SILENT, SILENT, ""];
+
+/// Waits for the results, because copies and the proxy's routes follow other datacenters with a delay.
+#[track_caller]
+fn expect(lookup: Lookup<'_>, expected: [&str; 6]) {
+    let patience = |column: usize| if expected[column] == SILENT { QUIET } else { LIMIT / 3 };
+    wait::until("the interfaces answer as the table says", LIMIT, || {
+        let resolved = lookup.resolve(Wanted::Healthy);
+        let found = [
+            lookup.dns(),
+            lookup.http(""),
+            resolved,
+            lookup.watch(patience(3)),
+            lookup.xds(patience(4)),
+            lookup.proxy(),
+        ];
+        wait::ensure(found == expected, || format!("{found:?}, expected {expected:?}"))
+    });
+}
+
+fn web(world: &World) -> Lookup<'_> {
+    Lookup::of(&world.runtime, &world.sidecar, "web")
+}
+
+fn in_dc2(world: &World) -> Lookup<'_> {
+    Lookup { datacenter: Some("dc2"), ..web(world) }
+}
+
+fn query(world: &World) -> Lookup<'_> {
+    Lookup { is_query: true, ..web(world) }
+}
+
+fn of_dc2(result: &str) -> [&str; 6] {
+    [result, result, "-", "-", result, result]
+}
+
+fn of_query(result: &str) -> [&str; 6] {
+    [result, result, "-", "-", "-", result]
+}
+
+fn with_access_control() -> World {
+    let world = World::start(Setup { has_access_control: true, ..Setup::default() });
+    world.server.register_web(&[Passing, Passing], &[]);
+    world
+}
+
+#[test]
+fn checks_drains_and_hints() {
+    let mut world = World::start(Setup::default());
+    world.server.register_web(&[Passing, Passing, Warning, Critical, Drained, Vanished], &[]);
+    world.sync();
+    expect(web(&world), ["012", "01", "012", "012", "012", "012"]);
+    expect(Lookup { name: "other", ..web(&world) }, NONE);
+
+    world.sidecar.doubt(&[1, 2]);
+    expect(web(&world), ["0"; 6]);
+    world.sidecar.doubt(&[0, 1, 2]);
+    expect(web(&world), ["012", "01", "012", "012", "012", "012"]);
+}
+
+#[test]
+fn lookup_policies_apply_except_in_http() {
+    let mut world = World::start(Setup::default());
+    world.server.register_web(&[Passing; 3], &[("lookup-prefer", "zone")]);
+    world.sync();
+    expect(web(&world), ["02", "012", "02", "02", "02", "02"]);
+
+    world.server.register_web(&[Critical, Critical, Drained], &[("lookup-when-unhealthy", "all")]);
+    world.sync();
+    expect(web(&world), ["01", "", "01", "01", "01", "01"]);
+}
+
+#[test]
+fn protection() {
+    let mut world = World::start(Setup { has_protection: true, ..Setup::default() });
+    for first in [Vanished, Passing] {
+        world.server.register_web(&[first, Vanished, Vanished, Critical], &[]);
+        world.sync();
+        expect(web(&world), ["012"; 6]);
+    }
+}
+
+#[test]
+fn a_tag_with_a_dot() {
+    let mut world = World::start(Setup::default());
+    world.server.register("web", 0, Passing, &["v1.2"], &[]);
+    world.server.register("web", 1, Passing, &["v1"], &[]);
+    world.sync();
+    expect(Lookup { tag: Some("v1.2"), ..web(&world) }, ["0"; 6]);
+}
+
+#[test]
+fn a_view_beyond_discovery_max_stale() {
+    let mut world = World::start(Setup::default());
+    world.server.register_web(&[Passing], &[]);
+    world.sync();
+    world.lose_servers(MAX_STALE / 2);
+    expect(web(&world), ["0"; 6]);
+
+    world.lose_servers(MAX_STALE);
+    expect(web(&world), ["ServFail", "status 500", "0", "0", SILENT, ""]);
+    assert_eq!(web(&world).http("&stale"), "0");
+}
+
+#[test]
+fn no_copy_and_no_server() {
+    let world = World::start(Setup::default());
+    world.lose_servers(Duration::ZERO);
+    expect(web(&world), UNKNOWN);
+}
+
+#[test]
+fn a_partial_copy_with_only_its_own_instance() {
+    for (health, expected, of_its_query) in
+        [(Passing, ["0"; 6], of_query("0")), (Critical, UNKNOWN, ["ServFail", "status 500", "-", "-", "-", ""])]
+    {
+        let mut world = World::start(Setup::default());
+        world.server.register_web(&[health, Passing], &[]);
+        world.server.manage("POST", "/v1/query", &json!({"Name": "web", "Service": {"Service": "web"}}));
+        world.lose_servers(Duration::ZERO);
+        world.sync_with(|whole| {
+            let mut copy = whole.restricted_to([Topic::Node(Key::new("n0"))]);
+            copy.stand_alone();
+            copy
+        });
+        expect(web(&world), expected);
+        expect(query(&world), of_its_query);
+        expect(Lookup { tag: Some("blue"), ..web(&world) }, UNKNOWN);
+    }
+}
+
+#[test]
+fn tokens() {
+    let mut world = with_access_control();
+    let [one, nothing, deleted] = [&[1][..], &[], &[0, 1]].map(|nodes| world.token(nodes));
+    world.server.manage("DELETE", &format!("/v1/acl/token/{}", deleted.accessor), &Value::Null);
+    world.sync();
+    for (token, expected) in [
+        (one, ["1"; 6]),
+        (nothing, ["", "", "PermissionDenied", "PermissionDenied", "no cluster", ""]),
+        (deleted, ["ServFail", "status 403", "Unauthenticated", "Unauthenticated", "Unauthenticated", ""]),
+    ] {
+        world.sidecar.use_token(&token);
+        expect(web(&world), expected);
+    }
+}
+
+#[test]
+fn the_token_of_a_query_decides_while_a_server_answers() {
+    for (of_caller, of_its_own, with_servers, without_servers) in
+        [(&[0, 1][..], &[0][..], "0", "01"), (&[0], &[0, 1], "01", "0")]
+    {
+        let mut world = with_access_control();
+        let caller = world.token(of_caller);
+        let definition = json!({"Name": "web", "Token": world.token(of_its_own).secret, "Service": {"Service": "web"}});
+        world.server.manage("POST", "/v1/query", &definition);
+        world.sync();
+        for agent in [&world.server, &world.sidecar] {
+            agent.use_token(&caller);
+            expect(Lookup { agent, ..query(&world) }, of_query(with_servers));
+        }
+
+        world.lose_servers(Duration::ZERO);
+        expect(query(&world), of_query(without_servers));
+    }
+}
+
+#[test]
+fn a_query_ends_with_its_token() {
+    let mut world = with_access_control();
+    let own = world.token(&[0]);
+    world.server.manage(
+        "POST",
+        "/v1/query",
+        &json!({"Name": "web", "Token": own.secret, "Service": {"Service": "web"}}),
+    );
+    world.server.manage("DELETE", &format!("/v1/acl/token/{}", own.accessor), &Value::Null);
+    world.sidecar.use_token(&world.token(&[0, 1]));
+    world.sync();
+    expect(query(&world), ["ServFail", "status 403", "-", "-", "-", ""]);
+}
+
+#[test]
+fn another_datacenter_decides_what_it_protects() {
+    for has_copy in [false, true] {
+        let mut world = World::start(Setup { has_protection: true, has_copy, ..Setup::default() });
+        let definition = json!({"Name": "web", "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2"]}}});
+        world.server.manage("POST", "/v1/query", &definition);
+        world.sync();
+        // Two of four are not more than half, unless only passing instances count.
+        for (third, healthy) in [(Passing, "23"), (Warning, "23"), (Critical, "013")] {
+            world.remote.register_web(&[Vanished, Vanished, third, Passing], &[]);
+            let passing = if third == Passing { "23" } else { "013" };
+            expect(in_dc2(&world), [healthy, passing, "-", "-", healthy, healthy]);
+            wait::until("a stale read agrees", LIMIT, || {
+                wait::ensure(in_dc2(&world).http("&stale") == passing, || format!("{has_copy} {third:?}"))
+            });
+            expect(query(&world), of_query(healthy));
+        }
+
+        if has_copy {
+            world.lose_servers(Duration::ZERO);
+            expect(in_dc2(&world), of_dc2("013"));
+            expect(query(&world), of_query("013"));
+        }
+    }
+}
+
+#[test]
+fn no_interface_keeps_remote_instances_beyond_discovery_max_stale() {
+    for has_copy in [false, true] {
+        let mut world = World::start(Setup { has_copy, max_stale: Duration::from_secs(1), ..Setup::default() });
+        world.sync();
+        world.remote.register_web(&[Passing], &[]);
+        expect(in_dc2(&world), of_dc2("0"));
+
+        world.sidecar.backend.cut(true);
+        // Ends the blocking queries, which the cut has left open.
+        world.remote.register("web", 0, Passing, &["changed"], &[]);
+        expect(in_dc2(&world), ["ServFail", "status 503", "-", "-", SILENT, ""]);
+    }
+}
