@@ -1,17 +1,23 @@
 //! Each situation, with the result of DNS, HTTP (`?passing`), `Resolve` and `WatchService` of `lictor.v1`, xDS, and the proxy.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
-use lictor_proto::v1::Wanted;
+use lictor_proto::{
+    discovery::{Cluster, DiscoveryRequest, aggregated_discovery_service_client::AggregatedDiscoveryServiceClient},
+    v1::Wanted,
+};
 use lictor_registry::{model::Key, state::Topic};
-use lictor_tests::wait;
+use lictor_tests::{dns, wait};
+use prost::Message;
 use serde_json::{Value, json};
+use tokio::time::timeout;
+use tokio_stream::StreamExt;
 
 use crate::{
     ask::{LIMIT, Lookup, SILENT},
     world::{
         Health::{Critical, Drained, Passing, Vanished, Warning},
-        MAX_STALE, Setup, World,
+        MAX_STALE, PORTS, Setup, World,
     },
 };
 
@@ -153,7 +159,7 @@ fn a_partial_copy_with_only_its_own_instance() {
 #[test]
 fn tokens() {
     let mut world = with_access_control();
-    let [one, nothing, deleted] = [&[1][..], &[], &[0, 1]].map(|nodes| world.token(nodes));
+    let [one, nothing, deleted] = [world.token(&[1]), world.token_for("other", &[0, 1]), world.token(&[0, 1])];
     world.server.manage("DELETE", &format!("/v1/acl/token/{}", deleted.accessor), &Value::Null);
     world.sync();
     for (token, expected) in [
@@ -184,6 +190,64 @@ fn the_token_of_a_query_decides_while_a_server_answers() {
         world.lose_servers(Duration::ZERO);
         expect(query(&world), of_query(without_servers));
     }
+}
+
+#[test]
+fn a_query_for_mesh_proxies_needs_no_permission_for_their_service() {
+    let mut world = with_access_control();
+    let proxy = json!({"Kind": "connect-proxy", "Service": "other", "Port": PORTS[0], "Proxy": {"DestinationServiceName": "web"}});
+    world.server.manage(
+        "PUT",
+        "/v1/catalog/register",
+        &json!({"Node": "n0", "SkipNodeUpdate": true, "Service": proxy}),
+    );
+    world.server.manage("POST", "/v1/query", &json!({"Name": "web", "Service": {"Service": "web", "Connect": true}}));
+    world.sidecar.use_token(&world.token_for("other", &[0]));
+    world.sync();
+    expect(query(&world), of_query("0"));
+}
+
+#[test]
+fn the_host_name_of_a_remote_instance_may_be_that_of_its_node() {
+    let mut world = World::start(Setup::default());
+    world.server.register_web(&[Passing], &[]);
+    world.sync();
+    let service = json!({"Service": "web", "Address": "n0.node.consul"});
+    world.remote.manage(
+        "PUT",
+        "/v1/catalog/register",
+        &json!({"Node": "n0", "Address": "10.0.0.2", "Service": service}),
+    );
+    let addresses = dns::Client::at(world.sidecar.dns).addresses("web.service.dc2.consul").unwrap();
+    assert_eq!(addresses, [IpAddr::from([10, 0, 0, 2])]);
+}
+
+#[test]
+fn xds_keeps_the_settings_of_a_service_whose_instances_become_unknown() {
+    let mut world = World::start(Setup { max_stale: Duration::ZERO, ..Setup::default() });
+    world.sync();
+    let register = |tag| world.remote.register("web", 0, Passing, &[tag], &[("proxy-connect-timeout", "7s")]);
+    register("first");
+    world.runtime.block_on(async {
+        let request = DiscoveryRequest {
+            type_url: "type.googleapis.com/envoy.config.cluster.v3.Cluster".into(),
+            resource_names: vec!["web.service.dc2.consul".into()],
+            ..DiscoveryRequest::default()
+        };
+        let mut client =
+            AggregatedDiscoveryServiceClient::connect(format!("http://{}", world.sidecar.grpc)).await.unwrap();
+        let requests = tokio_stream::iter([request]).chain(tokio_stream::pending());
+        let mut responses = client.stream_aggregated_resources(requests).await.unwrap().into_inner();
+        let mut next = async |limit| {
+            let cluster = timeout(limit, responses.message()).await.ok()?.unwrap().unwrap().resources.pop().unwrap();
+            Some(Cluster::decode(cluster.value).unwrap().connect_timeout.unwrap().seconds)
+        };
+        while next(LIMIT).await.expect("the cluster") != 7 {}
+
+        world.sidecar.backend.cut(true);
+        register("second");
+        assert_eq!(next(QUIET).await, None);
+    });
 }
 
 #[test]

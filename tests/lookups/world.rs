@@ -294,9 +294,13 @@ impl World {
         self.sidecar.backend.cut(true);
     }
 
-    /// Creates a token that reads all services, and these nodes. Without nodes, it reads only other names.
+    /// Creates a token that reads all services, and these nodes.
     pub fn token(&self, nodes: &[usize]) -> Token {
-        let prefix = if nodes.is_empty() { "other" } else { "" };
+        self.token_for("", nodes)
+    }
+
+    /// The same for the services with this prefix.
+    pub fn token_for(&self, prefix: &str, nodes: &[usize]) -> Token {
         let mut rules = format!(r#"service_prefix "{prefix}" {{ policy = "read" }}"#);
         rules.extend(nodes.iter().map(|number| format!(r#" node "n{number}" {{ policy = "read" }}"#)));
         let name = uuid::Uuid::new_v4().to_string();

@@ -37,6 +37,7 @@ use lictor_base::tasks::Tasks;
 use lictor_gossip::Pool;
 use lictor_registry::{state::Requester, view::Reader};
 pub use lictor_usage::Usage;
+use tokio::sync::Semaphore;
 
 pub use self::{
     consistency::{Consistency, Freshness, Mode, ViewFault},
@@ -111,6 +112,7 @@ pub struct Reads {
     cached_services: Vec<CachedService>,
     subscriptions: Subscriptions,
     shared_lookups: SharedLookups,
+    patient_lookups: Semaphore,
     successors: Arc<SuccessorGuard>,
     tasks: Tasks,
 }
@@ -137,6 +139,7 @@ impl Reads {
             cached_services: Vec::new(),
             subscriptions: Subscriptions::default(),
             shared_lookups: SharedLookups::default(),
+            patient_lookups: Semaphore::new(resolve::queries::MAX_PATIENT),
             successors,
             tasks: tasks.clone(),
         };

@@ -67,7 +67,12 @@ impl Responder {
             Pending::Rows(lookup) => lookup,
             Pending::Instances(question) => {
                 let known = in_time(self.reads.resolve(question, Caller::agent(&token))).await?;
-                let state = known.missing.is_none().then(Arc::default);
+                // The view has the other names that the answer may depend on.
+                let rights =
+                    self.rights().ok().filter(|_| known.datacenter.is_none() && !self.reads.reader.is_withheld());
+                let state = if rights.is_some() { self.reads.reader.load_full() } else { Arc::default() };
+                context.rights = rights.flatten();
+                let state = known.missing.is_none().then_some(state);
                 context.awaited = Some((question.clone(), Box::new(known)));
                 return Ok(state);
             }

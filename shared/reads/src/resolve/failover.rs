@@ -7,7 +7,7 @@
 //! A datacenter that cannot be asked may have instances. This node's copy (`cache.remote`) answers for it. Without a copy, the
 //! query fails unless another datacenter has an instance.
 
-use std::time::Duration;
+use std::{num::NonZero, time::Duration};
 
 use bytes::Bytes;
 use lictor_acl::{Credential, Resource, Rights};
@@ -52,7 +52,7 @@ impl FailoverRequest {
             dns_ttl: query.dns_ttl.clone(),
             passing: question.worst == Status::Passing,
             connect: question.wants_proxies,
-            limit: question.execution.limit,
+            limit: question.execution.limit.map_or(0, NonZero::get),
             stale: question.mode.allows_stale(),
         }
     }
@@ -80,7 +80,7 @@ impl Reads {
         let question = Question {
             wants_proxies: request.connect,
             worst: if request.passing { Status::Passing } else { Status::Warning },
-            execution: Execution { limit: request.limit, ..Execution::default() },
+            execution: Execution { limit: NonZero::new(request.limit), ..Execution::default() },
             ..Question::query("")
         };
         self.snapshot(&self.reader.load(), rights, request.mode()).execute(&query, &question)
@@ -172,7 +172,7 @@ impl Reads {
 
         let mut served = copy.served(question, Some(service));
         served.shuffle(&mut rand::rng());
-        question.execution.truncate(&mut served);
+        served.truncate(question.execution.limit.map_or(usize::MAX, NonZero::get));
         if served.is_empty() {
             return None;
         }

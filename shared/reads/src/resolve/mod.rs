@@ -11,7 +11,7 @@
 mod failover;
 pub mod names;
 mod order;
-mod queries;
+pub(crate) mod queries;
 mod question;
 mod resolution;
 pub(crate) mod select;

@@ -1,6 +1,6 @@
 //! Orders the result of a prepared query: at random, or by distance if the query or the caller names a node to measure from.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, num::NonZero};
 
 use lictor_registry::{
     model::{Key, ServiceQuery},
@@ -52,17 +52,11 @@ impl Execution {
             // The instances on that node come first, even if it has no coordinate.
             served.sort_by_key(|candidate| candidate.instance.node.name.key() != node);
         }
-        self.truncate(&mut served);
+        served.truncate(self.limit.map_or(usize::MAX, NonZero::get));
 
         served.extend(others);
         known.instances = served;
         known.is_by_distance = self.is_by_distance(query);
-    }
-
-    pub(crate) fn truncate<T>(&self, served: &mut Vec<T>) {
-        if self.limit > 0 {
-            served.truncate(self.limit);
-        }
     }
 
     fn reference_node(&self, near: &str, state: &State, own_node: &str) -> Option<Key> {

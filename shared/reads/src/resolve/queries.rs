@@ -12,7 +12,7 @@ use lictor_consul_json::{remote, translate::translate_of_others};
 use lictor_registry::{
     level::Feature,
     model::{Key, PreparedQuery, Status},
-    state::{Instance, Topic},
+    state::Topic,
 };
 use tokio::time::timeout;
 
@@ -27,6 +27,8 @@ use crate::{
 
 /// How long a DNS client waits for a server if the view has a result. The server may have vanished a moment ago.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Further lookups get the view's result immediately, so that a silent server does not use up the DNS queries that may wait.
+pub(crate) const MAX_PATIENT: usize = 256;
 
 impl Reads {
     pub(super) async fn resolve_query(
@@ -79,14 +81,7 @@ impl Reads {
         let local = self.execute_in_view(query, question, rights, prefers_server).await;
         let has_rows = !local.as_ref().is_err_and(Unresolved::is_outage);
         if has_instances(&local) || (local.is_ok() && !may_fail_over(&query.service, question)) {
-            if !prefers_server {
-                return local;
-            }
-            let limit = if question.mode == Mode::Recent { PATIENCE } else { Duration::MAX };
-            return match timeout(limit, ask_server).await {
-                Ok(answer) if !answer.as_ref().is_err_and(Unresolved::is_outage) => answer,
-                _ => local,
-            };
+            return if prefers_server { self.unless_silent(ask_server, local?, question.mode).await } else { local };
         }
         if !has_rows && !needs_server {
             return local;
@@ -111,6 +106,30 @@ impl Reads {
             Some(reply) => Ok(self.executed(reply)?),
             None if servers == Servers::FoundNone && self.may_hide_outage(query) => Err(BackendError::NoLeader.into()),
             None => answer,
+        }
+    }
+
+    /// The server's result, or else that of the view.
+    async fn unless_silent(
+        &self,
+        ask_server: impl Future<Output = Resolution>,
+        local: Known,
+        mode: Mode,
+    ) -> Resolution {
+        let answer = if mode == Mode::Recent {
+            let Ok(_permit) = self.patient_lookups.try_acquire() else { return Ok(local) };
+            timeout(PATIENCE, ask_server).await.unwrap_or(Err(BackendError::NoServers.into()))
+        } else {
+            ask_server.await
+        };
+        match answer {
+            Err(error) if error.is_outage() => Ok(local),
+            Ok(mut known) if known.datacenter.is_none() => {
+                // A server omits the other instances, but the proxy must know which of them are only drained.
+                known.instances.extend(local.instances.into_iter().filter(|own| !own.standing.is_served()));
+                Ok(known)
+            }
+            answer => answer,
         }
     }
 
@@ -165,7 +184,7 @@ impl Reads {
 
         let mut parameters = vec![question.mode.parameter()];
         parameters.extend((!near.is_empty()).then(|| format!("near={}", encode(near))));
-        parameters.extend((execution.limit > 0).then(|| format!("limit={}", execution.limit)));
+        parameters.extend(execution.limit.map(|limit| format!("limit={limit}")));
         parameters.extend((question.worst == Status::Passing).then(|| "passing".into()));
         parameters.extend(question.wants_proxies.then(|| "connect".into()));
         let target = format!("/v1/query/{}/execute?{}", encode(question.name()), parameters.join("&"));
@@ -188,10 +207,7 @@ impl Reads {
             reply.body = translate_of_others(reply.body, &self.settings.datacenter);
         }
         let result = remote::execution(&reply.body, |datacenter| self.translates(datacenter))?;
-        let candidate = |instance: Instance| {
-            let standing = if instance.has_vanished(Status::Warning) { Standing::Protected } else { Standing::Served };
-            Candidate { instance: Arc::new(instance), standing }
-        };
+        let candidate = |instance| Candidate { instance: Arc::new(instance), standing: Standing::Served };
         Ok(Known {
             service: result.service,
             datacenter: Some(result.datacenter).filter(|name| !self.is_local(name)),

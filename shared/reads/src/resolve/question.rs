@@ -1,6 +1,6 @@
 //! What an interface asks. Every intended difference between the interfaces is a field here.
 
-use std::{fmt, net::IpAddr};
+use std::{fmt, net::IpAddr, num::NonZero};
 
 use lictor_registry::{model::Status, state::Instance};
 use smol_str::SmolStr;
@@ -56,8 +56,7 @@ pub struct Execution {
     pub near: SmolStr,
     /// The client's address, for [`ASKER`](crate::ASKER).
     pub client: Option<IpAddr>,
-    /// The most instances; 0: all.
-    pub limit: usize,
+    pub limit: Option<NonZero<usize>>,
     /// Whether another datacenter asks. Its agent is no node here, and the query does not fail over.
     pub is_for_other_datacenter: bool,
     /// Whether the caller's permissions also limit a query that has its own token.

@@ -129,9 +129,9 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Its share of the calls. A protected instance keeps the weight that it had before its node vanished.
+    /// Its share of the calls. A critical check does not count if protection or the query overrides it.
     pub fn weight(&self) -> u32 {
-        if self.standing != Standing::Protected {
+        if !matches!(self.standing, Standing::Served | Standing::Protected) {
             return self.instance.weight();
         }
         let weights = self.instance.service.effective_weights();

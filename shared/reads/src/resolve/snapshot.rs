@@ -79,8 +79,9 @@ impl Snapshot<'_> {
         let service = query.map_or(question.name(), |query| &query.service);
         let selector = Selector { question, query, rights: self.rights, requester: Some(&self.host.requester) };
         if question.wants_proxies || query.is_some_and(|query| query.connect) {
-            // The proxies have their own names, so the permission for the service itself is a further condition.
-            let proxies = if self.may_read(service) { self.state.connect_instances(service) } else { Vec::new() };
+            // The proxies have their own names. As in Consul, only a prepared query needs no permission for the service itself.
+            let may_ask = query.is_some() || self.may_read(service);
+            let proxies = if may_ask { self.state.connect_instances(service) } else { Vec::new() };
             return selector.select(proxies.into_iter().map(|instance| (instance, false)));
         }
 

@@ -29,6 +29,8 @@ pub(crate) struct QueryContext<R> {
     pub has_only_subject: bool,
     /// The question for which the answer has waited, and its instances.
     pub awaited: Option<(Box<Question<'static>>, Box<Known>)>,
+    /// The nodes of these instances, which their host names may refer to.
+    pub awaited_nodes: Vec<Arc<Node>>,
     /// Whether the query has the form of a C library's: see `empty_names`.
     pub is_stub: bool,
     /// Set by the answer: the service of this datacenter that the question is about, for counting.
@@ -47,6 +49,7 @@ impl<R: Rng> QueryContext<R> {
             asks_servers: false,
             has_only_subject: false,
             awaited: None,
+            awaited_nodes: Vec::new(),
             is_stub: false,
             service: None,
         }

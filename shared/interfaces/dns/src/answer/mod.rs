@@ -20,7 +20,7 @@ use hickory_proto::{
 };
 use lictor_config::dns::{Settings, seconds};
 use lictor_reads::{Lookup, LookupSubject, Question, Source};
-use lictor_registry::{model::Index, state::State};
+use lictor_registry::state::State;
 use rand::Rng;
 use smol_str::SmolStr;
 
@@ -164,8 +164,6 @@ fn find(
         {
             search.wait_for(datacenter, LookupSubject::Node(name))
         }
-        // The view is still empty, so it is unknown whether the name exists.
-        Subject::Node { .. } if state.index() == Index(0) => DnsAnswer::with(ResponseCode::ServFail),
         Subject::Node { name, .. } => search.node(&name),
         Subject::Connect { datacenter: Some(_), .. } => search.no_such_name(),
         Subject::Service { is_short: true, .. } if record_type != RecordType::SRV => {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use hickory_proto::{op::ResponseCode, rr::RecordType};
 use lictor_reads::LookupSubject;
-use lictor_registry::state::Topic;
+use lictor_registry::{model::Index, state::Topic};
 use rand::Rng;
 
 use super::{AnswerSource, DnsAnswer, Search};
@@ -12,8 +12,12 @@ use crate::{address, records};
 
 impl<R: Rng> Search<'_, R> {
     pub(super) fn node(&mut self, name: &str) -> DnsAnswer {
-        let node = self.state.node(name).filter(|node| self.context.sees_node(node));
-        let Some(node) = node else {
+        let awaited = self.context.awaited_nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)).cloned();
+        let Some(node) = awaited.as_ref().or(self.state.node(name)).filter(|node| self.context.sees_node(node)) else {
+            // The view is still empty, so it is unknown whether the name exists.
+            if self.state.index() == Index(0) {
+                return DnsAnswer::with(ResponseCode::ServFail);
+            }
             if !self.context.is_stub && !self.state.covers(&Topic::Nodes) && !name.contains('`') {
                 return self.wait_for(None, LookupSubject::NodesBelow(name.into()));
             }

@@ -13,6 +13,7 @@ use crate::question::{Subject, about_instances};
 impl<R: Rng> Search<'_, R> {
     pub(super) fn resolve(&mut self, subject: &Subject) -> DnsAnswer {
         if let Some((question, known)) = self.context.awaited.take() {
+            self.context.awaited_nodes = known.served().map(|own| own.instance.node.clone()).collect();
             return self.encode(&question, &known);
         }
         let Some(mut question) = about_instances(subject, self.settings) else { return self.no_such_name() };

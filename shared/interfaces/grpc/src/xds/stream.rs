@@ -33,7 +33,7 @@ use super::{
     request::{NamedResource, Update, Variant, XdsRequest},
     resources::{ResourceType, SERVICES, client_listener, cluster, proxy_listener, routes},
     service_list::ServiceList,
-    subscription::{Basis, MAX_NAMES, Subscription, Version},
+    subscription::{Basis, Item, MAX_NAMES, Subscription, Version},
 };
 use crate::{
     stream::{Authorization, CloseReason, Events, enqueue, spawn_stream},
@@ -337,13 +337,15 @@ impl<V: Variant> Session<V> {
                 continue;
             }
 
-            let resolution = self.resolve(state, kind, item.cluster.as_ref());
-            // The client keeps what it has. Where it would miss all other resources, it gets default settings for this one.
-            if !needs_all && matches!(resolution, Some(Err(_))) {
-                continue;
+            let resolution = self.resolve(state, kind, item.cluster.as_ref()).transpose();
+            item.compared_with = resolution.is_ok().then_some(basis);
+            match &resolution {
+                Ok(known) => item.settings = known.as_ref().map(Known::settings),
+                // The client keeps what it has. A response with all resources repeats the last settings, or has the default ones.
+                Err(_) if needs_all => _ = item.settings.get_or_insert_default(),
+                Err(_) => continue,
             }
-            item.compared_with = resolution.as_ref().is_none_or(Result::is_ok).then_some(basis);
-            let resource = self.resource(&services, kind, name, item.cluster.as_ref(), resolution);
+            let resource = self.resource(&services, kind, name, item, resolution.ok().flatten());
             let version = resource.as_ref().map_or(Version::Missing, |resource| Version::Sent(digest(resource)));
             if std::mem::replace(&mut item.version, version) == version {
                 continue;
@@ -366,8 +368,7 @@ impl<V: Variant> Session<V> {
                 return None;
             }
             let all = subscription.items.iter().filter_map(|(name, item)| {
-                let cluster = item.cluster.as_ref();
-                let resource = self.resource(&services, kind, name, cluster, self.resolve(state, kind, cluster))?;
+                let resource = self.resource(&services, kind, name, item, None)?;
                 Some(NamedResource { name: name.clone(), version: 0, resource })
             });
             update.resources = all.collect();
@@ -415,22 +416,20 @@ impl<V: Variant> Session<V> {
         }
     }
 
-    /// A resource, if it exists for this client.
+    /// A resource, if it exists for this client. Only endpoints need the instances.
     fn resource(
         &self,
         services: &ServiceList,
         kind: ResourceType,
         name: &str,
-        cluster_name: Option<&ClusterName>,
-        resolution: Option<Resolution>,
+        item: &Item,
+        known: Option<Known>,
     ) -> Option<Any> {
-        let known: Option<Known> = resolution.map(Result::unwrap_or_default);
-        let settings = || known.as_ref().map(Known::settings);
         match kind {
             ResourceType::Listener if name == SERVICES && !self.client.is_grpc => {
                 Some(kind.wrap(&proxy_listener(&self.client)))
             }
-            ResourceType::Listener => Some(kind.wrap(&client_listener(name, settings()?))),
+            ResourceType::Listener => Some(kind.wrap(&client_listener(name, item.settings?))),
             ResourceType::Routes if name == SERVICES => {
                 let datacenter = &self.reads.settings.datacenter;
                 let domain = &self.service.domain;
@@ -439,8 +438,10 @@ impl<V: Variant> Session<V> {
                 Some(kind.wrap(&routes(hosts)))
             }
             ResourceType::Routes => None,
-            ResourceType::Cluster => Some(kind.wrap(&cluster(name, settings()?, &self.client))),
-            ResourceType::Endpoints => Some(kind.wrap(&endpoints(name, cluster_name?.port.as_deref(), &known?))),
+            ResourceType::Cluster => Some(kind.wrap(&cluster(name, item.settings?, &self.client))),
+            ResourceType::Endpoints => {
+                Some(kind.wrap(&endpoints(name, item.cluster.as_ref()?.port.as_deref(), &known?)))
+            }
         }
     }
 

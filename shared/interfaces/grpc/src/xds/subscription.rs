@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use lictor_reads::ServiceSettings;
 use lictor_registry::model::Index;
 use tonic::Status;
 
@@ -45,6 +46,8 @@ pub(super) struct Item {
     pub cluster: Option<ClusterName>,
     /// The data with which the client's version was last compared.
     pub compared_with: Option<Basis>,
+    /// The last known settings of its service; `None` if it has none that the client may read.
+    pub settings: Option<ServiceSettings>,
     /// What the client has.
     pub version: Version,
 }
@@ -185,6 +188,6 @@ impl Subscription {
 
 impl Item {
     fn new(cluster: Option<ClusterName>, is_named: bool) -> Self {
-        Self { is_named, cluster, compared_with: None, version: Version::Unsent }
+        Self { is_named, cluster, compared_with: None, settings: None, version: Version::Unsent }
     }
 }

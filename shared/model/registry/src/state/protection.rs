@@ -30,11 +30,6 @@ pub struct Protection {
 impl Eq for Protection {}
 
 impl Instance {
-    /// Whether its node has vanished, and no other check is worse than `worst`.
-    pub fn has_vanished(&self, worst: Status) -> bool {
-        self.vanished(worst).is_some()
-    }
-
     /// When its node vanished, if that is the only reason not to serve the instance.
     fn vanished(&self, worst: Status) -> Option<Time> {
         let mut since = None;

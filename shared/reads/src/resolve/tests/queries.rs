@@ -81,7 +81,7 @@ fn numbers(state: &StateWithKeys, service: ServiceQuery, asked: &Asked<'_>) -> V
         execution: Execution {
             near: asked.near.into(),
             client: asked.requester,
-            limit: asked.limit,
+            limit: asked.limit.try_into().ok(),
             ..Execution::default()
         },
         ..Question::query("")

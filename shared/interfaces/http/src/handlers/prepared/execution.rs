@@ -1,5 +1,7 @@
 //! Executes prepared queries: for a client, and for a server of another datacenter that fails over to this one.
 
+use std::num::NonZero;
+
 use bytes::Bytes;
 use http::StatusCode;
 use lictor_acl::Credential;
@@ -52,7 +54,7 @@ fn question(request: &Request, name: &str) -> Result<Question<'static>, Failure>
     let execution = Execution {
         near: parameters.get("near").unwrap_or_default().into(),
         client: request.client,
-        limit: parameters.filled("limit").map(limit).transpose()?.unwrap_or_default(),
+        limit: parameters.filled("limit").map(limit).transpose()?.and_then(NonZero::new),
         is_for_other_datacenter: request.origin == Origin::OtherDatacenter,
         ..Execution::default()
     };

@@ -15,10 +15,9 @@ use lictor_consul_json::{
     prepared::{ExplanationRow, FreshnessRow, QueryRow, query},
     session::created,
 };
-use lictor_reads::Source;
 use lictor_registry::{
     command::{Command, Outcome, QueryCommand, Refusal},
-    model::{Key, PreparedQuery},
+    model::PreparedQuery,
     state::{State, Topic},
 };
 use uuid::Uuid;
@@ -28,7 +27,6 @@ use crate::{
     answer::Answer,
     params::Options,
     read::{INDEX, Rows, read, with_freshness},
-    remote,
     route::Request,
 };
 
@@ -100,19 +98,7 @@ fn row<'a>(context: &Context, query: &'a PreparedQuery, rows: &Rows) -> Result<Q
     if query.is_only_known_by_id() || row.is_visible(rows.rights()) { Ok(row) } else { Err(denied(query)) }
 }
 
-/// Whether the view lacks the query's service, and the caller may not cause a copy of it.
-fn is_copy_denied(state: &State, request: &Request, query: &PreparedQuery) -> bool {
-    let service = Topic::Service(Key::new(&query.service.service));
-    !has_token(query) && Source::of(state, &[service], Some(&request.caller.rights)) == Source::Hidden
-}
-
 async fn explain(context: &Context, request: &Request, name: &str) -> Result<Answer, Failure> {
-    let needs_server = |state: &State| {
-        state.find_query(name).ok().flatten().is_some_and(|query| is_copy_denied(state, request, &query))
-    };
-    if needs_server(&context.reader.load()) {
-        return remote::fetch(context, request).await;
-    }
     let from_view = explain_from_view(context, request, name);
     let found_has_token = |state: &State| state.find_query(name).ok().flatten().is_some_and(|query| has_token(&query));
     query_tokens::answer(context, request, found_has_token, from_view).await
@@ -124,10 +110,9 @@ async fn explain_from_view(context: &Context, request: &Request, name: &str) -> 
     let rows = Rows::for_request(request, None)?;
     let freshness = context.reads.ensure(options.mode).await?;
 
-    let query = find(&context.reader.load(), name)?;
-    let service = Topic::Service(Key::new(&query.service.service));
-    let state = context.backend.copy(&context.reader, &service).await?;
-    let index = state.index_of(&service).max(state.index_of(&Topic::Query(query.id)));
+    let state = context.reader.load_full();
+    let query = find(&state, name)?;
+    let index = state.index_of(&Topic::Query(query.id));
 
     let in_body = FreshnessRow::new(index, freshness.contact, freshness.consistency.name());
     let body = rows.value(&ExplanationRow { query: row(context, &query, &rows)?, freshness: in_body });
