@@ -136,13 +136,14 @@ impl<V: Variant> Session<V> {
             let awaits_whole =
                 watched.whole.is_some() && state.is_partial() && self.reads.backend.contact().known_leader;
             let fault = self.reads.check_view(&state, Mode::Recent).err();
+            let may_miss_names = |session: &Self| session.reads.may_miss_names(Some(&session.authorization.rights));
+            // These end without a change of the view. A leader may come or go during the update.
+            let mut must_poll =
+                awaits_whole || fault.is_some_and(|own| own != ViewFault::Unfilled) || may_miss_names(&self);
             if fault.is_none() && !awaits_whole {
                 self.update(&state).await?;
+                must_poll |= may_miss_names(&self);
             }
-            // These end without a change of the view.
-            let must_poll = awaits_whole
-                || fault.is_some_and(|fault| fault != ViewFault::Unfilled)
-                || self.reads.snapshot(&state, &self.authorization.rights, Mode::Recent).may_miss_names;
 
             tokio::select! {
                 request = self.requests.message() => {
