@@ -1,4 +1,4 @@
-//! The counted cluster: three servers, and a sidecar whose service proxy has one instance of `web`.
+//! The counted cluster: three servers, and a sidecar whose service proxy has one instance of `web`. DNS gets the service `ten`.
 
 use std::{
     io::{self, BufRead, BufReader, Write},
@@ -11,7 +11,7 @@ use std::{
 use lictor_tests::{agent::Agent, cluster::Cluster, ports, wait};
 use serde_json::json;
 
-use super::operation::{Kind, Operation, RESPONSE_LIMIT, Rounds};
+use super::operation::{DNS_INSTANCES, Kind, Operation, RESPONSE_LIMIT, Rounds};
 use crate::registry;
 
 const SETTINGS: &str = "-hcl=limits { http_max_conns_per_client = 5000 } performance { raft_multiplier = 1 }";
@@ -50,6 +50,10 @@ impl Subject {
 
         let service = json!({"Service": "web", "Port": start_instance()?});
         registry::register(sidecar, &json!({"Node": "web", "Address": "127.0.0.1", "Service": service}));
+        for number in 0..DNS_INSTANCES {
+            let node = json!({"Node": format!("ten-{number}"), "Address": format!("10.0.0.{number}"), "Service": {"Service": "ten", "Port": 80}});
+            registry::register(sidecar, &node);
+        }
         thread::sleep(SETTLING);
         Ok(Self { leader: cluster.leader(), cluster, proxy_port })
     }
@@ -68,7 +72,11 @@ impl Subject {
     }
 
     pub fn callers(&self, operation: &Operation) -> io::Result<Rounds> {
-        let port = if operation.kind == Kind::Proxied { self.proxy_port } else { self.cluster.sidecars[0].ports.http };
+        let port = match operation.kind {
+            Kind::Proxied => self.proxy_port,
+            kind if kind.is_dns() => self.cluster.sidecars[0].ports.dns,
+            _ => self.cluster.sidecars[0].ports.http,
+        };
         Rounds::warmed_up(operation, port)
     }
 
