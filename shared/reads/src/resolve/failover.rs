@@ -225,7 +225,7 @@ impl Reads {
     }
 }
 
-/// The response of the datacenter that was asked in this turn.
+/// A datacenter's response, with the number of datacenters asked so far.
 fn reply(mut response: Value, failovers: u32) -> Reply {
     response["Failovers"] = failovers.into();
     Reply { body: Bytes::from(response.to_string()), ..Reply::default() }

@@ -59,7 +59,7 @@ impl Reads {
         }
     }
 
-    /// A sidecar has only a placeholder for it.
+    /// The query's token, if it has one and access control is on. At a sidecar its secret is `<hidden>`.
     fn own_token(&self, query: &PreparedQuery) -> Option<Credential> {
         (!query.token.0.is_empty() && self.authority.is_enabled()).then(|| Credential::new(&query.token.0))
     }

@@ -403,7 +403,7 @@ impl<V: Variant> Session<V> {
         }
     }
 
-    /// The instances of a resource. `None` if it is about no cluster, or about one that the client may not read.
+    /// The instances of a resource. `None` if it has no cluster, or the client may not read its service.
     fn resolve(&self, state: &State, kind: ResourceType, cluster: Option<&ClusterName>) -> Option<Resolution> {
         let cluster = cluster.filter(|_| kind != ResourceType::Routes)?;
         let snapshot = self.reads.snapshot(state, &self.authorization.rights, Mode::Recent);
