@@ -63,12 +63,16 @@ pub fn readiness(installation: &Installation, datacenter: usize) -> Result<(), V
     })
 }
 
-/// An upgrade waits exactly while a server is older, and is complete afterwards unless it is held.
+/// An upgrade waits exactly while only some servers are older, and is complete afterwards unless it is held.
 pub fn upgrade(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
     if installation.programs.lacks_levels {
         return Ok(());
     }
-    let expected: &[&str] = if !installation.older_servers(datacenter).is_empty() {
+    let older = installation.older_servers(datacenter);
+    let expected: &[&str] = if older == installation.servers(datacenter) {
+        // The state is about the servers. A newer sidecar begins no upgrade.
+        &["complete"]
+    } else if !older.is_empty() {
         &["waiting"]
     } else if !installation.schedule.has(Feature::HeldUpgrade) {
         &["complete"]
@@ -82,7 +86,8 @@ pub fn upgrade(installation: &Installation, datacenter: usize) -> Result<(), Vio
     upgraded.into_iter().map(|at| &installation.nodes[at]).try_for_each(|node| {
         let status = report(node, "/v1/lictor/upgrade")?;
         let state = status["State"].as_str().unwrap_or_default();
-        let is_right = expected.contains(&state) && status["RollbackTo"].is_null() == (state == "complete");
+        let may_return = state != "complete" || !older.is_empty();
+        let is_right = expected.contains(&state) && status["RollbackTo"].is_string() == may_return;
         ensure(is_right, node, || format!("reports the upgrade {status} instead of {expected:?}"))
     })
 }
