@@ -9,8 +9,10 @@ use std::{
 
 use lictor_tests::mocks::engine::MockEngine;
 
+use crate::schedule::Action;
+
 /// How long after the end of a fault its agents need not work yet.
-const RECOVERY: Duration = Duration::from_secs(15);
+pub const RECOVERY: Duration = Duration::from_secs(15);
 /// Gossip does not declare a server failed that is away for less, so sidecars can use it as soon as it is healthy.
 const RESTART: Duration = Duration::from_secs(3);
 
@@ -120,6 +122,8 @@ pub struct Rollback {
 pub struct Timeline {
     pub members: Vec<Member>,
     pub rollbacks: Vec<Rollback>,
+    /// The actions of all steps, in their order.
+    pub actions: Vec<Action>,
     troubles: Vec<(Trouble, Span)>,
     /// When a server was seen to be healthy. That ends its time for recovery.
     healthy: Vec<(usize, Time)>,
@@ -168,6 +172,7 @@ impl Timeline {
     /// Forgets the troubles that are over, because the installation has been seen to work.
     pub fn forget(&mut self) {
         self.rollbacks.clear();
+        self.actions.clear();
         self.healthy.clear();
         for member in &mut self.members {
             member.is_retired = member.address.is_none();
@@ -188,6 +193,17 @@ impl Timeline {
 
     pub fn is_lasting(&self, trouble: Trouble) -> bool {
         self.troubles.iter().any(|(other, span)| *other == trouble && span.to == Time::MAX)
+    }
+
+    /// Whether the agent has had a process for all of `span`.
+    pub fn has_run(&self, agent: usize, span: Span) -> bool {
+        self.during(span).all(|(trouble, _)| trouble != Trouble::Down(agent))
+    }
+
+    /// Whether agents were killed and powered on again, and nothing else has happened.
+    pub fn is_power_loss(&self) -> bool {
+        let is_part = |action: &Action| matches!(action, Action::Kill | Action::PowerOn | Action::Heal | Action::Calm);
+        self.actions.contains(&Action::PowerOn) && self.actions.iter().all(is_part)
     }
 
     pub fn rollbacks_in(&self, datacenter: usize) -> impl Iterator<Item = &Rollback> {

@@ -54,9 +54,11 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
     if installation.resolve(datacenter, target).is_empty() {
         return Ok(Outcome::Skipped("there is no such agent"));
     }
+    installation.timeline().actions.push(action);
     let outcome = match action {
         Action::Heal | Action::Calm => heal(installation, |_| true).map(|()| Outcome::Done),
         Action::Kill => processes::kill(installation, step),
+        Action::PowerOn => processes::power_on(installation, step),
         Action::ShutDown => hosts::shut_down(installation, step),
         Action::DaysLater => hosts::days_later(installation, step),
         Action::AddHost => hosts::add(installation, datacenter),

@@ -29,6 +29,17 @@ pub fn kill(installation: &mut Installation, step: Step) -> Performed {
     Ok(Outcome::Done)
 }
 
+pub fn power_on(installation: &mut Installation, step: Step) -> Performed {
+    let mut targets = installation.resolve(step.datacenter, step.target);
+    targets.retain(|&at| installation.nodes[at].fault == Some(Fault::Killed));
+    for &at in &targets {
+        installation.nodes[at].fault = None;
+        installation.start(at)?;
+        installation.timeline().end(|trouble| trouble == Trouble::Impaired(at));
+    }
+    Ok(if targets.is_empty() { Outcome::Skipped("the target is not off") } else { Outcome::Done })
+}
+
 pub fn kill_and_start(installation: &mut Installation, at: usize) -> Result<(), String> {
     installation.kill(&[at]);
     installation.start(at)

@@ -10,7 +10,7 @@ mod calls;
 mod containers;
 mod drains;
 mod health;
-mod hints;
+pub mod hints;
 mod history;
 mod keys;
 mod locks;
@@ -83,7 +83,7 @@ pub enum Kind {
     Agentless,
     /// Requests with bodies through the service proxy, to instances on the other hosts
     Calls,
-    /// Instances that fail and recover, and the content of lookups while servers are away
+    /// Instances that fail and recover, and the content of lookups while servers are away and after a power loss
     Hints,
     /// Numbered writes, and reads whose stated age must account for the missing ones (not with previous-release)
     Ages,

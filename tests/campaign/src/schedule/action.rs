@@ -14,6 +14,8 @@ pub enum Action {
 
     /// SIGKILL
     Kill,
+    /// Start the target if it was killed. Seeds use it for a power loss, after which only some agents return
+    PowerOn,
     /// SIGTERM to a sidecar, which stays off while a deployment may write its node (needs init-files)
     ShutDown,
     /// SIGSTOP

@@ -4,10 +4,14 @@
 use std::time::Duration;
 
 use clap::ValueEnum;
-use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{
+    Rng, SeedableRng,
+    rngs::SmallRng,
+    seq::{IndexedRandom, SliceRandom},
+};
 
 use super::{Action, Feature, Schedule, Size, Step, Target};
-use crate::clients::Kind;
+use crate::clients::{Kind, hints};
 
 /// Number of calm periods, and of steps before each.
 const ROUNDS: usize = 2;
@@ -52,6 +56,9 @@ impl Schedule {
             .filter(|action| ![Action::Heal, Action::Calm].contains(action) && action.fits(&schedule))
             .collect();
         let mut actions: Vec<Action> = possible.choose_multiple(random, ACTIONS).copied().collect();
+        // A power loss has a round of its own.
+        let loses_power = actions.contains(&Action::PowerOn);
+        actions.retain(|action| *action != Action::PowerOn);
         // These actions belong to features that few schedules have.
         let rare = [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock];
         actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
@@ -72,7 +79,41 @@ impl Schedule {
             }
             schedule.steps.push(Step::of(Action::Calm));
         }
+        if loses_power {
+            schedule.add_power_loss(random);
+        }
         schedule
+    }
+
+    /// Adds a round in which all agents of a datacenter die in any order, and any subset returns long before the rest.
+    fn add_power_loss(&mut self, random: &mut SmallRng) {
+        let datacenter = random.random_range(0..self.datacenters.len());
+        // Without servers, it takes two hosts to miss a third one.
+        self.datacenters[datacenter].sidecars = 3;
+        self.clients.insert(Kind::Hints);
+
+        let Size { servers, sidecars } = self.datacenters[datacenter];
+        let mut agents: Vec<_> = (0..servers).map(Target::Server).chain((0..sidecars).map(Target::Sidecar)).collect();
+        let mut add = |action, target, pause| self.steps.push(Step { action, datacenter, target, pause });
+        add(Action::Heal, Target::Agents, hints::STORING + Duration::from_secs(5));
+
+        agents.shuffle(random);
+        for target in &agents {
+            add(Action::Kill, *target, pause(random, true));
+        }
+        // Earlier rounds may have added agents.
+        add(Action::Kill, Target::Agents, Duration::ZERO);
+
+        agents.shuffle(random);
+        agents.retain(|target| random.random_bool(if matches!(target, Target::Server(_)) { 0.4 } else { 0.75 }));
+        let last = agents.pop().unwrap_or(Target::Sidecar(0));
+        for target in agents {
+            add(Action::PowerOn, target, pause(random, false));
+        }
+        add(Action::PowerOn, last, hints::LEADER_DETECTION + Duration::from_secs(4));
+
+        add(Action::Heal, Target::Agents, pause(random, true));
+        self.steps.push(Step::of(Action::Calm));
     }
 }
 
@@ -94,14 +135,18 @@ fn step(random: &mut SmallRng, action: Action, datacenters: usize) -> Step {
     use Target::{Agents, Follower, Leader, Server, Servers, Sidecar};
     let number = random.random_range(0..5);
     let targets = [Leader, Leader, Leader, Follower, Follower, Server(number), Sidecar(0), Sidecar(1), Servers, Agents];
-    // Most pauses are near the time of an election. Long ones let gossip declare a member failed.
-    let pause = if action.is_fault() && random.random_bool(0.3) { 6_000..20_000 } else { 100..3_000 };
     Step {
         action,
         datacenter: if random.random_bool(0.5) { 0 } else { random.random_range(0..datacenters) },
         target: pick(random, &targets),
-        pause: Duration::from_millis(random.random_range(pause) / 100 * 100),
+        pause: pause(random, action.is_fault()),
     }
+}
+
+/// Most pauses are near the time of an election. Long ones let gossip declare a member failed.
+fn pause(random: &mut SmallRng, may_be_long: bool) -> Duration {
+    let milliseconds = if may_be_long && random.random_bool(0.3) { 6_000..20_000 } else { 100..3_000 };
+    Duration::from_millis(random.random_range(milliseconds) / 100 * 100)
 }
 
 fn pick<T: Copy>(random: &mut SmallRng, values: &[T]) -> T {
