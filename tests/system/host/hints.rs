@@ -95,6 +95,49 @@ fn failed_instances_leave_the_lookups_of_other_hosts() {
 }
 
 #[test]
+fn after_a_power_loss_lookups_have_the_running_hosts() {
+    let mut cluster = Cluster::init(3, 3);
+    register_web(&cluster);
+    cluster.sidecars.iter_mut().for_each(Agent::kill);
+    for server in &cluster.servers {
+        wait::until("the servers have lost the hosts", LIMIT, || finds(server, &[]));
+    }
+    cluster.servers.iter_mut().for_each(|server| _ = server.terminate());
+
+    cluster.servers[0].start();
+    cluster.sidecars[..2].iter_mut().for_each(Agent::start);
+    for agent in cluster.sidecars[..2].iter().chain(&cluster.servers[..1]) {
+        wait::until("gossip decides in place of serfHealth", LIMIT, || finds(agent, &[1, 2]));
+        assert!(why(agent).contains("still reaches it"), "{}", why(agent));
+    }
+
+    let successor = json!({"ID": "new", "Name": "web", "Port": 2, "Check": {"CheckID": "web", "TTL": "1h"}});
+    let [asking, deploying, _] = &cluster.sidecars[..] else { unreachable!() };
+    deploying.http().put("/v1/agent/service/deregister/2", &Value::Null).unwrap();
+    deploying.http().put("/v1/agent/service/register", &successor).unwrap();
+    wait::until("the successor is not ready", LIMIT, || finds(asking, &[1]));
+    report(deploying, "pass");
+    wait::until("it stands in for its predecessor", LIMIT, || finds(asking, &[1, 2]));
+}
+
+#[test]
+fn hosts_find_each_other_by_their_copies_and_doubt_the_rest() {
+    let mut cluster = Cluster::init(1, 3);
+    register_web(&cluster);
+    cluster.kill_servers();
+    for host in &mut cluster.sidecars {
+        host.terminate();
+        // As if the host had never stored these members.
+        std::fs::remove_file(host.data_directory().join("gossip/lan.former-members")).unwrap();
+    }
+
+    cluster.sidecars[..2].iter_mut().for_each(Agent::start);
+    for host in &cluster.sidecars[..2] {
+        wait::until("only the missing host has left the lookups", LIMIT, || finds(host, &[1, 2]));
+    }
+}
+
+#[test]
 fn a_server_that_was_cut_off_takes_no_instance_away() {
     if !namespaces::enter_test() {
         return;

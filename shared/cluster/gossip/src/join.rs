@@ -68,13 +68,18 @@ impl Pool {
         })
     }
 
-    /// Joins the first member from before this node has left that answers, if their cluster has no running server. Returns
-    /// whether it has joined.
+    /// As [`Pool::join_without_servers`], with the members from before this node has left.
     pub async fn join_former_members(&self) -> bool {
-        let Some(cluster) = self.shared.cluster.as_ref().and_then(|own| own.get()) else { return false };
         let former = self.shared.lock().former_members.clone();
+        self.join_without_servers(former).await
+    }
+
+    /// Joins the first member of this node's cluster that answers at one of the addresses, if it knows no running server. Only
+    /// join targets lead to a pool with servers. Returns whether it has joined.
+    pub async fn join_without_servers(&self, addresses: Vec<SocketAddr>) -> bool {
+        let Some(cluster) = self.shared.cluster.as_ref().and_then(|own| own.get()) else { return false };
         let probe = |address| async move { Some((address, self.records_at(address).await?)) };
-        let mut tables = stream::iter(former).map(probe).buffer_unordered(MAX_JOINS_AT_ONCE);
+        let mut tables = stream::iter(addresses).map(probe).buffer_unordered(MAX_JOINS_AT_ONCE);
 
         while let Some(table) = tables.next().await {
             if let Some((address, records)) = table

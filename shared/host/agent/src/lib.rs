@@ -11,7 +11,7 @@
 //! which `saver` writes before the `acknowledgement` of a change. Without a whole journal, it restores them from the registry
 //! (or, until the servers respond, from the last state that this node received). A check from the registry runs only with a
 //! `proof` that it was registered here. While the registry cannot be written, this node's view includes the pending changes,
-//! and other hosts learn of its `failures`.
+//! and other hosts learn of its `own_health`.
 
 mod acknowledgement;
 pub mod check;
@@ -22,12 +22,12 @@ pub mod definition;
 mod difference;
 pub mod docker_api;
 pub mod events;
-mod failures;
 mod files;
 mod host_file;
 mod journal;
 mod local_table;
 mod maintenance;
+mod own_health;
 mod permissions;
 mod proof;
 mod rotation;
@@ -71,6 +71,7 @@ pub use self::files::{ensure_files_runnable, validate_files};
 pub use self::host_file::was_used;
 pub use self::local_table::{LOCAL_ROWS_MAX, OUTPUT_MAX};
 pub use self::maintenance::service_maintenance;
+pub use self::own_health::OwnHealth;
 pub use self::permissions::LocalChange;
 pub use self::saver::{UnreadableJournal, check_journal};
 use self::{

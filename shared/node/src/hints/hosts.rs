@@ -1,7 +1,14 @@
 //! Derives the condition of each host from the gossip pool. Pure: the caller passes the members and the time.
+//!
+//! Without a leader, the past only delays a change. Once the pool is stable, the result depends on the present alone.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    net::IpAddr,
+    time::Duration,
+};
 
+use lictor_base::backoff::slowdown;
 use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_registry::{
     model::Key,
@@ -9,28 +16,37 @@ use lictor_registry::{
 };
 use tokio::time::Instant;
 
-use super::{outages::Phase, report};
+use super::{outages::Phase, tag};
 
 /// How long a host keeps its former condition after it has failed, returned or restarted. A returning server spreads its
 /// outdated verdicts, which the hosts need time to refute. A restarted agent needs time for its first report.
 const SETTLING: Duration = Duration::from_secs(3);
+/// How long the pool may lack a host, from the time that this node has found another member. It grows with the [`slowdown`] for
+/// the number of such hosts, because many of them are more likely still joining.
+const DISCOVERY: Duration = Duration::from_secs(10);
 
-struct Host {
-    /// `None` if only the servers judge it.
-    hint: Option<HostHint>,
-    incarnation: u64,
-    status: MemberStatus,
-    /// Set while it keeps its former condition.
-    settles_at: Option<Instant>,
+/// What this node knows now.
+pub(super) struct Present<'a> {
+    pub members: &'a [Member],
+    /// The addresses of the hosts with an agent in the copy, by name.
+    pub recorded: &'a HashMap<Key, IpAddr>,
+    pub phase: Phase,
+    pub verdicts: Verdicts,
 }
 
-impl Host {
-    fn counts(&self, verdicts: Verdicts) -> bool {
-        match self.hint.as_ref().map(|hint| &hint.condition) {
-            Some(HostCondition::Gone) => verdicts == Verdicts::All || self.status == MemberStatus::Left,
-            Some(HostCondition::Alive(failed)) => verdicts != Verdicts::None || !failed.is_empty(),
-            None => false,
-        }
+impl Present<'_> {
+    /// The hosts that the copy has and the pool lacks.
+    fn missing(&self) -> Vec<(&Key, IpAddr)> {
+        let known: HashSet<Key> = self.members.iter().map(|member| Key::new(&member.name)).collect();
+        let missing = self.recorded.iter().filter(|(name, _)| !known.contains(*name));
+        missing.map(|(name, address)| (name, *address)).collect()
+    }
+
+    /// The addresses at which missing hosts may be running.
+    pub fn missing_addresses(&self) -> Vec<IpAddr> {
+        let running = self.members.iter().filter(|member| member.status.is_running());
+        let taken: HashSet<IpAddr> = running.map(|member| member.address.ip()).collect();
+        self.missing().into_iter().map(|(_, address)| address).filter(|address| !taken.contains(address)).collect()
     }
 }
 
@@ -38,10 +54,44 @@ impl Host {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdicts {
     All,
-    /// `discovery_protection` decides about vanished hosts, and needs the servers for that.
     OnlyAlive,
-    /// This node was isolated itself.
     None,
+}
+
+impl Verdicts {
+    /// The table of a node that was isolated may be wrong in both directions. `discovery_protection` decides about vanished
+    /// hosts, and needs the servers for that.
+    pub fn new(phase: Phase, was_isolated: bool, has_protection: bool) -> Self {
+        match phase {
+            Phase::Recovery(_) if was_isolated => Self::None,
+            _ if was_isolated || has_protection => Self::OnlyAlive,
+            _ => Self::All,
+        }
+    }
+}
+
+struct Host {
+    /// `None` if only the servers judge it.
+    hint: Option<HostHint>,
+    /// `None` if the pool lacks it.
+    status: Option<MemberStatus>,
+    incarnation: u64,
+    /// When it has changed, while it keeps its former condition.
+    changed_at: Option<Instant>,
+}
+
+impl Host {
+    fn counts(&self, verdicts: Verdicts) -> bool {
+        match self.hint.as_ref().map(|hint| &hint.condition) {
+            Some(HostCondition::Gone) => verdicts == Verdicts::All || self.status == Some(MemberStatus::Left),
+            Some(HostCondition::Alive(failed)) => verdicts != Verdicts::None || !failed.is_empty(),
+            None => false,
+        }
+    }
+
+    fn has_failed(&self) -> bool {
+        self.status == Some(MemberStatus::Failed)
+    }
 }
 
 pub(super) struct Hosts {
@@ -49,63 +99,84 @@ pub(super) struct Hosts {
     by_name: HashMap<Key, Host>,
     /// Whether most sidecars had failed at the end of the outage. This node is then more likely to have been cut off itself.
     was_in_minority: bool,
+    /// Whether no other member was running at the last update.
+    was_alone: bool,
 }
 
 impl Hosts {
     pub fn new(own: Key) -> Self {
-        Self { own, by_name: HashMap::new(), was_in_minority: false }
+        Self { own, by_name: HashMap::new(), was_in_minority: false, was_alone: false }
     }
 
-    /// Whether the result of [`Hosts::update`] may change without a change of the members.
+    /// Whether the result of [`Hosts::update`] may change without a change of its arguments.
     pub fn is_settling(&self) -> bool {
-        self.by_name.values().any(|host| host.settles_at.is_some())
+        self.by_name.values().any(|host| host.changed_at.is_some())
     }
 
-    pub fn update(
-        &mut self,
-        members: &[Member],
-        phase: Phase,
-        verdicts: Verdicts,
-        now: Instant,
-    ) -> HashMap<Key, HostHint> {
-        if phase == Phase::Outage {
+    pub fn update(&mut self, present: &Present<'_>, now: Instant) -> HashMap<Key, HostHint> {
+        let members = present.members;
+        if present.phase == Phase::Outage {
             let count = |status| members.iter().filter(|own| own.status == status && !tags::is_server(own)).count();
             self.was_in_minority = count(MemberStatus::Failed) >= count(MemberStatus::Alive);
         }
 
         // Names that differ only in case are one node. A running member takes precedence.
         let (running, gone): (Vec<_>, Vec<_>) = members.iter().partition(|member| member.status.is_running());
-        let hosts =
-            gone.into_iter().chain(running).map(|member| (Key::new(&member.name), self.next(member, phase, now)));
-        self.by_name = hosts.collect();
+        let is_alone = running.len() <= 1;
+        let mut hosts: HashMap<Key, Host> =
+            gone.into_iter().chain(running).map(|member| (Key::new(&member.name), self.member(member, now))).collect();
 
-        let trusted = self.by_name.iter().filter(|(name, host)| **name == self.own || host.counts(verdicts));
+        let missing = present.missing();
+        let delay = (!is_alone && !self.was_alone).then(|| DISCOVERY * slowdown(missing.len()));
+        hosts
+            .extend(missing.into_iter().map(|(name, address)| (name.clone(), self.missing(name, address, delay, now))));
+        self.was_alone = is_alone;
+
+        if present.phase != Phase::Outage {
+            self.leave_failures_to_servers(&mut hosts);
+        }
+        self.by_name = hosts;
+        let trusted = self.by_name.iter().filter(|(name, host)| **name == self.own || host.counts(present.verdicts));
         trusted.filter_map(|(name, host)| Some((name.clone(), host.hint.clone()?))).collect()
     }
 
-    fn next(&self, member: &Member, phase: Phase, now: Instant) -> Host {
-        let former = self.by_name.get(&Key::new(&member.name));
-        let former_hint = former.and_then(|former| former.hint.as_ref());
-        let is_failed = member.status == MemberStatus::Failed;
-        let settles_at = match former {
-            Some(former)
-                if former.incarnation != member.incarnation || (former.status == MemberStatus::Failed) != is_failed =>
-            {
-                Some(now + SETTLING)
-            }
-            Some(former) => former.settles_at.filter(|at| *at > now),
-            None => None,
-        };
+    fn member(&self, member: &Member, now: Instant) -> Host {
+        let hint = HostHint { address: member.address.ip(), condition: self.condition(member) };
+        let mut host =
+            Host { hint: Some(hint), status: Some(member.status), incarnation: member.incarnation, changed_at: None };
+        let Some(former) = self.by_name.get(&Key::new(&member.name)) else { return host };
 
-        let mut hint = match former_hint {
-            Some(hint) if settles_at.is_some() => Some(hint.clone()),
-            _ => Some(HostHint { address: member.address.ip(), condition: self.condition(member) }),
-        };
-        let is_gone = hint.as_ref().is_some_and(|hint| hint.condition == HostCondition::Gone);
-        if phase == Phase::Recovery && is_gone && (self.was_in_minority || hint.as_ref() != former_hint) {
-            hint = None;
+        let has_changed = former.incarnation != host.incarnation || former.has_failed() != host.has_failed();
+        host.changed_at = if has_changed { Some(now) } else { former.changed_at.filter(|at| now - *at < SETTLING) };
+        if host.changed_at.is_some() && former.hint.is_some() {
+            host.hint.clone_from(&former.hint);
         }
-        Host { hint, incarnation: member.incarnation, status: member.status, settles_at }
+        host
+    }
+
+    /// A host that the pool lacks is gone after `delay`. Without one, it keeps its former condition.
+    fn missing(&self, name: &Key, address: IpAddr, delay: Option<Duration>, now: Instant) -> Host {
+        let former = self.by_name.get(name);
+        let changed_at = match (former, delay) {
+            (Some(former), Some(delay)) if former.status.is_none() => former.changed_at.filter(|at| now - *at < delay),
+            _ => Some(now),
+        };
+        let hint = match changed_at {
+            Some(_) => former.and_then(|former| former.hint.clone()),
+            None => Some(HostHint { address, condition: HostCondition::Gone }),
+        };
+        Host { hint, status: None, incarnation: 0, changed_at }
+    }
+
+    /// In a recovery, a host counts as gone only if it did so in the outage, and this node was not cut off.
+    fn leave_failures_to_servers(&self, hosts: &mut HashMap<Key, Host>) {
+        for (name, host) in hosts {
+            let is_gone = host.hint.as_ref().is_some_and(|hint| hint.condition == HostCondition::Gone);
+            let is_new = self.by_name.get(name).is_none_or(|former| former.hint != host.hint);
+            if is_gone && (is_new || self.was_in_minority) {
+                host.hint = None;
+            }
+        }
     }
 
     fn condition(&self, member: &Member) -> HostCondition {
@@ -113,84 +184,7 @@ impl Hosts {
             return HostCondition::Gone;
         }
         // The view has the failures of this host as pending commands.
-        let tag = member.tags.get(tags::FAILURES).filter(|_| Key::new(&member.name) != self.own);
-        HostCondition::Alive(tag.map(|tag| report::parse(tag)).unwrap_or_default())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `+` is alive, `!` reports a failure, `r` has restarted, `f` has failed, and `l` has left.
-    fn member((number, letter): (usize, char)) -> Member {
-        Member {
-            name: format!("Host-{number}"),
-            address: ([10, 0, 0, 1], 8301).into(),
-            tags: (letter == '!').then(|| (tags::FAILURES.into(), "00000001".into())).into_iter().collect(),
-            status: match letter {
-                'f' => MemberStatus::Failed,
-                'l' => MemberStatus::Left,
-                _ => MemberStatus::Alive,
-            },
-            incarnation: u64::from(letter == 'r'),
-        }
-    }
-
-    /// Each step has its second, the members, and their conditions: `-` is gone, and `?` is left to the servers.
-    fn check_with(verdicts: Verdicts, steps: &[(u64, Phase, &str, &str)]) {
-        let start = Instant::now();
-        let mut hosts = Hosts::new(Key::new("host-0"));
-        for (second, phase, members, expected) in steps {
-            let members: Vec<_> = members.chars().enumerate().map(member).collect();
-            let hints = hosts.update(&members, *phase, verdicts, start + Duration::from_secs(*second));
-            let letters =
-                members.iter().map(|member| match hints.get(&Key::new(&member.name)).map(|hint| &hint.condition) {
-                    Some(HostCondition::Alive(failed)) if failed.is_empty() => '+',
-                    Some(HostCondition::Alive(_)) => '!',
-                    Some(HostCondition::Gone) => '-',
-                    None => '?',
-                });
-            assert_eq!(letters.collect::<String>(), *expected, "at second {second}");
-        }
-    }
-
-    fn check(steps: &[(u64, Phase, &str, &str)]) {
-        check_with(Verdicts::All, steps);
-    }
-
-    #[test]
-    fn without_verdicts_only_the_statements_of_hosts_count() {
-        check_with(Verdicts::None, &[(0, Phase::Outage, "++!fl", "+?!?-")]);
-        check_with(Verdicts::OnlyAlive, &[(0, Phase::Outage, "++!fl", "++!?-")]);
-    }
-
-    #[test]
-    fn reports_departures_and_earlier_failures_count_at_once() {
-        check(&[(0, Phase::Outage, "!!f++", "+!-++"), (1, Phase::Outage, "++f!l", "++-!-")]);
-    }
-
-    #[test]
-    fn a_new_failure_counts_unless_it_is_refuted() {
-        check(&[(0, Phase::Outage, "+++", "+++"), (1, Phase::Outage, "+ff", "+++"), (4, Phase::Outage, "+rf", "++-")]);
-    }
-
-    #[test]
-    fn a_restart_leaves_time_for_a_report() {
-        check(&[(0, Phase::Outage, "+!f", "+!-"), (1, Phase::Outage, "+rr", "+!-"), (4, Phase::Outage, "+rr", "+++")]);
-    }
-
-    #[test]
-    fn in_a_recovery_the_servers_judge_new_failures_and_those_that_a_minority_saw() {
-        check(&[
-            (0, Phase::Outage, "+f+", "+-+"),
-            (1, Phase::Recovery, "+ff", "+-+"),
-            (4, Phase::Recovery, "+ff", "+-?"),
-        ]);
-        check(&[
-            (0, Phase::Outage, "+ff", "+--"),
-            (1, Phase::Recovery, "+rf", "+??"),
-            (2, Phase::Recovery, "+rf", "++?"),
-        ]);
+        let report = member.tags.get(tags::FAILURES).filter(|_| Key::new(&member.name) != self.own);
+        HostCondition::Alive(report.map(|report| tag::read(report)).unwrap_or_default())
     }
 }

@@ -1,31 +1,39 @@
-//! Keeps lookups right while this node's view follows no leader: it tells the gossip pool which of its instances have failed, and gives the
-//! view the failures of other hosts (`discovery_hints`). `lictor_registry::state::hints` defines their effect.
+//! Keeps lookups right while this node's view follows no leader: it tells the gossip pool which of its endpoints have failed, and gives the
+//! view the condition of other hosts (`discovery_hints`). `lictor_registry::state::hints` defines their effect.
+//!
+//! Without a leader, an answer depends on the copy, the members of the pool and their reports, and not on what this process has
+//! seen. So a restart changes no answer.
 //!
 //! Hosts find the servers again one by one, and the servers need time to revise their own verdicts. So an outage is followed by
 //! a *recovery*, in which failures can only be taken back.
 //!
-//! `outages` decides the phase, `report` has this host's tag, and `hosts` reads the pool. A tag reaches members that join later,
-//! passes through older releases, and shares the pool's fixed rate of packets.
+//! `outages` decides the phase, `report` what this host says, and `hosts` what the pool says. `search` joins missing hosts.
+//! A report is a `tag`, which reaches members that join later, passes through older releases, and shares the pool's fixed rate
+//! of packets. It lists failures and not healthy endpoints, so that a healthy host sends nothing.
 
 mod hosts;
 mod outages;
 mod report;
+mod search;
+mod tag;
+#[cfg(test)]
+mod tests;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use lictor_agent::Agent;
 use lictor_backend::Backend;
 use lictor_base::{tasks::Tasks, ticks::next_tick};
 use lictor_gossip::Pool;
-use lictor_registry::{
-    state::{Hints, OutageIndexes},
-    view::Reader,
-};
+use lictor_registry::{state::Hints, view::Reader};
 use lictor_telemetry::metrics::{DOUBTED_INSTANCES, REACHABLE_INSTANCES};
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep_until},
+};
 
 use self::{
-    hosts::{Hosts, Verdicts},
+    hosts::{Hosts, Present, Verdicts},
     outages::{Outages, Phase},
     report::Report,
 };
@@ -48,10 +56,14 @@ impl HintExchange {
     }
 
     async fn run(self) {
-        let mut outages = Outages::new(Instant::now());
+        let mut outages = Outages::default();
         loop {
             if self.observe(&mut outages).is_some() {
-                self.exchange(&mut outages).await;
+                let missing = watch::Sender::default();
+                tokio::select! {
+                    () = self.exchange(&mut outages, &missing) => {}
+                    never = search::run(&self.pool, &missing) => match never {},
+                }
             }
             match outages.end_of_grace() {
                 Some(end) => sleep_until(end).await,
@@ -60,33 +72,37 @@ impl HintExchange {
         }
     }
 
-    fn observe(&self, outages: &mut Outages) -> Option<(Phase, OutageIndexes)> {
+    fn observe(&self, outages: &mut Outages) -> Option<Phase> {
         // Read first, so that it cannot include changes from a leader that has just returned.
         let index = self.reader.load().index();
         outages.observe(self.backend.contact(), index, self.pool.alive_count(), Instant::now())
     }
 
-    /// Returns at the end of the recovery.
-    async fn exchange(&self, outages: &mut Outages) {
-        let node = self.agent.node().name.key();
+    /// Returns at the end of the recovery. `missing` gets the addresses to search.
+    async fn exchange(&self, outages: &mut Outages, missing: &watch::Sender<Vec<IpAddr>>) {
+        let node = self.agent.node();
         let mut report = Report::new(node.clone());
-        let mut hosts = Hosts::new(node);
+        let mut hosts = Hosts::new(node.name.key());
         let mut pool_changes = self.pool.changes();
         let mut last_inputs = None;
 
-        while let Some((phase, outage)) = self.observe(outages) {
-            if let Some(tag) = report.update(self.agent.failures(report.ids()), phase) {
-                self.announce(tag);
-            }
+        while let Some(phase) = self.observe(outages) {
+            let copy = self.reader.base();
+            self.announce(report.update(&self.agent.own_health(), &copy, phase));
 
-            let verdicts = self.verdicts();
-            let inputs = Some((verdicts, outage));
-            let has_news = pool_changes.borrow_and_update().has_changed() || last_inputs != inputs;
-            last_inputs = inputs;
+            let recorded = copy.agent_addresses();
+            let verdicts = Verdicts::new(phase, self.pool.was_isolated(), self.has_protection);
+            let has_leader = self.backend.contact().known_leader;
+            let inputs = (recorded, phase, verdicts, has_leader);
+            let has_news = pool_changes.borrow_and_update().has_changed() || last_inputs.as_ref() != Some(&inputs);
             if has_news || hosts.is_settling() {
-                let hosts = hosts.update(&self.pool.known(), phase, verdicts, Instant::now());
-                self.reader.set_hints(Hints { hosts, outage });
+                let present = Present { members: &self.pool.known(), recorded: &inputs.0, phase, verdicts };
+                let hosts = hosts.update(&present, Instant::now());
+                self.reader.set_hints(Hints { hosts, outage_end: phase.outage_end() });
+                missing.send_replace(if has_leader { Vec::new() } else { present.missing_addresses() });
             }
+            last_inputs = Some(inputs);
+
             self.update_metrics();
             next_tick(TICK).await;
         }
@@ -94,16 +110,6 @@ impl HintExchange {
         self.announce(String::new());
         self.reader.set_hints(Hints::default());
         self.update_metrics();
-    }
-
-    fn verdicts(&self) -> Verdicts {
-        if self.pool.was_isolated() {
-            Verdicts::None
-        } else if self.has_protection {
-            Verdicts::OnlyAlive
-        } else {
-            Verdicts::All
-        }
     }
 
     fn announce(&self, tag: String) {

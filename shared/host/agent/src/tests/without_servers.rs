@@ -141,7 +141,7 @@ async fn the_first_state_shows_what_was_acknowledged_before_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failures_are_the_critical_moved_and_deregistered_services() {
+async fn own_health_has_the_present_registrations_and_results() {
     let registry = Registry::new();
     let (agent, _tasks) = started(&registry).await;
     let register = async |name: &str, port: u16, status: &str| {
@@ -159,10 +159,11 @@ async fn failures_are_the_critical_moved_and_deregistered_services() {
     agent.register_service(service(&without_result), false, &Credential::none()).await.unwrap();
     agent.deregister_service(&"gone".into()).await.unwrap();
     register("moved", 81, "passing").await;
-    let reported = ["failed", "gone", "moved", "always"].map(Key::new);
-    assert_eq!(agent.failures(&[].into()), reported);
 
-    registry.leads.store(true, Ordering::SeqCst);
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    assert_eq!(agent.failures(&reported.into()), ["always", "failed", "gone"].map(Key::new));
+    let health = agent.own_health();
+    let names =
+        |services: &[Arc<Service>]| services.iter().map(|own| format!("{}:{}", own.id, own.port)).collect::<Vec<_>>();
+    assert_eq!(names(&health.failing), ["always:80", "failed:80"]);
+    assert_eq!(names(&health.healthy), ["healthy:80", "moved:81"]);
+    assert!(health.is_whole && !health.is_node_failing);
 }

@@ -289,13 +289,16 @@ fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation
 fn hint_reason(instance: &Instance, standing: Standing) -> Option<Reason> {
     let node = &instance.node.name;
     let (fact, remedy) = match instance.hint? {
-        Hint::HostGone => ("Its host has failed or left", format!("Start the agent on {node}, or repair its network")),
+        Hint::HostGone => (
+            "Its host has failed or left, or is not at its address",
+            format!("Start the agent on {node}, or repair its network"),
+        ),
         Hint::Reported => (
             "Its agent reports it as critical or deregistered",
             format!("On {node}: lictor why {}", shell_word(&instance.service.name)),
         ),
         Hint::Reachable => {
-            let summary = "The servers lost its host during their outage, but this agent still reaches it (gossip)";
+            let summary = "The servers have its host as failed, but this agent still reaches it (gossip)";
             return Some(reason("reachable", summary, ""));
         }
     };

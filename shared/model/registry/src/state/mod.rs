@@ -79,7 +79,7 @@ pub use self::{
     access::AccessRow,
     apply::Applied,
     difference::Difference,
-    hints::{Hint, HintCounts, Hints, HostCondition, HostHint, InstanceDigest, OutageIndexes},
+    hints::{Endpoint, Hint, HintCounts, Hints, HostCondition, HostHint, InstanceDigest},
     hosts::{HostError, check_host_name, describes_membership},
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},

@@ -361,6 +361,11 @@ impl Reader {
         }
     }
 
+    /// The present hints of gossip. Usually there are none.
+    pub fn hints(&self) -> Hints {
+        self.shared.layers.lock().marks.hints().clone()
+    }
+
     pub fn hint_counts(&self) -> HintCounts {
         self.shared.layers.lock().marks.counts()
     }

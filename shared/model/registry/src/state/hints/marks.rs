@@ -42,6 +42,10 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
+    pub fn hints(&self) -> &Hints {
+        &self.hints
+    }
+
     pub fn counts(&self) -> HintCounts {
         self.counts
     }
@@ -62,8 +66,9 @@ impl Marks {
         }
 
         let former = std::mem::replace(&mut self.hints, hints);
-        let is_changed =
-            |node: &&Key| former.outage != self.hints.outage || former.hosts.get(*node) != self.hints.hosts.get(*node);
+        let is_changed = |node: &&Key| {
+            former.outage_end != self.hints.outage_end || former.hosts.get(*node) != self.hints.hosts.get(*node)
+        };
         let nodes: HashSet<Key> =
             former.hosts.keys().chain(self.hints.hosts.keys()).filter(is_changed).cloned().collect();
 

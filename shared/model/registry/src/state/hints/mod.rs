@@ -4,11 +4,13 @@
 //! see it. A lookup first selects its instances by their rows. It then leaves out those with a hint against them, unless none
 //! would remain. That holds for each answer, whatever its tags, filter or token.
 //!
-//! Servers that were cut off consider all hosts failed. [`Hint::Reachable`] suspends that verdict for the hosts that this node
-//! still reaches. It is the only hint that changes a status: that of the instance's copy of `serfHealth`.
+//! Without a leader, a mark depends only on the rows of the instance and on the present condition of its host. The pool then decides
+//! in place of `serfHealth`, in both directions. [`Hint::Reachable`] is the only hint that changes a status: that of the instance's
+//! copy of `serfHealth`.
 //!
-//! `marks` keeps the marks up to date, and `lictor_node::hints` collects the facts.
+//! `marks` keeps the marks up to date, `digests` names instances in gossip, and `lictor_node::hints` collects the facts.
 
+mod digests;
 mod marks;
 #[cfg(test)]
 mod tests;
@@ -19,12 +21,13 @@ use std::{
     sync::Arc,
 };
 
-use ring::digest::{SHA256, digest};
-
-pub use self::marks::HintCounts;
 pub(crate) use self::marks::Marks;
-use super::Instance;
-use crate::model::{Check, Index, Key, Status};
+pub use self::{
+    digests::{Endpoint, InstanceDigest},
+    marks::HintCounts,
+};
+use super::{Instance, State};
+use crate::model::{Check, Index, Key, Node, SERF_HEALTH, Status};
 
 /// The output of a suspended `serfHealth`.
 const REACHABLE_OUTPUT: &str = "The servers have lost this agent, but the answering agent still reaches it";
@@ -32,30 +35,18 @@ const REACHABLE_OUTPUT: &str = "The servers have lost this agent, but the answer
 /// How gossip contradicts the rows of an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hint {
-    /// Its host has failed or left.
+    /// Its host has failed, left or moved, or the pool lacks it.
     HostGone,
     /// Its own agent reports it as critical or deregistered.
     Reported,
-    /// The servers have marked its host as failed during the outage, but the host is alive.
+    /// The servers have marked its host as failed, but the host is alive.
     Reachable,
 }
 
-/// Stands for an instance in gossip, where its name must not appear.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct InstanceDigest(pub u32);
-
-impl InstanceDigest {
-    /// The empty `service_id` stands for all instances of the node. Agents of different releases compare these digests.
-    pub fn of(node: &Key, service_id: &Key) -> Self {
-        let hash = digest(&SHA256, format!("{node}\n{service_id}").as_bytes());
-        Self(u32::from_be_bytes(std::array::from_fn(|index| hash.as_ref()[index])))
-    }
-}
-
-/// A member of the gossip pool.
+/// What the gossip pool knows about a host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostHint {
-    /// A node with the same name at another address is another host.
+    /// A node with the same name at another address is gone.
     pub address: IpAddr,
     pub condition: HostCondition,
 }
@@ -70,51 +61,61 @@ pub enum HostCondition {
 /// Everything that gossip adds to a view. The default adds nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hints {
-    /// By node name.
+    /// By node name. The rows alone decide about other hosts.
     pub hosts: HashMap<Key, HostHint>,
-    pub outage: OutageIndexes,
-}
-
-/// The indexes of the view around an outage.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OutageIndexes {
-    /// When the leader was lost; `None` if the view was empty. Hosts that had failed until then stay failed.
-    pub start: Option<Index>,
-    /// When a leader was found again. Later rows are newer than the hints against their instance.
-    pub end: Option<Index>,
+    /// The index of the view when a leader was found again. Later rows are newer than the hints against them.
+    pub outage_end: Option<Index>,
 }
 
 impl Hints {
-    /// The instance with its mark, if it gets one.
-    fn mark(&self, instance: &Instance) -> Option<Instance> {
-        let host = self.hosts.get(&instance.node.name.key())?;
-        // A node without this check is no member, even if a member has its name.
-        let liveness = instance.checks.iter().find(|check| check.is_liveness())?;
-        if instance.node.address.parse() != Ok(host.address) {
-            return None;
-        }
-        if instance.checks.iter().any(|check| check.status == Status::Critical && !check.is_liveness()) {
-            return None;
-        }
-
-        let was_lost_in_outage = self.outage.start.is_some_and(|start| liveness.modify_index > start);
-        let is_lost = liveness.status == Status::Critical;
-        match host.condition.failure_of(instance) {
-            Some(hint) if !is_lost && !self.is_outdated(hint, instance) => {
-                Some(Instance { hint: Some(hint), ..instance.clone() })
+    /// How gossip contradicts the `serfHealth` of a node of this state.
+    pub fn of_node(&self, state: &State, node: &Node) -> Option<Hint> {
+        let liveness = state.liveness_of(node)?;
+        match (self.condition_of(node)?, liveness.status == Status::Critical) {
+            (HostCondition::Alive(_), true) => Some(Hint::Reachable),
+            (HostCondition::Gone, false) if !self.is_newer(node.modify_index.max(liveness.modify_index)) => {
+                Some(Hint::HostGone)
             }
-            // Even a report that may be outdated lets the servers' verdict stand.
-            None if is_lost && was_lost_in_outage => Some(as_reachable(instance)),
             _ => None,
         }
     }
 
+    /// The instance with its mark, if it gets one.
+    fn mark(&self, instance: &Instance) -> Option<Instance> {
+        let condition = self.condition_of(&instance.node)?;
+        // A node without this check is no member, even if a member has its name.
+        let liveness = instance.checks.iter().find(|check| check.is_liveness())?;
+        if instance.checks.iter().any(|check| check.status == Status::Critical && !check.is_liveness()) {
+            return None;
+        }
+
+        let is_lost = liveness.status == Status::Critical;
+        match condition.failure_of(instance) {
+            Some(Hint::HostGone) if is_lost => None,
+            Some(hint) if !self.is_outdated(hint, instance) => Some(Instance { hint: Some(hint), ..instance.clone() }),
+            // Even a report that may be outdated lets the servers' verdict stand.
+            None if is_lost => Some(as_reachable(instance)),
+            _ => None,
+        }
+    }
+
+    fn condition_of(&self, node: &Node) -> Option<&HostCondition> {
+        let host = self.hosts.get(&node.name.key())?;
+        Some(if node.address.parse() == Ok(host.address) { &host.condition } else { &HostCondition::Gone })
+    }
+
     /// Whether the servers have newer rows than a hint against the instance.
     fn is_outdated(&self, hint: Hint, instance: &Instance) -> bool {
-        let is_newer = |index: Index| self.outage.end.is_some_and(|end| index > end);
         // The return of a host says nothing about its report.
-        let mut checks = instance.checks.iter().filter(|check| hint == Hint::HostGone || !check.is_liveness());
-        is_newer(instance.service.modify_index) || checks.any(|check| is_newer(check.modify_index))
+        let is_about_host = hint == Hint::HostGone;
+        let mut checks = instance.checks.iter().filter(|check| is_about_host || !check.is_liveness());
+        self.is_newer(instance.service.modify_index)
+            || (is_about_host && self.is_newer(instance.node.modify_index))
+            || checks.any(|check| self.is_newer(check.modify_index))
+    }
+
+    fn is_newer(&self, row: Index) -> bool {
+        self.outage_end.is_some_and(|end| row > end)
     }
 }
 
@@ -125,11 +126,27 @@ impl HostCondition {
             Self::Gone => Some(Hint::HostGone),
             Self::Alive(failed) if failed.is_empty() => None,
             Self::Alive(failed) => {
-                let (node, id) = instance.node_and_id();
-                let is_reported = [id, Key::default()].iter().any(|id| failed.contains(&InstanceDigest::of(&node, id)));
-                is_reported.then_some(Hint::Reported)
+                let names = InstanceDigest::all_of(&instance.node, &instance.service);
+                names.iter().any(|digest| failed.contains(digest)).then_some(Hint::Reported)
             }
         }
+    }
+}
+
+impl State {
+    /// The addresses of the nodes that have an agent, by name.
+    pub fn agent_addresses(&self) -> HashMap<Key, IpAddr> {
+        let mut nodes: Vec<&Arc<Node>> = self.nodes().filter(|node| self.liveness_of(node).is_some()).collect();
+        if self.is_partial() {
+            // It has most nodes only inside their instances.
+            let has_agent = |instance: &&Arc<Instance>| instance.checks.iter().any(|check| check.is_liveness());
+            nodes.extend(self.all_instances().filter(has_agent).map(|instance| &instance.node));
+        }
+        nodes.into_iter().filter_map(|node| Some((node.name.key(), node.address.parse().ok()?))).collect()
+    }
+
+    fn liveness_of(&self, node: &Node) -> Option<&Arc<Check>> {
+        self.node_check(&node.name, SERF_HEALTH).filter(|check| check.is_liveness())
     }
 }
 

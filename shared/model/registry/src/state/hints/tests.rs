@@ -25,13 +25,18 @@ fn check(node: usize, id: &str, status: Status) -> Command {
     }))
 }
 
-/// A letter for each node: `+` is alive, `!` reports `web`, `*` reports its node, `-` is gone, and `@` is alive elsewhere.
-fn hints(letters: &str, outage: OutageIndexes) -> Hints {
+/// A letter for each node: `+` is alive, `-` is gone, and `@` is alive elsewhere. `!` reports the ID of `web`, `e` its endpoint,
+/// and `*` its node.
+fn hints(letters: &str, outage_end: Option<Index>) -> Hints {
     let hosts = letters.chars().enumerate().map(|(number, letter)| {
         let node = Key::new(&format!("n{number}"));
         let reporting = |id| HostCondition::Alive([InstanceDigest::of(&node, &Key::new(id))].into());
         let condition = match letter {
             '!' => reporting("web"),
+            'e' => {
+                let web = Service { name: "WEB".into(), address: ADDRESS.into(), ..Service::default() };
+                HostCondition::Alive([InstanceDigest::of_endpoint(&node, &Endpoint::of(&Node::default(), &web))].into())
+            }
             '*' => reporting(""),
             '-' => HostCondition::Gone,
             _ => reporting("other"),
@@ -39,7 +44,7 @@ fn hints(letters: &str, outage: OutageIndexes) -> Hints {
         let address = if letter == '@' { "10.0.0.2" } else { ADDRESS }.parse().unwrap();
         (node, HostHint { address, condition })
     });
-    Hints { hosts: hosts.collect(), outage }
+    Hints { hosts: hosts.collect(), outage_end }
 }
 
 struct View {
@@ -78,9 +83,9 @@ fn hints_mark_instances_and_change_no_row() {
     let mut partial = View::new();
     partial.writer.replace(partial.writer.state().restricted_to([Topic::Service(Key::new("web"))]));
     for view in [View::new(), partial] {
-        for (letters, expected) in [("+++", "012"), ("!++", "12"), ("+*-", "0"), ("!*-", ""), ("--", "2"), ("", "012")]
-        {
-            view.reader.set_hints(hints(letters, OutageIndexes::default()));
+        assert_eq!(view.reader.base().agent_addresses().len(), 3);
+        for (letters, expected) in [("+++", "012"), ("!e+", "2"), ("+*-", "0"), ("!*-", ""), ("-@", "2"), ("", "012")] {
+            view.reader.set_hints(hints(letters, None));
             assert_eq!(view.trusted(), expected, "{letters}");
             assert_eq!(view.reader.load().critical_checks().count(), 0);
             assert!(view.reader.base().all_instances().all(|instance| instance.hint.is_none()));
@@ -92,21 +97,34 @@ fn hints_mark_instances_and_change_no_row() {
 fn an_external_node_is_not_the_member_with_its_name() {
     let mut view = View::new();
     view.apply(&check(3, OWN, Status::Passing));
-    view.reader.set_hints(hints("+++-", OutageIndexes::default()));
+    view.reader.set_hints(hints("+++-", None));
     assert_eq!(view.trusted(), "0123");
+    assert_eq!(view.reader.base().agent_addresses().len(), 3);
 }
 
 #[test]
-fn only_a_living_host_that_was_lost_in_the_outage_is_kept() {
-    for (letters, expected) in [("+++", "2"), ("++!", ""), ("++-", ""), ("++@", ""), ("++", "")] {
+fn a_host_that_is_alive_at_its_address_counts_as_alive() {
+    for (letters, expected) in [("+++", "02"), ("++!", "0"), ("++e", "0"), ("-+-", ""), ("@+@", ""), ("", "")] {
         let mut view = View::new();
-        let start = view.apply(&check(0, SERF_HEALTH, Status::Critical));
-        view.reader.set_hints(hints(letters, OutageIndexes { start: Some(start), end: None }));
+        view.apply(&check(0, SERF_HEALTH, Status::Critical));
+        view.reader.set_hints(hints(letters, None));
         for (node, id) in [(1, OWN), (1, SERF_HEALTH), (2, SERF_HEALTH)] {
             view.apply(&check(node, id, Status::Critical));
         }
         assert_eq!(view.trusted(), expected, "{letters}");
-        assert_eq!(view.reader.hint_counts(), HintCounts { doubted: 0, reachable: expected.len() });
+        assert_eq!(view.reader.hint_counts().reachable, expected.len());
+    }
+}
+
+#[test]
+fn a_node_has_a_hint_only_if_gossip_contradicts_its_check() {
+    let (gone, reachable) = (Some(Hint::HostGone), Some(Hint::Reachable));
+    let mut view = View::new();
+    view.apply(&check(0, SERF_HEALTH, Status::Critical));
+    let state = view.reader.base();
+    for (letters, expected) in [("!!-", [reachable, None, gone]), ("-@", [None, gone, None]), ("@", [None; 3])] {
+        let hints = hints(letters, None);
+        assert_eq!(state.nodes().map(|node| hints.of_node(&state, node)).collect::<Vec<_>>(), expected, "{letters}");
     }
 }
 
@@ -114,7 +132,7 @@ fn only_a_living_host_that_was_lost_in_the_outage_is_kept() {
 fn a_hint_ends_when_the_servers_have_newer_rows() {
     let mut view = View::new();
     let index = Some(view.reader.load().index());
-    view.reader.set_hints(hints("!-+", OutageIndexes { start: index, end: index }));
+    view.reader.set_hints(hints("!-+", index));
     for (node, id, expected) in [(0, SERF_HEALTH, "2"), (0, OWN, "02"), (1, SERF_HEALTH, "012")] {
         view.apply(&check(node, id, Status::Critical));
         view.apply(&check(node, id, Status::Passing));
@@ -126,7 +144,7 @@ fn a_hint_ends_when_the_servers_have_newer_rows() {
 fn newer_rows_do_not_revive_a_reported_instance_of_a_lost_host() {
     let mut view = View::new();
     let index = Some(view.reader.load().index());
-    view.reader.set_hints(hints("!*+", OutageIndexes { start: index, end: index }));
+    view.reader.set_hints(hints("!*+", index));
     for node in 0..3 {
         view.apply(&check(node, OWN, Status::Passing));
         view.apply(&check(node, SERF_HEALTH, Status::Critical));
@@ -138,7 +156,7 @@ fn newer_rows_do_not_revive_a_reported_instance_of_a_lost_host() {
 fn a_key_keeps_its_index_at_a_server_that_had_hints() {
     let mut view = View::new();
     let written = view.apply(&Command::Key(KeyCommand::Set(KeyEntry { key: "k".into(), value: "v".into(), flags: 0 })));
-    view.reader.set_hints(hints("-++", OutageIndexes::default()));
+    view.reader.set_hints(hints("-++", None));
     view.writer.replace(StateWithKeys::clone(&view.writer.state()));
     assert_eq!(view.reader.read_keys(|state| state.index_of(&Topic::Key("k".into()))), written);
 }
@@ -148,7 +166,7 @@ fn other_writes_do_not_recompute_the_floors_of_former_hints() {
     let set = |flags| Command::Key(KeyCommand::Set(KeyEntry { key: "k".into(), value: "v".into(), flags }));
     let web = Topic::Service(Key::new("web"));
     let mut view = View::new();
-    view.reader.set_hints(hints("-++", OutageIndexes::default()));
+    view.reader.set_hints(hints("-++", None));
     view.reader.set_hints(Hints::default());
     let raised = view.reader.load().index_of(&web);
     (0..2).for_each(|flags| _ = view.apply(&set(flags)));
@@ -179,12 +197,11 @@ fn any_event() -> impl Strategy<Value = Event> {
             _ => check(node, SERF_HEALTH, status),
         })
     };
-    let index = || prop::option::of((0..20_u64).prop_map(Index));
+    let end = prop::option::of((0..20_u64).prop_map(Index));
     prop_oneof![
         3 => command().prop_map(Event::Replicated),
         1 => prop::collection::vec(command(), 0..2).prop_map(Event::Pending),
-        3 => ("[-+!*@]{0,3}", index(), index())
-            .prop_map(|(letters, start, end)| Event::Gossiped(hints(&letters, OutageIndexes { start, end }))),
+        3 => ("[-+!e*@]{0,3}", end).prop_map(|(letters, end)| Event::Gossiped(hints(&letters, end))),
         1 => command().prop_map(Event::Replaced),
     ]
 }

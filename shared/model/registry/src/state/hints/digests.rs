@@ -1,0 +1,51 @@
+//! The names of instances in gossip. Agents of different releases compare them, so the hashed texts never change.
+
+use ring::digest::{SHA256, digest};
+
+use crate::model::{Key, Node, Service};
+
+/// Where callers reach a service. It outlasts the ID of an instance, which many deployments change.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Endpoint {
+    service: Key,
+    address: Key,
+    port: u16,
+}
+
+impl Endpoint {
+    pub fn of(node: &Node, service: &Service) -> Self {
+        let address = if service.address.is_empty() { &node.address } else { &service.address };
+        Self { service: service.name.key(), address: Key::new(address), port: service.port }
+    }
+}
+
+/// Stands for instances of one node in gossip, where their names must not appear.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct InstanceDigest(pub u32);
+
+impl InstanceDigest {
+    /// Stands for one instance. The empty `service_id` stands for all instances of the node.
+    pub fn of(node: &Key, service_id: &Key) -> Self {
+        Self::of_text(&format!("{node}\n{service_id}"))
+    }
+
+    /// Stands for the instances at an endpoint.
+    pub fn of_endpoint(node: &Key, Endpoint { service, address, port }: &Endpoint) -> Self {
+        Self::of_text(&format!("{node}\n{service}\n{address}\n{port}"))
+    }
+
+    /// All digests that stand for an instance.
+    pub fn all_of(node: &Node, service: &Service) -> [Self; 3] {
+        let name = node.name.key();
+        [
+            Self::of_endpoint(&name, &Endpoint::of(node, service)),
+            Self::of(&name, &service.id.key()),
+            Self::of(&name, &Key::default()),
+        ]
+    }
+
+    fn of_text(text: &str) -> Self {
+        let hash = digest(&SHA256, text.as_bytes());
+        Self(u32::from_be_bytes(std::array::from_fn(|index| hash.as_ref()[index])))
+    }
+}
