@@ -292,6 +292,28 @@ fn another_datacenter_decides_what_it_protects() {
 }
 
 #[test]
+fn doubted_instances_come_after_the_failover() {
+    let mut world = World::start(Setup { has_copy: true, ..Setup::default() });
+    let definition = json!({"Name": "web", "Service": {"Service": "web", "Failover": {"Datacenters": ["dc2"]}}});
+    world.server.manage("POST", "/v1/query", &definition);
+    world.server.register_web(&[Passing], &[]);
+    world.sync();
+    [&world.server, &world.sidecar].iter().for_each(|agent| agent.doubt(&[0]));
+    expect(query(&world), of_query("0"));
+
+    world.remote.register_web(&[Critical, Passing], &[]);
+    expect(query(&world), of_query("1"));
+    world.remote.doubt(&[1]);
+    expect(query(&world), of_query("0"));
+
+    world.remote.doubt(&[]);
+    expect(in_dc2(&world), of_dc2("1"));
+    world.lose_servers(Duration::ZERO);
+    expect(query(&world), of_query("1"));
+    expect(web(&world), ["0"; 6]);
+}
+
+#[test]
 fn no_interface_keeps_remote_instances_beyond_discovery_max_stale() {
     for has_copy in [false, true] {
         let mut world = World::start(Setup { has_copy, max_stale: Duration::from_secs(1), ..Setup::default() });

@@ -182,6 +182,9 @@ pub struct ExecutionRow<'a> {
     dns: DnsRow<'a>,
     datacenter: &'a str,
     failovers: u32,
+    /// Present only without a leader, if gossip has all these instances as failed and no others were found.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    doubted: bool,
     #[serde(flatten)]
     freshness: FreshnessRow,
 }
@@ -202,8 +205,14 @@ impl<'a> ExecutionRow<'a> {
             datacenter,
             // Counted by the datacenter that queries others.
             failovers: 0,
+            doubted: false,
             freshness,
         }
+    }
+
+    #[must_use]
+    pub fn doubted(self, doubted: bool) -> Self {
+        Self { doubted, ..self }
     }
 }
 

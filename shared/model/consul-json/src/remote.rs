@@ -108,6 +108,7 @@ struct RemoteExecution {
     #[serde(rename = "DNS")]
     dns: RemoteTtl,
     datacenter: SmolStr,
+    doubted: bool,
     known_leader: bool,
     /// In nanoseconds.
     last_contact: u64,
@@ -119,6 +120,8 @@ pub struct Executed {
     pub instances: Vec<Instance>,
     pub dns_ttl: SmolStr,
     pub datacenter: SmolStr,
+    /// Whether gossip has all the instances as failed.
+    pub is_doubted: bool,
     /// How current the instances were.
     pub contact: Contact,
 }
@@ -173,6 +176,7 @@ pub fn execution(body: &[u8], uses_wan: impl Fn(&str) -> bool) -> serde_json::Re
         instances: remote.nodes.into_iter().flatten().map(|row| row.into_instance(in_wan)).collect(),
         dns_ttl: remote.dns.ttl,
         datacenter: remote.datacenter,
+        is_doubted: remote.doubted,
         contact: Contact::new(remote.known_leader, Duration::from_nanos(remote.last_contact)),
     })
 }

@@ -86,7 +86,8 @@ impl Reads {
         self.snapshot(&self.reader.load(), rights, request.mode()).execute(&query, &question)
     }
 
-    /// Returns the first response with an instance, or else the last one. `None` if no datacenter takes the query.
+    /// Returns the first response with a trusted instance, or else the first with a doubted one, or else the last. `None` if no
+    /// datacenter takes the query.
     ///
     /// # Errors
     /// No instance was found, and a datacenter could not be asked.
@@ -102,6 +103,7 @@ impl Reads {
 
         let request = FailoverRequest::new(query, question);
         let mut last = None;
+        let mut doubted = None;
         let mut outage = None;
         for (failovers, datacenter) in (1..).zip(self.candidates(query)) {
             let response = match self.ask_datacenter(&datacenter, &request, caller).await {
@@ -122,12 +124,18 @@ impl Reads {
 
             let Some(response) = response else { continue };
             let has_instances = response["Nodes"].as_array().is_some_and(|nodes| !nodes.is_empty());
-            last = Some(reply(response, failovers));
-            if has_instances {
-                return Ok(last);
+            let is_doubted = response["Doubted"] == true;
+            let reply = reply(response, failovers);
+            match (has_instances, is_doubted) {
+                (true, false) => return Ok(Some(reply)),
+                (true, true) => doubted = doubted.or(Some(reply)),
+                (false, _) => last = Some(reply),
             }
         }
-        outage.map_or(Ok(last), Err)
+        match outage {
+            Some(error) if doubted.is_none() => Err(error),
+            _ => Ok(doubted.or(last)),
+        }
     }
 
     /// For a sidecar: the first response with an instance from its copies of the named datacenters that it cannot reach.

@@ -2,6 +2,8 @@
 //!
 //! A server has everything: the query's own token, the coordinates, the mesh proxies and the other datacenters. A sidecar asks one.
 //! If none answers, it returns what the caller may read in its view, or else in its copies of other datacenters.
+//!
+//! Local instances that all have a hint against them come last: they are returned only if the failover finds no trusted one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +20,7 @@ use tokio::time::timeout;
 
 use super::{
     failover::Servers,
-    snapshot::{has_instances, may_fail_over},
+    snapshot::{has_trusted, may_fail_over},
 };
 use crate::{
     Caller, Candidate, Confirmed, Known, LookupError, Missing, Mode, Question, Reads, Reply, Resolution, Standing,
@@ -27,6 +29,8 @@ use crate::{
 
 /// How long a DNS client waits for a server if the view has a result. The server may have vanished a moment ago.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// How long the failover may take if the view has doubted instances. A DNS query fails a second later.
+const FAILOVER_PATIENCE: Duration = Duration::from_secs(2);
 /// Further lookups get the view's result immediately, so that a silent server does not use up the DNS queries that may wait.
 pub(crate) const MAX_PATIENT: usize = 256;
 
@@ -50,13 +54,26 @@ impl Reads {
         };
         let rights = own.as_ref().map_or(rights, |own| &own.rights);
         let local = self.snapshot(&self.reader.load(), rights, question.mode).execute(&query, question);
-        if has_instances(&local) || !may_fail_over(&query.service, question) {
+        if has_trusted(&local) || !may_fail_over(&query.service, question) {
             return local;
         }
-        match self.fail_over(&query, question, caller).await? {
-            Some(reply) => Ok(self.executed(reply)?),
-            None => local,
+
+        let failover = async {
+            let Some(reply) = self.fail_over(&query, question, caller).await? else { return Ok(None) };
+            Ok(Some(self.executed(reply)?))
+        };
+        match local {
+            Ok(doubted) if doubted.is_doubted => {
+                Ok(self.trusted(async { failover.await.ok().flatten() }).await.unwrap_or(doubted))
+            }
+            _ => failover.await.transpose().unwrap_or(local),
         }
+    }
+
+    /// The result of a failover, if it finds a trusted instance in time.
+    async fn trusted(&self, failover: impl Future<Output = Option<Known>>) -> Option<Known> {
+        let _permit = self.patient_lookups.try_acquire().ok()?;
+        timeout(FAILOVER_PATIENCE, failover).await.ok()?.filter(Known::has_trusted)
     }
 
     /// The query's token, if it has one and access control is on. At a sidecar its secret is `<hidden>`.
@@ -79,32 +96,48 @@ impl Reads {
         let ask_server = self.ask_for_query(question, Some(query), caller);
 
         let local = self.execute_in_view(query, question, rights, prefers_server).await;
-        let has_rows = !local.as_ref().is_err_and(Unresolved::is_outage);
-        if has_instances(&local) || (local.is_ok() && !may_fail_over(&query.service, question)) {
+        if has_trusted(&local) || (local.is_ok() && !may_fail_over(&query.service, question)) {
             return if prefers_server { self.unless_silent(ask_server, local?, question.mode).await } else { local };
         }
-        if !has_rows && !needs_server {
-            return local;
+        if local.as_ref().is_err_and(Unresolved::is_outage) {
+            return if needs_server { ask_server.await } else { local };
         }
 
         // The servers are probably unreachable, and the client does not wait long.
-        if has_rows
-            && !contact.known_leader
-            && !prefers_server
+        let tries_copies_first = !contact.known_leader && !prefers_server;
+        let failover = self.fail_over_at_sidecar(query, question, caller, tries_copies_first);
+        match local {
+            Ok(doubted) if doubted.is_doubted => {
+                Ok(self.trusted(async { failover.await.ok() }).await.unwrap_or(doubted))
+            }
+            _ => failover.await,
+        }
+    }
+
+    /// Asks a server, or else the copies of other datacenters.
+    async fn fail_over_at_sidecar(
+        &self,
+        query: &PreparedQuery,
+        question: &Question<'_>,
+        caller: Caller<'_>,
+        tries_copies_first: bool,
+    ) -> Resolution {
+        if tries_copies_first
             && let Some(reply) = self.fail_over_to_copies(query, question, caller, Servers::NotAsked).await
         {
             return Ok(self.executed(reply)?);
         }
 
-        let answer = ask_server.await;
+        let answer = self.ask_for_query(question, Some(query), caller).await;
         let servers = match &answer {
-            Ok(known) if known.is_empty() && known.missing.is_none() => Servers::FoundNone,
-            Err(error) if error.is_outage() && has_rows => Servers::Failed,
+            Ok(known) if !known.has_trusted() && known.missing.is_none() => Servers::FoundNone,
+            Err(error) if error.is_outage() => Servers::Failed,
             _ => return answer,
         };
+        let is_empty = answer.as_ref().is_ok_and(Known::is_empty);
         match self.fail_over_to_copies(query, question, caller, servers).await {
             Some(reply) => Ok(self.executed(reply)?),
-            None if servers == Servers::FoundNone && self.may_hide_outage(query) => Err(BackendError::NoLeader.into()),
+            None if is_empty && self.may_hide_outage(query) => Err(BackendError::NoLeader.into()),
             None => answer,
         }
     }
@@ -213,6 +246,7 @@ impl Reads {
             datacenter: Some(result.datacenter).filter(|name| !self.is_local(name)),
             confirmed: Some(Confirmed::now(result.contact)),
             dns_ttl: result.dns_ttl,
+            is_doubted: result.is_doubted,
             instances: result.instances.into_iter().map(candidate).collect(),
             reply: Some(reply),
             ..Known::default()

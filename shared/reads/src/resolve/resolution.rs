@@ -81,6 +81,8 @@ pub struct Known {
     pub dns_ttl: SmolStr,
     /// Whether a prepared query has asked for the nearest instances first.
     pub is_by_distance: bool,
+    /// Whether there is a hint against each served instance. They are served because no other one was found.
+    pub is_doubted: bool,
     pub(crate) instances: Vec<Candidate>,
 }
 
@@ -112,6 +114,11 @@ impl Known {
 
     pub fn is_empty(&self) -> bool {
         self.served().next().is_none()
+    }
+
+    /// Whether an instance is served that has no hint against it. Otherwise a prepared query fails over.
+    pub(crate) fn has_trusted(&self) -> bool {
+        !self.is_doubted && !self.is_empty()
     }
 
     /// The settings in the metadata of the instances that match, healthy or not.

@@ -25,7 +25,7 @@ impl Selector<'_> {
     /// Gives each instance its standing, and keeps their order. Each comes with whether its datacenter protects it.
     ///
     /// The steps are: permissions, conditions, health and drains, protection, hints, policies. If a prepared query then has no
-    /// instance, `queries` fails over.
+    /// trusted instance, `queries` fails over.
     pub fn select<'i>(&self, instances: impl Iterator<Item = (&'i Arc<Instance>, bool)>) -> Known {
         let candidate = |(instance, is_protected): (&Arc<Instance>, bool)| Candidate {
             instance: instance.clone(),
@@ -37,7 +37,7 @@ impl Selector<'_> {
             return known;
         }
 
-        self.follow_hints(&mut known.instances);
+        self.follow_hints(&mut known);
         if self.question.has_policies {
             known.policies = Policies::of(competing(&known.instances).map(|candidate| &*candidate.instance));
             self.prefer_nearby(&mut known);
@@ -76,12 +76,13 @@ impl Selector<'_> {
     }
 
     /// Leaves out the instances with a hint against them, unless none would remain.
-    fn follow_hints(&self, all: &mut [Candidate]) {
-        let is_trusted = |candidate: &Candidate| !self.doubts(&candidate.instance);
-        if all.iter().any(|candidate| candidate.standing.is_served() && is_trusted(candidate)) {
-            let doubted = all.iter_mut().filter(|candidate| candidate.standing.is_served() && !is_trusted(candidate));
-            doubted.for_each(|candidate| candidate.standing = Standing::Unhealthy);
+    fn follow_hints(&self, known: &mut Known) {
+        if known.served().all(|candidate| self.doubts(&candidate.instance)) {
+            known.is_doubted = !known.is_empty();
+            return;
         }
+        let doubted = known.instances.iter_mut().filter(|own| own.standing.is_served() && self.doubts(&own.instance));
+        doubted.for_each(|candidate| candidate.standing = Standing::Unhealthy);
     }
 
     /// Serves only the nearby instances, while at least half of them are healthy. Protected ones do not count as healthy here.

@@ -45,7 +45,7 @@ impl Snapshot<'_> {
             return None;
         }
         let resolution = self.execute(&query, question);
-        (has_instances(&resolution) || !may_fail_over(wanted, question)).then_some(resolution)
+        (has_trusted(&resolution) || !may_fail_over(wanted, question)).then_some(resolution)
     }
 
     /// Answers a question about a service that the state has.
@@ -104,8 +104,8 @@ impl Snapshot<'_> {
     }
 }
 
-pub(super) fn has_instances(resolution: &Resolution) -> bool {
-    resolution.as_ref().is_ok_and(|known| !known.is_empty())
+pub(super) fn has_trusted(resolution: &Resolution) -> bool {
+    resolution.as_ref().is_ok_and(Known::has_trusted)
 }
 
 pub(super) fn may_fail_over(query: &ServiceQuery, question: &Question<'_>) -> bool {

@@ -99,5 +99,6 @@ pub(crate) async fn answer_failover(context: &Context, request: &[u8], token: &C
 fn body(context: &Context, known: &Known, index: Index, freshness: Freshness, pretty: bool) -> Bytes {
     let instances = known.served().map(|candidate| &*candidate.instance);
     let freshness = FreshnessRow::new(index, freshness.contact, freshness.consistency.name());
-    encode(&ExecutionRow::new(&known.service, &known.dns_ttl, instances, context.datacenter(), freshness), pretty)
+    let row = ExecutionRow::new(&known.service, &known.dns_ttl, instances, context.datacenter(), freshness);
+    encode(&row.doubted(known.is_doubted), pretty)
 }
