@@ -72,6 +72,64 @@ fn status_has_failing_services_first_also_without_servers() {
     });
 }
 
+/// Runs `status` at an agent until it has this exit code and all these texts.
+fn wait_for_status(cluster: &Cluster, agent: &Agent, flags: &str, code: i32, texts: &[&str]) -> String {
+    let command = format!("status{flags} -http-addr=http://{}", agent.address(agent.ports.http));
+    wait::until(&format!("`{command}` prints {texts:?}"), 2 * LIMIT, || match admin(cluster, &command) {
+        (found, output) if found == code && texts.iter().all(|text| output.contains(text)) => Ok(output),
+        (found, output) => Err(format!("{found}: {output}")),
+    })
+}
+
+#[test]
+fn status_names_missing_servers_and_doubted_instances() {
+    let mut cluster = Cluster::init(3, 2);
+    for (host, service) in [(0, "web"), (1, "web"), (0, "api")] {
+        let check = json!({"CheckID": service, "TTL": "1h", "Status": "passing"});
+        put(&cluster.sidecars[host], "/v1/agent/service/register", &json!({"Name": service, "Check": check}));
+    }
+    let narrow = new_token(&cluster, r#"node_prefix "sidecar" { policy = "read" } service "web" { policy = "read" }"#);
+    for agent in [&cluster.servers[0], &cluster.sidecars[0]] {
+        wait_for_status(&cluster, agent, " -stale", 0, &["api passing 1", "web passing 2"]);
+        let outage = agent.http().json("/v1/lictor/outage");
+        assert_eq!(outage, Ok(json!({"Servers": [], "Hints": [], "Services": {}})));
+    }
+
+    cluster.servers[1..].iter_mut().for_each(Agent::kill);
+    cluster.sidecars[1].kill();
+    let [first, second, third] = [0, 1, 2].map(|at| cluster.servers[at].name.clone());
+    let missing = format!("s old Missing servers: {second}, {third}");
+    let gone = ["sidecar-2 (host) - doubted host is gone", "sidecar-2 web web doubted host is gone"];
+    for agent in [&cluster.servers[0], &cluster.sidecars[0]] {
+        wait_for_status(&cluster, agent, "", 0, &["web degraded 1 0 0 0", gone[0], gone[1], &missing]);
+    }
+
+    let server = &cluster.servers[0];
+    put(&cluster.sidecars[0], "/v1/agent/check/fail/api", &Value::Null);
+    let api = wait_for_status(&cluster, server, " api", 2, &["sidecar-1 api api doubted failed on its host"]);
+    assert!(api.contains("1 service: down") && !api.contains("sidecar-2"), "{api}");
+    let fields = [r#""Doubted": 1"#, r#""Kind": "reported""#, "AgeSeconds", "MissingServers"];
+    wait_for_status(&cluster, server, " -format=json -datacenter=dc1", 2, &fields);
+    assert_eq!(server.http().json("/v1/lictor/outage?dc=dc2").unwrap()["Hints"], json!([]));
+
+    let filtered = wait_for_status(&cluster, server, &format!(" -token={narrow}"), 0, &gone);
+    assert!(!filtered.contains("api") && !filtered.contains(&second), "{filtered}");
+
+    cluster.servers[0].kill();
+    let missing = format!("Missing servers: {first}, {second}, {third}");
+    wait_for_status(&cluster, &cluster.sidecars[0], "", 2, &["consul down 0 0 0 0", &missing]);
+}
+
+#[test]
+fn status_has_the_age_of_an_earlier_releases_data() {
+    let Some(former) = former::find() else { return };
+    let mut cluster = Cluster::init_with(&former, 1, 1, |agent| agent.of_program(&former));
+    let token = cluster.files().token();
+    wait_for_output(&cluster.sidecars[0], token, "status", &["consul"]);
+    cluster.kill_servers();
+    wait_for_status(&cluster, &cluster.sidecars[0], "", 0, &["consul passing 1 0 0 0", "The data is"]);
+}
+
 #[test]
 fn a_host_is_drained_wholly_or_not_at_all() {
     let cluster = Cluster::init(1, 0);

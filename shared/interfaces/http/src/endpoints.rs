@@ -54,6 +54,7 @@ use super::{
         event::EventRow,
         history::{Changes, DifferenceRow, HealthHistory, KeyChangeRow, Keys, RestoredRow, TimelineRow},
         operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow},
+        outage::OutageRow,
         txn::{ReadTransactionRow, TransactionRow},
         ui::{NodeDumpRow, NodeSummaryRow, Overview, ServiceSummaryRow},
         upgrade::UpgradeRow,
@@ -73,6 +74,7 @@ use crate::handlers::{
     agent::{self, description, diagnostics, maintenance, profile},
     agentless, catalog, coordinate, drains, event, health, history, hosts, kv, login, mesh,
     operator::{self, keyring, snapshot, upgrade},
+    outage,
     page::{self, changes, internal},
     prepared, ready,
     reports::{doctor, usage},
@@ -357,6 +359,9 @@ endpoints! {
         query "synced" => [200: Text, 503: Text];
     GET "/v1/lictor/process" => diagnostics::process, Open,
         Local "A random ID of this agent's process. It shows whether two addresses lead to the same agent." => [200: Text];
+    GET "/v1/lictor/outage" => outage::describe, Filtered,
+        Local "The servers that this agent misses in an outage, and where its gossip contradicts its catalog."
+        right "node:read service:read" query "dc" => [200: OutageRow];
     GET "/v1/lictor/why/" "{name}" => why::explain, CheckedByHandler,
         Local "Why this agent's DNS serves each instance of a service, or not."
         right "service:read, or that to read the node or the query" => [200: WhyRow, 404, 500];

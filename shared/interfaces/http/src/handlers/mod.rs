@@ -14,6 +14,7 @@ pub mod kv;
 pub mod login;
 pub mod mesh;
 pub mod operator;
+pub mod outage;
 pub mod page;
 pub mod prepared;
 pub mod ready;

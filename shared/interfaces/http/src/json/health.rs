@@ -5,15 +5,20 @@
 
 use std::sync::Arc;
 
-use lictor_registry::model::{Check, MAINTENANCE, Status};
+use lictor_registry::{
+    model::{Check, MAINTENANCE, Status},
+    state::Hint,
+};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The state of a check, an instance or a node. Among the states of several checks, the greatest applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Condition {
     Passing,
     Warning,
+    /// Gossip reports a failure that the servers have not confirmed.
+    Doubted,
     Critical,
     /// Overrides a failure, because an instance is usually drained in order to stop it.
     Drained,
@@ -33,10 +38,18 @@ impl Condition {
         checks.map(|check| Self::of_check(check)).max().unwrap_or(Self::Passing)
     }
 
+    pub fn with_hint(self, hint: Option<Hint>) -> Self {
+        match hint {
+            Some(Hint::HostGone | Hint::Reported) => self.max(Self::Doubted),
+            Some(Hint::Reachable) | None => self,
+        }
+    }
+
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Passing => "passing",
             Self::Warning => "warning",
+            Self::Doubted => "doubted",
             Self::Critical => "critical",
             Self::Drained => "drained",
         }
@@ -55,13 +68,20 @@ pub enum Health {
 }
 
 /// Numbers of instances, nodes or checks. Those with a drain or in maintenance mode count only as drained.
-#[derive(Clone, Copy, Default, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
 #[serde(rename = "StateCounts", rename_all = "PascalCase")]
 pub struct Counts {
     pub passing: usize,
     pub warning: usize,
     pub critical: usize,
     pub drained: usize,
+    /// Only in the description of an outage, and only if there are some.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub doubted: usize,
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 impl Counts {
@@ -77,17 +97,18 @@ impl Counts {
         match condition {
             Condition::Passing => self.passing += 1,
             Condition::Warning => self.warning += 1,
+            Condition::Doubted => self.doubted += 1,
             Condition::Critical => self.critical += 1,
             Condition::Drained => self.drained += 1,
         }
     }
 
-    /// The state of a service with these instances.
+    /// The state of a service with these instances. A doubted one counts as failing.
     pub fn health(self) -> Health {
         match self {
-            Self { passing: 0, warning: 0, critical: 0, .. } => Health::Drained,
+            Self { passing: 0, warning: 0, critical: 0, doubted: 0, .. } => Health::Drained,
             Self { passing: 0, warning: 0, .. } => Health::Down,
-            Self { critical: 1.., .. } => Health::Degraded,
+            Self { critical: 1.., .. } | Self { doubted: 1.., .. } => Health::Degraded,
             Self { warning: 1.., .. } => Health::Warning,
             _ => Health::Passing,
         }
@@ -95,7 +116,7 @@ impl Counts {
 }
 
 /// Numbers of services by their state in `lictor status`.
-#[derive(Default, Serialize, JsonSchema)]
+#[derive(Default, Deserialize, Serialize, JsonSchema)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ServiceCounts {
     down: usize,

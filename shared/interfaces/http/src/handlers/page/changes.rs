@@ -6,7 +6,7 @@
 //! tables, `Nodes` and `Services` the changed objects, and `Changes` the details. If there are more than
 //! [`MAX_CHANGES`], `Touched` contains `all`. The first line also has `Indexes`, the index of each table: a response
 //! with a lower index may be outdated. A node with a partial view does not have the changed objects: its lines have
-//! `Partial`, and `all` after each change.
+//! `Partial`, and `all` after each change. While lines have `Outage`, `/v1/lictor/outage` has more.
 //!
 //! Lines without changes are sent every [`HEARTBEAT`], so that a client notices when the agent is gone, and when the
 //! leader changes. A stream counts as a blocking query of the caller.
@@ -38,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    handlers::agent::diagnostics::until_revoked,
+    handlers::{agent::diagnostics::until_revoked, outage},
     json::health::Condition,
     route::Request,
 };
@@ -73,6 +73,8 @@ struct Line<'a> {
     last_contact: u64,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     partial: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    outage: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<&'static str, u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -203,6 +205,7 @@ impl ChangeFeed {
             leader: self.leader.as_deref().unwrap_or_default(),
             last_contact: contact.age.reported_ms(),
             partial: after.is_partial(),
+            outage: outage::is_ongoing(contact, &self.reader),
             indexes: if is_first { indexes } else { BTreeMap::new() },
             touched,
             reported,

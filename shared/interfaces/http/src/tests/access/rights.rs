@@ -196,6 +196,8 @@ fn history() -> Vec<Row> {
 /// This server has no DNS interface, so `tests/system/operating/why.rs` has the permissions of `why`.
 fn traffic() -> Vec<Row> {
     vec![
+        // It is empty with a leader. The system test of `status` checks what each client receives.
+        Row(GET, "/v1/lictor/outage", "", "", CATALOG, Open(200)),
         Row(GET, "/v1/lictor/why/*", "web", "", WEB, Open(404)),
         Row(GET, "/v1/lictor/agentless/checks", "", "", CATALOG, Open(200)),
         Row(PUT, "/v1/lictor/drains/*", "web?reason=mended&force", "", WRITES_WEB, Denied(200)),

@@ -2,6 +2,8 @@
 //!
 //! It transfers only counts and failing checks. The agent scans all instances for each of these requests.
 
+mod outage;
+
 use std::{
     collections::BTreeMap,
     io::{self, IsTerminal},
@@ -10,14 +12,18 @@ use std::{
 
 use anyhow::{Context, bail};
 use clap::Args;
+use hyper::HeaderMap;
 use lictor_api_client::{
-    client::Agent,
+    client::{Agent, ClientError},
     permission_advice::explain_empty_list,
     query::Query,
     target::{self, HttpFlags},
 };
 use lictor_base::text::shell_word;
-use lictor_http::json::health::{Counts, Health};
+use lictor_http::json::{
+    health::{Counts, Health},
+    outage::{HintRow, OutageRow},
+};
 use lictor_registry::model::MAINTENANCE;
 use lictor_terminal::{
     format::{self, FormatFlags},
@@ -29,6 +35,7 @@ use serde::{Deserialize, Serialize};
 
 const EXAMPLES: &str = "\
 A service is down if instances fail and none is healthy, and degraded if some fail. Instances in maintenance mode count as drained.
+Without a leader, instances that gossip doubts count as failing.
 It exits with 2 if a service is down, and with 1 if the agent cannot be asked or the token may read no service.
 
 Examples:
@@ -76,6 +83,16 @@ struct Service {
     nodes: Vec<String>,
 }
 
+impl Service {
+    /// Whether a row about this node and service concerns it. The service is empty in a row about the node itself.
+    fn is_concerned(&self, node: &String, service: &str) -> bool {
+        match service {
+            "" => self.nodes.contains(node),
+            name => name.to_lowercase() == self.name.to_lowercase(),
+        }
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Summary {
@@ -96,15 +113,6 @@ struct Check {
     output: String,
 }
 
-impl Check {
-    fn concerns(&self, service: &Service) -> bool {
-        match self.service_name.as_str() {
-            "" => service.nodes.contains(&self.node),
-            name => name.to_lowercase() == service.name.to_lowercase(),
-        }
-    }
-}
-
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Report {
@@ -114,6 +122,13 @@ struct Report {
     known_leader: bool,
     /// Whether access control may have hidden something.
     may_be_incomplete: bool,
+    /// The age of the data, if there is no leader and the age is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    age_seconds: Option<u64>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_servers: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hints: Vec<HintRow>,
 }
 
 /// Prints the tables.
@@ -122,8 +137,26 @@ struct Report {
 /// A request fails, or the named service is not registered.
 pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let agent = target::agent(&flags.http)?;
-    let (mut services, known_leader) = services(&agent, &flags.http).await.context("Error listing services")?;
+    let (mut services, headers) = match services(&agent, &flags.http).await {
+        Ok(listed) => listed,
+        Err(error) => return Err(with_missing_servers(error, &agent, &flags.http).await),
+    };
     let mut failing_checks = failing_checks(&agent, &flags.http).await.context("Error listing checks")?;
+
+    let known_leader = headers.get("x-consul-knownleader").is_none_or(|known| known != "false");
+    let mut outage = OutageRow::default();
+    let mut age_seconds = None;
+    if !known_leader {
+        outage = outage::fetch(&agent, &flags.http).await.context("Error reading the outage")?;
+        age_seconds = outage::age(&headers).map(|age| age.as_secs());
+    }
+    for service in &mut services {
+        if let Some(instances) = outage.services.get(&service.name) {
+            service.instances = *instances;
+            service.status = instances.health();
+        }
+    }
+    services.sort_by_key(|service| service.status);
 
     if let Some(name) = flags.name.or(flags.service) {
         services.retain(|service| service.name.to_lowercase() == name.to_lowercase());
@@ -132,7 +165,8 @@ pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result
             let suffix = flags.http.datacenter.map(|name| format!(".service.{name}.consul")).unwrap_or_default();
             bail!("No service {name:?} was found (see: lictor why {})", shell_word(&format!("{name}{suffix}")));
         };
-        failing_checks.retain(|check| check.concerns(service));
+        failing_checks.retain(|check| service.is_concerned(&check.node, &check.service_name));
+        outage.hints.retain(|hint| service.is_concerned(&hint.node, &hint.service));
     }
 
     let totals = totals(&services);
@@ -143,12 +177,20 @@ pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result
         _ => ExitCode::SUCCESS,
     };
     services.retain(|service| !flags.failing || service.status != Health::Passing);
-    let report = Report { services, failing_checks, known_leader, may_be_incomplete: agent.may_lack_rows() };
+    let report = Report {
+        services,
+        failing_checks,
+        known_leader,
+        may_be_incomplete: agent.may_lack_rows(),
+        age_seconds,
+        missing_servers: outage::missing_servers(&outage),
+        hints: outage.hints,
+    };
     let text = if flags.format.is_json() { format::json(&report)? } else { report.tables() + &totals };
     // A closed output must not turn the exit code into success.
     let _ = write!(out, "{text}");
     if !known_leader && !flags.format.is_json() {
-        warn("No leader is known: this is the last state that the agent has received (see: lictor doctor)");
+        warn(&report.outage_warning());
     }
     if report.services.is_empty() && !flags.format.is_json() {
         explain_empty_list(&agent);
@@ -156,15 +198,25 @@ pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result
     Ok(code)
 }
 
-/// All services, the worst first, and whether the agent knows a leader.
-async fn services(agent: &Agent, http: &HttpFlags) -> anyhow::Result<(Vec<Service>, bool)> {
+/// The error for a failed list of services. An agent without a complete copy of the catalog cannot list them in an outage.
+async fn with_missing_servers(error: ClientError, agent: &Agent, http: &HttpFlags) -> anyhow::Error {
+    if matches!(&error, ClientError::Status { status, .. } if status.is_server_error())
+        && let Ok(outage) = outage::fetch(agent, http).await
+        && let Some(line) = outage::missing_line(&outage::missing_servers(&outage))
+    {
+        warn(&line);
+    }
+    anyhow::Error::from(error).context("Error listing services")
+}
+
+/// All services by name, and the headers that say how current they are.
+async fn services(agent: &Agent, http: &HttpFlags) -> Result<(Vec<Service>, HeaderMap), ClientError> {
     let query = Query::new("/v1/internal/ui/services").read(http);
-    let count = async |filter: String| -> anyhow::Result<BTreeMap<String, usize>> {
+    let count = async |filter: String| -> Result<BTreeMap<String, usize>, ClientError> {
         let rows: Vec<Summary> = agent.get(query.clone().pair("filter", &filter).as_str()).await?;
         Ok(rows.into_iter().map(|row| (row.name, row.instance_count)).collect())
     };
     let response = agent.get_response(query.as_str()).await?;
-    let known_leader = response.headers.get("x-consul-knownleader").is_none_or(|known| known != "false");
     let all: Vec<Summary> = agent.decode(query.as_str(), &response.body)?;
     // Filters instead of `InstanceStates`, which agents before 0.4.0 do not report.
     let drained = count(format!("Checks.Type == {MAINTENANCE}")).await?;
@@ -176,12 +228,10 @@ async fn services(agent: &Agent, http: &HttpFlags) -> anyhow::Result<(Vec<Servic
             [&warning, &critical, &drained].map(|counts| counts.get(&name).copied().unwrap_or(0));
         // An instance may have changed between the requests.
         let passing = instance_count.saturating_sub(warning + critical + drained);
-        let instances = Counts { passing, warning, critical, drained };
+        let instances = Counts { passing, warning, critical, drained, doubted: 0 };
         Service { name, status: instances.health(), instances, nodes }
     };
-    let mut services: Vec<Service> = all.into_iter().map(service).collect();
-    services.sort_by_key(|service| service.status);
-    Ok((services, known_leader))
+    Ok((all.into_iter().map(service).collect(), response.headers))
 }
 
 async fn failing_checks(agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<Check>> {
@@ -212,7 +262,8 @@ impl Report {
     /// The tables that have rows, each followed by an empty line.
     fn tables(&self) -> String {
         let service_row = |service: &Service| {
-            let Counts { passing, warning, critical, drained } = service.instances;
+            // Scripts rely on these columns, so doubted instances appear only in the table of hints.
+            let Counts { passing, warning, critical, drained, doubted: _ } = service.instances;
             let counts = [passing, warning, critical, drained].map(|count| count.to_string());
             [one_line(&service.name), word(service.status)].into_iter().chain(counts).collect()
         };
@@ -242,6 +293,6 @@ impl Report {
                 text += &(table + "\n");
             }
         }
-        text
+        text + &self.hint_table()
     }
 }

@@ -1,0 +1,167 @@
+//! What an agent knows beyond its catalog during an outage of the servers, for the web UI and `lictor status`.
+
+use std::collections::BTreeMap;
+
+use lictor_acl::{Level, Resource, Rights};
+use lictor_gossip::{Member, MemberStatus};
+use lictor_registry::{
+    model::{Node, SERVER_SERVICE},
+    state::{Hint, Hints, Instance, State},
+};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::health::{Condition, Counts, ServiceCounts};
+
+/// How this agent's gossip contradicts its catalog. It is empty in normal operation, and for another datacenter.
+#[derive(Default, Deserialize, Serialize, JsonSchema)]
+#[serde(rename = "Outage", rename_all = "PascalCase")]
+pub struct OutageRow {
+    /// The servers of the catalog.
+    pub servers: Vec<ServerRow>,
+    /// Those about nodes, then those about instances.
+    pub hints: Vec<HintRow>,
+    /// The instances of each service that has a hint or a critical instance.
+    pub services: BTreeMap<String, Counts>,
+    /// Only if the agent has a complete copy of the catalog.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    totals: Option<Totals>,
+}
+
+/// A server, and whether this agent reaches it by gossip.
+#[derive(Deserialize, Serialize, JsonSchema)]
+#[serde(rename = "OutageServer", rename_all = "PascalCase")]
+pub struct ServerRow {
+    pub node: String,
+    address: String,
+    /// Its status in the pool: `alive`, `leaving`, `left`, `failed`, or `absent` if the pool lacks it.
+    member: String,
+    pub missing: bool,
+}
+
+/// A node or an instance about which gossip contradicts the catalog.
+#[derive(Deserialize, Serialize, JsonSchema)]
+#[serde(rename = "OutageHint", rename_all = "PascalCase")]
+pub struct HintRow {
+    pub node: String,
+    /// Empty for a node.
+    pub service: String,
+    #[serde(rename = "ServiceID")]
+    pub service_id: String,
+    /// `host-gone`, `reported` or `reachable`.
+    kind: String,
+    /// The kind in words.
+    pub reason: String,
+    /// The state with the hint: `passing`, `warning`, `doubted`, `critical` or `drained`.
+    pub state: String,
+}
+
+/// The numbers in each state, with the hints.
+#[derive(Deserialize, Serialize, JsonSchema)]
+#[serde(rename = "OutageTotals", rename_all = "PascalCase")]
+struct Totals {
+    services: ServiceCounts,
+    instances: Counts,
+    nodes: Counts,
+}
+
+impl OutageRow {
+    /// Describes what `rights` allow. `state` is the visible state of the view, and `members` are the servers of the pool.
+    pub(crate) fn new(state: &State, hints: &Hints, members: &[Member], rights: &Rights) -> Self {
+        let sees_node = |node: &Node| rights.allow(Resource::Node, Level::Read, &node.name);
+        let server_nodes = state.instances(SERVER_SERVICE).map(|instance| &*instance.node);
+        let servers: Vec<_> =
+            server_nodes.filter(|node| sees_node(node)).map(|node| ServerRow::new(node, members)).collect();
+        // An agent that is alone has no hints against hosts, but must not count a server as both missing and passing.
+        let server_hint = |node: &Node, condition: Condition| {
+            let is_missing = servers.iter().any(|server| server.missing && server.node == node.name.as_str());
+            (is_missing && condition < Condition::Doubted).then_some(Hint::HostGone)
+        };
+        let mut rows = Vec::new();
+
+        let mut nodes = Counts::default();
+        for node in state.nodes().filter(|node| sees_node(node)) {
+            let hint = hints.of_node(state, node);
+            let own_checks = state.node_checks(&node.name).filter(|check| check.service_id.is_empty());
+            let valid_checks = own_checks.filter(|check| hint != Some(Hint::Reachable) || !check.is_liveness());
+            let of_checks = Condition::of_checks(valid_checks);
+            let hint = hint.or_else(|| server_hint(node, of_checks));
+            let condition = of_checks.with_hint(hint);
+            nodes.add(condition);
+            rows.extend(hint.map(|hint| HintRow::of_node(node, hint, condition)));
+        }
+
+        let mut instances = Counts::default();
+        let mut health = Vec::new();
+        let mut services = BTreeMap::new();
+        for service in state.services() {
+            let visible = |instance: &&_| is_visible(instance, rights);
+            let rows_before = rows.len();
+            let mut counts = Counts::default();
+            for instance in state.instances(&service.name).map(|instance| &**instance).filter(visible) {
+                let of_checks = Condition::of_checks(instance.checks.iter());
+                let hint = instance.hint.or_else(|| server_hint(&instance.node, of_checks));
+                let condition = of_checks.with_hint(hint);
+                counts.add(condition);
+                instances.add(condition);
+                rows.extend(hint.map(|hint| HintRow {
+                    service: service.name.to_string(),
+                    service_id: instance.service.id.to_string(),
+                    ..HintRow::of_node(&instance.node, hint, condition)
+                }));
+            }
+
+            if counts != Counts::default() {
+                health.push(counts.health());
+            }
+            // A cached summary may still count a critical instance as passing, because its host was reachable.
+            if rows.len() > rows_before || counts.critical > 0 {
+                services.insert(service.name.to_string(), counts);
+            }
+        }
+
+        let is_complete = !state.is_partial() && state.node_count() > 0;
+        Self {
+            servers,
+            hints: rows,
+            services,
+            totals: is_complete.then(|| Totals { services: ServiceCounts::of(health.into_iter()), instances, nodes }),
+        }
+    }
+}
+
+fn is_visible(instance: &Instance, rights: &Rights) -> bool {
+    rights.sees_instance(&instance.node.name, &instance.service.name)
+}
+
+impl ServerRow {
+    /// Hints cannot tell whether a server is missing: an agent may be set to ignore failed hosts.
+    fn new(node: &Node, servers: &[Member]) -> Self {
+        let namesakes = servers.iter().filter(|member| member.name.eq_ignore_ascii_case(&node.name));
+        let status = namesakes.map(|member| member.status).max_by_key(|status| status.is_running());
+        Self {
+            node: node.name.to_string(),
+            address: node.address.to_string(),
+            member: status.map_or("absent", MemberStatus::as_str).into(),
+            missing: !status.is_some_and(MemberStatus::is_running),
+        }
+    }
+}
+
+impl HintRow {
+    fn of_node(node: &Node, hint: Hint, condition: Condition) -> Self {
+        let (kind, reason) = match hint {
+            Hint::HostGone => ("host-gone", "host is gone"),
+            Hint::Reported => ("reported", "failed on its host"),
+            Hint::Reachable => ("reachable", "host is reachable"),
+        };
+        Self {
+            node: node.name.to_string(),
+            service: String::new(),
+            service_id: String::new(),
+            kind: kind.into(),
+            reason: reason.into(),
+            state: condition.as_str().into(),
+        }
+    }
+}
