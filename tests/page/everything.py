@@ -1,13 +1,14 @@
 """everything.py PART [PIECE ...]: tests the page of real agents in a real browser.
 
 PART is `open` (without access control), `guarded` (with it), `large` (1,000 services), `far` (another datacenter),
-`leader` (three servers), `traffic` (drains and lookups, with access control), `production` or `names` (both on a cluster from `init`).
+`leader` (three servers), `traffic` (drains and lookups, with access control), `production`, `names` or `outage` (on a cluster from `init`).
 
 Environment variables: LICTOR_SERVER and LICTOR_SIDECAR are the agents' addresses (host:port),
 LICTOR_NODE is the sidecar's name, and LICTOR_TOKEN a management token. For `far`, LICTOR_SERVER is in the other
 datacenter, and LICTOR_FAR is its process ID. For `leader`, LICTOR_SERVERS lists all servers as JSON, and LICTOR_PROCESS
 is the sidecar's process ID. LICTOR_PAGE_PATH is the path of the page if it is not /ui/. LICTOR_PAGE_PICTURES is a
-directory for screenshots of failures. For `production` and `names`, LICTOR_ADMIN is the path of admin.env, and LICTOR_PROGRAM that of lictor.
+directory for screenshots of failures. After `init`, LICTOR_ADMIN is the path of admin.env, and LICTOR_PROGRAM that of lictor.
+For `outage`, LICTOR_SERVERS and LICTOR_HOSTS list the servers and the sidecars as JSON.
 """
 
 import json
@@ -23,6 +24,7 @@ import large
 import leader
 import live
 import odd_names
+import outage
 import production
 import readable
 import secrecy
@@ -129,5 +131,5 @@ def steering():
 
 if __name__ == "__main__":
     {"open": lambda: small(False, sys.argv[2:]), "guarded": lambda: small(True, sys.argv[2:]), "large": big, "far": far, "leader": leading, "traffic": steering,
-     "production": production.everything, "names": odd_names.everything}[sys.argv[1]]()
+     "production": production.everything, "names": odd_names.everything, "outage": outage.everything}[sys.argv[1]]()
     sys.exit(verdict())

@@ -1,7 +1,7 @@
 // For the type-checked scripts: the options of requests, and the fields of responses that they read.
 
 type Status = "passing" | "warning" | "critical";
-type State = Status | "drained";
+type State = Status | "drained" | "doubted";
 /** Numbers by state, as in a response (`Passing`), and by the names of the states (`passing`). */
 type StateCounts = Record<string, number>;
 type Tally = Partial<Record<State | "down" | "degraded", number>>;

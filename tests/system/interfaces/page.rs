@@ -134,6 +134,25 @@ fn an_action_on_an_odd_name_changes_nothing_else() {
 
 #[tier(programs)]
 #[test]
+fn an_outage_shows_missing_servers_and_hints() {
+    if !is_possible() {
+        return;
+    }
+    let with_page = |agent: Agent| if agent.name == "sidecar-1" { agent.argument("-ui") } else { agent };
+    let cluster = Cluster::init_with(&binary::path("lictor"), 3, 3, with_page);
+    let row =
+        |agent: &Agent| json!({"name": agent.name, "http": agent.address(agent.ports.http), "process": agent.pid()});
+    let list = |agents: &[Agent]| json!(agents.iter().map(row).collect::<Vec<_>>()).to_string();
+    let more = [
+        ("LICTOR_ADMIN", cluster.files().directory().join("admin.env").display().to_string()),
+        ("LICTOR_SERVERS", list(&cluster.servers)),
+        ("LICTOR_HOSTS", list(&cluster.sidecars)),
+    ];
+    run("outage", &cluster.servers[0], &cluster.sidecars[0], &more);
+}
+
+#[tier(programs)]
+#[test]
 fn ten_thousand_instances_are_no_burden() {
     look_at("large", "/registry/ui/", |agent| agent);
 }

@@ -5,7 +5,7 @@ import { agent, datacenter, datacenters, freshness, token } from "./lib/api.js";
 import { POLL_MS, watch } from "./lib/live.js";
 import { loadAgent, tokenButton, tokenNotice, tokenProblem } from "./lib/login.js";
 import { go, look, place, to } from "./lib/route.js";
-import { duration, isSameName } from "./lib/parts.js";
+import { dataAge, isSameName } from "./lib/parts.js";
 import { permissions, readsCatalog } from "./lib/permissions.js";
 
 /// The views by the first path segment: link text, module, and the key that selects it after `g`.
@@ -97,10 +97,10 @@ class Page extends Part {
     const { isReachable, isAnswering, isTold, knowsLeader, ageMs } = freshness.value;
     const [kind, text, more] = !isReachable ? ["critical", "This agent does not respond; the data may be outdated"]
       : !isAnswering ? ["critical", datacenters.value.includes(datacenter()) ? `${datacenter()} does not respond; the data may be outdated` : `Unknown datacenter: ${datacenter()}`]
-      : !knowsLeader ? ["warning", "No leader", `; last contact ${duration(ageMs)} ago`]
+      : !knowsLeader ? ["warning", "No leader", `; the data is ${dataAge(ageMs)}`]
       : needsToken() ? ["warning", token.value ? "Invalid token" : "No token"]
       : !isTold ? ["warning", "No change notifications; the page refreshes periodically"]
-      : ageMs > 5000 ? ["warning", "Outdated data", `: ${duration(ageMs)} old`] : ["passing", "Live"];
+      : ageMs > 5000 ? ["warning", "Outdated data", `: ${dataAge(ageMs)}`] : ["passing", "Live"];
     const isOld = kind !== "passing";
     this.#wasOld ||= isOld;
     return [h("span", { class: `freshness ${kind}`, key: "freshness" }, h("span", { class: "dot", "aria-hidden": "true" }), h("span", null, text, more)),

@@ -44,8 +44,8 @@ export const token = new Cell(sessionStorage.getItem(TOKEN) ?? "");
 token.listen(() => token.value ? sessionStorage.setItem(TOKEN, token.value) : sessionStorage.removeItem(TOKEN));
 
 /// How current the data is: whether this agent responds, whether the selected datacenter responds, whether changes are
-/// streamed, whether a leader is known, and the age of the data.
-export const freshness = new Cell({ isReachable: true, isAnswering: true, isTold: true, knowsLeader: true, ageMs: 0 });
+/// streamed, whether a leader is known, the age of the data, and whether this agent reports an outage (`outage.js`).
+export const freshness = new Cell({ isReachable: true, isAnswering: true, isTold: true, knowsLeader: true, ageMs: 0, isOutage: false });
 
 /// Updates the given fields and notifies listeners if one has changed.
 export function learn(news) {

@@ -58,7 +58,7 @@ async function keep(signal) {
       await lines(answer.body, (line) => {
         heard();
         pauseMs = 125;
-        learn({ isReachable: true, isAnswering: true, isTold: true, knowsLeader: line.KnownLeader, ageMs: line.LastContact });
+        learn({ isReachable: true, isAnswering: true, isTold: true, knowsLeader: line.KnownLeader, ageMs: line.LastContact, isOutage: Boolean(line.Outage) });
         leader.value = line.Leader;
         if (feed.isPartial !== Boolean(line.Partial)) {
           feed.isPartial = !feed.isPartial;
@@ -139,7 +139,7 @@ token.listen(follow);
 addEventListener("lictor-datacenter", () => {
   feed.items = [];
   leader.value = undefined;
-  learn({ isAnswering: true, knowsLeader: true, ageMs: 0 });
+  learn({ isAnswering: true, knowsLeader: true, ageMs: 0, isOutage: false });
   follow();
 });
 follow();

@@ -3,14 +3,14 @@
 import { h, Part, render } from "./dom.js";
 import { datacenter, freshness, InputError, Refusal } from "./api.js";
 
-export const MARKS = { passing: "✓", warning: "!", critical: "✕", down: "✕", degraded: "▼", drained: "‖" };
+export const MARKS = { passing: "✓", warning: "!", critical: "✕", down: "✕", degraded: "▼", drained: "‖", doubted: "?" };
 
 /// A status as a word with a symbol, so that it does not depend on colour alone.
 export const badge = (status, text = status) => h("span", { class: `badge ${status}` }, h("span", { class: "mark", "aria-hidden": "true" }, MARKS[status] ?? "–"), text);
 
 /// The number in each state (a `Tally`), without zeros.
-export const counts = ({ passing, warning, critical, drained }) => h("span", { class: "counts" },
-  [["critical", critical], ["drained", drained], ["warning", warning], ["passing", passing]].filter(([, count]) => count).map(([status, count]) =>
+export const counts = ({ passing, warning, critical, doubted, drained }) => h("span", { class: "counts" },
+  [["critical", critical], ["doubted", doubted], ["drained", drained], ["warning", warning], ["passing", passing]].filter(([, count]) => count).map(([status, count]) =>
     h("span", { class: `badge ${status}`, key: status, title: `${count} ${status}` }, h("span", { class: "mark", "aria-hidden": "true" }, MARKS[status]), count, h("span", { class: "unseen" }, ` ${status}`))));
 
 /// Tags or other short texts, up to `most`.
@@ -132,6 +132,12 @@ export function duration(ms) {
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min ${Math.round(seconds % 60)} s`;
   return seconds < 86400 ? `${Math.floor(seconds / 3600)} h ${Math.floor((seconds % 3600) / 60)} min` : `${Math.floor(seconds / 86400)} d ${Math.floor((seconds % 86400) / 3600)} h`;
 }
+
+/// An agent reports an unknown age as 100 years, in ms.
+const UNKNOWN_AGE_MS = 100 * 365 * 86400 * 1000;
+
+/// The age of data in words that can follow “is”.
+export const dataAge = (ms) => (ms >= UNKNOWN_AGE_MS ? "of unknown age" : `${duration(ms)} old`);
 
 /// Formats a number of bytes.
 export function bytes(count) {

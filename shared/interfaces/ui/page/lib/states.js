@@ -5,7 +5,7 @@
 // Summaries from a server before 0.4.0 lack the fields with `State` in their names. They count drains as critical.
 
 /** The order of lists. Only a service can be `down` or `degraded`, and it is never `critical`. */
-export const ORDER = { down: 0, degraded: 1, critical: 1, drained: 2, warning: 3, passing: 4 };
+export const ORDER = { down: 0, degraded: 1, critical: 1, doubted: 2, drained: 3, warning: 4, passing: 5 };
 
 /** @param {string[]} names */
 const options = (names) => [["", "All"], ...names.map((name) => [name.toLowerCase(), name])];
@@ -34,7 +34,7 @@ export function tally(states) {
 }
 
 /** @type {(counts: StateCounts) => Tally} */
-const fromJson = (counts) => Object.fromEntries(Object.entries(counts).map(([name, number]) => [name.toLowerCase(), number]));
+export const fromJson = (counts) => Object.fromEntries(Object.entries(counts).map(([name, number]) => [name.toLowerCase(), number]));
 
 /** @param {CheckCounts} row */
 export const checksOf = (row) => fromJson(row.CheckStates ?? { Passing: row.ChecksPassing, Warning: row.ChecksWarning, Critical: row.ChecksCritical });
@@ -51,12 +51,13 @@ export function instancesOf(row) {
 }
 
 /**
- * The state of a service with these instances.
+ * The state of a service with these instances. A doubted one counts as failing.
  * @param {Tally} instances
  */
-export function serviceState({ passing, warning, critical }) {
-  if (!passing && !warning) return critical ? "down" : "drained";
-  if (critical) return "degraded";
+export function serviceState({ passing, warning, critical, doubted }) {
+  const isFailing = critical || doubted;
+  if (!passing && !warning) return isFailing ? "down" : "drained";
+  if (isFailing) return "degraded";
   return warning ? "warning" : "passing";
 }
 

@@ -5,6 +5,7 @@ import { h, Part } from "../lib/dom.js";
 import { agent, ask, datacenter, isUnaskable, leader, part } from "../lib/api.js";
 import { maintenanceExample } from "../lib/examples.js";
 import { watch } from "../lib/live.js";
+import { hintOf, outage, reasonOf, stateOptions } from "../lib/outage.js";
 import { go, look, place, to, toInstance, withQuery } from "../lib/route.js";
 import { badge, choice, confirm, counts, empty, field, form, head, isSameName, matches, menu, pairs, panel, rowTags, search, socket, some, table, tell, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
@@ -20,6 +21,7 @@ const TABLES = ["nodes", "services", "checks"];
 const MOST_CHECKS = 20;
 const MAINTENANCE = "_node_maintenance";
 
+const currentState = (row) => hintOf(row.Node)?.State ?? nodeState(row);
 const hasChecks = (row, wanted) => (wanted === "drained" ? checksOf(row).drained > 0 : worst(row) === wanted);
 const texts = (meta) => Object.entries(meta ?? {}).filter(([, value]) => value !== "").map(([name, value]) => `${name}:${value}`);
 const role = (name) => name && h("span", { class: "badge" }, h("span", { class: "mark", "aria-hidden": "true" }, name === "leader" ? "★" : "●"), name);
@@ -66,7 +68,7 @@ class NodeList extends Part {
       fail: (error) => { this.#error = error; this.update(); },
     });
     followServers(signal, (servers) => { this.#servers = servers; this.update(); });
-    place.listen(() => this.update(), signal);
+    for (const cell of [place, outage]) cell.listen(() => this.update(), signal);
   }
 
   show() {
@@ -74,24 +76,24 @@ class NodeList extends Part {
     const filter = query.get("filter") ?? "", wanted = query.get("state") ?? "", sort = query.get("sort") ?? "state";
     const all = this.#rows ?? [];
     const checks = query.get("checks") ?? "";
-    const rows = all.filter((row) => (!wanted || nodeState(row) === wanted) && (!checks || hasChecks(row, checks))
+    const rows = all.filter((row) => (!wanted || currentState(row) === wanted) && (!checks || hasChecks(row, checks))
       && (!filter || matches(filter, [row.Node, row.Address, this.#servers.get(row.Node) ?? "", ...texts(row.Meta)])));
-    if (sort === "state") rows.sort((a, b) => ORDER[nodeState(a)] - ORDER[nodeState(b)] || a.Node.localeCompare(b.Node));
+    if (sort === "state") rows.sort((a, b) => ORDER[currentState(a)] - ORDER[currentState(b)] || a.Node.localeCompare(b.Node));
     if (sort === "services") rows.sort((a, b) => b.Services - a.Services || a.Node.localeCompare(b.Node));
     return [
       head("Nodes", { sub: this.#rows && (rows.length === all.length ? some(all.length, "node") : `${rows.length} of ${some(all.length, "node")}`) }),
       h("div", { class: "bar" },
         search(filter, (text) => look({ filter: text }), "Name, address or key:value"),
         menu("Checks", CHECKS, checks, (value) => look({ checks: value })),
-        choice("State", STATES, wanted, (value) => look({ state: value })),
+        choice("State", stateOptions(wanted), wanted, (value) => look({ state: value })),
         choice("Order", [["state", "By state"], ["name", "By name"], ["services", "By services"]], sort, (value) => look({ sort: value === "state" ? null : value }))),
       trouble(this.#error),
       !this.#rows ? !this.#error && waiting()
         : rows.length === 0 ? empty(all.length ? "No matching nodes." : "No nodes, or none that this token may see.")
         : table("Nodes", ["Node", "State", "Address", "Services", "All checks", "Metadata"], rows, (row) => row.Node, (row) => [
-          h("span", { class: "long" }, h("a", { href: to("nodes", row.Node) }, row.Node), " ", role(this.#servers.get(row.Node))), badge(nodeState(row)),
+          h("span", { class: "long" }, h("a", { href: to("nodes", row.Node) }, row.Node), " ", role(this.#servers.get(row.Node))), badge(currentState(row)),
           row.Node === AGENTLESS ? h("span", { class: "hint" }, "not a host") : h("code", null, row.Address),
-          some(row.Services, "service"), counts(checksOf(row)), rowTags(texts(row.Meta), filter),
+          some(row.Services, "service"), reasonOf(hintOf(row.Node)) ?? counts(checksOf(row)), rowTags(texts(row.Meta), filter),
         ], "nodes"),
     ];
   }
@@ -122,7 +124,7 @@ class NodePage extends Part {
       fail: (error) => { this.#sessionError = error; this.update(); },
     });
     followServers(signal, (servers) => { this.#servers = servers; this.update(); });
-    for (const cell of [place, agent, permissions]) cell.listen(() => this.update(), signal);
+    for (const cell of [place, agent, permissions, outage]) cell.listen(() => this.update(), signal);
   }
 
   show() {
@@ -130,9 +132,10 @@ class NodePage extends Part {
     if (!node) return [head(this.name, { back }), trouble(this.#error) ?? (node === undefined ? waiting() : empty("This node does not exist, or this token may not see it."))];
     const checks = node.Checks ?? [], services = node.Services ?? [];
     if (node.Node === AGENTLESS) return this.#agentless(node, services, checks);
+    const hint = hintOf(node.Node);
     return [
       head(node.Node, {
-        back, sub: [badge(state(checks.filter((check) => !check.ServiceID))), " ", role(this.#servers.get(node.Node)), " ", counts(tally(checks.map(checkState))), ` of ${some(checks.length, "check")}, ${some(services.length, "service")}`],
+        back, sub: [badge(hint?.State ?? state(checks.filter((check) => !check.ServiceID))), " ", hint && [reasonOf(hint), " "], role(this.#servers.get(node.Node)), " ", counts(tally(checks.map(checkState))), ` of ${some(checks.length, "check")}, ${some(services.length, "service")}`],
         actions: [readOnly("node", node.Node), h("a", { class: "button", href: withQuery(to("timeline"), { node: node.Node }) }, "Timeline"),
           may("write", "node", node.Node) && [this.#maintenance(checks), node.Node !== agent.value?.NodeName && h("button", { type: "button", class: "danger", onClick: () => this.#remove(node) }, "Remove …")]],
       }),
@@ -176,12 +179,14 @@ class NodePage extends Part {
   }
 
   #services(node, services, checks) {
+    // A table draws its rows again only for a new array.
+    const rows = services.map((service) => ({ ...service, hint: hintOf(node.Node, service.ID) }));
     return h("section", { class: "view", key: "services", "aria-label": "Services" }, h("h2", null, "Services"),
       !services.length ? empty("No services, or none that this token may see.")
-        : table("Services", ["Instance", "State", "Service", "Address", "Tags"], services, (service) => service.ID, (service) => [
+        : table("Services", ["Instance", "State", "Service", "Address", "Tags"], rows, (service) => service.ID, (service) => [
           h("a", { class: "long", href: toInstance(service.Service, node.Node, service.ID) }, service.ID),
-          badge(state(checks.filter((check) => !check.ServiceID || check.ServiceID === service.ID))), h("a", { class: "long", href: to("services", service.Service) }, service.Service),
-          h("code", null, socket(service.Address || node.Address, service.Port)), rowTags(service.Tags, "", 20),
+          badge(service.hint?.State ?? state(checks.filter((check) => !check.ServiceID || check.ServiceID === service.ID))), h("a", { class: "long", href: to("services", service.Service) }, service.Service),
+          h("code", null, socket(service.Address || node.Address, service.Port)), reasonOf(service.hint) ?? rowTags(service.Tags, "", 20),
         ], "of-node"));
   }
 

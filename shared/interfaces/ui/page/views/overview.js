@@ -4,9 +4,10 @@ import { h, Part } from "../lib/dom.js";
 import { agent, Cell, datacenter, datacenters, freshness, leader } from "../lib/api.js";
 import { feed, POLL_MS, watch } from "../lib/live.js";
 import { tokenProblem } from "../lib/login.js";
+import { hintOf, outage } from "../lib/outage.js";
 import { permissions, readsCatalog } from "../lib/permissions.js";
 import { to, toInstance, withQuery } from "../lib/route.js";
-import { aging, ago, badge, duration, empty, head, MARKS, pairs, panel, since, table, trouble, waiting } from "../lib/parts.js";
+import { aging, ago, badge, dataAge, duration, empty, head, MARKS, pairs, panel, since, table, trouble, waiting } from "../lib/parts.js";
 import { checkState, ORDER, totals } from "../lib/states.js";
 import { eventItem, followTimeline } from "./overview/timeline.js";
 
@@ -87,7 +88,7 @@ class Tiles extends Part {
   #error = null;
 
   start(signal) {
-    tokenProblem.listen(() => this.update(), signal);
+    for (const cell of [tokenProblem, outage]) cell.listen(() => this.update(), signal);
     watch("/v1/internal/ui/overview", {
       tables: ["services", "checks", "nodes"], signal,
       take: (counts, { index }) => { this.#counts = counts && totals(counts); this.#error = null; shownIndex.value = index; this.update(); },
@@ -103,12 +104,13 @@ class Tiles extends Part {
       return h("section", { class: "tile", key: title, "aria-label": title }, h("h2", null, h("a", { href: to(list) }, title)),
         h("span", { class: "big" }, tally ? states.reduce((all, state) => all + tally[state], 0).toLocaleString("en") : "–"),
         h("span", { class: "counts" }, states.map(link)));
-    }))];
+    })),
+    outage.value && !outage.value.totals && h("p", { class: "hint" }, "These totals lack the hints of gossip, because this agent has no complete copy of the catalog.")];
   }
 
   /// Null if the total is not known. Without a token, zero says nothing about the registry.
   #tally(name) {
-    const tally = this.#counts?.[name];
+    const tally = outage.value?.totals?.[name] ?? this.#counts?.[name];
     return tally && (!tokenProblem.value || Object.values(tally).some(Boolean)) ? tally : null;
   }
 }
@@ -119,7 +121,7 @@ class Critical extends Part {
   #error = null;
 
   start(signal) {
-    permissions.listen(() => this.update(), signal);
+    for (const cell of [permissions, outage]) cell.listen(() => this.update(), signal);
     aging(() => this.#checks?.length && this.update(), signal);
     watch("/v1/health/state/critical", {
       query: { since: "1" },
@@ -141,7 +143,8 @@ class Critical extends Part {
       !this.#checks ? !this.#error && waiting() : checks.length === 0 ? empty(none)
         : h("ul", { class: "lines" }, checks.slice(0, SHOWN).map((check) => h("li", { key: `${check.Node}/${check.CheckID}` },
           h("p", { class: "what" }, h("span", { class: "badge critical", title: "critical" }, h("span", { class: "mark", "aria-hidden": "true" }, MARKS.critical)), h("strong", null, check.Name || check.CheckID),
-            check.ServiceName && ["of ", h("a", { href: toInstance(check.ServiceName, check.Node, check.ServiceID) }, check.ServiceName)], "on ", node(check.Node), check.Since && since(check.Since)),
+            check.ServiceName && ["of ", h("a", { href: toInstance(check.ServiceName, check.Node, check.ServiceID) }, check.ServiceName)], "on ", node(check.Node), check.Since && since(check.Since),
+            check.CheckID === "serfHealth" && hintOf(check.Node) && badge("passing", hintOf(check.Node).Reason)),
           h("p", { class: "hint one-line", title: check.Output }, check.Output.trim().split("\n", 1)[0] || "no output")))),
       more > 0 && h("p", { class: "hint" }, `${more} more: `, h("a", { href: listed("nodes", "critical", "checks") }, "nodes"), " and ", h("a", { href: listed("services", "critical", "instances") }, "services"), " with critical checks."));
   }
@@ -244,7 +247,7 @@ class Feed extends Part {
 Feed.told = 0;
 
 /// The servers. Without permission for the operator endpoints, only the leader is shown. Without a leader these
-/// endpoints fail, and the last response stays visible.
+/// endpoints fail: the agent then says which servers it misses, or else the last response stays visible.
 class Servers extends Part {
   #state = null;
   #error = null;
@@ -260,10 +263,13 @@ class Servers extends Part {
       },
     });
     leader.listen(() => { again(); this.update(); }, signal);
+    outage.listen(() => this.update(), signal);
+    freshness.listen(() => outage.value && this.update(), signal);
   }
 
   show() {
     const leading = leader.value;
+    if (!leading && outage.value?.servers.length) return serversInOutage(outage.value.servers);
     if (!this.#state) return panel("Servers", !this.#error ? waiting() : [
       pairs([["Leader", leading === undefined ? null : leading ? h("code", null, leading) : badge("critical", "no leader")]]),
       this.#error.status === 403 ? h("p", { class: "hint" }, "The list of servers requires a token with operator:read.") : trouble(this.#error)]);
@@ -278,6 +284,16 @@ class Servers extends Part {
         leads(server) ? h("strong", null, "leader") : server.Status === "leader" ? "voter" : server.Status, h("code", null, server.Address), [few("Term"), server.LastTerm], [few("Index"), server.LastIndex],
         [few("Contact"), !milliseconds(server.LastContact) ? "–" : `${duration(milliseconds(server.LastContact))} ago`], [few("Consul"), server.Version]], "servers"));
   }
+}
+
+/// The servers of the catalog, and whether this agent reaches them by gossip.
+function serversInOutage(servers) {
+  const missing = servers.filter((server) => server.Missing).length;
+  return h("section", { class: "view", key: "outage", "aria-label": "Servers" },
+    h("div", { class: "head" }, h("h2", null, "Servers"), h("p", { class: "sub" }, missing > 0 && [badge("critical", `${missing} of ${servers.length} missing`), " "],
+      `No leader: this is the last known state. It is ${dataAge(freshness.value.ageMs)}.`)),
+    table("Servers", ["Name", "State", "Address", "In this agent's gossip"], servers, (server) => server.Node, (server) => [
+      node(server.Node), server.Missing ? badge("critical", "missing") : badge("warning", "running"), h("code", null, server.Address), server.Member], "outage-servers"));
 }
 
 /// Parses a duration in Go's format: `1m2.5s`, `87ms`.
@@ -297,8 +313,8 @@ class Agent extends Part {
     return panel("This agent", pairs([
       ["Name", self && (isOwn ? node(self.NodeName) : self.NodeName)], ["Role", self && (self.Server ? "server" : "sidecar")], ["Version", self?.Version], ["Datacenter", self?.Datacenter],
       ["Access control", self && (self.Access ? "on" : "off")],
-      ["Catalog copy", !isOwn ? null : !isReachable ? badge("critical", "disconnected") : !knowsLeader ? badge("warning", `no leader; ${duration(ageMs)} old`)
-        : ageMs < 1 ? "current" : `${duration(ageMs)} old`],
+      ["Catalog copy", !isOwn ? null : !isReachable ? badge("critical", "disconnected") : !knowsLeader ? badge("warning", `no leader; ${dataAge(ageMs)}`)
+        : ageMs < 1 ? "current" : dataAge(ageMs)],
       ["Index", isOwn && shownIndex.value ? shownIndex.value : null]]),
     !self && h("p", { class: "hint" }, "This token may not read the details of the agent."));
   }

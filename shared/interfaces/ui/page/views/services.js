@@ -5,10 +5,11 @@ import { h, Part } from "../lib/dom.js";
 import { agent, datacenter, isUnaskable, NameError, part } from "../lib/api.js";
 import { curlExample, digExample, examplesHint } from "../lib/examples.js";
 import { watch } from "../lib/live.js";
+import { currentInstances, hintOf, hintsOf, outage, reasonOf, stateOptions } from "../lib/outage.js";
 import { look, place, to, toInstance, withQuery } from "../lib/route.js";
 import { badge, choice, counts, empty, head, isSameName, matches, menu, panel, rowTags, search, some, table, tabs, tags, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
-import { checksOf, checkState, instancesOf, ORDER, SERVICE_STATES, serviceState, state, STATES, tally } from "../lib/states.js";
+import { checksOf, checkState, ORDER, SERVICE_STATES, serviceState, state, tally } from "../lib/states.js";
 import "./services/consumers.js";
 import { Drains } from "./services/drains.js";
 import { HealthHistory } from "./services/health.js";
@@ -17,19 +18,19 @@ import { removeButton } from "./services/removal.js";
 import { isDnsName, Why } from "./services/why.js";
 
 /// The options of the filter for services that have an instance in a state.
-const INSTANCES = STATES.map(([name]) => [name, name ? `A ${name} instance` : "Any instances"]);
+const instanceOptions = (wanted) => stateOptions(wanted).map(([name]) => [name, name ? `A ${name} instance` : "Any instances"]);
 
 const byName = new Intl.Collator("en", { numeric: true });
 
 /// The summary of a service, with its state and the tally of its instances.
 function classified(row) {
-  const instances = instancesOf(row);
+  const instances = currentInstances(row);
   return { ...row, instances, state: serviceState(instances) };
 }
 
 /// The instances that do not pass, in words.
 function exceptions(row) {
-  const states = ["critical", "drained", "warning"].filter((name) => row.instances[name]);
+  const states = ["critical", "doubted", "drained", "warning"].filter((name) => row.instances[name]);
   return states.map((name, at) => `${row.instances[name]}${at === 0 ? ` of ${row.InstanceCount}` : ""} ${name}`).join(", ");
 }
 
@@ -59,6 +60,7 @@ class ServiceList extends Part {
       fail: (error) => { this.#error = error; this.update(); },
     });
     place.listen(() => this.update(), signal);
+    outage.listen(() => { this.#rows &&= this.#rows.map(classified); this.update(); }, signal);
   }
 
   show() {
@@ -81,7 +83,7 @@ class ServiceList extends Part {
       h("div", { class: "bar" },
         search(filter, (text) => look({ filter: text }), "Name or tag"),
         (source || sources.length > 0) && menu("Source", [["", "Any source"], ...sources.map((name) => [name, name])], source, (value) => look({ source: value })),
-        having && menu("Instances", INSTANCES, having, (value) => look({ instances: value, state: wanted })),
+        having && menu("Instances", instanceOptions(having), having, (value) => look({ instances: value, state: wanted })),
         choice("State", SERVICE_STATES, wanted, (value) => look({ state: value })),
         choice("Order", [["state", "By state"], ["name", "By name"], ["instances", "By size"]], sort, (value) => look({ sort: value === "state" ? null : value }))),
       trouble(this.#error),
@@ -91,7 +93,7 @@ class ServiceList extends Part {
           h("a", { class: "long", href: to("services", row.Name) }, row.Name),
           [badge(row.state), " ", h("small", { class: "hint" }, exceptions(row))],
           `${row.InstanceCount} on ${row.Nodes.length} ${row.Nodes.length === 1 ? "node" : "nodes"}`,
-          counts(checksOf(row)), rowTags(row.Tags, filter),
+          reasonOf(...hintsOf(row.Name)) ?? counts(checksOf(row)), rowTags(row.Tags, filter),
         ], "services"),
     ];
   }
@@ -99,7 +101,10 @@ class ServiceList extends Part {
 
 /// The instances sorted by state and ID, each with its state and a unique key. A drained one is not sorted as failing.
 function instances(rows) {
-  const all = rows.map((row) => ({ ...row, state: state(row.Checks), key: `${row.Node.Node}/${row.Service.ID}` }));
+  const all = rows.map((row) => {
+    const hint = hintOf(row.Node.Node, row.Service.ID);
+    return { ...row, hint, state: hint?.State ?? state(row.Checks), key: `${row.Node.Node}/${row.Service.ID}` };
+  });
   const rank = (row) => ORDER[row.state === "drained" ? "passing" : row.state];
   return all.sort((a, b) => rank(a) - rank(b) || byName.compare(a.Service.ID, b.Service.ID) || byName.compare(a.Node.Node, b.Node.Node));
 }
@@ -117,13 +122,18 @@ class ServicePage extends Part {
     this.#history = new HealthHistory(this.name, signal, () => this.update());
     this.#drains = new Drains(this.name, signal, () => this.update());
     this.#why = new Why(this.name, signal, () => this.update());
-    watch(`/v1/health/service/${part(this.name)}`, {
+    const again = watch(`/v1/health/service/${part(this.name)}`, {
       query: { since: "1", uncounted: true },
       tables: ["services", "checks", "nodes"], service: this.name, signal,
       take: (rows) => this.#take(rows ?? []),
       fail: (error) => { this.#error = error; this.update(); },
     });
     for (const cell of [place, agent, permissions]) cell.listen(() => this.update(), signal);
+    outage.listen(() => {
+      if (this.#rows) this.#take(this.#rows);
+      // The stream does not report that a hint has changed an instance's copy of `serfHealth`.
+      again();
+    }, signal);
   }
 
   /// Expensive work for thousands of instances is done once per response, not at each keystroke.
@@ -158,11 +168,11 @@ class ServicePage extends Part {
       !isConsumers && this.#why.notice(),
       isConsumers ? h("service-consumers", { key: "consumers", class: "view", ".name": this.name })
         : !this.#rows ? !this.#error && waiting() : all.length === 0 ? empty("No instances, or none that this token may see.") : [
-        h("div", { class: "bar", key: "bar" }, search(filter, (text) => look({ filter: text }), "Instance, node, address, tag, key:value or check"), choice("State", STATES, wanted, (value) => look({ state: value }))),
+        h("div", { class: "bar", key: "bar" }, search(filter, (text) => look({ filter: text }), "Instance, node, address, tag, key:value or check"), choice("State", stateOptions(wanted), wanted, (value) => look({ state: value }))),
         rows.length === 0 ? empty("No matching instances.")
           : table("Instances", ["Instance and tags", "State and checks", "Node and address", hasHistory && "Last 24 hours", mayDrain && "Action"].filter(Boolean), rows, (row) => row.key, (row) => [
             [h("a", { class: "long", href: toInstance(this.name, row.Node.Node, row.Service.ID) }, row.Service.ID), rowTags(row.Service.Tags, filter, 50)],
-            [badge(row.state), counts(tally(row.Checks.map(checkState)))],
+            [badge(row.state), reasonOf(row.hint) ?? counts(tally(row.Checks.map(checkState)))],
             [h("a", { class: "long", href: to("nodes", row.Node.Node) }, row.Node.Node), h("code", null, addressOf(row))],
             ...(hasHistory ? [this.#history.bar(row)] : []),
             ...(mayDrain ? [[this.#drains.button(row), row.Node.Node === AGENTLESS && removeButton(row, "quiet")]] : []),

@@ -2,9 +2,10 @@
 
 import { h, Part } from "../../lib/dom.js";
 import { watch } from "../../lib/live.js";
+import { currentInstances, outage } from "../../lib/outage.js";
 import { badge, choice, empty, isSameName, MARKS, matches, search, some, table } from "../../lib/parts.js";
 import { go, look, place, to } from "../../lib/route.js";
-import { instancesOf, serviceState } from "../../lib/states.js";
+import { serviceState } from "../../lib/states.js";
 import { mapOf, rate, Usage } from "../../lib/usage.js";
 import { callerKey, MOST_BOXES, strongest, targetKey, untangled } from "./drawing.js";
 
@@ -51,7 +52,7 @@ class MapGraph extends Part {
       this.update();
     };
     watch("/v1/internal/ui/services", { query: { instances: true }, tables: ["services", "checks", "nodes"], signal, take });
-    place.listen(() => this.update(), signal);
+    for (const cell of [place, outage]) cell.listen(() => this.update(), signal);
   }
 
   show() {
@@ -97,7 +98,7 @@ class MapGraph extends Part {
   /// The content of a box: a name with the state of its service unless that is passing, and a note.
   #label(href, name, isService, note) {
     const summary = isService && this.#services?.get(name);
-    const state = summary ? serviceState(instancesOf(summary)) : "passing";
+    const state = summary ? serviceState(currentInstances(summary)) : "passing";
     return h(href ? "a" : "div", { href, class: "box", title: `${name}: ${note}` },
       state !== "passing" && h("span", { class: `badge ${state}`, role: "img", "aria-label": state, title: state }, MARKS[state]),
       h("span", { class: "name" }, name), " ", h("span", { class: "hint" }, note));

@@ -74,7 +74,8 @@ export class HealthHistory {
     const loaded = this.#slots.get(key);
     if (!loaded) return h("span", { class: "hint" }, "–");
     // The last slot includes the present state, which may be newer than the response.
-    const last = LETTERS[Math.max(LETTERS.indexOf(loaded.at(-1)), LETTERS.indexOf(state[0]))];
+    const present = LETTERS.findIndex((letter) => STATES[letter].name === state);
+    const last = LETTERS[Math.max(LETTERS.indexOf(loaded.at(-1)), present)];
     const slots = loaded.slice(0, -1) + last;
     const [start, end] = this.#period;
     const time = (slot) => clock.format(start + ((end - start) * slot) / slots.length);

@@ -5,6 +5,7 @@ import { AGENTLESS, checkList, checkTexts } from "../../lib/check.js";
 import { h } from "../../lib/dom.js";
 import { agent, ask, datacenter, isUnaskable, NameError, part } from "../../lib/api.js";
 import { maintenanceExample } from "../../lib/examples.js";
+import { hintOf, reasonOf } from "../../lib/outage.js";
 import { badge, empty, field, form, head, pairs, panel, socket, tags, tell } from "../../lib/parts.js";
 import { may, readOnly } from "../../lib/permissions.js";
 import { to, withQuery } from "../../lib/route.js";
@@ -64,7 +65,7 @@ export function instancePage(instance, drains, history) {
   return [
     head(service.ID, {
       back: [to("services", name), name],
-      sub: [badge(instance.state), " on ", h("a", { href: to("nodes", node.Node) }, node.Node)],
+      sub: [badge(instance.state), " ", reasonOf(hintOf(node.Node, service.ID)), " on ", h("a", { href: to("nodes", node.Node) }, node.Node)],
       actions: [
         readOnly("service", name), timeline, drains.button(instance, ""),
         mayWrite && hasMaintenance && isLocal && maintenanceButton(instance), removeButton(instance),
