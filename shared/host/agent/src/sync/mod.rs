@@ -12,7 +12,7 @@
 //! responded and the view is current. An earlier write would deregister them. The results of checks never wait for the view:
 //! see `catch_up` for the time before adoption, and `unseen` for the time after it.
 //!
-//! `queue` starts the writes and handles their results, `write` executes one, and `retry` has the delays. `overlay`
+//! `queue` starts the writes and handles their results, `successors` orders them, `write` executes one, and `retry` has the delays. `overlay`
 //! shows the changes that this node's view lacks. `restart` has adoption, and the checkpoint for the next process.
 
 mod catch_up;
@@ -20,6 +20,7 @@ mod overlay;
 mod queue;
 mod restart;
 mod retry;
+mod successors;
 mod unseen;
 mod write;
 

@@ -12,7 +12,7 @@
 //! A group is also committed when the servers turn out to have the wanted state. A commit notifies the callers that
 //! wait for it (`acknowledgement`).
 
-use std::{fmt::Display, sync::atomic::Ordering, time::Duration};
+use std::{cell::LazyCell, fmt::Display, sync::atomic::Ordering, time::Duration};
 
 use lictor_acl::Credential;
 use lictor_backend::BackendError;
@@ -36,6 +36,8 @@ use crate::{
 
 /// Maximum number of concurrent writes.
 const WRITES_IN_FLIGHT: usize = 64;
+/// A longer queue is written in any order, because each pass would search it for successors.
+const MAX_ORDERED_GROUPS: usize = 2048;
 /// Minimum interval between two writes of a group without a local change.
 /// It protects the registry if two agents use the same node name.
 const REPAIR_SPACING: Duration = Duration::from_millis(500);
@@ -86,8 +88,7 @@ impl AntiEntropy {
         // A group that matches the view leaves its slot free for the next round.
         loop {
             let free_slots = concurrency.saturating_sub(self.in_flight.len());
-            let ready: Vec<Key> =
-                self.queued.iter().filter(|group| self.may_write(group, now)).take(free_slots).cloned().collect();
+            let ready = self.next_groups(free_slots, local, base, now);
             if ready.is_empty() {
                 return;
             }
@@ -101,6 +102,17 @@ impl AntiEntropy {
                 }
             }
         }
+    }
+
+    /// The first `count` groups that may be written now.
+    fn next_groups(&self, count: usize, local: &LocalTable, base: &State, now: Instant) -> Vec<Key> {
+        let writable = || self.queued.iter().filter(move |group| self.may_write(group, now));
+        let arriving = LazyCell::new(|| local.arriving(writable().chain(self.in_flight.keys()), base));
+        let is_ordered = self.queued.len() <= MAX_ORDERED_GROUPS;
+        let awaits_successor = |group: &Key| {
+            is_ordered && local.departing(group, base).is_some_and(|endpoint| arriving.contains(&endpoint))
+        };
+        writable().filter(|group| !awaits_successor(group)).take(count).cloned().collect()
     }
 
     fn start_write(&mut self, group: Key, commands: Vec<Command>, local: &LocalTable, base: &State, now: Instant) {

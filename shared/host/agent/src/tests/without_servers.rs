@@ -167,3 +167,36 @@ async fn own_health_has_the_present_registrations_and_results() {
     assert_eq!(names(&health.healthy), ["healthy:80", "moved:81"]);
     assert!(health.is_whole && !health.is_node_failing);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_instance_ends_after_its_successor_is_written() {
+    for is_deregistered in [true, false] {
+        let registry = Registry::new();
+        let (agent, _tasks) = started(&registry).await;
+        let register = async |id: &str| {
+            let body = json!({"ID": id, "Name": "web", "Check": {"CheckID": id, "TTL": "10h", "Status": "passing"}});
+            agent.register_service(service(&body), false, &Credential::none()).await.unwrap();
+        };
+        register("a").await;
+
+        registry.leads.store(false, Ordering::SeqCst);
+        if is_deregistered {
+            agent.deregister_service(&"a".into()).await.unwrap();
+        } else {
+            agent.report(&"a".into(), Status::Critical, "", &Credential::none()).await.unwrap();
+        }
+        register("b").await;
+        registry.is_slow.store(true, Ordering::SeqCst);
+        registry.leads.store(true, Ordering::SeqCst);
+
+        let mut healthy = Vec::new();
+        for _ in 0..30 {
+            let base = registry.reader.base();
+            let passing = base.instances("web").filter(|instance| instance.status() == Status::Passing);
+            healthy.push(passing.map(|instance| instance.service.id.as_str()).collect::<String>());
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        healthy.dedup();
+        assert_eq!(healthy, ["a", "ab", "b"]);
+    }
+}
