@@ -19,7 +19,7 @@ mod tag;
 #[cfg(test)]
 mod tests;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::HashMap, net::IpAddr, sync::Arc, time::Duration};
 
 use lictor_agent::Agent;
 use lictor_backend::Backend;
@@ -85,6 +85,7 @@ impl HintExchange {
         let mut hosts = Hosts::new(node.name.key());
         let mut pool_changes = self.pool.changes();
         let mut last_inputs = None;
+        let mut last_recorded = HashMap::new();
 
         while let Some(phase) = self.observe(outages) {
             let copy = self.reader.base();
@@ -93,15 +94,17 @@ impl HintExchange {
             let recorded = copy.agent_addresses();
             let verdicts = Verdicts::new(phase, self.pool.was_isolated(), self.has_protection);
             let has_leader = self.backend.contact().known_leader;
-            let inputs = (recorded, phase, verdicts, has_leader);
-            let has_news = pool_changes.borrow_and_update().has_changed() || last_inputs.as_ref() != Some(&inputs);
+            let inputs = Some((phase, verdicts, has_leader));
+            let has_news =
+                pool_changes.borrow_and_update().has_changed() || inputs != last_inputs || recorded != last_recorded;
             if has_news || hosts.is_settling() {
-                let present = Present { members: &self.pool.known(), recorded: &inputs.0, phase, verdicts };
+                let present = Present { members: &self.pool.known(), recorded: &recorded, phase, verdicts };
                 let hosts = hosts.update(&present, Instant::now());
                 self.reader.set_hints(Hints { hosts, outage_end: phase.outage_end() });
                 missing.send_replace(if has_leader { Vec::new() } else { present.missing_addresses() });
             }
-            last_inputs = Some(inputs);
+            last_inputs = inputs;
+            last_recorded = recorded;
 
             self.update_metrics();
             next_tick(TICK).await;

@@ -83,8 +83,9 @@ struct Host<'a> {
     own: &'a OwnHealth,
     copy: &'a State,
     registered: BTreeSet<Key>,
-    /// The IDs of the instances that are not known to have failed.
-    healthy: BTreeMap<Endpoint, Vec<Key>>,
+    /// The instances that are not known to have failed.
+    healthy: BTreeMap<Endpoint, Vec<&'a Service>>,
+    copied: BTreeMap<Endpoint, Vec<&'a Service>>,
 }
 
 impl<'a> Host<'a> {
@@ -92,11 +93,9 @@ impl<'a> Host<'a> {
         let registered: BTreeSet<Key> = own.healthy.iter().chain(&own.failing).map(|own| own.id.key()).collect();
         let is_unknown = |row: &&Arc<Service>| !registered.contains(&row.id.key()) && !own.would_know(row);
 
-        let mut healthy: BTreeMap<Endpoint, Vec<Key>> = BTreeMap::new();
-        for service in own.healthy.iter().chain(copy.node_services(&node.name).filter(is_unknown)) {
-            healthy.entry(Endpoint::of(node, service)).or_default().push(service.id.key());
-        }
-        Self { node, own, copy, registered, healthy }
+        let healthy = by_endpoint(node, own.healthy.iter().chain(copy.node_services(&node.name).filter(is_unknown)));
+        let copied = by_endpoint(node, copy.node_services(&node.name));
+        Self { node, own, copy, registered, healthy, copied }
     }
 
     /// The instances that other hosts may have, each with its node.
@@ -112,26 +111,57 @@ impl<'a> Host<'a> {
         let endpoint = Endpoint::of(node, row);
         match self.healthy.get(&endpoint) {
             None => Some(Failure { id, endpoint: Some(endpoint) }),
-            Some(healthy) if healthy.iter().any(|other| *other == id || self.stands_in(other, row)) => None,
+            Some(healthy) if healthy.iter().any(|other| other.id.key() == id || self.stands_in(other, row)) => None,
             Some(_) => Some(Failure { id, endpoint: None }),
         }
     }
 
-    /// Instances that the copy has side by side with different tags are roles, such as primary and replica. Each has its own health.
-    fn stands_in(&self, healthy: &Key, row: &Service) -> bool {
-        let Some(copied) = self.copy.node_service(&self.node.name, healthy.as_str()) else { return true };
-        row.tags.iter().all(|tag| copied.tags.iter().any(|other| other.eq_ignore_ascii_case(tag)))
+    /// Whether a healthy instance keeps another row of its endpoint in the lookups.
+    ///
+    /// Rows with different tags or metadata may be roles, such as primary and replica, and each role has its own health. An instance
+    /// that fits no row of the copy is a new version.
+    fn stands_in(&self, healthy: &Service, row: &Service) -> bool {
+        if healthy.port == 0 && self.has_row(&healthy.id.key()) {
+            // Without a port, two rows need not be the same program.
+            return false;
+        }
+        let mut others = self.copied.get(&Endpoint::of(self.node, healthy)).into_iter().flatten();
+        has_role_of(healthy, row) || !others.any(|other| has_role_of(healthy, other))
     }
 
-    /// Whether the instance is deregistered, and has no successor.
+    /// Whether the instance is deregistered, and the present rows show neither its failure nor its successor.
     fn has_ended(&self, Failure { id, endpoint }: &Failure) -> bool {
-        let has_successor = endpoint.as_ref().is_some_and(|endpoint| self.healthy.contains_key(endpoint));
-        !id.as_str().is_empty() && !self.registered.contains(id) && !has_successor
+        let is_decided = match endpoint {
+            Some(endpoint) => self.healthy.contains_key(endpoint),
+            None => self.has_row(id),
+        };
+        !id.as_str().is_empty() && !self.registered.contains(id) && !is_decided
+    }
+
+    fn has_row(&self, id: &Key) -> bool {
+        self.copy.node_service(&self.node.name, id.as_str()).is_some()
     }
 
     /// Whether lookups in the copy already lack the instance.
     fn is_excluded(&self, id: &Key) -> bool {
-        let exists = id.as_str().is_empty() || self.copy.node_service(&self.node.name, id.as_str()).is_some();
+        let exists = id.as_str().is_empty() || self.has_row(id);
         !exists || self.copy.checks_about(&self.node.name.key(), id).any(|check| check.status == Status::Critical)
     }
+}
+
+fn by_endpoint<'a>(
+    node: &Node,
+    services: impl Iterator<Item = &'a Arc<Service>>,
+) -> BTreeMap<Endpoint, Vec<&'a Service>> {
+    let mut grouped: BTreeMap<Endpoint, Vec<&Service>> = BTreeMap::new();
+    for service in services {
+        grouped.entry(Endpoint::of(node, service)).or_default().push(service);
+    }
+    grouped
+}
+
+/// Whether an instance has all tags and metadata of a row.
+fn has_role_of(instance: &Service, row: &Service) -> bool {
+    row.tags.iter().all(|tag| instance.tags.iter().any(|own| own.eq_ignore_ascii_case(tag)))
+        && row.meta.iter().all(|(key, value)| instance.meta.get(key) == Some(value))
 }

@@ -19,12 +19,14 @@ fn node() -> Node {
     Node { name: "Host-1".into(), address: "10.0.0.1".into(), ..Node::default() }
 }
 
-/// Parses words of the form `ID:PORT[:TAG]`.
+/// Parses words of the form `ID:PORT[:TAG][:KEY=VALUE]`.
 fn services(text: &str) -> Vec<Arc<Service>> {
     let service = |word: &str| {
         let parts: Vec<&str> = word.split(':').collect();
-        let tags = parts[2..].iter().map(|tag| (*tag).into()).collect();
-        Arc::new(Service { tags, ..web(parts[0], parts[1].parse().unwrap()) })
+        let tags = parts[2..].iter().filter(|part| !part.contains('=')).map(|tag| (*tag).into()).collect();
+        let pairs = parts[2..].iter().filter_map(|part| part.split_once('='));
+        let meta = pairs.map(|(key, value)| (key.into(), value.into())).collect();
+        Arc::new(Service { tags, meta, ..web(parts[0], parts[1].parse().unwrap()) })
     };
     text.split_whitespace().map(service).collect()
 }
@@ -64,12 +66,38 @@ fn an_endpoint_fails_if_it_has_no_healthy_instance() {
         ("a new ID at another port", "a:1", "new:2", "", "a"),
         ("two equal instances", "a:1:x b:1:x", "a:1:x", "b:1:x", ""),
         ("two roles", "a:1:replica b:1:primary", "a:1:replica", "b:1:primary", "b"),
+        ("a role with a new ID", "a:1:replica b:1:primary", "new:1:replica", "b:1:primary", "b"),
+        ("two roles in metadata", "a:1:is=replica b:1:is=primary", "a:1:is=replica", "b:1:is=primary", "b"),
+        ("two workers without a port", "a:0 b:0", "a:0", "b:0", "b"),
+        ("a new ID without a port", "a:0", "new:0", "", ""),
     ] {
         let rows = services(copied);
         let tag = Report::new(node()).update(&own(healthy, failing), &copy_with(&rows), Phase::Outage);
         assert_eq!(left_out(&tag, &rows), expected, "{what}");
         assert_eq!(left_out(for_older_release(&tag), &rows), expected, "{what}, for 0.4.0");
         assert_eq!(tag.is_empty(), expected.is_empty(), "{what}");
+    }
+}
+
+#[test]
+fn a_role_that_becomes_healthy_keeps_no_other() {
+    let rows = services("p:1:primary r:1:replica");
+    let mut copy = StateWithKeys::default();
+    register(&mut copy, &node(), Some(&rows[0]), true);
+    register(&mut copy, &node(), Some(&rows[1]), false);
+    for failing in ["", "p:1:primary"] {
+        let tag = Report::new(node()).update(&own("r:1:replica", failing), &copy, Phase::Outage);
+        assert_eq!(left_out(&tag, &rows), "p", "{failing:?}");
+    }
+}
+
+#[test]
+fn a_role_returns_with_another_id() {
+    let rows = services("w:1:write r:1:read");
+    let mut report = Report::new(node());
+    for (healthy, expected) in [("r:1:read", "w"), ("r:1:read new:1:write", "")] {
+        let tag = report.update(&own(healthy, ""), &copy_with(&rows), Phase::Outage);
+        assert_eq!(left_out(&tag, &rows), expected, "{healthy}");
     }
 }
 
