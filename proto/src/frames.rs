@@ -10,6 +10,8 @@
 //! | 4 | a length of 0, which marks the end |
 //! | 4 | CRC-32 of everything before |
 //!
+//! Other data may follow if the reader expects that ([`Frames::open_beginning`]).
+//!
 //! A reader does not panic on any input and holds at most one frame in memory. Do not use any
 //! record before the last one has been read: only then has the checksum been verified.
 
@@ -144,7 +146,23 @@ pub struct Frames<R> {
 impl<R: Read> Frames<R> {
     /// Reads the magic, the version and the header.
     pub fn open(input: R, format: Format) -> Result<Self, FrameError> {
-        let mut frames = Self { input, decoder: FrameDecoder::new(format) };
+        Self::begin(input, FrameDecoder::new(format))
+    }
+
+    /// As [`Frames::open`], for a file that may go on after the checksum.
+    pub fn open_beginning(input: R, format: Format) -> Result<Self, FrameError> {
+        Self::begin(input, FrameDecoder { may_have_more: true, ..FrameDecoder::new(format) })
+    }
+
+    /// The bytes after the checksum. The last record must have been read.
+    pub fn into_rest(mut self) -> io::Result<Vec<u8>> {
+        let mut rest = self.decoder.buffer.to_vec();
+        self.input.read_to_end(&mut rest)?;
+        Ok(rest)
+    }
+
+    fn begin(input: R, decoder: FrameDecoder) -> Result<Self, FrameError> {
+        let mut frames = Self { input, decoder };
         while frames.decoder.header()?.is_none() {
             frames.read_piece()?;
         }
@@ -169,10 +187,8 @@ impl<R: Read> Frames<R> {
                 return Ok(Some(frame));
             }
             if self.decoder.is_complete() {
-                return match self.input.read(&mut [0])? {
-                    0 => Ok(None),
-                    _ => Err(after_end()),
-                };
+                let is_valid_end = self.decoder.may_have_more || self.input.read(&mut [0])? == 0;
+                return if is_valid_end { Ok(None) } else { Err(after_end()) };
             }
             self.read_piece()?;
         }
@@ -205,6 +221,8 @@ pub struct FrameDecoder {
     crc: Hasher,
     header: Bytes,
     stage: Stage,
+    /// Whether other data may follow the checksum.
+    may_have_more: bool,
 }
 
 /// What a decoder expects next.
@@ -220,7 +238,14 @@ enum Stage {
 impl FrameDecoder {
     /// Expects the beginning of a file.
     pub fn new(format: Format) -> Self {
-        Self { format, buffer: BytesMut::new(), crc: Hasher::new(), header: Bytes::new(), stage: Stage::Beginning }
+        Self {
+            format,
+            buffer: BytesMut::new(),
+            crc: Hasher::new(),
+            header: Bytes::new(),
+            stage: Stage::Beginning,
+            may_have_more: false,
+        }
     }
 
     /// Adds the next piece. Take all available records before adding another one.
@@ -277,7 +302,7 @@ impl FrameDecoder {
             }
             self.stage = Stage::End;
         }
-        if self.buffer.is_empty() { Ok(None) } else { Err(after_end()) }
+        if self.buffer.is_empty() || self.may_have_more { Ok(None) } else { Err(after_end()) }
     }
 
     /// Whether the last record has been taken and the checksum verified.

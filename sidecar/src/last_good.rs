@@ -7,13 +7,18 @@
 //! parts instead of records. Writing one file removes the other, which may have revoked tokens. If both exist, the later one
 //! counts.
 //!
+//! Changes of tokens, policies and the other common tables are *appended* as sections, so that they cost only their own
+//! size. A section is a length of 4 bytes, and frames with the magic `LICTMORE`. A crash may cut the last one, which is then ignored.
+//! Earlier releases ignore such a file as a whole, and so accept no
+//! revoked token.
+//!
 //! Nothing depends on the file: it is ignored if it is damaged, from a later version or from another datacenter. A file
 //! that this host wrote under a former name is used. The functions block; `state_saver` calls them off the async
 //! threads.
 
 use std::{
     fs::File,
-    io::{self, BufWriter, Write},
+    io::{self, BufWriter, Read, Write},
     path::Path,
 };
 
@@ -39,6 +44,7 @@ pub const FILE_NAME: &str = "last-good.state";
 pub const USED_FILE_NAME: &str = "last-used.state";
 const FORMAT: Format = Format { magic: *b"LICTLAST", version: 1 };
 const USED_FORMAT: Format = Format { magic: *b"LICTUSED", version: 1 };
+const APPENDED_FORMAT: Format = Format { magic: *b"LICTMORE", version: 1 };
 
 /// The origin and age of the state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,6 +74,15 @@ pub struct Header {
     /// The servers' settings of access control, if they have sent them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<ServerSettings>,
+}
+
+/// The content of the file.
+#[derive(Debug)]
+pub struct Stored {
+    pub header: Header,
+    pub state: State,
+    /// Whether the common tables are newer than the state's index.
+    pub has_appended: bool,
 }
 
 /// Why the file is not used.
@@ -139,18 +154,35 @@ fn save_parts(directory: &Path, header: &Header, state: &State) -> io::Result<()
     durable_files::remove(&directory.join(FILE_NAME))
 }
 
+/// Appends the changes of the common tables since the state in the file, which this process must have written. Durable on return.
+///
+/// # Errors
+/// If the file cannot be written. Nothing may then be appended until it has been saved again.
+pub fn append(directory: &Path, state: &State, since: &State) -> io::Result<()> {
+    let Some(changes) = state.common_part(Some(since)) else { return Ok(()) };
+    let mut frames = FrameWriter::begin(Vec::new(), APPENDED_FORMAT, b"{}")?;
+    encode_part(&Part::Common(changes)).iter().try_for_each(|part| frames.push(part))?;
+    frames.finish()?;
+    let length = u32::try_from(frames.output().len()).map_err(io::Error::other)?;
+    let section = [&length.to_le_bytes()[..], frames.output()].concat();
+
+    let name = if state.is_partial() { USED_FILE_NAME } else { FILE_NAME };
+    durable_files::append(&directory.join(name), &section)
+}
+
 /// Reads the later file of a node in this datacenter.
-pub fn load(directory: &Path, datacenter: &str) -> Result<(Header, State), LoadError> {
+pub fn load(directory: &Path, datacenter: &str) -> Result<Stored, LoadError> {
     let files = [(FILE_NAME, FORMAT), (USED_FILE_NAME, USED_FORMAT)];
     let opened = files.map(|(name, format)| open(&directory.join(name), format, datacenter));
     let time = |opened: &Result<(Header, _), LoadError>| opened.as_ref().map_or(Time(0), |(header, _)| header.led_at);
     let [whole, used] = opened;
-    if time(&used) > time(&whole) || matches!(whole, Err(LoadError::Absent)) {
-        let (header, frames) = used?;
-        return read_parts(header, frames);
-    }
-    let (header, frames) = whole?;
-    read_records(header, frames)
+    let is_partial = time(&used) > time(&whole) || matches!(whole, Err(LoadError::Absent));
+
+    let (header, mut frames) = if is_partial { used? } else { whole? };
+    let mut state = if is_partial { read_partial(&header, &mut frames)? } else { read_whole(&header, &mut frames)? };
+    let appended = read_appended(&frames.into_rest().map_err(LoadError::Io)?)?;
+    state.absorb_parts(&appended, state.position(), state.indexes());
+    Ok(Stored { header, state, has_appended: !appended.is_empty() })
 }
 
 fn open(path: &Path, format: Format, datacenter: &str) -> Result<(Header, Frames<File>), LoadError> {
@@ -158,7 +190,7 @@ fn open(path: &Path, format: Format, datacenter: &str) -> Result<(Header, Frames
         io::ErrorKind::NotFound => LoadError::Absent,
         _ => LoadError::Io(error),
     })?;
-    let frames = Frames::open(file, format)?;
+    let frames = Frames::open_beginning(file, format)?;
     let header: Header =
         serde_json::from_slice(frames.header()).map_err(|error| LoadError::Damaged(error.to_string()))?;
     if header.datacenter != datacenter {
@@ -167,27 +199,44 @@ fn open(path: &Path, format: Format, datacenter: &str) -> Result<(Header, Frames
     Ok((header, frames))
 }
 
-fn read_records(header: Header, mut frames: Frames<File>) -> Result<(Header, State), LoadError> {
+fn read_whole(header: &Header, frames: &mut Frames<File>) -> Result<State, LoadError> {
     let mut loader = Loader::default();
     while let Some(record) = frames.next_record()? {
         loader.push(record);
     }
-    let state = loader.finish(header.index).without_keys();
-    Ok((header, state))
+    Ok(loader.finish(header.index).without_keys())
 }
 
-fn read_parts(header: Header, mut frames: Frames<File>) -> Result<(Header, State), LoadError> {
+fn read_partial(header: &Header, frames: &mut Frames<File>) -> Result<State, LoadError> {
+    let position = Position { epoch: header.epoch, index: header.index };
+    let mut state = State::default().restricted_to([]);
+    state.absorb_parts(&read_parts(frames)?, position, header.indexes.unwrap_or_default());
+    Ok(state)
+}
+
+fn read_appended(mut rest: &[u8]) -> Result<Vec<Part>, LoadError> {
+    let mut parts = Vec::new();
+    while let Some((length, after_length)) = rest.split_first_chunk() {
+        let (section, later) = after_length.split_at(after_length.len().min(u32::from_le_bytes(*length) as usize));
+        match Frames::open(section, APPENDED_FORMAT).and_then(|mut frames| read_parts(&mut frames)) {
+            Ok(read) => parts.extend(read),
+            // A crash cannot damage a section before the last one. Without it, revoked tokens would be valid again.
+            Err(error) if after_length.windows(8).skip(1).any(|bytes| bytes == APPENDED_FORMAT.magic) => {
+                return Err(error.into());
+            }
+            Err(_) => break,
+        }
+        rest = later;
+    }
+    Ok(parts)
+}
+
+fn read_parts(frames: &mut Frames<impl Read>) -> Result<Vec<Part>, FrameError> {
     let mut parts = Vec::new();
     while let Some(part) = frames.next_frame()? {
-        parts.push(decode_part(&part).map_err(|error| LoadError::Damaged(error.to_string()))?);
+        parts.push(decode_part(&part).map_err(|error| FrameError::Damaged(error.to_string()))?);
     }
-    let mut state = State::default().restricted_to([]);
-    state.absorb_parts(
-        &parts,
-        Position { epoch: header.epoch, index: header.index },
-        header.indexes.unwrap_or_default(),
-    );
-    Ok((header, state))
+    Ok(parts)
 }
 
 #[cfg(test)]
@@ -197,10 +246,11 @@ mod tests {
 
     use lictor_registry::{
         command::{Command, Registration},
-        model::{Check, Key, Node, Service},
-        state::Topic,
+        model::{AccessToken, Check, Key, Node, Secret, Service},
+        state::{AccessRow, Change, Row, Topic},
     };
     use lictor_sys::durable_files::recorder;
+    use uuid::Uuid;
 
     use super::*;
 
@@ -235,7 +285,7 @@ mod tests {
         for _ in 0..2 {
             assert!(recorder::is_durable(|| save(&nested, &header(), &state()).unwrap()));
         }
-        let (read, loaded) = load(&nested, "dc1").unwrap();
+        let Stored { header: read, state: loaded, .. } = load(&nested, "dc1").unwrap();
         assert_eq!(read, header());
         assert_eq!(loaded.index(), Index(50));
         assert_eq!(
@@ -262,12 +312,56 @@ mod tests {
                 // The first release keeps both files.
                 fs::write(directory.join(USED_FILE_NAME), &used).unwrap();
             }
-            let (read, loaded) = load(directory, "dc1").unwrap();
+            let Stored { header: read, state: loaded, .. } = load(directory, "dc1").unwrap();
             assert_eq!(loaded.is_partial(), is_partial);
             assert_eq!(read.last_uses, if is_partial { last_uses.clone() } else { Vec::new() });
             assert_eq!((loaded.index(), loaded.index_of(&web)), (Index(50), copy.index_of(&web)));
             assert_eq!(loaded.instances("web").count(), 50);
             assert_eq!(loaded.node_checks("n7").count(), 1);
+        }
+    }
+
+    #[test]
+    fn a_revocation_costs_its_own_size_and_a_cut_loses_only_the_last_one() {
+        let mut state = state().without_keys();
+        let mut absorb = |row| {
+            let position = Position { epoch: None, index: Index(state.index().0 + 1) };
+            state.absorb(&Change { position, rows: vec![Row::Access(row)] });
+            state.clone()
+        };
+        let [one, two] =
+            [1, 2].map(|number| AccessToken::new(Uuid::from_u128(100 + number), Secret::new(format!("s{number}"))));
+        let [first, second] = [one.accessor, two.accessor].map(AccessRow::TokenGone);
+        absorb(AccessRow::Token(one.into()));
+        let versions = [AccessRow::Token(two.into()), first, second].map(absorb);
+
+        let partial = versions.each_ref().map(|state| state.restricted_to([Topic::Service(Key::new("web"))]));
+        for (name, versions) in [(FILE_NAME, versions), (USED_FILE_NAME, partial)] {
+            let directory = tempfile::tempdir().unwrap();
+            let directory = directory.path();
+            let path = directory.join(name);
+            save(directory, &header(), &versions[0]).unwrap();
+            let mut lengths = vec![fs::read(&path).unwrap().len()];
+            for pair in versions.windows(2) {
+                append(directory, &pair[1], &pair[0].only_common_tables()).unwrap();
+                lengths.push(fs::read(&path).unwrap().len());
+            }
+            assert!(lengths[2] - lengths[0] < 200, "{lengths:?}");
+
+            let whole = fs::read(&path).unwrap();
+            for length in lengths[0]..=lengths[2] {
+                fs::write(&path, &whole[..length]).unwrap();
+                let Stored { state, has_appended, .. } = load(directory, "dc1").unwrap();
+                let revoked = lengths[1..].iter().filter(|end| **end <= length).count();
+                let found = (state.access_tokens().count(), has_appended, state.instances("web").count());
+                assert_eq!(found, (2 - revoked, revoked > 0, 50), "{name}, cut at {length}");
+            }
+            for position in lengths[0]..lengths[1] {
+                let mut altered = whole.clone();
+                altered[position] ^= 0x40;
+                fs::write(&path, &altered).unwrap();
+                assert!(load(directory, "dc1").is_err(), "{name}, altered at {position}");
+            }
         }
     }
 

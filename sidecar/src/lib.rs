@@ -155,7 +155,7 @@ impl Sidecar {
             last_uses.load(last_known.last_uses);
             last_known.access.into_iter().for_each(|access| refusal::follow_settings(&authority, access));
             decoder.writer.replace(last_known.state);
-            decoder.may_lack_fields = last_known.is_of_other_release;
+            decoder.needs_reload = last_known.needs_reload;
         }
 
         let known = KnownServers::new(servers.clone(), contact.clone(), settings.pool_size.clone(), connect);

@@ -1,14 +1,14 @@
 //! Writes the last good state to disk, infrequently and off the async threads, so that it never delays the stream.
 //!
-//! The file is written when something other than coordinates has changed, but at most every [`SPACING`]. A revoked
-//! permission and another lineage are written immediately, unless the file was just written. Without changes the file is
-//! written every [`REFRESH`], because it contains the time at which the view was last current. It is also written at a
-//! clean shutdown. A write error is logged once and the write is retried.
+//! The whole file is written when the catalog has changed, coordinates aside, but at most every [`SPACING`]. Other changes are
+//! appended at that pace. A revoked permission is appended immediately, and another lineage is written immediately, unless the
+//! file was just written. Without changes the file is written every [`REFRESH`], because it contains the time at which the view
+//! was last current. It is also written at a clean shutdown. A write error is logged once and the write is retried.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{io, mem, path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, ServerSettings};
-use lictor_base::time::Time;
+use lictor_base::{ticks::aligned, time::Time};
 use lictor_registry::{
     lineage::Position,
     model::Index,
@@ -16,7 +16,10 @@ use lictor_registry::{
     view::{Age, Reader},
 };
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep_until},
+};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -24,11 +27,11 @@ use crate::{
     SidecarSettings,
     contact::ServerContact,
     copy_policy::{LastUse, LastUses},
-    last_good::{self, Header, LoadError},
+    last_good::{self, Header, LoadError, Stored},
 };
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
-/// The shortest time between two writes, except for the one at shutdown.
+/// The shortest time between two writes, unless the file is invalid or the agent stops.
 const SPACING: Duration = Duration::from_secs(30);
 /// The longest time without a write while a leader is known.
 const REFRESH: Duration = Duration::from_secs(300);
@@ -80,8 +83,8 @@ pub struct LastKnown {
     pub last_uses: Vec<LastUse>,
     /// The settings of the servers that it came from.
     pub access: Option<ServerSettings>,
-    /// Whether another release has stored it.
-    pub is_of_other_release: bool,
+    /// Whether it may differ from the servers' state at its index: it has appended rows, or another release has dropped fields.
+    pub needs_reload: bool,
 }
 
 /// Loads the stored state, unless it is older than `max_age`. A file that cannot be used is logged and ignored.
@@ -89,9 +92,9 @@ pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option
     let directory = settings.data_dir.clone()?;
     let datacenter = settings.datacenter.clone();
     let path = directory.join(last_good::FILE_NAME);
-    let loaded = tokio::task::spawn_blocking(move || last_good::load(&directory, &datacenter)).await;
+    let loaded = spawn_blocking(move || last_good::load(&directory, &datacenter)).await;
     match loaded {
-        Ok(Ok((header, state))) => {
+        Ok(Ok(Stored { header, state, has_appended })) => {
             let age = age_since(header.led_at, Time::now());
             let usable = age.assumed() < max_age;
             info!(path = %path.display(), index = header.index.0, age = ?age.reported(), usable, "loaded the stored state");
@@ -102,7 +105,7 @@ pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option
                 age,
                 last_uses,
                 access,
-                is_of_other_release: release != RELEASE,
+                needs_reload: has_appended || release != RELEASE,
             })
         }
         Ok(Err(LoadError::Absent)) => None,
@@ -157,22 +160,53 @@ struct FileSummary {
     indexes: Vec<Index>,
     /// Another lineage may have the same indexes.
     replacements: u64,
-    /// Its tokens, policies and roles.
-    access: State,
+    is_partial: bool,
     settings: Option<Arc<ServerSettings>>,
+    /// Its common tables, with the appended changes.
+    common: State,
+    end: FileEnd,
     at: Instant,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileEnd {
+    /// An earlier process has written the file, and may have left a part of a section.
+    Unknown,
+    State,
+    Appended,
+}
+
 impl FileSummary {
-    fn new(state: &State, authority: &Authority) -> Self {
+    fn new(state: &State, authority: &Authority, end: FileEnd) -> Self {
         Self {
             indexes: state.significant_indexes().collect(),
             replacements: state.replacements(),
-            access: state.only_access(),
+            is_partial: state.is_partial(),
             settings: authority.server_settings(),
+            common: state.only_common_tables(),
+            end,
             at: Instant::now(),
         }
     }
+
+    /// Whether the lineage and the servers' settings are still those of the file.
+    fn is_continued_by(&self, state: &State, authority: &Authority) -> bool {
+        self.replacements == state.replacements() && self.settings == authority.server_settings()
+    }
+}
+
+/// Why the file is checked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Occasion {
+    Periodic,
+    Invalidation,
+    Shutdown,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Write {
+    Whole,
+    Append,
 }
 
 impl StateSaver {
@@ -183,7 +217,8 @@ impl StateSaver {
 
         // A state loaded at startup is already on disk.
         let state = sources.reader.base();
-        let written = (state.index() > Index(0)).then(|| FileSummary::new(&state, &sources.authority));
+        let written =
+            (state.index() > Index(0)).then(|| FileSummary::new(&state, &sources.authority, FileEnd::Unknown));
         Self { directory, header, sources, written, is_failing: false }
     }
 
@@ -196,19 +231,22 @@ impl StateSaver {
                 sleep_until(not_before).await;
                 self.invalidation().await;
             };
-            tokio::select! {
+            let occasion = tokio::select! {
                 () = stopping.cancelled() => break,
-                () = sleep_until(check_at) => {}
-                () = invalid => {}
-            }
+                () = sleep_until(check_at) => Occasion::Periodic,
+                () = invalid => Occasion::Invalidation,
+            };
 
             let began = Instant::now();
-            let pause = if self.save_if_due(REFRESH).await { SPACING } else { CHECK_INTERVAL };
-            check_at = Instant::now() + pause;
+            let write = self.save(occasion).await;
+            if occasion == Occasion::Periodic || write == Some(Write::Whole) {
+                let pause = if write.is_some() { SPACING } else { CHECK_INTERVAL };
+                check_at = aligned(Instant::now() + pause, CHECK_INTERVAL);
+            }
             not_before = Instant::now() + began.elapsed() * INVALIDATION_PAUSE_FACTOR;
         }
 
-        self.save_if_due(SPACING).await;
+        self.save(Occasion::Shutdown).await;
         Ok(())
     }
 
@@ -219,9 +257,8 @@ impl StateSaver {
         loop {
             let next = changes.next();
             let is_invalid = |written: &FileSummary| {
-                written.settings != self.sources.authority.server_settings()
-                    || written.replacements != self.sources.reader.base().replacements()
-                    || self.sources.reader.base().revokes_access_since(&written.access)
+                let state = self.sources.reader.base();
+                !written.is_continued_by(&state, &self.sources.authority) || state.revokes_access_since(&written.common)
             };
             if !self.sources.reader.is_withheld() && self.written.as_ref().is_some_and(is_invalid) {
                 return;
@@ -230,55 +267,82 @@ impl StateSaver {
         }
     }
 
-    /// Writes the state if it has changed or was last written `refresh` ago. Returns whether it was due.
-    async fn save_if_due(&mut self, refresh: Duration) -> bool {
+    /// The write that brings the file up to date, as far as the occasion requires.
+    fn due_write(&self, state: &State, has_leader: bool, occasion: Occasion) -> Option<Write> {
+        let Some(written) = self.written.as_ref().filter(|_| !self.is_failing) else { return Some(Write::Whole) };
+        let has_old_catalog = |refresh| {
+            !state.significant_indexes().eq(written.indexes.iter().copied())
+                || (has_leader && written.at.elapsed() >= refresh)
+        };
+        let has_old_common =
+            written.common.common_index() != state.common_index() || state.revokes_access_since(&written.common);
+
+        let needs_whole = match occasion {
+            Occasion::Periodic => has_old_catalog(REFRESH),
+            Occasion::Invalidation => false,
+            // The next start can resume only from a file without appended sections, and an earlier release reads no other.
+            Occasion::Shutdown => has_old_catalog(SPACING) || has_old_common || written.end == FileEnd::Appended,
+        };
+        if needs_whole || !written.is_continued_by(state, &self.sources.authority) {
+            return Some(Write::Whole);
+        }
+        let can_append = written.end != FileEnd::Unknown && written.is_partial == state.is_partial();
+        has_old_common.then_some(if can_append { Write::Append } else { Write::Whole })
+    }
+
+    /// Returns the write that was due.
+    async fn save(&mut self, occasion: Occasion) -> Option<Write> {
         // The age comes first, because it must also hold for the state.
         let contact = self.sources.contact.contact();
         let state = self.sources.reader.base();
-        let current = FileSummary::new(&state, &self.sources.authority);
-        let due = self.written.as_ref().is_none_or(|written| {
-            self.is_failing
-                || written.indexes != current.indexes
-                || written.replacements != current.replacements
-                || written.settings != current.settings
-                || state.revokes_access_since(&written.access)
-                || (contact.known_leader && written.at.elapsed() >= refresh)
-        });
-        if !due || state.index() == Index(0) || self.sources.reader.is_withheld() {
-            return false;
+        if state.index() == Index(0) || self.sources.reader.is_withheld() {
+            return None;
         }
+        let write = self.due_write(&state, contact.known_leader, occasion)?;
 
+        let directory = self.directory.clone();
+        let saving = if let Some(written) = self.written.as_mut().filter(|_| write == Write::Append) {
+            let since = mem::replace(&mut written.common, state.only_common_tables());
+            written.end = FileEnd::Appended;
+            spawn_blocking(move || last_good::append(&directory, &state, &since))
+        } else {
+            let summary = FileSummary::new(&state, &self.sources.authority, FileEnd::State);
+            let header = self.header_of(&state, contact.age, &summary);
+            self.written = Some(summary);
+            spawn_blocking(move || last_good::save(&directory, &header, &state))
+        };
+
+        let saved = saving.await.map_err(io::Error::other).flatten();
+        if let Some(error) = saved.as_ref().err().filter(|_| !self.is_failing) {
+            let directory = self.directory.display();
+            warn!(%directory, %error, "cannot store the state; a restart without servers would have no data");
+        }
+        self.is_failing = saved.is_err();
+        Some(write)
+    }
+
+    fn header_of(&self, state: &State, age: Age, summary: &FileSummary) -> Header {
         let Position { epoch, index } = state.position();
-        let header = Header {
+        Header {
             server_ids: self.sources.server_ids.ids(),
             index,
             epoch,
-            led_at: led_at(contact.age, Time::now()),
+            led_at: led_at(age, Time::now()),
             last_uses: self.sources.last_uses.to_stored(),
-            access: current.settings.as_deref().cloned(),
+            access: summary.settings.as_deref().cloned(),
             ..self.header.clone()
-        };
-
-        let directory = self.directory.clone();
-        let saved = tokio::task::spawn_blocking(move || last_good::save(&directory, &header, &state)).await;
-        match saved.map_err(std::io::Error::other).flatten() {
-            Ok(()) => self.is_failing = false,
-            Err(error) => {
-                if !self.is_failing {
-                    let directory = self.directory.display();
-                    warn!(%directory, %error, "cannot store the state; a restart without servers would have no data");
-                }
-                self.is_failing = true;
-            }
         }
-        self.written = Some(current);
-        true
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::{state::Loader, view};
+    use lictor_registry::{
+        model::{AccessToken, Node, Secret},
+        state::{AccessRow, Change, Loader, Row},
+        view::{self, Writer},
+    };
+    use uuid::Uuid;
 
     use super::*;
 
@@ -292,11 +356,8 @@ mod tests {
         assert_eq!(age_since(led_at(age, Time(1000)), Time(9000)), age, "also after the next restart");
     }
 
-    #[tokio::test]
-    async fn a_failed_write_is_repeated_without_a_change() {
-        let parent = tempfile::tempdir().unwrap();
-        let directory = parent.path().join("data");
-        let (mut writer, reader) = view::new();
+    fn saver(directory: PathBuf) -> (Writer, StateSaver) {
+        let (writer, reader) = view::new();
         let sources = StateSources {
             authority: Arc::new(Authority::open(reader.clone())),
             contact: Arc::new(ServerContact::new(reader.clone(), SPACING)),
@@ -304,15 +365,51 @@ mod tests {
             server_ids: Arc::default(),
             last_uses: LastUses::default(),
         };
-        let mut saver = StateSaver::new(directory.clone(), &SidecarSettings::new("web-1", "dc1"), sources);
+        (writer, StateSaver::new(directory, &SidecarSettings::new("web-1", "dc1"), sources))
+    }
+
+    #[tokio::test]
+    async fn tokens_are_appended_also_while_the_catalog_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        let (mut writer, mut saver) = saver(directory.path().to_owned());
+        let accessor = Uuid::from_u128(100);
+        let login = Row::Access(AccessRow::Token(AccessToken::new(accessor, Secret::new("a")).into()));
+        let logout = Row::Access(AccessRow::TokenGone(accessor));
+        let node = |name: &str| Row::Node(Node { name: name.into(), ..Node::default() }.into());
+
+        // The last three values are the stored nodes and tokens, and whether a start must load the state again.
+        for (rows, occasion, write, stored) in [
+            (vec![node("a")], Occasion::Periodic, Write::Whole, (1, 0, false)),
+            (vec![login.clone()], Occasion::Periodic, Write::Append, (1, 1, true)),
+            (vec![node("b"), logout.clone()], Occasion::Invalidation, Write::Append, (1, 0, true)),
+            (vec![login], Occasion::Periodic, Write::Whole, (2, 1, false)),
+            (vec![logout], Occasion::Invalidation, Write::Append, (2, 0, true)),
+            (vec![], Occasion::Shutdown, Write::Whole, (2, 0, false)),
+        ] {
+            let mut state = writer.state().without_keys();
+            let position = Position { epoch: None, index: Index(state.index().0 + 1) };
+            let touched = state.absorb(&Change { position, rows });
+            writer.publish(state, &touched);
+
+            assert_eq!(saver.save(occasion).await, Some(write), "{position:?}");
+            let Stored { state, has_appended, .. } = last_good::load(directory.path(), "dc1").unwrap();
+            assert_eq!((state.node_count(), state.access_tokens().count(), has_appended), stored, "{position:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failed_write_is_repeated_without_a_change() {
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("data");
+        let (mut writer, mut saver) = saver(directory.clone());
         writer.replace(Loader::default().finish(Index(5)));
 
         std::fs::write(&directory, "not a directory").unwrap();
-        assert!(saver.save_if_due(REFRESH).await);
+        assert_eq!(saver.save(Occasion::Periodic).await, Some(Write::Whole));
         std::fs::remove_file(&directory).unwrap();
 
-        assert!(saver.save_if_due(REFRESH).await);
-        assert_eq!(last_good::load(&directory, "dc1").unwrap().1.index(), Index(5));
-        assert!(!saver.save_if_due(REFRESH).await);
+        assert_eq!(saver.save(Occasion::Periodic).await, Some(Write::Whole));
+        assert_eq!(last_good::load(&directory, "dc1").unwrap().state.index(), Index(5));
+        assert_eq!(saver.save(Occasion::Periodic).await, None);
     }
 }

@@ -337,7 +337,7 @@ impl StreamTask {
 
     async fn follow_everything(&mut self, server: SocketAddr) -> Result<Infallible, StreamEnd> {
         let is_resumable =
-            !self.needs_whole_state && !self.decoder.may_lack_fields && !self.decoder.writer.state().is_partial();
+            !self.needs_whole_state && !self.decoder.needs_reload && !self.decoder.writer.state().is_partial();
         let resume = if is_resumable { self.decoder.index() } else { Index(0) };
         let mut stream = self.open_in_time(self.client.watch(&server.to_string(), self.watch_request(resume))).await?;
         info!(%server, resume = resume.0, "following server");
@@ -463,7 +463,7 @@ impl StreamTask {
         }
         let is_first = server.server_ids.replace(heartbeat.server_ids.clone()).is_none();
         if is_first {
-            let reload = self.decoder.may_lack_fields.then_some(Replacement::Unverified);
+            let reload = self.decoder.needs_reload.then_some(Replacement::Unverified);
             self.decoder.replacement = self.replacement(heartbeat).or(reload);
         }
     }

@@ -79,14 +79,14 @@ pub struct StreamDecoder {
     loading: Option<(Loader, usize)>,
     /// Set from the first heartbeat of a stream until its whole state has arrived.
     pub replacement: Option<Replacement>,
-    /// Whether the view is from the file of another release, so that no stream may continue it.
-    pub may_lack_fields: bool,
+    /// Whether the view is from a file that no stream may continue (`LastKnown::needs_reload`).
+    pub needs_reload: bool,
     pub(crate) dropped_rows: DroppedRows,
 }
 
 impl StreamDecoder {
     pub fn new(writer: Writer) -> Self {
-        Self { writer, loading: None, replacement: None, may_lack_fields: false, dropped_rows: DroppedRows::default() }
+        Self { writer, loading: None, replacement: None, needs_reload: false, dropped_rows: DroppedRows::default() }
     }
 
     /// The index of the view.
@@ -151,7 +151,7 @@ impl StreamDecoder {
     pub fn replace(&mut self, state: State) {
         let former = self.writer.state().position();
         let new = state.position();
-        self.may_lack_fields = false;
+        self.needs_reload = false;
         self.dropped_rows.record_replacement();
 
         match self.replacement.take() {

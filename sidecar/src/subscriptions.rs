@@ -102,13 +102,13 @@ impl StreamTask {
         let state = self.decoder.writer.state();
         let copied: BTreeSet<&Topic> = state.copied_topics().collect();
         let has_copy = |topic| if state.is_partial() { copied.contains(topic) } else { state.index() > Index(0) };
-        let has_all_fields = !self.decoder.may_lack_fields;
-        let index_of = |topic| if has_all_fields && has_copy(topic) { state.index_of(topic) } else { Index(0) };
+        let may_resume = !self.decoder.needs_reload;
+        let index_of = |topic| if may_resume && has_copy(topic) { state.index_of(topic) } else { Index(0) };
         let subscriptions = topics.iter().filter_map(|topic| Subscription::new(topic, index_of(topic)));
 
         SubscribeRequest {
             begin: Some(self.watch_request(state.index())),
-            common_index: if has_all_fields { state.common_index().0 } else { 0 },
+            common_index: if may_resume { state.common_index().0 } else { 0 },
             service_prefixes: self.policy.prefixes().map(ToString::to_string).collect(),
             subscribe: subscriptions.collect(),
             // The former stream may have taken this demand.

@@ -471,7 +471,7 @@ async fn propose(raft: &RaftNode, command: Command) {
 /// Returns after another restore than the one at the index `last`.
 async fn next_restore(reader: &Reader, last: Index) {
     // A restore wakes the readers of every topic, and this one rarely changes otherwise.
-    let changes = reader.wait_for(&Topic::Access);
+    let changes = reader.wait_for(&Topic::AnyToken);
     loop {
         let next = changes.next();
         if reader.base().restored() != last {

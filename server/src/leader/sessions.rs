@@ -17,7 +17,7 @@ use lictor_base::{tasks::Tasks, ticks::next_tick};
 use lictor_registry::{
     command::{Command, SessionCommand},
     model::{Index, Session},
-    state::State,
+    state::{State, Topic},
     view::Reader,
 };
 use lictor_telemetry::metrics::consul::SESSION_TTLS;
@@ -42,6 +42,8 @@ struct Deadlines {
     by_session: HashMap<Uuid, Instant>,
     /// The index at which the registry was last restored. A restore starts all deadlines again.
     restored: Index,
+    /// The index of the sessions that `by_session` has.
+    index: Index,
 }
 
 impl SessionTimers {
@@ -69,18 +71,22 @@ impl SessionTimers {
     /// Adds and removes deadlines to match the state. Returns the expired sessions.
     fn update(&self, state: &State, now: Instant) -> Vec<Uuid> {
         let mut deadlines = self.deadlines();
-        let Deadlines { by_session: deadlines, restored } = deadlines.get_or_insert_default();
+        let Deadlines { by_session: deadlines, restored, index } = deadlines.get_or_insert_default();
         if std::mem::replace(restored, state.restored()) != state.restored() {
             deadlines.clear();
         }
-        deadlines.retain(|id, _| state.session(*id).is_some());
-        let mut expired = Vec::new();
-        for session in state.sessions().filter(|session| !session.ttl.is_zero()) {
-            if *deadlines.entry(session.id).or_insert_with(|| deadline(session, now)) <= now {
-                expired.push(session.id);
+        let current_index = state.index_of(&Topic::Sessions);
+        if std::mem::replace(index, current_index) != current_index {
+            deadlines.retain(|id, _| state.session(*id).is_some());
+            for session in state.sessions().filter(|session| !session.ttl.is_zero()) {
+                deadlines.entry(session.id).or_insert_with(|| deadline(session, now));
             }
         }
+
         SESSION_TTLS.set(deadlines.len());
+        let mut expired: Vec<Uuid> =
+            deadlines.iter().filter(|(_, deadline)| **deadline <= now).map(|(id, _)| *id).collect();
+        expired.sort_unstable();
         expired
     }
 

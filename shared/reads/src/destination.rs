@@ -36,6 +36,8 @@ pub struct Destination {
     pub exists: bool,
     /// `None` if the view has answered. Otherwise it does not report changes.
     pub confirmed: Option<Confirmed>,
+    /// Whether the name is that of a prepared query, which may have another token.
+    pub is_query: bool,
     /// The accessor ID of the token.
     pub accessor: Option<Uuid>,
     pub settings: ServiceSettings,

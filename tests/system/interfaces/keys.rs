@@ -2,6 +2,8 @@
 //! the fate of a lock when servers or its holder fail, also under contention.
 
 use std::{
+    io::{self, Write},
+    net::TcpStream,
     sync::atomic::{AtomicBool, AtomicUsize, Ordering},
     thread,
     time::{Duration, Instant},
@@ -69,6 +71,38 @@ fn a_key_written_at_one_sidecar_wakes_a_reader_at_another() {
             assert_eq!(agent.http().get("/v1/kv/counter?raw").unwrap().text(), text);
         }
     }
+}
+
+#[test]
+fn cancelled_reads_end_at_the_server_and_disturb_no_other() {
+    const READS: u64 = 100;
+    let cluster = Cluster::start(1, 1);
+    let (server, sidecar) = (&cluster.servers[0], &cluster.sidecars[0]);
+    put(sidecar, "/v1/kv/flag", "old").unwrap();
+    let index = sidecar.http().get("/v1/kv/flag").unwrap().header("x-consul-index").unwrap().to_owned();
+    let begin_read = || {
+        let mut stream = TcpStream::connect(sidecar.address(sidecar.ports.http)).unwrap();
+        write!(stream, "GET /v1/kv/flag?raw&index={index} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
+        stream
+    };
+    let wait_for_reads = |expected| {
+        wait::until("the server has the open reads", DETECTION_LIMIT, || {
+            let blocked = server.gauge("lictor_http_blocked_readers")?;
+            wait::ensure(blocked == expected, || format!("it has {blocked}, not {expected}"))
+        });
+    };
+
+    let lasting = begin_read();
+    // More than the 1,024 errors after which an HTTP/2 connection is closed.
+    for _ in 0..12 {
+        let reads: Vec<_> = (0..READS).map(|_| begin_read()).collect();
+        wait_for_reads(READS + 1);
+        drop(reads);
+        wait_for_reads(1);
+    }
+    put(sidecar, "/v1/kv/flag", "new").unwrap();
+    let response = io::read_to_string(lasting).unwrap();
+    assert!(response.starts_with("HTTP/1.1 200") && response.ends_with("new"), "{response}");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Barrier};
 
 use super::*;
-use crate::access::rules::{USED_MODE, create_query, token};
+use crate::access::rules::{USED_MODE, create_query, delete_token, token};
 
 #[test]
 fn names_select_as_in_dns() {
@@ -134,6 +134,24 @@ fn the_token_limits_the_services_also_after_a_restore() {
 
     server.http().require("PUT", "/v1/snapshot", &snapshot).unwrap();
     proxy.wait_for("web.localhost", "token is not accepted");
+}
+
+#[test]
+fn a_revoked_token_of_dns_or_of_a_query_ends_the_calls_at_once() {
+    let (proxy, cluster) = Proxy::of_cluster(1, &[]);
+    let server = &cluster.servers[0];
+    let host = &cluster.sidecars[0];
+    register(server, "web", Instance::named("web").port, json!({}));
+    let rules = r#"service "web" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    let [of_query, of_dns] = ["query", "dns"].map(|name| token(host, name, rules));
+    create_query(host, &json!({"Name": "web", "Token": of_query, "Service": {"Service": "web"}}));
+    put(host, "/v1/agent/token/dns", &json!({"Token": of_dns}));
+
+    for (name, secret) in [("web.query.localhost", of_query), ("web.localhost", of_dns)] {
+        proxy.wait_for(name, "200 ok");
+        delete_token(host, secret);
+        assert_has(&proxy.get(name), &["503 service unavailable"]);
+    }
 }
 
 #[test]

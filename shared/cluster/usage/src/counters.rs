@@ -141,9 +141,13 @@ impl Usage {
 
         // A host with a partial view may have learned of a service after its first lookup.
         let (found, unknown): (Vec<_>, Vec<_>) =
-            self.unknown.read(interval).into_iter().partition(|(lookup, _)| self.exists(lookup));
-        let lookups =
-            self.known.read(interval).into_iter().chain(found).chain(unknown.into_iter().take(REPORTED_UNKNOWN));
+            self.unknown.read(interval, is_whole).into_iter().partition(|(lookup, _)| self.exists(lookup));
+        let lookups = self
+            .known
+            .read(interval, is_whole)
+            .into_iter()
+            .chain(found)
+            .chain(unknown.into_iter().take(REPORTED_UNKNOWN));
         let lookups = lookups.filter(|(_, reading)| is_whole || reading.is_active());
         let lookups = lookups.map(|(lookup, own)| LookupRow(lookup, own.rates[0], own.watches, seconds(own.idle)));
         Report {
@@ -156,7 +160,7 @@ impl Usage {
     }
 
     fn traffic(&self, interval: Interval) -> Vec<(Key, Traffic)> {
-        let active = self.traffic.read(interval).into_iter().filter(|(_, reading)| reading.is_active());
+        let active = self.traffic.read(interval, false).into_iter().filter(|(_, reading)| reading.is_active());
         let traffic = |[requests, errors, microseconds]: [f32; 3]| {
             let latency_ms = if requests > 0.0 { microseconds / requests / 1000.0 } else { 0.0 };
             Traffic { requests, errors, latency_ms }
@@ -165,7 +169,7 @@ impl Usage {
     }
 
     fn costs(&self, interval: Interval) -> Vec<(Spender, Cost)> {
-        let active = self.costs.read(interval).into_iter().filter(|(_, reading)| reading.is_active());
+        let active = self.costs.read(interval, false).into_iter().filter(|(_, reading)| reading.is_active());
         let cost = |[reads, writes, bytes]: [f32; 3]| Cost { reads, writes, bytes };
         let mut costs: Vec<_> = active.map(|(spender, reading)| (spender, cost(reading.rates))).collect();
         costs.sort_by(|(_, one), (_, other)| other.load().total_cmp(&one.load()));

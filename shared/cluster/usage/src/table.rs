@@ -1,4 +1,7 @@
 //! A bounded table of counters with their recent rates. Counting takes a read lock, or none with the counter at hand.
+//!
+//! A key whose rates have faded keeps only the time of its last use. A regular reading does not visit it, so that an idle agent
+//! pays nothing for its past.
 
 use std::{
     array,
@@ -18,7 +21,7 @@ use parking_lot::RwLock;
 pub(crate) struct Counter<const N: usize> {
     amounts: [AtomicU64; N],
     pub watches: AtomicU32,
-    /// Set when the table has dropped it.
+    /// Set when the table no longer reads it.
     pub is_retired: AtomicBool,
 }
 
@@ -63,6 +66,10 @@ pub(crate) struct Reading<const N: usize> {
 }
 
 impl<const N: usize> Reading<N> {
+    fn unused_for(idle: Duration) -> Self {
+        Self { rates: [0.0; N], watches: 0, idle }
+    }
+
     pub fn is_active(&self) -> bool {
         self.watches > 0 || self.rates != [0.0; N]
     }
@@ -96,8 +103,21 @@ impl<const N: usize> Entry<N> {
 }
 
 #[derive(Debug)]
+struct Entries<K, const N: usize> {
+    active: HashMap<K, Entry<N>>,
+    /// The other keys, with their last use.
+    resting: HashMap<K, Instant>,
+}
+
+impl<K, const N: usize> Entries<K, N> {
+    fn len(&self) -> usize {
+        self.active.len() + self.resting.len()
+    }
+}
+
+#[derive(Debug)]
 pub(crate) struct Table<K, const N: usize> {
-    entries: RwLock<HashMap<K, Entry<N>>>,
+    entries: RwLock<Entries<K, N>>,
     /// The most entries.
     limit: usize,
     /// Rates are averages over one to two times this duration.
@@ -108,16 +128,20 @@ pub(crate) struct Table<K, const N: usize> {
 
 impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
     pub fn new(limit: usize, period: Duration, retention: Duration) -> Self {
-        Self { entries: RwLock::default(), limit, period, retention }
+        let entries = Entries { active: HashMap::new(), resting: HashMap::new() };
+        Self { entries: RwLock::new(entries), limit, period, retention }
     }
 
+    /// The counter of a key that was used recently.
     pub fn get(&self, key: &K) -> Option<Arc<Counter<N>>> {
-        self.entries.read().get(key).map(|entry| entry.counter.clone())
+        self.entries.read().active.get(key).map(|entry| entry.counter.clone())
     }
 
     /// The counter of a key, which is added if necessary. `None` if the table is full.
     pub fn insert(&self, key: K) -> Option<Arc<Counter<N>>> {
-        let has_room = self.entries.read().len() < self.limit;
+        let entries = self.entries.read();
+        let has_room = entries.len() < self.limit || entries.resting.contains_key(&key);
+        drop(entries);
         has_room.then(|| self.insert_anyway(key))
     }
 
@@ -126,23 +150,39 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
         let new = || {
             let amounts = array::from_fn(|_| AtomicU64::new(0));
             let counter = Arc::new(Counter { amounts, watches: AtomicU32::new(0), is_retired: AtomicBool::new(false) });
-            Entry { counter, periods: None, reading: Reading { rates: [0.0; N], watches: 0, idle: Duration::ZERO } }
+            Entry { counter, periods: None, reading: Reading::unused_for(Duration::ZERO) }
         };
-        self.entries.write().entry(key).or_insert_with(new).counter.clone()
+        let mut entries = self.entries.write();
+        entries.resting.remove(&key);
+        entries.active.entry(key).or_insert_with(new).counter.clone()
     }
 
-    /// Reads all counters at the end of an interval. Returns the most important first. Then
-    /// drops the entries that are unused, or beyond three quarters of the limit, so that there is room for new ones.
-    pub fn read(&self, interval: Interval) -> Vec<(K, Reading<N>)> {
+    /// Reads the counters at the end of an interval, and returns the most important first. Unless `is_whole`, it may leave out
+    /// those that are not active. Then drops the entries beyond three quarters of the limit, so that there is room for new ones.
+    pub fn read(&self, interval: Interval, is_whole: bool) -> Vec<(K, Reading<N>)> {
         let mut entries = self.entries.write();
-        entries.values_mut().for_each(|entry| entry.read(interval, self.period));
-        let mut all: Vec<_> = entries.iter().map(|(key, entry)| (key.clone(), entry.reading)).collect();
+        let kept = self.limit / 4 * 3;
+        entries.active.values_mut().for_each(|entry| entry.read(interval, self.period));
+
+        let mut all: Vec<_> = entries.active.iter().map(|(key, entry)| (key.clone(), entry.reading)).collect();
+        if is_whole || entries.len() > kept {
+            entries.resting.retain(|_, used| interval.end - *used <= self.retention);
+            all.extend(
+                entries.resting.iter().map(|(key, used)| (key.clone(), Reading::unused_for(interval.end - *used))),
+            );
+        }
         all.sort_unstable_by(|(_, one), (_, other)| one.rank(other));
 
         for (place, (key, reading)) in all.iter().enumerate() {
-            let is_dropped = place >= self.limit / 4 * 3 || reading.idle > self.retention;
-            if let Some(entry) = is_dropped.then(|| entries.remove(key)).flatten() {
-                entry.counter.is_retired.store(true, Relaxed);
+            if place < kept && reading.is_active() {
+                continue;
+            }
+            let active = entries.active.remove(key);
+            active.iter().for_each(|entry| entry.counter.is_retired.store(true, Relaxed));
+            if place >= kept {
+                entries.resting.remove(key);
+            } else if active.is_some() {
+                entries.resting.insert(key.clone(), interval.end - reading.idle);
             }
         }
         all
@@ -151,5 +191,30 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
     #[cfg(test)]
     pub fn len(&self) -> usize {
         self.entries.read().len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PERIOD: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn only_a_whole_reading_visits_keys_whose_rates_have_faded() {
+        let table = Table::<u32, 1>::new(100, PERIOD, 100 * PERIOD);
+        let counters: Vec<_> = (0..50).map(|key| table.insert(key).unwrap()).collect();
+        counters.iter().for_each(|counter| counter.add([1]));
+        let start = Instant::now();
+        let read = |minute: u32, is_whole| {
+            table.read(Interval { start: start + (minute - 1) * PERIOD, end: start + minute * PERIOD }, is_whole)
+        };
+        assert_eq!([1, 2, 3, 4].map(|minute| read(minute, false).len()), [50, 50, 50, 0]);
+        assert!(counters[0].is_retired.load(Relaxed));
+
+        table.insert(7).unwrap().add([1]);
+        let whole = read(5, true);
+        assert_eq!((whole.len(), whole[0].0, whole[1].1.idle), (50, 7, 4 * PERIOD));
+        assert_eq!(read(102, true).len(), 1, "the others have expired");
     }
 }

@@ -35,13 +35,13 @@ impl Resolver for Responder {
         let Some(mut question) = about_instances(&subject_of(dns_name, &settings), &settings) else {
             return Ok(Destination::default());
         };
-        question.execution.is_limited_by_caller =
-            !token.is_none() && matches!(question.target, lictor_reads::Target::Query(_));
+        let is_query = matches!(question.target, lictor_reads::Target::Query(_));
+        question.execution.is_limited_by_caller = is_query && !token.is_none();
 
         let token = token.or(&self.reads.authority.dns_credential());
         let known = self.reads.resolve(&question, Caller::agent(&token)).await?;
         let accessor = self.reads.authority.accessor(&token);
-        Ok(Destination { accessor, ..destination(known, dns_name, question.port.as_deref()) })
+        Ok(Destination { is_query, accessor, ..destination(known, dns_name, question.port.as_deref()) })
     }
 
     async fn addresses(self: Arc<Self>, host: &str) -> Vec<IpAddr> {
@@ -106,6 +106,7 @@ fn destination(known: Known, name: &str, port: Option<&str>) -> Destination {
         confirmed: known.confirmed,
         service: known.service,
         datacenter: known.datacenter,
+        is_query: false,
         accessor: None,
     }
 }

@@ -42,7 +42,7 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use smol_str::SmolStr;
 
 use super::{
-    answer::{AnswerSource, QueryContext},
+    answer::{AnswerSource, QueryContext, Selection},
     handler::{Reply, Step, Transport, evaluate_query},
     wire::{HEADER_BYTES, question_name_end},
 };
@@ -89,6 +89,8 @@ pub struct DnsResponseCache {
     key: Vec<u8>,
     /// The service that the last query on the normal path was about.
     service: Option<SmolStr>,
+    /// The instances that it has chosen from.
+    selection: Option<Arc<Selection>>,
 }
 
 /// The result of [`DnsResponseCache::evaluate_query`].
@@ -103,6 +105,8 @@ pub(super) enum CacheResult {
 #[derive(Debug)]
 struct Entry {
     dependencies: Rows,
+    /// For further messages, if the query is about a service.
+    selection: Option<Arc<Selection>>,
     /// The number of the snapshot for which the entry was last validated.
     validated_at: u64,
     messages: Vec<Box<[u8]>>,
@@ -198,6 +202,7 @@ impl DnsResponseCache {
             snapshot_number: 0,
             key: Vec::with_capacity(MAX_QUESTION_BYTES),
             service: None,
+            selection: None,
         }
     }
 
@@ -260,7 +265,7 @@ impl DnsResponseCache {
         into: &mut Vec<u8>,
     ) -> CacheResult {
         let Some(name_end) = write_key(packet, !settings.disable_compression, &mut self.key) else {
-            return CacheResult::Miss(self.build(packet, state, settings, None));
+            return CacheResult::Miss(self.build(packet, state, settings, None, None));
         };
         let Some(entry) = self.entries.get_mut(&*self.key) else {
             return self.handle_miss(packet, state, settings);
@@ -291,7 +296,7 @@ impl DnsResponseCache {
 
     /// Handles a query that is not cached.
     fn handle_miss(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
-        let step = self.build(packet, state, settings, None);
+        let step = self.build(packet, state, settings, None, None);
         if let Some(Step::Reply(reply)) = &step
             && reply.source.is_some()
             && self.admits()
@@ -315,7 +320,7 @@ impl DnsResponseCache {
     /// Replaces an entry whose messages are no longer valid.
     fn renew(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
         let first = self.random.random_range(0..usize::MAX / 2);
-        let step = self.build(packet, state, settings, Some(first));
+        let step = self.build(packet, state, settings, Some(first), None);
         let Some(entry) = self.entries.get_mut(&*self.key) else { return CacheResult::Miss(step) };
 
         self.bytes -= mem::take(&mut entry.bytes);
@@ -325,11 +330,12 @@ impl DnsResponseCache {
             && message.len() <= MAX_MESSAGE_BYTES
         {
             entry.dependencies = Rows::new(source.clone(), state);
+            entry.selection = self.selection.take();
             entry.shuffled_records = *shuffled_records;
             entry.target_messages = target_messages(*shuffled_records);
             entry.until_rebuild = until_rebuild(*shuffled_records);
             entry.messages.push(message.as_slice().into());
-            entry.bytes = entry.dependencies.bytes() + MESSAGE_BYTES + message.len();
+            entry.bytes = entry.row_bytes() + MESSAGE_BYTES + message.len();
             self.bytes += entry.bytes;
             self.evict();
         } else {
@@ -340,11 +346,14 @@ impl DnsResponseCache {
 
     /// Adds a message to an entry, or replaces its oldest one.
     fn add_message(&mut self, packet: &[u8], state: &State, settings: &Settings) -> CacheResult {
-        let first = self.entries.get_mut(&*self.key).map(|entry| {
+        let mut first = None;
+        let mut selection = None;
+        if let Some(entry) = self.entries.get_mut(&*self.key) {
+            first = Some(entry.first);
+            selection.clone_from(&entry.selection);
             entry.first = entry.first.wrapping_add(1);
-            entry.first.wrapping_sub(1)
-        });
-        let step = self.build(packet, state, settings, first);
+        }
+        let step = self.build(packet, state, settings, first, selection);
         let entry = self.entries.get_mut(&*self.key);
         let (Some(entry), Some(Step::Reply(reply))) = (entry, &step) else { return CacheResult::Miss(step) };
 
@@ -368,11 +377,20 @@ impl DnsResponseCache {
     }
 
     /// Answers by the normal path. `first` is the position of the instance that comes first.
-    fn build(&mut self, packet: &[u8], state: &State, settings: &Settings, first: Option<usize>) -> Option<Step> {
+    fn build(
+        &mut self,
+        packet: &[u8],
+        state: &State,
+        settings: &Settings,
+        first: Option<usize>,
+        selection: Option<Arc<Selection>>,
+    ) -> Option<Step> {
         let mut context = QueryContext::new(&mut self.random, first);
         context.rights.clone_from(&self.rights);
+        context.selection = selection;
         let step = evaluate_query(packet, Transport::Udp, state, settings, &mut context);
         self.service = context.service;
+        self.selection = context.selection;
         step
     }
 
@@ -406,7 +424,7 @@ impl DnsResponseCache {
     pub(super) fn size(&self) -> (usize, usize) {
         let entry_bytes = |(key, entry): (&Arc<[u8]>, &Entry)| {
             let messages: usize = entry.messages.iter().map(|message| MESSAGE_BYTES + message.len()).sum();
-            ENTRY_BYTES + key.len() + entry.dependencies.bytes() + messages
+            ENTRY_BYTES + key.len() + entry.row_bytes() + messages
         };
         assert_eq!(self.entries.iter().map(entry_bytes).sum::<usize>(), self.bytes, "the books are wrong");
         assert_eq!(self.entries.len(), self.queue.len());
@@ -418,6 +436,7 @@ impl Entry {
     fn new(validated_at: u64) -> Self {
         Self {
             dependencies: Rows::State,
+            selection: None,
             validated_at,
             messages: Vec::new(),
             target_messages: 1,
@@ -429,6 +448,11 @@ impl Entry {
             tally: None,
             bytes: 0,
         }
+    }
+
+    /// The size of its references to rows.
+    fn row_bytes(&self) -> usize {
+        self.dependencies.bytes() + self.selection.as_ref().map_or(0, |selection| selection.bytes())
     }
 }
 

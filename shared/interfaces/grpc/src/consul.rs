@@ -146,7 +146,7 @@ impl ServerDiscoveryService for ConsulServices {
         let watch = ServersWatch {
             registry: self.registry.clone(),
             changes: self.registry.reads().reader.wait_for(&Topic::Service(Key::new(SERVER_SERVICE))),
-            access: authorization.authority.changes(),
+            access: authorization.changes(),
             authorization,
             _stream_permits: stream_permits,
             in_wan,

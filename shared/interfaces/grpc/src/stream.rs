@@ -17,7 +17,7 @@ use lictor_acl::{Authority, Credential, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_proto::v1;
 use lictor_reads::Reads;
-use lictor_registry::{model::Index, state::State};
+use lictor_registry::{model::Index, state::State, view::TopicWatch};
 use lictor_telemetry::metrics::APPLICATION_STREAMS;
 use tokio::{
     sync::mpsc,
@@ -101,6 +101,11 @@ impl Authorization {
     /// Whether the token still has these permissions.
     pub(crate) fn is_current(&self) -> bool {
         self.authority.still_has(&self.token, &self.rights)
+    }
+
+    /// Subscribes to everything that can change [`Self::is_current`].
+    pub(crate) fn changes(&self) -> TopicWatch {
+        self.authority.changes_of(&self.token)
     }
 }
 
@@ -218,7 +223,7 @@ impl<S: Selection> Watch<S> {
         // The list of all services needs the whole catalog, even if this node usually copies only a part.
         let is_always_empty = !topic.can_be_copied() && !self.authorization.rights.sees_any_service();
         let _whole = (!topic.can_be_copied() && !is_always_empty).then(|| reader.require_whole());
-        let access = self.authorization.authority.changes();
+        let access = self.authorization.changes();
         loop {
             // Register before reading the state, so that no change is missed in between.
             let next = waiting.next();

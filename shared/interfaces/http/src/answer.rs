@@ -196,6 +196,10 @@ impl Answer {
         matches!(&self.body, Content::Whole(body) if **body.plain() == *b"[]")
     }
 
+    pub(super) fn header(&self, name: &HeaderName) -> Option<&HeaderValue> {
+        self.headers.get(name)
+    }
+
     pub fn status(&self) -> StatusCode {
         self.status
     }

@@ -36,7 +36,9 @@ use super::{
 use crate::{
     TakeProfile,
     audit::Audit,
-    cache::{key_copies::KeyCopies, response_cache::ResponseCache, shared_reads::SharedReads},
+    cache::{
+        key_copies::KeyCopies, response_cache::ResponseCache, shared_reads::SharedReads, written_keys::WrittenKeys,
+    },
     control::Control,
     handlers::{
         agent::{consul_metrics::ConsulMetrics, profile::Profiler},
@@ -300,15 +302,9 @@ impl Context {
             self.wait_for_registration().await;
         }
 
-        let written_keys = match command {
-            Command::Key(_) => Some(request.parameter.as_str()),
-            Command::Session(_) | Command::Transaction(_) | Command::Timeline(_) => Some(""),
-            _ => None,
-        };
+        let keys = WrittenKeys::of_command(&command);
         let written = self.backend.write(command.by(self.author(request, cause)), &request.token).await;
-        if let Some(prefix) = written_keys {
-            self.key_copies.invalidate(prefix);
-        }
+        self.key_copies.invalidate(&keys);
         Ok(written?)
     }
 

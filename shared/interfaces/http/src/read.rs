@@ -432,7 +432,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
     };
 
     let waiting: Vec<_> = question.topics.iter().map(|topic| context.reader.wait_for(topic)).collect();
-    let access = context.authority.is_enabled().then(|| context.authority.changes());
+    let access = context.authority.is_enabled().then(|| context.authority.changes_of(&request.token));
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
     let is_remote = request.origin == Origin::OtherDatacenter;

@@ -136,7 +136,7 @@ async fn accept(shared: Arc<Shared>, address: SocketAddr, socket: TcpListener) {
 async fn sweep(shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
-        shared.routes.sweep();
+        shared.routes.sweep(&shared.node.reads.reader.load());
         shared.endpoints.sweep(IDLE_LIMIT);
         follow_forwarded(&shared);
     }

@@ -15,6 +15,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use lictor_acl::AuthenticatedCaller;
 use lictor_backend::BackendError;
 use lictor_reads::{Unresolved, ViewFault, destination::Destination};
 use lictor_registry::{
@@ -81,8 +82,10 @@ impl Routes {
         self.generation.load(SeqCst)
     }
 
-    pub fn sweep(&self) {
-        let is_useful = |plan: &Arc<Plan>| !plan.balancer.is_empty() && plan.made.elapsed() < RETENTION;
+    /// Drops the unused routes, except those whose instances may be called again.
+    pub fn sweep(&self, view: &State) {
+        let is_useful =
+            |plan: &Arc<Plan>| !plan.balancer.is_empty() && plan.made.elapsed() < RETENTION && !plan.has_ended(view);
         self.by_host
             .write()
             .retain(|_, route| Arc::strong_count(route) > 1 || route.plan.load().as_ref().is_some_and(is_useful));
@@ -133,7 +136,7 @@ impl Route {
             return plan;
         }
         // The task ends early only when the node stops.
-        let stopped = |_| Arc::new(Plan::new(shared, Err(ViewFault::Unfilled.into()), &Arc::default(), now));
+        let stopped = |_| Arc::new(Plan::new(shared, Err(ViewFault::Unfilled.into()), &Basis::default(), now));
         self.refresh(shared, turn).await.unwrap_or_else(stopped)
     }
 
@@ -162,9 +165,9 @@ impl Route {
         threads.spawn(async move {
             // Read first, so that a change during the resolution outdates the plan.
             let begun = Instant::now();
-            let state = shared.node.reads.reader.load_full();
+            let basis = Basis { state: shared.node.reads.reader.load_full(), caller: caller_of(&shared) };
 
-            let plan = Arc::new(Plan::new(&shared, route.resolve(&shared).await, &state, begun));
+            let plan = Arc::new(Plan::new(&shared, route.resolve(&shared).await, &basis, begun));
             route.plan.store(Some(plan.clone()));
             drop(turn);
             plan
@@ -186,11 +189,24 @@ impl Route {
     }
 }
 
-/// The indexes of what a plan depends on in the view.
-fn indexes(state: &State, service: Option<&Key>) -> [Index; 3] {
+/// What a plan is made from.
+#[derive(Default)]
+struct Basis {
+    state: Arc<State>,
+    caller: Option<Arc<AuthenticatedCaller>>,
+}
+
+/// The proxy's token, or else that of DNS, if this node knows it.
+fn caller_of(shared: &Shared) -> Option<Arc<AuthenticatedCaller>> {
+    let authority = &shared.node.reads.authority;
+    authority.identify_locally(&shared.settings.load().token.or(&authority.dns_credential()))
+}
+
+/// The indexes of the rows that a plan depends on in the view.
+fn indexes(state: &State, service: Option<&Key>) -> [Index; 2] {
     let service =
         service.map_or(state.index().min(Index(1)), |service| state.index_of(&Topic::Service(service.clone())));
-    [service, state.index_of(&Topic::Queries), state.index_of(&Topic::Access)]
+    [service, state.index_of(&Topic::Queries)]
 }
 
 pub(crate) struct Plan {
@@ -203,13 +219,17 @@ pub(crate) struct Plan {
     reasons: OnceCell<String>,
     /// The view at `begun`. While it is the current one, no index needs a lookup.
     state: Weak<State>,
-    indexes: [Index; 3],
+    indexes: [Index; 2],
+    access_index: Index,
+    /// `None` if the plan may depend on other tokens, as that of a prepared query.
+    caller: Option<Arc<AuthenticatedCaller>>,
     begun: Instant,
     made: Instant,
 }
 
 impl Plan {
-    fn new(shared: &Shared, resolved: Result<Destination, Unresolved>, state: &Arc<State>, begun: Instant) -> Self {
+    fn new(shared: &Shared, resolved: Result<Destination, Unresolved>, basis: &Basis, begun: Instant) -> Self {
+        let state = &basis.state;
         let reasons = OnceCell::new_with(resolved.as_ref().err().map(|error| match error {
             Unresolved::Denied(denial) => {
                 format!("\nthe proxy's token is not accepted: {denial} (see service_proxy.token)")
@@ -231,6 +251,8 @@ impl Plan {
             reasons,
             state: Arc::downgrade(state),
             indexes: indexes(state, local_service.as_ref()),
+            access_index: state.index_of(&Topic::Access),
+            caller: basis.caller.clone().filter(|_| !destination.is_query && destination.confirmed.is_none()),
             local_service,
             destination,
             begun,
@@ -240,7 +262,20 @@ impl Plan {
 
     fn matches_view(&self, shared: &Shared) -> bool {
         let view = shared.node.reads.reader.load();
-        self.state.as_ptr() == Arc::as_ptr(&view) || self.indexes == indexes(&view, self.local_service.as_ref())
+        if self.state.as_ptr() == Arc::as_ptr(&view) {
+            return true;
+        }
+        // Each login changes the index, but no permission of this token.
+        let has_same_caller =
+            || self.caller.as_ref().zip(caller_of(shared)).is_some_and(|(own, now)| Arc::ptr_eq(own, &now));
+        self.indexes == indexes(&view, self.local_service.as_ref())
+            && (self.access_index == view.index_of(&Topic::Access) || has_same_caller())
+    }
+
+    /// Whether the instances were from the view, which has none of them any more.
+    fn has_ended(&self, view: &State) -> bool {
+        let is_gone = |service: &Key| view.service(service.as_str()).is_none();
+        self.destination.confirmed.is_none() && self.local_service.as_ref().is_some_and(is_gone)
     }
 
     pub async fn require_instances(&self, shared: &Arc<Shared>, route: &Route) -> Result<(), Failure> {

@@ -96,6 +96,8 @@ pub enum Feature {
     Premises,
     /// Only an explicit claim takes the name of a host, and no other name gets its node ID.
     ExplicitClaims,
+    /// An expired deletion raises the index of its folder, and not that of all prefixes.
+    FolderTombstones,
 }
 
 impl Feature {
@@ -113,7 +115,7 @@ impl Feature {
                 ClusterLevel::V3
             }
             Self::Hosts | Self::SparseViews | Self::CallSeries | Self::FailoverErrors => ClusterLevel::V4,
-            Self::Premises | Self::ExplicitClaims => ClusterLevel::V5,
+            Self::Premises | Self::ExplicitClaims | Self::FolderTombstones => ClusterLevel::V5,
         }
     }
 }

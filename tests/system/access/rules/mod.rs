@@ -76,7 +76,7 @@ fn token_path(agent: &Agent, secret: &'static str) -> String {
     format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap())
 }
 
-fn delete_token(agent: &Agent, secret: &'static str) {
+pub fn delete_token(agent: &Agent, secret: &'static str) {
     assert_eq!(agent.http().send("DELETE", &token_path(agent, secret), &[], b"").unwrap().status, 200);
 }
 

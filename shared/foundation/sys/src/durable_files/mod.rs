@@ -70,6 +70,15 @@ fn write_and_rename(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>
     rename(&temporary, path)
 }
 
+/// Appends to an existing file. Durable on return. After a crash, a power loss or an error, it may have only a part of the bytes.
+pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    blocking(|| {
+        let mut file = File::options().append(true).open(path)?;
+        file.write_all(bytes)?;
+        file.sync_data()
+    })
+}
+
 /// Renames a file within its directory. Durable on return; the content must already be synced.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     blocking(|| files::rename(from, to))?;

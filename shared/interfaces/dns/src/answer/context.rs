@@ -8,6 +8,8 @@ use lictor_registry::{model::Node, state::Instance};
 use rand::{Rng, seq::SliceRandom};
 use smol_str::SmolStr;
 
+use super::Selection;
+
 /// The circumstances of one query: its client, the source of its data, and the order of instances.
 pub(crate) struct QueryContext<R> {
     pub random: R,
@@ -35,6 +37,8 @@ pub(crate) struct QueryContext<R> {
     pub is_stub: bool,
     /// Set by the answer: the service of this datacenter that the question is about, for counting.
     pub service: Option<SmolStr>,
+    /// Set by an answer about a service. The caller may pass it to the same question while that answer is valid.
+    pub selection: Option<Arc<Selection>>,
 }
 
 impl<R: Rng> QueryContext<R> {
@@ -52,6 +56,7 @@ impl<R: Rng> QueryContext<R> {
             awaited_nodes: Vec::new(),
             is_stub: false,
             service: None,
+            selection: None,
         }
     }
 

@@ -17,7 +17,7 @@ use crate::{
 const MAX_HOSTS: usize = 8;
 
 impl<R: Rng> Search<'_, R> {
-    pub(super) fn instances(&mut self, instances: &[&Candidate], ttl: u32) -> DnsAnswer {
+    pub(super) fn instances(&mut self, instances: &mut dyn Iterator<Item = Candidate>, ttl: u32) -> DnsAnswer {
         if self.record_type == RecordType::SRV {
             self.srv_records(instances, ttl)
         } else {
@@ -25,12 +25,12 @@ impl<R: Rng> Search<'_, R> {
         }
     }
 
-    fn address_records(&mut self, instances: &[&Candidate], ttl: u32) -> DnsAnswer {
+    fn address_records(&mut self, instances: &mut dyn Iterator<Item = Candidate>, ttl: u32) -> DnsAnswer {
         let mut seen = HashSet::new();
         let mut answers = Vec::new();
         let mut alias = None;
         for Candidate { instance, .. } in instances {
-            match address::of_instance(instance, self.record_type, self.name) {
+            match address::of_instance(&instance, self.record_type, self.name) {
                 Some(Location::Node(ip) | Location::Address(ip))
                     if records::fits(self.record_type, ip) && seen.insert(ip) =>
                 {
@@ -51,7 +51,7 @@ impl<R: Rng> Search<'_, R> {
         }
     }
 
-    fn srv_records(&mut self, instances: &[&Candidate], ttl: u32) -> DnsAnswer {
+    fn srv_records(&mut self, instances: &mut dyn Iterator<Item = Candidate>, ttl: u32) -> DnsAnswer {
         let mut answers = Vec::new();
         let mut additional = Vec::new();
         let mut seen = HashSet::new();
@@ -59,7 +59,8 @@ impl<R: Rng> Search<'_, R> {
         let mut nodes = HashSet::new();
         let mut hosts = 0;
         let mut unresolved = Vec::new();
-        for candidate @ Candidate { instance, .. } in instances {
+        for candidate in instances {
+            let instance = &candidate.instance;
             if answers.len() >= self.context.max_records {
                 break;
             }
@@ -83,7 +84,7 @@ impl<R: Rng> Search<'_, R> {
             }
             answers.push(records::server(self.name.clone(), ttl, candidate.weight(), port, target));
 
-            let adds_meta = self.settings.node_meta_txt && nodes.insert(&instance.node.name);
+            let adds_meta = self.settings.node_meta_txt && nodes.insert(instance.node.name.clone());
             let named = || records::node_name(&instance.node, self.settings, self.domain);
             if let Some(name) = adds_meta.then(named).flatten() {
                 additional.extend(records::meta(&name, ttl, &instance.node));

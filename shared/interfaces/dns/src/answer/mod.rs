@@ -12,6 +12,7 @@ mod empty_names;
 mod instances;
 mod nodes;
 mod reverse;
+mod selection;
 mod services;
 
 use hickory_proto::{
@@ -24,7 +25,7 @@ use lictor_registry::state::State;
 use rand::Rng;
 use smol_str::SmolStr;
 
-pub(super) use self::context::QueryContext;
+pub(super) use self::{context::QueryContext, selection::Selection};
 use super::{
     question::{self, Subject},
     records,

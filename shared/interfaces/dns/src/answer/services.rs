@@ -1,13 +1,15 @@
 //! Answers for the names of services, of their mesh proxies, and of prepared queries. `lictor_reads` selects the instances.
 
+use std::sync::Arc;
+
 use hickory_proto::op::ResponseCode;
 use lictor_base::duration;
 use lictor_config::dns::seconds;
-use lictor_reads::{ASKER, Known, LookupSubject, Question, Snapshot, Standing, Target};
+use lictor_reads::{ASKER, Known, LookupSubject, Question, Snapshot, Target};
 use lictor_registry::{model::Index, state::Topic};
-use rand::Rng;
+use rand::{Rng, SeedableRng, rngs::SmallRng};
 
-use super::{AnswerSource, DnsAnswer, Pending, Search, empty_names::has_longer_tag};
+use super::{AnswerSource, DnsAnswer, MAX_ALIASES, Pending, Search, Selection, empty_names::has_longer_tag};
 use crate::question::{Subject, about_instances};
 
 impl<R: Rng> Search<'_, R> {
@@ -18,6 +20,10 @@ impl<R: Rng> Search<'_, R> {
         }
         let Some(mut question) = about_instances(subject, self.settings) else { return self.no_such_name() };
         question.execution.client = self.context.requester.filter(|_| self.is_by_client(&question));
+
+        if let Some(selection) = self.context.selection.clone().filter(|_| self.keeps_selection(&question)) {
+            return self.encode_selection(&question, &selection);
+        }
 
         let is_remote = self.context.asks_servers || question.datacenter.is_some();
         if !is_remote && self.state.index() == Index(0) {
@@ -41,31 +47,47 @@ impl<R: Rng> Search<'_, R> {
         matches!(self.state.find_query(name), Ok(Some(query)) if query.service.near == ASKER)
     }
 
+    /// Whether the question is about the queried name and not an alias, and its order is random.
+    fn keeps_selection(&self, question: &Question<'_>) -> bool {
+        self.aliases_left == MAX_ALIASES && matches!(question.target, Target::Service(_))
+    }
+
     fn encode(&mut self, question: &Question<'_>, known: &Known) -> DnsAnswer {
-        // An instance with an invalid address gets no record, but its name exists.
-        let exists = |standing: Standing| standing.is_served() || standing == Standing::InvalidAddress;
-        let mut instances: Vec<_> = known.candidates().iter().filter(|own| exists(own.standing)).collect();
         let is_for_requester = question.execution.client.is_some();
-        if instances.is_empty() {
+        let selection = Selection::new(known);
+        if selection.len() == 0 {
             return DnsAnswer { is_for_requester, ..self.without_instances(question, known) };
         }
 
+        let answer = DnsAnswer { is_for_requester, ..self.encode_selection(question, &selection) };
+        if self.keeps_selection(question) {
+            self.context.selection = Some(Arc::new(selection));
+        }
+        answer
+    }
+
+    fn encode_selection(&mut self, question: &Question<'_>, selection: &Selection) -> DnsAnswer {
+        self.port.clone_from(&question.port);
+        let own_ttl = Some(&selection.dns_ttl).filter(|ttl| !ttl.is_empty()).and_then(|ttl| duration::parse(ttl).ok());
+        let ttl = own_ttl.as_ref().map_or_else(|| self.settings.service_ttl(&selection.service), seconds);
+
         // A prepared query has its own order.
         let is_service = matches!(question.target, Target::Service(_));
-        if is_service {
-            self.context.shuffle(&mut instances);
-        }
-        self.port.clone_from(&question.port);
-        let own_ttl = Some(&known.dns_ttl).filter(|ttl| !ttl.is_empty()).and_then(|ttl| duration::parse(ttl).ok());
-        let ttl = own_ttl.as_ref().map_or_else(|| self.settings.service_ttl(&known.service), seconds);
-        let found = self.instances(&instances, ttl);
+        let found = if is_service {
+            let random = SmallRng::from_rng(&mut self.context.random);
+            self.instances(&mut selection.shuffled(self.context.first, random), ttl)
+        } else {
+            self.instances(&mut selection.in_order(), ttl)
+        };
 
         // The other answers depend on several tables, so they are valid for one snapshot only.
         let source = match is_service && !question.wants_proxies {
-            true => self.source_of(&found, AnswerSource::Service(known.service.clone())),
+            true => self.source_of(&found, AnswerSource::Service(selection.service.clone())),
             false => AnswerSource::State,
         };
-        DnsAnswer { shuffled_records: instances.len().max(found.shuffled_records), source, is_for_requester, ..found }
+        // C libraries also ask for the type of address that no instance has.
+        let shuffled_records = if found.answers.is_empty() { 0 } else { selection.len().max(found.shuffled_records) };
+        DnsAnswer { shuffled_records, source, ..found }
     }
 
     fn without_instances(&self, question: &Question<'_>, known: &Known) -> DnsAnswer {

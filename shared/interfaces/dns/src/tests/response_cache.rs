@@ -241,6 +241,31 @@ fn a_change_elsewhere_keeps_an_answer_and_one_of_its_own_does_not() {
 }
 
 #[test]
+fn further_orders_read_no_instance_and_an_empty_answer_has_none() {
+    let mut asking = Asking::new(many(200));
+    let [web, other_family] = [RecordType::A, RecordType::AAAA].map(|kind| question("web.service.consul.", kind));
+    for question in [&web, &web, &other_family, &other_family] {
+        asking.message(question);
+    }
+    assert!(asking.is_ready(&other_family));
+
+    // The cache still takes the other state for current, so only a new selection would look at this one.
+    let mut first_records = BTreeSet::new();
+    for _ in 0..100 {
+        let result = asking.ready.evaluate_query(
+            &web.to_vec().unwrap(),
+            &State::default(),
+            &asking.settings,
+            None,
+            &mut Vec::new(),
+        );
+        let CacheResult::Miss(Some(Step::Reply(reply))) = result else { panic!("{result:?}") };
+        first_records.insert(Message::from_vec(&reply.message).unwrap().answers[0].to_string());
+    }
+    assert_eq!(first_records.len(), 100);
+}
+
+#[test]
 fn cached_responses_expire_with_another_lineage() {
     // The same indexes with different rows, as after the registry was rebuilt.
     let mut before = Catalog::default();

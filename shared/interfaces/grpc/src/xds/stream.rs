@@ -120,7 +120,7 @@ fn for_log(text: &str) -> String {
 impl<V: Variant> Session<V> {
     async fn run(mut self) -> Result<Infallible, CloseReason> {
         let reader = self.reads.reader.clone();
-        let access = self.authorization.authority.changes();
+        let access = self.authorization.changes();
         let mut watched = self.watched().map_err(CloseReason::Refused)?;
         loop {
             // Register before reading the state, so that no change is missed in between.

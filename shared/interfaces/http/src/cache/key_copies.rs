@@ -5,7 +5,8 @@
 //!
 //! Its queries wait at the server that the view follows, so a copy has the age of the view. While no server can be
 //! reached, it keeps answering. After a write through
-//! this node, the affected copies are read from the leader again, so that they never return an older value.
+//! this node, the affected copies are read from the leader again, so that they never return an older value. The end of a session may
+//! affect any copy. While there is a leader, reads then go to a server again, until a response has the index of the copy.
 //!
 //! Callers with different permissions have different copies. A copy is updated with one caller's token, and ends
 //! when the permissions of that token change (`copy_terms`). Unused copies are dropped.
@@ -35,9 +36,17 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::response_cache::{CacheRef, CurrentAnswer, key_parameters, question_key};
+use super::{
+    response_cache::{CacheRef, CurrentAnswer, key_parameters, question_key},
+    written_keys::WrittenKeys,
+};
 use crate::{
-    Context, Failure, answer::Answer, counting::UsageSubject, params::Options, read::cached_response, remote,
+    Context, Failure,
+    answer::Answer,
+    counting::UsageSubject,
+    params::Options,
+    read::{INDEX, cached_response},
+    remote,
     route::Request,
 };
 
@@ -86,6 +95,9 @@ struct Content {
     is_interrupted: bool,
     /// How often a write has discarded the response.
     restarts: u64,
+    /// How many writes may have ended a session, and how many of them the response is known to include.
+    session_ends: u64,
+    included_session_ends: u64,
     /// The reads before there is a copy, and when the first of them was.
     reads: u32,
     since: Instant,
@@ -117,18 +129,23 @@ impl KeyCopies {
             }
         }
 
+        let Some(copy) = copy else { return remote::fetch(context, request).await };
+        let session_ends = copy.content.lock().session_ends;
         let answer = remote::fetch(context, request).await?;
-        if let Some(copy) = copy.filter(|copy| copy.count_read()) {
+        copy.confirm(&answer, session_ends);
+        if copy.count_read() {
             copies.follow(context, question, copy, request);
         }
         Ok(answer)
     }
 
-    /// Reads the copies again that a write of this key, or of the keys below it, may change. An empty key means all copies.
-    pub(crate) fn invalidate(&self, key: &str) {
+    /// Call it after each write through this node, also one that has failed.
+    pub(crate) fn invalidate(&self, written: &WrittenKeys) {
         for copy in self.copies.lock().values() {
-            if key.starts_with(&copy.key) || copy.key.starts_with(key) {
+            if written.names_any_below(&copy.key) {
                 copy.restart();
+            } else if written.may_end_sessions {
+                copy.content.lock().session_ends += 1;
             }
         }
     }
@@ -176,7 +193,15 @@ impl KeyCopies {
 
 impl KeyCopy {
     fn new(key: &str, backend: Arc<dyn Backend>) -> Self {
-        let content = Content { answer: None, is_interrupted: false, restarts: 0, reads: 0, since: Instant::now() };
+        let content = Content {
+            answer: None,
+            is_interrupted: false,
+            restarts: 0,
+            session_ends: 0,
+            included_session_ends: 0,
+            reads: 0,
+            since: Instant::now(),
+        };
         Self {
             key: key.to_owned(),
             content: Mutex::new(content),
@@ -195,6 +220,15 @@ impl KeyCopy {
         }
         content.reads = content.reads.saturating_add(1);
         content.reads == READS_BEFORE_COPY
+    }
+
+    /// Compares the copy with a server's response to a read that began after so many ends of sessions.
+    fn confirm(&self, response: &Answer, session_ends: u64) {
+        let mut content = self.content.lock();
+        let is_same = |own: &Answer| own.status() == response.status() && own.header(&INDEX) == response.header(&INDEX);
+        if content.answer.as_ref().is_some_and(is_same) {
+            content.included_session_ends = content.included_session_ends.max(session_ends);
+        }
     }
 
     fn is_followed(&self) -> bool {
@@ -222,7 +256,8 @@ impl CurrentAnswer for KeyCopy {
         let answer = content.answer.as_ref()?;
         self.used.store(true, Relaxed);
         // After an outage, the view is current sooner than the copy.
-        if content.is_interrupted && self.backend.contact().is_current() {
+        let may_be_outdated = content.is_interrupted || content.included_session_ends < content.session_ends;
+        if may_be_outdated && self.backend.contact().is_current() {
             return None;
         }
         answer.try_clone()

@@ -7,3 +7,4 @@ pub mod remote_copies;
 pub mod response_cache;
 pub mod shared_body;
 pub mod shared_reads;
+pub mod written_keys;

@@ -37,7 +37,7 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
     let name = request.query.filled("name");
 
     let mut changes = context.events.changes();
-    let access = context.authority.changes();
+    let access = context.authority.changes_of(&request.token);
     let time_out = tokio::time::sleep(with_jitter(options.wait));
     tokio::pin!(time_out);
     let mut waits = true;

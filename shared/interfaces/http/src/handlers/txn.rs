@@ -19,6 +19,7 @@ use lictor_registry::{
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
+    cache::written_keys::WrittenKeys,
     json::txn::{Operations, ReadTransactionRow, TransactionRow, operations},
     params::Options,
     read::with_contact,
@@ -46,7 +47,9 @@ pub(crate) async fn transact(context: &Context, request: &Request) -> Result<Ans
     let needs_catalog = |step: &Result<_, _>| matches!(step, Err(_) | Ok(Operation::Put(..) | Operation::Remove(..)));
     if writes && context.reader.load().is_partial() && decoded.steps.iter().any(needs_catalog) {
         // The permission for an operation may depend on a row that this node does not have.
-        return write_at_server(context, request).await;
+        let mut keys = WrittenKeys::of_operations(decoded.steps.iter().flatten());
+        keys.may_end_sessions = true;
+        return write_at_server(context, request, &keys).await;
     }
 
     if writes {
@@ -133,13 +136,13 @@ fn is_scan(state: &StateWithKeys, operation: &Operation) -> bool {
 }
 
 /// Lets the leader execute the transaction, and waits until later reads at this node see its changes.
-async fn write_at_server(context: &Context, request: &Request) -> Result<Answer, Failure> {
+async fn write_at_server(context: &Context, request: &Request, keys: &WrittenKeys) -> Result<Answer, Failure> {
     let answer = remote::fetch_once(context, request).await;
     if answer.as_ref().is_ok_and(|answer| answer.status().is_success()) {
         // The transaction has succeeded, even if this fails.
         let _ = context.reads.ensure(Mode::Leader).await;
     }
-    context.key_copies.invalidate("");
+    context.key_copies.invalidate(keys);
     answer
 }
 
@@ -150,10 +153,11 @@ async fn write(
     errors: Vec<OperationError>,
 ) -> Result<Answer, Failure> {
     let (results, errors) = if errors.is_empty() {
+        let keys = WrittenKeys::of_operations(&operations);
         let written = match context.propose(request, Command::Transaction(operations)).await {
             // A sidecar does not know the node of a session, so let a server determine which operation is denied.
             Err(Failure::Backend(BackendError::Denied(_))) if !context.is_server() => {
-                return write_at_server(context, request).await;
+                return write_at_server(context, request, &keys).await;
             }
             written => written?,
         };

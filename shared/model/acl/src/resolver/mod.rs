@@ -1,8 +1,8 @@
 //! Resolves a credential to its permissions, on this node.
 //!
 //! Most tokens and policies are in the node's own view, so no network request is needed, and a revoked token becomes
-//! invalid as soon as the view shows that. The result is cached for each credential until any access control data
-//! changes, and equal permissions are shared. The cache is limited and does not store unknown secrets.
+//! invalid as soon as the view shows that. The result is cached for each credential until its token, roles or policies
+//! change, and equal permissions are shared. The cache is limited and does not store unknown secrets.
 //!
 //! A token that the view lacks may exist nevertheless: the view may lag, be empty or withheld, or belong to a secondary
 //! datacenter. [`Authority::identify_locally`] uses only local data. [`Authority::identify`] also asks other nodes
@@ -197,7 +197,7 @@ impl Authority {
         let differences = self.configured.differences(&servers);
         self.settings.store(Arc::new(self.configured.restricted_by(&servers)));
         self.server_settings.store(Some(Arc::new(servers)));
-        self.reader.wake(Topic::Access);
+        self.wake_all();
         differences
     }
 
@@ -205,6 +205,18 @@ impl Authority {
     #[must_use]
     pub fn changes(&self) -> TopicWatch {
         self.reader.wait_for(&Topic::Access)
+    }
+
+    /// As [`Authority::changes`], without the changes of other tokens.
+    #[must_use]
+    pub fn changes_of(&self, credential: &Credential) -> TopicWatch {
+        self.reader.wait_for(&Topic::Token(SecretDigest::of(credential.expose())))
+    }
+
+    /// Call it after a change outside of the view.
+    fn wake_all(&self) {
+        self.reader.wake(Topic::Access);
+        self.reader.wake(Topic::AnyToken);
     }
 
     /// The node's own tokens.
@@ -215,7 +227,7 @@ impl Authority {
     /// Replaces the node's own tokens, and wakes the subscribers of [`Authority::changes`].
     pub fn set_own(&self, tokens: OwnTokens) {
         self.own.store(Arc::new(tokens));
-        self.reader.wake(Topic::Access);
+        self.wake_all();
     }
 
     pub fn membership(&self) -> Guard<Arc<Membership>> {
@@ -225,7 +237,7 @@ impl Authority {
     /// Wakes the subscribers of [`Authority::changes`].
     pub fn set_membership(&self, membership: Membership) {
         self.membership.store(Arc::new(membership));
-        self.reader.wake(Topic::Access);
+        self.wake_all();
     }
 
     /// The state of the replication from the primary datacenter.

@@ -19,13 +19,13 @@ use lictor_base::{ticks::next_tick, time::Time};
 use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
     model::{ANONYMOUS, AccessToken, Index, Secret},
-    state::{AccessRow, Loader, Record, State, Topic},
+    state::{AccessRow, Loader, Record, State},
     view::Contact,
 };
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::{AuthenticatedCaller, Authority, own_token, rules_of, token_of};
 use crate::{Credential, Denial, DownPolicy, Membership, Rights, Settings};
@@ -315,7 +315,7 @@ impl Authority {
         };
         let for_cache = async {
             loop {
-                sleep(REFRESH).await;
+                next_tick(REFRESH).await;
                 for secrets in self.remote.sweep().chunks(TOKENS_AT_ONCE) {
                     self.refresh(secrets).await;
                 }
@@ -335,7 +335,7 @@ impl Authority {
             Err(_) => settings.down_policy == DownPolicy::Deny,
         };
         if has_changed {
-            self.reader.wake(Topic::Access);
+            self.wake_all();
         }
     }
 }
@@ -352,6 +352,7 @@ mod tests {
         command::{AccessCommand, Command},
         view::{self, Writer},
     };
+    use tokio::time::sleep;
     use uuid::Uuid;
 
     use super::*;

@@ -31,7 +31,7 @@ impl StateWithKeys {
     /// Deterministic. After a restore, the state has a later index.
     pub fn apply(&mut self, index: Index, time: Time, command: &Command) -> Applied {
         self.index = index;
-        self.keys.forget(time);
+        self.expire_keys(time);
         self.timeline.forget(time);
         self.forget_stale_restore(time);
 

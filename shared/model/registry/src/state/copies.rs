@@ -123,7 +123,10 @@ impl State {
                     touched.extend(self.queries().map(|query| Topic::Query(query.id)));
                     self.queries = Queries::default();
                 }
-                CommonTables::Access => self.access = AccessTables::default(),
+                CommonTables::Access => {
+                    touched.insert(Topic::AnyToken);
+                    self.access = AccessTables::default();
+                }
                 CommonTables::Autopilot => self.autopilot = None,
             }
         }
@@ -234,7 +237,7 @@ impl State {
             return true;
         }
         match topic {
-            Topic::Queries | Topic::Query(_) | Topic::Access => true,
+            Topic::Queries | Topic::Query(_) | Topic::Access | Topic::Token(_) | Topic::AnyToken => true,
             Topic::Service(_) => self.has_own_only(topic),
             Topic::Nodes
             | Topic::Timeline

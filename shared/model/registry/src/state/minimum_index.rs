@@ -59,6 +59,8 @@ impl Floors {
             Topic::Proxies(key) if !state.has_proxies(key) => self.services_gone = floor,
             Topic::Node(key) if !state.nodes.contains_key(key) => self.nodes_gone = floor,
             Topic::Query(id) if state.query(*id).is_none() => self.queries_gone = floor,
+            // Nobody reads their indexes.
+            Topic::Token(_) | Topic::AnyToken => {}
             _ => _ = self.topics.insert(topic.clone(), floor),
         }
     }

@@ -13,6 +13,7 @@
 //! | `checks` | node, check ID | the check |
 //! | `bound` | node, service ID (empty: the node's own), check ID | the same check, indexed by its subject |
 //! | `critical` | node, check ID | the same check, if it is critical |
+//! | `session_checks` | node, session name, check ID | the same check, if it follows sessions |
 //! | `names` | service name | its number of instances and the index of its last change |
 //! | `proxies` | service name, name of its proxies' service | how many instances these are |
 //! | `coordinates` | node | the node's network coordinate |
@@ -108,7 +109,7 @@ use self::{
     minimum_index::Floors,
     queries::Queries,
     restore::Staged,
-    row_set::{ByAddress, ByNode, BySubject, RowSet},
+    row_set::{ByAddress, ByNode, BySession, BySubject, RowSet},
     sessions::Sessions,
 };
 use crate::{
@@ -128,6 +129,7 @@ lictor_sys::thread_safe! {
         checks: RowSet<Check, ByNode>,
         bound: RowSet<Check, BySubject>,
         critical: RowSet<Check, ByNode>,
+        session_checks: RowSet<Check, BySession>,
         names: OrdMap<Key, ServiceEntry>,
         instances: OrdMap<(Key, Key, Key), Arc<Instance>>,
         addressed: RowSet<Service, ByAddress>,
@@ -371,13 +373,13 @@ impl State {
             Topic::Coordinates => self.indexes.coordinates,
             // Without the rows, any change of a key may concern this topic.
             Topic::Key(_) | Topic::Prefix(_) if self.keys.rows.is_detached => self.keys.index,
-            Topic::Key(key) => self.keys.index_of(key),
-            Topic::Prefix(prefix) => self.keys.index_below(prefix),
+            Topic::Key(key) => self.index_of_key(key),
+            Topic::Prefix(prefix) => self.index_of_prefix(prefix),
             Topic::Sessions => self.sessions.index,
             Topic::Session(id) => self.sessions.index_of(*id),
             Topic::SessionsOf(node) => self.sessions.index_on(node),
             Topic::Queries => self.indexes.queries,
-            Topic::Access => self.indexes.access,
+            Topic::Access | Topic::Token(_) | Topic::AnyToken => self.indexes.access,
             Topic::Timeline => self.timeline.head.last_event,
             Topic::Query(id) => self.query(*id).map_or(self.indexes.queries_gone, |query| query.modify_index),
         };

@@ -160,6 +160,18 @@ impl State {
         (since.is_none() || !rows.is_empty()).then_some(CommonPart { is_whole: since.is_none(), rows })
     }
 
+    /// A state with only the common tables, which shares their memory.
+    #[must_use]
+    pub fn only_common_tables(&self) -> Self {
+        Self {
+            queries: self.queries.clone(),
+            access: self.access.clone(),
+            autopilot: self.autopilot.clone(),
+            indexes: self.indexes,
+            ..Self::default()
+        }
+    }
+
     /// An index that grows with every change of the common tables.
     pub fn common_index(&self) -> Index {
         let index = |group| match group {

@@ -27,6 +27,8 @@ pub(super) enum ByNode {}
 pub(super) enum BySubject {}
 /// By address, node and ID.
 pub(super) enum ByAddress {}
+/// By node, the name of the followed session, and ID.
+pub(super) enum BySession {}
 
 impl Order<Service> for ByNode {
     fn names(row: &Service) -> [&str; 3] {
@@ -49,6 +51,12 @@ impl Order<Check> for ByNode {
 impl Order<Check> for BySubject {
     fn names(row: &Check) -> [&str; 3] {
         [&row.node, &row.service_id, &row.id]
+    }
+}
+
+impl Order<Check> for BySession {
+    fn names(row: &Check) -> [&str; 3] {
+        [&row.node, &row.definition.session_name, &row.id]
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
     lineage::{Lineage, Position},
     model::{
         Autopilot, Check, CheckId, ConsulRecord, Drain, Host, Index, Key, KeyValue, Node, NodeCoordinate, NodeName,
-        PreparedQuery, Service, ServiceId, ServiceName, Session, Status,
+        PreparedQuery, SESSION, Service, ServiceId, ServiceName, Session, Status,
         timeline::{Block, Head, Mark, Scope, Series},
     },
 };
@@ -299,6 +299,13 @@ impl State {
         } else if old.as_ref().is_some_and(|old| old.status == Status::Critical) {
             self.critical.remove_row(check);
         }
+
+        if let Some(old) = old.as_ref().filter(|old| old.kind == SESSION) {
+            self.session_checks.remove_row(old);
+        }
+        if check.kind == SESSION {
+            self.session_checks.put(check.clone());
+        }
         old
     }
 
@@ -307,6 +314,7 @@ impl State {
         let old = self.checks.remove(&[node, id])?;
         self.bound.remove_row(&old);
         self.critical.remove_row(&old);
+        self.session_checks.remove_row(&old);
         Some(old)
     }
 

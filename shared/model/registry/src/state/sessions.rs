@@ -11,23 +11,40 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
+use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::{Row, State, Topic, apply::Changes};
 use crate::{
     command::{Refusal, SessionCommand},
     level::Feature,
-    model::{Check, Index, Key, NodeName, SESSION, Session, Status},
+    model::{Check, Index, Key, SESSION, Session, Status},
 };
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     pub rows: OrdMap<Uuid, Arc<Session>>,
-    by_node: OrdSet<(Key, Uuid)>,
+    /// By node.
+    groups: OrdSet<(Key, Group, Uuid)>,
     /// The index of the last change of any session.
     pub index: Index,
     /// The index at which a session last ended. It applies to all sessions that do not exist.
     pub gone: Index,
+}
+
+/// Some sessions of a node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    All,
+    Named(SmolStr),
+    WithCheck(Key),
+}
+
+/// The entries of a session in [`Sessions::groups`].
+fn groups_of(session: &Session) -> impl Iterator<Item = (Key, Group, Uuid)> {
+    let checks = session.checks().map(|id| Group::WithCheck(id.key()));
+    let groups = [Group::All, Group::Named(session.name.clone())].into_iter().chain(checks);
+    groups.map(|group| (session.node.key(), group, session.id))
 }
 
 impl Sessions {
@@ -36,9 +53,14 @@ impl Sessions {
         self.rows.get(&id).map_or(self.gone, |session| session.modify_index)
     }
 
-    fn on_node<'a>(&'a self, node: &'a Key) -> impl Iterator<Item = &'a Arc<Session>> {
-        let ids = self.by_node.range((node.clone(), Uuid::nil())..).take_while(move |(n, _)| n == node);
-        ids.filter_map(|(_, id)| self.rows.get(id))
+    /// The IDs in order.
+    fn in_group(&self, node: &Key, group: Group) -> impl Iterator<Item = Uuid> + use<'_> {
+        let first = (node.clone(), group.clone(), Uuid::nil());
+        self.groups.range(first..=(node.clone(), group, Uuid::max())).map(|(_, _, id)| *id)
+    }
+
+    fn on_node(&self, node: &Key) -> impl Iterator<Item = &Arc<Session>> + use<'_> {
+        self.in_group(node, Group::All).filter_map(|id| self.rows.get(&id))
     }
 
     /// The index of the last change of a node's sessions.
@@ -49,13 +71,15 @@ impl Sessions {
 
     /// Inserts a row unchanged.
     pub fn put(&mut self, session: Arc<Session>) {
-        self.by_node.insert((session.node.key(), session.id));
+        self.groups.extend(groups_of(&session));
         self.rows.insert(session.id, session);
     }
 
     fn remove(&mut self, id: Uuid) -> Option<Arc<Session>> {
         let session = self.rows.remove(&id)?;
-        self.by_node.remove(&(session.node.key(), id));
+        for entry in groups_of(&session) {
+            self.groups.remove(&entry);
+        }
         Some(session)
     }
 }
@@ -111,7 +135,7 @@ impl State {
     }
 
     fn update_session_checks(&mut self, session: &Session, status: Status, description: &str, changes: &mut Changes) {
-        let checks = self.node_checks(&session.node);
+        let checks = self.session_checks.below([&session.node, &session.name]);
         let checks =
             checks.filter(|check| self.follows_sessions(check) && check.definition.session_name == session.name);
         for check in checks.cloned().collect::<Vec<_>>() {
@@ -134,26 +158,54 @@ impl State {
 
         self.release_session_keys(&session, changes);
         self.end_queries_of(id, changes);
-        if self.sessions.on_node(&session.node.key()).all(|other| other.name != session.name) {
+        if self.sessions.in_group(&session.node.key(), Group::Named(session.name.clone())).next().is_none() {
             self.update_session_checks(&session, Status::Critical, "is invalid", changes);
         }
     }
 
     /// Ends the sessions that depend on this row, after the row has changed.
     pub(super) fn end_sessions_of(&mut self, row: &Row, changes: &mut Changes) {
-        let ended: Vec<Uuid> = match row {
-            Row::Check(check) if check.status == Status::Critical => self.sessions_with_check(&check.node, &check.id),
-            Row::CheckGone(node, id) => self.sessions_with_check(node, id),
-            Row::NodeGone(node) => self.sessions.on_node(&node.key()).map(|session| session.id).collect(),
+        let (node, group) = match row {
+            Row::Check(check) if check.status == Status::Critical => (&check.node, Group::WithCheck(check.id.key())),
+            Row::CheckGone(node, id) => (node, Group::WithCheck(id.key())),
+            Row::NodeGone(node) => (node, Group::All),
             _ => return,
         };
+        let ended: Vec<Uuid> = self.sessions.in_group(&node.key(), group).collect();
         ended.into_iter().for_each(|id| self.end_session(id, changes));
     }
+}
 
-    fn sessions_with_check(&self, node: &NodeName, check: &str) -> Vec<Uuid> {
-        let node = node.key();
-        let check = Key::new(check);
-        let bound = self.sessions.on_node(&node).filter(|session| session.checks().any(|id| id.key() == check));
-        bound.map(|session| session.id).collect()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_has_only_its_own_sessions_until_they_end() {
+        let mut sessions = Sessions::default();
+        for (number, node, name, check) in
+            [(1, "a", "x", "c"), (2, "A", "X", "C"), (3, "a", "x", "d"), (4, "b", "x", "c")]
+        {
+            let id = Uuid::from_u128(number);
+            let session = Session {
+                id,
+                node: node.into(),
+                name: name.into(),
+                node_checks: vec![check.into()],
+                ..Session::default()
+            };
+            sessions.put(Arc::new(session));
+        }
+        for (group, expected) in [
+            (Group::All, &[1, 2, 3][..]),
+            (Group::Named("x".into()), &[1, 3]),
+            (Group::WithCheck(Key::new("c")), &[1, 2]),
+        ] {
+            let found: Vec<u128> = sessions.in_group(&Key::new("a"), group.clone()).map(|id| id.as_u128()).collect();
+            assert_eq!(found, expected, "{group:?}");
+        }
+
+        (1..=4).for_each(|number| drop(sessions.remove(Uuid::from_u128(number))));
+        assert!(sessions.groups.is_empty());
     }
 }

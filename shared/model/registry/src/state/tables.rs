@@ -354,13 +354,13 @@ impl State {
         CommonTables::all().filter_map(CommonTables::topic)
     }
 
-    /// A sidecar stores its state again when any of these indexes changes.
+    /// A sidecar stores its whole state again when any of these indexes changes. They leave out the common tables.
     pub fn significant_indexes(&self) -> impl Iterator<Item = Index> {
         let of_tables = Table::ALL.iter().flat_map(|table| match table.sidecars() {
             Sidecars::Whole(topics) if !self.is_partial() => topics,
             Sidecars::Whole(_) | Sidecars::All(_) | Sidecars::None => &[],
         });
-        of_tables.chain(self.copied_topics()).map(|topic| self.index_of(topic)).chain([self.common_index()])
+        of_tables.chain(self.copied_topics()).map(|topic| self.index_of(topic)).chain([self.restored()])
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use crate::model::{Index, Key, Status};
+use crate::model::{Index, Key, SecretDigest, Status};
 
 /// The subject of a blocking query.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,6 +44,10 @@ pub enum Topic {
     Query(Uuid),
     /// All access control data.
     Access,
+    /// The permissions of the token with this secret. It only wakes readers: its index is that of [`Topic::Access`].
+    Token(SecretDigest),
+    /// Stands for every [`Topic::Token`] in a change that can affect any permission.
+    AnyToken,
     /// The events of the timeline.
     Timeline,
 }
@@ -83,7 +87,7 @@ pub struct Indexes {
 pub struct CoordinationIndexes {
     /// The last change of a key.
     pub keys: Index,
-    /// The latest expired deletion of a key.
+    /// The latest deletion of a key whose folder is not remembered.
     pub keys_forgotten: Index,
     /// The last change of a session.
     pub sessions: Index,
@@ -94,7 +98,7 @@ pub struct CoordinationIndexes {
 }
 
 /// Calls `wake` for all subscribers of a touched topic and, for a key, of its prefixes. A touched prefix stands for all
-/// keys that begin with it. The cost depends mainly on the number of matching topics, not on that of all subscriptions.
+/// keys that begin with it, and [`Topic::AnyToken`] for all tokens. The cost depends mainly on the number of matching topics, not on that of all subscriptions.
 pub fn for_each_woken<W>(waiting: &BTreeMap<Topic, W>, touched: &Topic, mut wake: impl FnMut(&Topic, &W)) {
     if let Some(waiting) = waiting.get(touched) {
         wake(touched, waiting);
@@ -113,6 +117,10 @@ pub fn for_each_woken<W>(waiting: &BTreeMap<Topic, W>, touched: &Topic, mut wake
                 inside.take_while(|(topic, _)| is_inside(topic)).for_each(|(topic, waiting)| wake(topic, waiting));
             }
             (prefix, Bound::Excluded(touched.clone()))
+        }
+        Topic::AnyToken => {
+            let tokens = waiting.range((Bound::Excluded(Topic::Access), Bound::Excluded(Topic::AnyToken)));
+            return tokens.for_each(|(topic, waiting)| wake(topic, waiting));
         }
         _ => return,
     };

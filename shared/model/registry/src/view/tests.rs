@@ -166,7 +166,9 @@ fn all_topics() -> Vec<Topic> {
 /// Everything that a response about a topic can contain.
 fn answer(state: &State, topic: &Topic) -> String {
     match topic {
-        Topic::Access => format!("{:?}", state.access_policies().collect::<Vec<_>>()),
+        Topic::Access | Topic::Token(_) | Topic::AnyToken => {
+            format!("{:?}", state.access_policies().collect::<Vec<_>>())
+        }
         Topic::Nodes => format!("{:?}", state.nodes().collect::<Vec<_>>()),
         Topic::Node(key) => {
             let services = state.node_services(key.as_str());

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     Context, Failure,
     answer::Answer,
+    cache::written_keys::WrittenKeys,
     json::history::{GapRow, Keys, RestoredRow},
     params::switch,
     remote,
@@ -50,7 +51,7 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
     }
     if !context.is_server() {
         let answer = remote::fetch_once(context, request).await;
-        context.key_copies.invalidate("");
+        context.key_copies.invalidate(&WrittenKeys::of_scope(scope));
         return answer;
     }
 

@@ -94,7 +94,8 @@ async fn a_blocked_list_of_events_ends_with_its_token() {
     let server = server().await;
     let (accessor, secret) = token(&server, "").await;
     let deletion = async {
-        while !server.context.reader.is_waited_for(&lictor_registry::state::Topic::Access) {
+        let topic = lictor_registry::state::Topic::Token(lictor_registry::model::SecretDigest::of(&secret));
+        while !server.context.reader.is_waited_for(&topic) {
             tokio::task::yield_now().await;
         }
         send(&server, Method::DELETE, &format!("/v1/acl/token/{accessor}"), &Value::Null).await

@@ -91,3 +91,31 @@ async fn large_values_are_not_copied() {
         assert!(is_forwarded(&sidecar, PATH).await);
     }
 }
+
+#[tokio::test]
+async fn a_write_of_other_keys_cancels_no_query() {
+    let server = server().await;
+    let sidecar = sidecar(&server).await;
+    wait_for_copy(&sidecar, PATH).await;
+    let first_queries = || {
+        let is_first = |path: &str| path.starts_with("/v1/kv/a?") && !path.contains("stale");
+        sidecar.backend.fetches().iter().filter(|fetch| is_first(&fetch.path_and_query)).count()
+    };
+    assert_eq!(first_queries(), 1);
+
+    let destroy = format!("/v1/session/destroy/{}", uuid::Uuid::from_u128(1));
+    for (path, body, needs_confirmation) in [
+        ("/v1/txn", r#"[{"KV": {"Verb": "set", "Key": "b"}}, {"KV": {"Verb": "delete-tree", "Key": "c"}}]"#, false),
+        ("/v1/session/create", r#"{"NodeChecks": []}"#, false),
+        (&destroy, "", true),
+        ("/v1/catalog/deregister", r#"{"Node": "other"}"#, true),
+    ] {
+        assert_eq!(sidecar.send(Method::PUT, path, body).await.status, StatusCode::OK, "{path}");
+        let forwarded = [is_forwarded(&sidecar, PATH).await, is_forwarded(&sidecar, PATH).await];
+        assert_eq!((forwarded, first_queries()), ([needs_confirmation, false], 1), "{path}");
+    }
+
+    sidecar.send(Method::PUT, "/v1/txn", r#"[{"KV": {"Verb": "delete-tree", "Key": ""}}]"#).await;
+    wait_for_copy(&sidecar, PATH).await;
+    assert_eq!(first_queries(), 2);
+}

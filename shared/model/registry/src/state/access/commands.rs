@@ -20,9 +20,10 @@ const MAX_ROWS: usize = 64 * 1024;
 
 impl State {
     pub(in crate::state) fn put_access(&mut self, row: &AccessRow, touched: &mut ChangedTopics) {
+        touched.insert(Topic::Access);
+        touched.extend(self.access.affected_tokens(row));
         self.access.put(row);
         self.indexes.access = self.index;
-        touched.insert(Topic::Access);
     }
 
     pub(in crate::state) fn change_access(&mut self, row: AccessRow, changes: &mut Changes) {

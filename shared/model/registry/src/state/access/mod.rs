@@ -4,7 +4,7 @@
 //! sidecars and archives get only their digests ([`AccessToken::without_secret`]).
 //!
 //! Tokens and roles refer to policies and roles by ID. A deleted policy or role remains in the references but has no
-//! effect. All tables share one topic, because any change can affect any caller's permissions.
+//! effect. All tables share one index. A change of a token wakes only the callers with that token, because each login is one.
 
 mod commands;
 
@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::State;
-use crate::model::{AccessToken, AuthMethod, BindingRule, Index, Policy, Role, Secret, SecretDigest};
+use super::{State, Topic};
+use crate::model::{ANONYMOUS, AccessToken, AuthMethod, BindingRule, Index, Policy, Role, Secret, SecretDigest};
 
 /// A row of these tables, or its removal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +92,20 @@ impl AccessTables {
             AccessRow::Bootstrapped(index) => self.bootstrapped = *index,
             AccessRow::Servers(secret) => self.servers = Some(secret.clone()),
         }
+    }
+
+    /// The topics of the tokens whose permissions a row can change. Call it before [`Self::put`].
+    fn affected_tokens(&self, row: &AccessRow) -> impl Iterator<Item = Topic> {
+        // Anonymous callers present no secret.
+        let topic = |token: &Arc<AccessToken>| {
+            if token.accessor == ANONYMOUS { Topic::AnyToken } else { Topic::Token(token.secret.digest()) }
+        };
+        let topics = match row {
+            AccessRow::Token(token) => [self.tokens.get(&token.accessor).map(topic), Some(topic(token))],
+            AccessRow::TokenGone(accessor) => [self.tokens.get(accessor).map(topic), None],
+            _ => [Some(Topic::AnyToken), None],
+        };
+        topics.into_iter().flatten()
     }
 
     fn remove_token(&mut self, accessor: Uuid) {
@@ -230,11 +244,6 @@ impl State {
     /// The index of the bootstrap; 0: not bootstrapped.
     pub fn access_bootstrapped(&self) -> Index {
         self.access.bootstrapped
-    }
-
-    /// A state with only these tables, which shares their memory.
-    pub fn only_access(&self) -> Self {
-        Self { access: self.access.clone(), ..Self::default() }
     }
 
     /// Whether a token, a policy or a role of an earlier state was changed or deleted. New ones take no permission

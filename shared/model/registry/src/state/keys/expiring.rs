@@ -19,14 +19,14 @@ impl<V: Clone> Expiring<V> {
         self.rows.insert(text, (due, value));
     }
 
-    pub fn remove(&mut self, text: &SmolStr) {
-        if let Some((due, _)) = self.rows.remove(text) {
-            self.due.remove(&(due, text.clone()));
-        }
+    pub fn remove(&mut self, text: &str) -> Option<V> {
+        let (text, (due, value)) = self.rows.remove_with_key(text)?;
+        self.due.remove(&(due, text));
+        Some(value)
     }
 
     /// The expiry time and the value.
-    pub fn get(&self, text: &SmolStr) -> Option<&(Time, V)> {
+    pub fn get(&self, text: &str) -> Option<&(Time, V)> {
         self.rows.get(text)
     }
 
@@ -41,20 +41,20 @@ impl<V: Clone> Expiring<V> {
         rows.take_while(move |(text, _)| text.starts_with(prefix)).map(|(_, (_, value))| value)
     }
 
+    /// Removes the entry that expires next, if `expires` accepts its time.
+    pub fn pop_next_if(&mut self, expires: impl FnOnce(Time) -> bool) -> Option<(SmolStr, V)> {
+        let (_, text) = self.due.get_min().filter(|(due, _)| expires(*due))?.clone();
+        self.remove(&text).map(|value| (text, value))
+    }
+
     /// Removes at most `batch_size` expired entries, and more if otherwise more than `limit` would remain. Entries are
-    /// removed in the order of their expiry. Returns the removed values.
-    pub fn forget(&mut self, now: Time, batch_size: usize, limit: usize) -> Vec<V> {
-        let mut forgotten = Vec::new();
-        while let Some((due, text)) = self.due.get_min() {
-            let over_limit = self.rows.len() > limit;
-            let is_due = *due <= now && forgotten.len() < batch_size;
-            if !over_limit && !is_due {
-                break;
+    /// removed in the order of their expiry.
+    pub fn forget(&mut self, now: Time, batch_size: usize, limit: usize) {
+        for count in 0.. {
+            let is_full = self.rows.len() > limit;
+            if self.pop_next_if(|due| is_full || (due <= now && count < batch_size)).is_none() {
+                return;
             }
-            let text = text.clone();
-            forgotten.extend(self.get(&text).map(|(_, value)| value.clone()));
-            self.remove(&text);
         }
-        forgotten
     }
 }

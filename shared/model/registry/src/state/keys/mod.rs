@@ -1,19 +1,14 @@
-//! The tables of keys and locks, the implementation of each [`KeyCommand`], and the indexes.
+//! The tables of keys and locks, and the implementation of each [`KeyCommand`]. `tombstones` has the indexes of keys and prefixes.
 //!
-//! **Deleted keys** leave a tombstone for a while, with the index of their deletion, so that a reader waiting for the
-//! key or a prefix sees a higher index. They expire by the timestamps of commands, and each command removes a few of
-//! them. So no separate command is needed, and all servers remove the same ones. Every missing key has at least the
-//! index of the latest expired deletion, so an index does not decrease when a deletion expires.
+//! **A large tree** is deleted as a whole: its keys get no tombstones. Its rows leave the database with the next commit (`keys::rows`).
 //!
-//! **A large tree** is deleted as a whole, and its deletion expires immediately: its keys get no tombstones. Its rows
-//! leave the database with the next commit (`keys::rows`).
-//!
-//! **Lock delays** (a lock lost with its session cannot be acquired for a while) expire by the same timestamps.
+//! **Lock delays** (a lock lost with its session cannot be acquired for a while) expire by the timestamps of commands.
 //!
 //! Keys are never part of a [`super::Change`]: sidecars do not hold them, and servers apply the commands.
 
 pub(super) mod expiring;
 pub(super) mod rows;
+mod tombstones;
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,8 +29,6 @@ use crate::{
     },
 };
 
-/// How long a deletion is remembered: Consul's `tombstone_ttl`.
-const TOMBSTONE_TTL: Duration = Duration::from_secs(15 * 60);
 /// Limit on the remembered deletions, and on the lock delays. The oldest ones are removed first.
 const MAX_REMEMBERED: usize = 1 << 18;
 /// Limit on the expired entries that one command removes, to bound its duration.
@@ -51,41 +44,17 @@ pub(super) struct Keys {
     pub rows: KeyRows,
     /// The keys that each session has locked.
     pub held: OrdSet<HeldLock>,
-    /// The deleted keys with the indexes of their deletion.
+    /// The deleted keys and their folders, with the indexes of their deletion.
     pub tombstones: Expiring<Index>,
     /// The locks that cannot be acquired yet.
     pub delays: Expiring<()>,
     /// The index of the last change of any key.
     pub index: Index,
-    /// The index of the latest expired deletion.
+    /// The index of the latest deletion whose folder is not remembered.
     pub forgotten: Index,
 }
 
 impl Keys {
-    /// The index at which the key was last written or deleted.
-    pub fn index_of(&self, key: &SmolStr) -> Index {
-        match self.rows.get(key) {
-            Some(row) => row.modify_index,
-            None => self.tombstones.get(key).map_or(self.forgotten, |(_, index)| *index),
-        }
-    }
-
-    /// The index at which any key with this prefix was last written or deleted.
-    pub fn index_below(&self, prefix: &str) -> Index {
-        if prefix.is_empty() {
-            return self.index;
-        }
-        let deleted = self.tombstones.below(prefix).copied().fold(self.forgotten, Index::max);
-        self.rows.index_below(prefix, deleted)
-    }
-
-    /// Removes expired entries.
-    pub fn forget(&mut self, now: Time) {
-        let forgotten = self.tombstones.forget(now, MAX_EXPIRED_PER_COMMAND, MAX_REMEMBERED);
-        self.forgotten = forgotten.into_iter().max().unwrap_or_default().max(self.forgotten);
-        self.delays.forget(now, MAX_EXPIRED_PER_COMMAND, MAX_REMEMBERED);
-    }
-
     /// The remembered deletions: key, index and expiry time.
     pub fn tombstones(&self) -> impl Iterator<Item = (&SmolStr, Index, Time)> {
         self.tombstones.iter().map(|(key, (due, index))| (key, *index, *due))
@@ -99,7 +68,6 @@ impl Keys {
     /// Inserts a row unchanged, at this index of the state. `former_holder` is the session that has locked the key so
     /// far.
     pub fn put(&mut self, row: Arc<KeyValue>, former_holder: Option<Uuid>, at: Index) {
-        self.tombstones.remove(&row.key);
         if row.session != former_holder {
             self.held.extend(row.session.map(|session| (session, row.key.clone())));
             former_holder.map(|session| self.held.remove(&(session, row.key.clone())));
@@ -173,6 +141,12 @@ impl StateWithKeys {
 }
 
 impl State {
+    /// Removes expired tombstones and lock delays.
+    pub(super) fn expire_keys(&mut self, now: Time) {
+        self.expire_tombstones(now);
+        self.keys.delays.forget(now, MAX_EXPIRED_PER_COMMAND, MAX_REMEMBERED);
+    }
+
     /// Whether a lock delay prevents acquiring the key at `now`.
     pub(super) fn is_lock_delayed(&self, key: &SmolStr, now: Time) -> bool {
         self.keys.delays.get(key).is_some_and(|(until, ())| *until > now)
@@ -265,6 +239,7 @@ impl State {
         self.record_key(&row.key, operation, old, changes);
         self.keys.index = self.index;
         changes.touched.insert(Topic::Key(row.key.clone()));
+        self.remove_tombstone(&row.key);
         self.keys.put(Arc::new(row), former_holder, self.index);
     }
 
@@ -277,7 +252,7 @@ impl State {
         if let Some(session) = old.session {
             self.keys.held.remove(&(session, key.clone()));
         }
-        self.keys.put_tombstone(key.clone(), self.index, time_after(changes.time, TOMBSTONE_TTL));
+        self.add_tombstone(key.clone(), changes.time);
         self.keys.index = self.index;
         changes.touched.insert(Topic::Key(key.clone()));
     }
@@ -298,7 +273,7 @@ impl State {
             self.keys.held.remove(&lock);
         }
         self.keys.index = self.index;
-        self.keys.forgotten = self.index;
+        self.add_tree_tombstone(prefix, changes.time);
         changes.touched.insert(Topic::Prefix(prefix.clone()));
     }
 

@@ -2,6 +2,7 @@ mod coordination;
 mod copies;
 mod drains;
 mod queries;
+mod tombstones;
 
 use lictor_base::{coordinate::Coordinate, time::Time};
 use proptest::prelude::*;

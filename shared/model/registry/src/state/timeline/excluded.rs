@@ -14,7 +14,7 @@ impl StateWithKeys {
     pub fn is_excluded_prefix_unchanged(&self, prefix: &str, since: Index) -> bool {
         let changed = match self.timeline.head.excluded_deleted.filter(|deleted| *deleted <= since) {
             Some(deleted) => self.keys.rows.index_below(prefix, deleted),
-            None => self.keys.index_below(prefix),
+            None => self.index_of_prefix(prefix),
         };
         changed <= since
     }
@@ -32,8 +32,8 @@ impl State {
         let last = match exclusions.has(&deleted.key) || exclusions.prefixes.iter().any(|prefix| loses_keys(prefix)) {
             true => self.index,
             false => self.timeline.head.excluded_deleted.unwrap_or_else(|| {
-                let tombstones = exclusions.prefixes.iter().flat_map(|prefix| self.keys.tombstones.below(prefix));
-                tombstones.copied().fold(self.keys.forgotten, Index::max)
+                let deletions = exclusions.prefixes.iter().map(|prefix| self.last_deletion_below(prefix));
+                deletions.fold(self.keys.forgotten, Index::max)
             }),
         };
         self.timeline.head.excluded_deleted = Some(last);
