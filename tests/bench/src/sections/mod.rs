@@ -16,7 +16,7 @@ use std::{
 use lictor_tests::{agent::Agent, binary, cluster::Cluster};
 
 use self::{
-    changes::{churn, discovery, fanout, kubernetes, propagation, streams},
+    changes::{churn, discovery, fanout, kubernetes, mixed, propagation, streams},
     hosts::{agentless, bystanders, checks, copies, fleet, memory, outage, overload},
     lookups::{acl, dns, encrypted_dns, health, keys, proxy, usage},
     servers::{failover, million, stalls, stores, ten_million, writes},
@@ -165,6 +165,18 @@ pub const SECTIONS: &[Section] = &[
         ..section("memory", "memory and size", &["strip"], memory::run)
     },
     section("churn", "100 changes a second, 1,000 services, 200 watchers at one sidecar", &[], churn::run),
+    Section {
+        is_slow: true,
+        method: "Three servers from `init` and an invited host, with 10,000 instances, keys, tokens and sessions, and 160 watchers \
+                 of data that does not change. The reference has a tenth of each, and runs by turns. An event has two or three \
+                 requests, each on a new connection. The CPU time of all agents counts.",
+        ..section(
+            "mixed",
+            "deployments, logins, locks, deletions and watchers, at ten times the usual size",
+            &[],
+            mixed::run,
+        )
+    },
     section("writes", "writes through a sidecar, 3 servers, durable", &["wrk"], writes::run),
     section("million", "servers with 1,000,000 keys of 100 bytes", &["wrk"], million::run),
     Section {

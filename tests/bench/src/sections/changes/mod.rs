@@ -4,5 +4,6 @@ pub mod churn;
 pub mod discovery;
 pub mod fanout;
 pub mod kubernetes;
+pub mod mixed;
 pub mod propagation;
 pub mod streams;
