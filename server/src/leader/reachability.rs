@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use lictor_backend::forward::AskError;
-use lictor_base::tasks::Tasks;
+use lictor_base::{tasks::Tasks, ticks::sleep_about};
 use lictor_proto::client::Client;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::raft::RaftNode;
 
-/// The time between two checks.
-const INTERVAL: Duration = Duration::from_secs(2);
+/// The time between two checks, after each number of failures in a row. The second one comes early to confirm the first.
+const PAUSES: [Duration; 3] = [Duration::from_secs(3), Duration::from_secs(1), Duration::from_secs(2)];
 /// The time for a request that a follower relays back to the leader.
 const RELAY_LIMIT: Duration = Duration::from_secs(2);
 /// Servers are slow if no follower answers a request within this time that it need not relay.
@@ -26,10 +26,10 @@ const MAX_FAILURES_WHEN_SLOW: u32 = 20;
 /// Starts the task. `client` must ask followers to relay its requests to the leader.
 pub fn start(raft: RaftNode, client: Client, tasks: &Tasks) {
     tasks.spawn_cancellable(async move {
-        let mut failures = 0;
+        let mut failures: u32 = 0;
         let mut quick_failures = 0;
         loop {
-            sleep(INTERVAL).await;
+            sleep_about(PAUSES[(failures as usize).min(PAUSES.len() - 1)]).await;
             if !raft.is_leader() {
                 failures = 0;
                 quick_failures = 0;

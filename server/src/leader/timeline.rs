@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use lictor_base::{tasks::Tasks, time::Time};
+use lictor_base::{tasks::Tasks, ticks::next_tick, time::Time};
 use lictor_config::Config;
 use lictor_registry::{
     command::{Command, TimelineCommand},
@@ -20,6 +20,8 @@ use crate::raft::RaftNode;
 
 /// The time between two comparisons of the timeline with its limits.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
+/// The same without writes.
+const IDLE_PAUSE: Duration = Duration::from_secs(4);
 /// The pause ends this early once [`BUSY_COMMANDS`] commands are applied. Entries written between two comparisons
 /// exceed the limit, and the file keeps that size.
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
@@ -52,7 +54,9 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
         Retention { max_age: config.values.history_max_age, max_bytes: config.values.history_max_bytes as u64 };
     let stopping = tasks.stopping();
     tasks.spawn("expiry of the history", async move {
-        while stopping.run_until_cancelled(pause(&reader)).await.is_some() {
+        let mut checked = Index(0);
+        while stopping.run_until_cancelled(next_check(&reader, checked)).await.is_some() {
+            checked = reader.base().index();
             if !raft.is_leader() {
                 continue;
             }
@@ -66,6 +70,14 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
         }
         Ok::<_, JoinError>(())
     });
+}
+
+/// Without a write after the index `checked`, only the age of entries can require an expiry.
+async fn next_check(reader: &Reader, checked: Index) {
+    tokio::select! {
+        () = reader.reach(Index(checked.0.saturating_add(1))) => pause(reader).await,
+        () = next_tick(IDLE_PAUSE) => {}
+    }
 }
 
 async fn pause(reader: &Reader) {

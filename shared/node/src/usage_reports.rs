@@ -3,9 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use lictor_backend::json_call::USAGE_REPORT;
-use lictor_base::{backoff::Backoff, tasks::Tasks};
+use lictor_base::{backoff::Backoff, tasks::Tasks, ticks::sleep_about};
 use lictor_usage::{MAX_REPORT_INTERVAL, Usage};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::leader_link::LeaderLink;
 
@@ -36,7 +36,7 @@ impl Reporter {
 
         loop {
             // With jitter, so that agents that start together do not report together.
-            sleep(interval.mul_f64(rand::random_range(0.9..1.0))).await;
+            sleep_about(interval.mul_f64(rand::random_range(0.9..1.0))).await;
             let now = Instant::now();
             let current_leader = self.link.backend.leader();
             if current_leader != leader {

@@ -334,3 +334,17 @@ fn wait_for_rounds(writers: &[Writer], rounds: usize) {
         wait::ensure(done.iter().all(|&done| done >= rounds), || format!("so many of {rounds} each: {done:?}"))
     });
 }
+
+#[test]
+fn the_time_between_heartbeats_makes_no_server_unhealthy() {
+    // The interval is then a second, five times the threshold of autopilot.
+    let cluster = Cluster::start_with(3, 0, |agent| agent.argument("-hcl=performance { raft_multiplier = 5 }"));
+    let is_healthy = |_: &usize| {
+        thread::sleep(Duration::from_millis(50));
+        cluster.servers[0].http().json("/v1/operator/autopilot/health").is_ok()
+    };
+    wait::until("autopilot calls the servers healthy for most of two seconds", Duration::from_secs(30), || {
+        let healthy = (0..40).filter(is_healthy).count();
+        wait::ensure(healthy > 30, || format!("only {healthy} of 40 times"))
+    });
+}

@@ -84,7 +84,7 @@ pub(in crate::raft) struct Peers {
     id: u64,
     /// The time limit of a replication request.
     append_limit: Duration,
-    heartbeat: Duration,
+    step: Duration,
     admission: Arc<Admission>,
     levels: Arc<Levels>,
     contact: Arc<LeaderContact>,
@@ -125,7 +125,7 @@ impl Peers {
         Self {
             id: settings.raft_id,
             append_limit: settings.append_limit(),
-            heartbeat: settings.heartbeat(),
+            step: settings.step(),
             admission,
             levels,
             contact,
@@ -393,7 +393,7 @@ impl Peer {
 
         if answer.vote_granted && is_first {
             // Both servers may have returned from older disks. Give the others time to report their commit indexes.
-            sleep(self.peers.heartbeat).await;
+            sleep(self.peers.step).await;
         }
         if answer.vote_granted && admission.lacks_committed(last) {
             return Err(Unreachable::from_string("this server lacks committed entries, and cannot lead").into());

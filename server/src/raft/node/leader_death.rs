@@ -127,9 +127,9 @@ impl RaftNode {
             metrics.membership_config.voter_ids().filter(|id| *id != leader).collect::<Vec<_>>()
         };
 
-        let heartbeat = self.inner.settings.heartbeat();
+        let step = self.inner.settings.step();
         // Give the others time to notice, too.
-        sleep(heartbeat / 5).await;
+        sleep(step / 5).await;
         for candidate in voters.iter().cycle().take(voters.len() * ROUNDS) {
             if raft.with_raft_state(move |state| *state.vote_ref() != dead).await? {
                 return Ok(());
@@ -138,7 +138,7 @@ impl RaftNode {
                 tracing::info!(leader, "the leader's process has ended: requesting votes");
                 raft.trigger().elect(true).await?;
             }
-            sleep(heartbeat).await;
+            sleep(step).await;
         }
         Ok(())
     }

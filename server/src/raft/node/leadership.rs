@@ -277,19 +277,21 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Waits for a heartbeat's interval. If nothing was applied since `checked_index`, waits longer, but not beyond
-    /// the leader's lease.
+    /// Waits for a step. If nothing was applied since `checked_index`, waits longer, but not beyond
+    /// the time at which a silent leader no longer counts.
     async fn next_check(&self, checked_index: &mut Option<Index>) {
         let index = self.inner.reader.load().index();
         let Some(former) = checked_index.replace(index) else { return };
 
-        let idle_pause = self.inner.settings.lease() / 2;
+        let settings = &self.inner.settings;
+        let leader = *self.inner.leader.borrow();
+        let idle_pause = if leader == Some(self.id()) { settings.lease() } else { settings.leader_limit() } / 2;
         let silence = self.reported_leader().silence;
-        let has_leader = self.inner.leader.borrow().is_some() && silence.is_some_and(|silence| silence < idle_pause);
+        let has_leader = leader.is_some() && silence.is_some_and(|silence| silence < idle_pause);
         if has_leader && former == index {
             let _ = timeout(idle_pause, self.inner.reader.reach(Index(index.0 + 1))).await;
         } else {
-            sleep(self.inner.settings.heartbeat()).await;
+            sleep(self.inner.settings.step()).await;
         }
     }
 

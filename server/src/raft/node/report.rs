@@ -1,6 +1,6 @@
 //! The leader's report on each server, for operators.
 //!
-//! The leader checks with every heartbeat which servers follow it, so the report can state since when. A server whose log lags counts as
+//! The leader checks several times a second which servers follow it, so the report can state since when. A server whose log lags counts as
 //! silent, although it answers heartbeats: it confirms no write.
 
 use std::{
@@ -132,7 +132,8 @@ impl RaftNode {
         followers.map(|(id, matched)| (*id, matched.map_or(0, |matched| matched.index))).collect()
     }
 
-    /// The time since each server last responded to this leader, or the age of its log if that lags.
+    /// For how long each server's response to a heartbeat is overdue, or the age of its log if that lags. The time between two
+    /// heartbeats does not count, because it would use up autopilot's `LastContactThreshold`.
     fn contacts(&self) -> BTreeMap<u64, Option<Duration>> {
         let heartbeats = self.inner.raft.data_metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
         let stored = self.stored_indexes();
@@ -140,7 +141,8 @@ impl RaftNode {
             if id == self.id() {
                 return Some(Duration::ZERO);
             }
-            let silence = heartbeats.get(&id).copied().flatten()?.elapsed();
+            let silence =
+                heartbeats.get(&id).copied().flatten()?.elapsed().saturating_sub(self.inner.settings.heartbeat());
             Some(silence.max(self.inner.log_ages.lag(id, *stored.get(&id)?, Instant::now())))
         };
         self.servers().iter().map(|server| (server.raft_id, contact(server.raft_id))).collect()

@@ -9,7 +9,9 @@ use openraft::{Config, ConfigError, SnapshotPolicy};
 use crate::raft::{ServerAddress, data_dir::LevelFile};
 
 /// The heartbeat interval at a multiplier of 1.
-const HEARTBEAT_MS: u64 = 100;
+const HEARTBEAT_MS: u64 = 200;
+/// How often a node checks for a change that it expects, at a multiplier of 1.
+const STEP_MS: u64 = 100;
 /// The lease at a multiplier of 1: for this long after a follower acknowledged a leader, it votes
 /// for no other server. Long enough for several heartbeats, to survive an ordinary stall of a
 /// disk or the scheduler. It only prevents needless elections: no read depends on it.
@@ -85,9 +87,13 @@ impl RaftSettings {
         Duration::from_millis(self.scaled(APPEND_MS))
     }
 
-    /// The heartbeat interval, at which the node also checks for leadership changes.
-    pub(in crate::raft) fn heartbeat(&self) -> Duration {
+    pub(super) fn heartbeat(&self) -> Duration {
         Duration::from_millis(self.scaled(HEARTBEAT_MS))
+    }
+
+    /// The interval at which the node checks for leadership changes, and the unit of other short waits.
+    pub(in crate::raft) fn step(&self) -> Duration {
+        Duration::from_millis(self.scaled(STEP_MS))
     }
 
     /// A leader that no majority has confirmed for this long has lost its leadership.

@@ -14,14 +14,14 @@ use std::{
 
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_net::limits::{Capacity, Claimant, Turns};
-use lictor_sys::sockets::is_oversized;
+use lictor_sys::sockets::{PacketSocket, is_oversized};
 use lictor_telemetry::metrics::{
     ExceededLimit,
     consul::{GOSSIP_SENDING, GOSSIP_TCP_ACCEPT, GOSSIP_UDP_RECEIVED, GOSSIP_UDP_SENT},
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream},
     sync::{Notify, Semaphore, broadcast, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
@@ -65,7 +65,7 @@ pub(super) struct Shared {
     /// See [`Pool::duplicate`](crate::Pool::duplicate).
     pub duplicate: watch::Sender<Option<SocketAddr>>,
     /// A weak reference: the port is released when the tasks end, even if handles remain.
-    socket: Weak<UdpSocket>,
+    socket: Weak<PacketSocket>,
     tasks: Tasks,
 }
 
@@ -74,7 +74,7 @@ impl Shared {
     pub fn start(
         protocol: Protocol,
         cluster: Option<OwnCluster>,
-        socket: UdpSocket,
+        socket: PacketSocket,
         listener: TcpListener,
         tasks: &Tasks,
     ) -> io::Result<Arc<Self>> {
@@ -196,12 +196,10 @@ async fn publish_cluster(shared: Arc<Shared>, cluster: OwnCluster) -> Result<(),
 }
 
 /// Receives packets and runs the timers.
-async fn run_packets(shared: Arc<Shared>, socket: Arc<UdpSocket>) -> io::Result<()> {
+async fn run_packets(shared: Arc<Shared>, socket: Arc<PacketSocket>) -> io::Result<()> {
     let stopping = shared.tasks.stopping();
     // One byte more than the maximum, to detect packets that are too long.
     let mut buffer = [0_u8; super::limits::MAX_PACKET_BYTES + 1];
-    // `try_send_to` fails until the socket was once reported writable.
-    socket.writable().await?;
     loop {
         let deadline = shared.started + shared.lock().next_deadline();
         tokio::select! {

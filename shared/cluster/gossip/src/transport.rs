@@ -6,7 +6,7 @@ use std::{io, net::SocketAddr};
 
 use futures_util::future::BoxFuture;
 use lictor_net::peers;
-use lictor_sys::sockets;
+use lictor_sys::sockets::{self, PacketSocket};
 use lictor_telemetry::{
     metrics::{
         GOSSIP_DROPPED,
@@ -16,7 +16,7 @@ use lictor_telemetry::{
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream},
     time::timeout,
 };
 
@@ -33,7 +33,7 @@ use crate::protocol::clusters;
 const PORT_ATTEMPTS: usize = 32;
 
 /// Binds UDP and TCP to the same port.
-pub(super) async fn bind(address: SocketAddr) -> Result<(UdpSocket, TcpListener), PoolError> {
+pub(super) async fn bind(address: SocketAddr) -> Result<(PacketSocket, TcpListener), PoolError> {
     let mut attempts = if address.port() == 0 { PORT_ATTEMPTS } else { 1 };
     loop {
         let listener = sockets::listen_tcp(address)
@@ -51,7 +51,7 @@ pub(super) async fn bind(address: SocketAddr) -> Result<(UdpSocket, TcpListener)
 
 /// Keeps the port of a pool that starts later from other processes, until it is dropped.
 pub struct ReservedPort {
-    _sockets: (UdpSocket, TcpListener),
+    _sockets: (PacketSocket, TcpListener),
 }
 
 impl ReservedPort {
@@ -61,10 +61,10 @@ impl ReservedPort {
     }
 }
 
-fn bind_udp(address: SocketAddr) -> io::Result<UdpSocket> {
+fn bind_udp(address: SocketAddr) -> io::Result<PacketSocket> {
     let socket = sockets::bind_udp(address)?;
     socket.set_nonblocking(true)?;
-    UdpSocket::from_std(socket)
+    PacketSocket::from_std(socket)
 }
 
 fn listen_error(protocol: &'static str, address: SocketAddr, reason: io::Error) -> PoolError {

@@ -4,7 +4,7 @@
 //! resolves and `main` exits with that error. Short tasks (one connection, one request) use [`Tasks::spawn_short`];
 //! they only have to end before the shutdown completes.
 
-use std::{convert::Infallible, fmt::Display, future::Future, pin::Pin, thread, time::Duration};
+use std::{convert::Infallible, fmt::Display, future::Future, pin::Pin, sync::mpsc, thread, time::Duration};
 
 use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -57,13 +57,47 @@ pub enum ThreadError {
 /// Runs work that may hang, such as on a network disk, on a separate thread. The process does not wait for that thread before
 /// it exits, as it does for those of the runtime.
 pub async fn detached<T: Send + 'static>(
-    name: &str,
+    name: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ThreadError> {
-    let (sender, result) = oneshot::channel();
-    let started = thread::Builder::new().name(name.into()).spawn(move || drop(sender.send(work())));
-    started.map_err(ThreadError::NotStarted)?;
-    result.await.map_err(|_| ThreadError::Panicked(name.into()))
+    DetachedThread::new(name).run(work).await
+}
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// As [`detached`], for periodic work. It keeps its thread, because starting one takes about 20 system calls.
+pub struct DetachedThread {
+    name: &'static str,
+    /// The thread ends when this is dropped.
+    jobs: Option<mpsc::Sender<Job>>,
+}
+
+impl DetachedThread {
+    pub fn new(name: &'static str) -> Self {
+        Self { name, jobs: None }
+    }
+
+    /// After an error or a cancellation, the next call gets a new thread.
+    pub async fn run<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ThreadError> {
+        let jobs = self.jobs.take().map_or_else(|| self.start(), Ok)?;
+        let (sender, result) = oneshot::channel();
+        // A failure drops the sender, and so shows in the result.
+        let _ = jobs.send(Box::new(move || drop(sender.send(work()))));
+
+        let value = result.await.map_err(|_| ThreadError::Panicked(self.name.into()))?;
+        self.jobs = Some(jobs);
+        Ok(value)
+    }
+
+    fn start(&self) -> Result<mpsc::Sender<Job>, ThreadError> {
+        let (sender, jobs) = mpsc::channel::<Job>();
+        let started =
+            thread::Builder::new().name(self.name.into()).spawn(move || jobs.into_iter().for_each(|job| job()));
+        started.map(|_| sender).map_err(ThreadError::NotStarted)
+    }
 }
 
 impl Default for Tasks {

@@ -4,6 +4,9 @@ use std::{sync::LazyLock, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 
+/// The periods of idle work are multiples of this.
+const TICK: Duration = Duration::from_millis(500);
+
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The last multiple of `tick` that is not after `time`. Each process counts from its own start.
@@ -15,6 +18,12 @@ pub fn aligned(time: Instant, tick: Duration) -> Instant {
 /// Waits for the next multiple of `period`.
 pub async fn next_tick(period: Duration) {
     sleep_until(aligned(Instant::now() + period, period)).await;
+}
+
+/// Waits until the tick that is nearest to the end of `pause`. A pause below one tick is exact.
+pub async fn sleep_about(pause: Duration) {
+    let end = Instant::now() + pause;
+    sleep_until(if pause < TICK { end } else { aligned(end + TICK / 2, TICK) }).await;
 }
 
 #[cfg(test)]

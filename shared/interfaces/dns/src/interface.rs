@@ -126,7 +126,7 @@ impl DnsInterface {
 
     async fn probe_recursors(self: Arc<Self>) {
         loop {
-            sleep(PROBE_INTERVAL).await;
+            next_tick(PROBE_INTERVAL).await;
             let recursors = self.setup.load().recursors.clone();
             recursors.probe_suspects().await;
             FAILING.set(recursors.faults().len());

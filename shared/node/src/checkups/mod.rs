@@ -14,7 +14,8 @@ use std::{fmt::Display, ops::Deref, sync::Arc, time::Duration};
 use lictor_backend::json_call::CHECKUP;
 use lictor_base::{
     backoff::Backoff,
-    tasks::{Tasks, detached},
+    tasks::{DetachedThread, Tasks},
+    ticks::sleep_about,
     time::{Time, moment},
 };
 use lictor_config::Config;
@@ -24,10 +25,7 @@ use lictor_http::Context;
 use lictor_net::tls::Tls;
 use lictor_reads::destination::Resolver;
 use lictor_registry::view::Contact;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
-};
+use tokio::{sync::watch, time::Instant};
 
 pub(crate) use self::next_start::NextStart;
 pub use self::probes::ConnectionProbe;
@@ -36,7 +34,7 @@ use super::{leader_link::LeaderLink, leaderless::lags_for_long, logging::Logger}
 
 /// The time between two examinations. Only a changed result is sent immediately.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The same for the host's files. Reading them takes two new threads, which is a tenth of an idle agent's system calls at [`INTERVAL`].
+/// The same for the host's files, whose reading wakes two more threads.
 const HOST_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The parts of a node that an examination needs.
@@ -80,9 +78,10 @@ impl Examiner {
         let mut failures = 0;
         let mut of_host = Vec::new();
         let mut host_due = Instant::now();
+        let mut thread = DetachedThread::new("checkup");
         loop {
             if Instant::now() >= host_due {
-                of_host = self.examine_host().await;
+                of_host = self.examine_host(&mut thread).await;
                 host_due = Instant::now() + HOST_INTERVAL;
             }
             let checkup = self.examine(of_host.clone());
@@ -103,7 +102,7 @@ impl Examiner {
             }
             last = current;
             // With jitter, so that a new leader does not get all checkups at the same time.
-            sleep(INTERVAL.mul_f64(rand::random_range(0.5..1.0))).await;
+            sleep_about(INTERVAL.mul_f64(rand::random_range(0.5..1.0))).await;
         }
     }
 
@@ -117,11 +116,11 @@ impl Examiner {
         receipt.inspect_err(|error| tracing::debug!(%error, "cannot report the checkup")).ok()
     }
 
-    async fn examine_host(&self) -> Vec<Symptom> {
+    async fn examine_host(&self, thread: &mut DetachedThread) -> Vec<Symptom> {
         let config = self.config.clone();
         let dns = self.dns.settings();
         let journal_error = self.context.agent.journal_error();
-        detached("checkup", move || host::symptoms(&config, &dns, journal_error)).await.unwrap_or_default()
+        thread.run(move || host::symptoms(&config, &dns, journal_error)).await.unwrap_or_default()
     }
 
     /// Adds all other symptoms to those of the host.

@@ -11,7 +11,7 @@ use std::{
 use lictor_agent::Agent;
 use lictor_base::{
     reason::system_reason,
-    tasks::{Tasks, detached},
+    tasks::{DetachedThread, Tasks},
     ticks::next_tick,
 };
 use lictor_config::{AgentFlags, Config, ConfigError, LateAddresses, LogFile};
@@ -67,10 +67,11 @@ impl NextStart {
         let shared = Arc::new(self);
         tasks.spawn_loop("trials of the next start", async move {
             let mut last = None;
+            let mut thread = DetachedThread::new("next-start");
             loop {
                 next_tick(POLL_INTERVAL).await;
                 let next_start = shared.clone();
-                last = detached("next-start", move || next_start.repeat(last)).await.ok();
+                last = thread.run(move || next_start.repeat(last)).await.ok();
                 if let Some(trial) = &last {
                     notices.set(SymptomKind::NextStart, trial.symptoms.clone());
                 }

@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use lictor_base::tasks::{Tasks, detached};
+use lictor_base::{
+    tasks::{Tasks, detached},
+    ticks::next_tick,
+};
 use lictor_config::{AgentFlags, Config, RoleConfig};
 use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, Pool, tags};
@@ -21,7 +24,7 @@ pub(crate) fn watch(flags: AgentFlags, config: &Config, pool: Pool, notices: Not
     let mut config = config.clone();
     tasks.spawn_loop("unlisted servers", async move {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            next_tick(INTERVAL).await;
             // The files of the next start count, and the operator may have corrected them.
             let flags = flags.clone();
             if symptom(&config, &pool).is_some()

@@ -1,8 +1,8 @@
 //! The server's end of a connection.
 
-use std::{io, pin::pin, sync::Arc, time::Duration};
+use std::{future::poll_fn, io, mem, pin::pin, sync::Arc, task::Poll, time::Duration};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, SinkExt, StreamExt, stream::FuturesUnordered};
 use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_proto::connection::ConnectInfo;
@@ -10,7 +10,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::{Instant, sleep_until, timeout},
 };
-use tokio_util::codec::Framed;
+use tokio_util::codec::{Framed, LengthDelimitedCodec};
 use tonic::{Code, Status, transport::server::Connected};
 
 use super::{GOT_PART, HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
@@ -21,8 +21,10 @@ const MAX_REQUESTS: usize = 64;
 /// A connection without requests is closed after this time, because its peer may have disappeared. A leader sends
 /// heartbeats much more often, and other peers connect again.
 const IDLE_LIMIT: Duration = Duration::from_secs(60);
-/// The time between two signs of life. It is longer than that between heartbeats, and well below the limit of a vote.
+/// The time between two signs of life. It is well below the limit of a vote.
 const SIGN_INTERVAL: Duration = Duration::from_millis(150);
+/// A connection rests after this time without requests. It is above the shortest interval of heartbeats.
+const REST_AFTER: Duration = Duration::from_millis(300);
 /// A request fails if the disk takes longer.
 const WORK_LIMIT: Duration = Duration::from_secs(30);
 
@@ -61,6 +63,8 @@ impl DirectService {
         let mut next_sign = pin!(sleep_until(last_sent + SIGN_INTERVAL));
         let mut partial_bytes = 0;
         let mut is_of_leader = false;
+        // Whether the timer only waits for the idle limit.
+        let mut is_resting = false;
         while !responses.is_empty() || last_sent.elapsed() < IDLE_LIMIT {
             let outgoing = tokio::select! {
                 // A fixed order lets a simulation repeat its run.
@@ -71,15 +75,26 @@ impl DirectService {
                     }
                     response(number, result)
                 }
-                request = frames.next(), if responses.len() < MAX_REQUESTS => {
-                    let Some(request) = request else { break };
-                    let (number, method, body) = parse(request?).ok_or(io::ErrorKind::InvalidData)?;
+                input = next_input(&mut frames, is_resting), if responses.len() < MAX_REQUESTS => {
+                    let request = match input? {
+                        Input::Request(request) => Some(parse(request).ok_or(io::ErrorKind::InvalidData)?),
+                        Input::Part => None,
+                        Input::End => break,
+                    };
+                    // An earlier timer costs a wake-up, and only a vote cannot wait for the present one.
+                    let is_append = request.as_ref().is_some_and(|(_, method, _)| *method == Method::Append as u8);
+                    if mem::take(&mut is_resting) || (responses.is_empty() && !is_append) {
+                        next_sign.as_mut().reset(Instant::now() + SIGN_INTERVAL);
+                    }
+
+                    let Some((number, method, body)) = request else { continue };
                     responses.push(self.answer(method, body, &peer).map(move |result| (number, method, result)));
                     partial_bytes = 0;
                     continue;
                 }
                 () = &mut next_sign => {
-                    next_sign.as_mut().reset(Instant::now() + SIGN_INTERVAL);
+                    is_resting = responses.is_empty() && frames.read_buffer().is_empty();
+                    next_sign.as_mut().reset(if is_resting { last_sent + IDLE_LIMIT } else { Instant::now() + SIGN_INTERVAL });
                     let is_receiving = frames.read_buffer().len() > partial_bytes;
                     partial_bytes = frames.read_buffer().len();
                     let is_following = is_receiving && is_of_leader;
@@ -95,7 +110,8 @@ impl DirectService {
             };
             frames.send(outgoing).await?;
             last_sent = Instant::now();
-            next_sign.as_mut().reset(last_sent + SIGN_INTERVAL);
+            let is_idle = responses.is_empty() && frames.read_buffer().is_empty();
+            next_sign.as_mut().reset(last_sent + if is_idle { REST_AFTER } else { SIGN_INTERVAL });
         }
         Ok(())
     }
@@ -106,6 +122,27 @@ impl DirectService {
         let answer = timeout(WORK_LIMIT, self.server.answer(method, &body, Some(peer))).await;
         answer.map_err(|_| Status::deadline_exceeded(format!("it has not stored the request within {WORK_LIMIT:?}")))?
     }
+}
+
+enum Input {
+    Request(BytesMut),
+    /// The beginning of a large request.
+    Part,
+    End,
+}
+
+/// Cancel-safe.
+async fn next_input<C: AsyncRead + Unpin>(
+    frames: &mut Framed<C, LengthDelimitedCodec>,
+    reports_part: bool,
+) -> io::Result<Input> {
+    poll_fn(|context| match frames.poll_next_unpin(context) {
+        Poll::Ready(Some(request)) => Poll::Ready(request.map(Input::Request)),
+        Poll::Ready(None) => Poll::Ready(Ok(Input::End)),
+        Poll::Pending if reports_part && !frames.read_buffer().is_empty() => Poll::Ready(Ok(Input::Part)),
+        Poll::Pending => Poll::Pending,
+    })
+    .await
 }
 
 fn response(number: u32, result: Result<Bytes, Status>) -> Bytes {

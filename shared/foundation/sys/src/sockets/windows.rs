@@ -27,6 +27,35 @@ pub(super) const BACKLOG: i32 = i32::MAX;
 const SINGLE_ATTEMPT: TCP_INITIAL_RTO_PARAMETERS =
     TCP_INITIAL_RTO_PARAMETERS { Rtt: u16::MAX, MaxSynRetransmissions: 0xfe };
 
+/// A UDP socket whose task waits only for received packets.
+pub struct PacketSocket(tokio::net::UdpSocket);
+
+impl PacketSocket {
+    /// `socket` must not block.
+    pub fn from_std(socket: UdpSocket) -> io::Result<Self> {
+        tokio::net::UdpSocket::from_std(socket).map(Self)
+    }
+
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.0.local_addr()
+    }
+
+    /// Returns when a packet may have arrived.
+    pub async fn readable(&self) -> io::Result<()> {
+        self.0.readable().await
+    }
+
+    /// Fails with [`io::ErrorKind::WouldBlock`] if there is no packet.
+    pub fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.0.try_recv_from(buffer)
+    }
+
+    /// Fails if the system has no room for the packet.
+    pub fn try_send_to(&self, packet: &[u8], address: SocketAddr) -> io::Result<usize> {
+        socket2::SockRef::from(&self.0).send_to(packet, &address.into())
+    }
+}
+
 /// Windows repeats a refused attempt for two seconds. Only loopback can do without repetitions, because it loses no packet.
 pub fn tcp_socket(peer: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(peer), Type::STREAM, None)?;

@@ -14,13 +14,13 @@ mod tokens;
 use std::{sync::Arc, time::Duration};
 
 use lictor_backend::Backend;
-use lictor_base::backoff::slowdown;
+use lictor_base::{backoff::slowdown, ticks::sleep_about};
 use lictor_config::Config;
 use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_http::Context;
 use lictor_net::tls::Tls;
 use lictor_reads::destination::Resolver;
-use tokio::{sync::watch, time::sleep};
+use tokio::sync::watch;
 
 pub use self::servers::ConnectionProbe;
 
@@ -75,7 +75,7 @@ impl Probes {
         let mut pause = interval() / RETRY_SPEEDUP;
         loop {
             // With jitter, so that agents that start together do not probe together.
-            sleep(pause.mul_f64(rand::random_range(0.7..1.0))).await;
+            sleep_about(pause.mul_f64(rand::random_range(0.7..1.0))).await;
             let symptoms = Vec::from_iter(probe().await);
             failures = if symptoms.is_empty() { 0 } else { failures + 1 };
 

@@ -4,6 +4,7 @@
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
 mod macos;
+mod packets;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +18,7 @@ use std::{
 pub use linux::*;
 #[cfg(not(target_os = "linux"))]
 pub use macos::*;
+pub use packets::PacketSocket;
 use socket2::{Domain, Socket, TcpKeepalive};
 
 /// That of the standard library. A later call of `listen` can enlarge it.
