@@ -124,6 +124,7 @@ impl Consensus for RaftNode {
 
     fn report(&self, any: bool) -> Result<ServersReport, AskError> {
         let report = if any { Some(RaftNode::local_report(self)) } else { RaftNode::report(self) };
+        let report = report.map(|report| self.for_operators(report));
         report.ok_or_else(|| AskError::NotLeader { leader: Consensus::leader(self) })
     }
 

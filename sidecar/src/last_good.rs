@@ -8,9 +8,8 @@
 //! counts.
 //!
 //! Changes of tokens, policies and the other common tables are *appended* as sections, so that they cost only their own
-//! size. A section is a length of 4 bytes, and frames with the magic `LICTMORE`. A crash may cut the last one, which is then ignored.
-//! Earlier releases ignore such a file as a whole, and so accept no
-//! revoked token.
+//! size. A section is a length of 4 bytes, and frames with the magic `LICTMORE`. A crash may cut the last one, which is
+//! then ignored. Earlier releases ignore such a file as a whole, and so accept no revoked token.
 //!
 //! Nothing depends on the file: it is ignored if it is damaged, from a later version or from another datacenter. A file
 //! that this host wrote under a former name is used. The functions block; `state_saver` calls them off the async

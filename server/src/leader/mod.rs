@@ -351,7 +351,8 @@ impl DutyLoop {
         let Some(report) = self.duties.raft.report() else { return };
         let autopilot = self.duties.reader.base().autopilot().cloned().unwrap_or_default();
 
-        let health = HealthRow::new(&report, members, &autopilot);
+        let shown = self.duties.raft.for_operators(report.clone());
+        let health = HealthRow::new(&shown, members, &autopilot);
         AUTOPILOT_HEALTHY.set(usize::from(health.healthy));
         FAILURE_TOLERANCE.set(health.failure_tolerance);
 

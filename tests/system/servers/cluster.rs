@@ -337,7 +337,7 @@ fn wait_for_rounds(writers: &[Writer], rounds: usize) {
 
 #[test]
 fn the_time_between_heartbeats_makes_no_server_unhealthy() {
-    // The interval is then a second, five times the threshold of autopilot.
+    // The interval is then half a second, far above the threshold of autopilot.
     let cluster = Cluster::start_with(3, 0, |agent| agent.argument("-hcl=performance { raft_multiplier = 5 }"));
     let is_healthy = |_: &usize| {
         thread::sleep(Duration::from_millis(50));

@@ -112,6 +112,15 @@ impl RaftNode {
         }
     }
 
+    /// Counts each last contact from the time that the next heartbeat was due, so that an idle leader does not use up autopilot's
+    /// `LastContactThreshold`. The result cannot show that a server has answered since some moment.
+    pub fn for_operators(&self, mut report: ServersReport) -> ServersReport {
+        for contact in report.servers.iter_mut().filter_map(|server| server.last_contact.as_mut()) {
+            *contact = contact.saturating_sub(self.inner.settings.heartbeat());
+        }
+        report
+    }
+
     /// Records which servers follow this leader.
     pub(super) fn note_stability(&self) {
         let limit = self.inner.settings.leader_limit();
@@ -132,8 +141,7 @@ impl RaftNode {
         followers.map(|(id, matched)| (*id, matched.map_or(0, |matched| matched.index))).collect()
     }
 
-    /// For how long each server's response to a heartbeat is overdue, or the age of its log if that lags. The time between two
-    /// heartbeats does not count, because it would use up autopilot's `LastContactThreshold`.
+    /// The time since each server last responded to this leader, or the age of its log if that lags.
     fn contacts(&self) -> BTreeMap<u64, Option<Duration>> {
         let heartbeats = self.inner.raft.data_metrics().borrow_watched().heartbeat.clone().unwrap_or_default();
         let stored = self.stored_indexes();
@@ -141,8 +149,7 @@ impl RaftNode {
             if id == self.id() {
                 return Some(Duration::ZERO);
             }
-            let silence =
-                heartbeats.get(&id).copied().flatten()?.elapsed().saturating_sub(self.inner.settings.heartbeat());
+            let silence = heartbeats.get(&id).copied().flatten()?.elapsed();
             Some(silence.max(self.inner.log_ages.lag(id, *stored.get(&id)?, Instant::now())))
         };
         self.servers().iter().map(|server| (server.raft_id, contact(server.raft_id))).collect()

@@ -8,10 +8,10 @@ use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::raft::{ServerAddress, data_dir::LevelFile};
 
-/// The heartbeat interval at a multiplier of 1.
-const HEARTBEAT_MS: u64 = 200;
 /// How often a node checks for a change that it expects, at a multiplier of 1.
 const STEP_MS: u64 = 100;
+/// A heartbeat follows after each step, but not sooner than this: heartbeats are much of an idle server's work.
+const LEAST_HEARTBEAT_MS: u64 = 200;
 /// The lease at a multiplier of 1: for this long after a follower acknowledged a leader, it votes
 /// for no other server. Long enough for several heartbeats, to survive an ordinary stall of a
 /// disk or the scheduler. It only prevents needless elections: no read depends on it.
@@ -88,7 +88,11 @@ impl RaftSettings {
     }
 
     pub(super) fn heartbeat(&self) -> Duration {
-        Duration::from_millis(self.scaled(HEARTBEAT_MS))
+        Duration::from_millis(self.heartbeat_ms())
+    }
+
+    fn heartbeat_ms(&self) -> u64 {
+        self.scaled(STEP_MS).max(LEAST_HEARTBEAT_MS)
     }
 
     /// The interval at which the node checks for leadership changes, and the unit of other short waits.
@@ -114,7 +118,7 @@ impl RaftSettings {
     pub(super) fn config(&self) -> Result<Config, ConfigError> {
         Config {
             cluster_name: "lictor".into(),
-            heartbeat_interval: self.scaled(HEARTBEAT_MS),
+            heartbeat_interval: self.heartbeat_ms(),
             election_timeout_min: self.scaled(ELECTION_MS),
             election_timeout_max: self.scaled(LEASE_MS),
             enable_pre_vote: Some(true),

@@ -1,4 +1,4 @@
-//! Deployments, logins, locks, deletions and watchers in one cluster, by turns with one that has a tenth of the data and of the
+//! Deployments, logins, locks, deletions and watchers in one cluster, by turns with a cluster that has a tenth of the data and of the
 //! watchers. The answers have the same size in both, so their costs should be about equal.
 
 mod site;
@@ -27,7 +27,7 @@ const LOADS: [(&str, &[Event]); 5] = [
     ("a login", &[Event::Login]),
     ("a lock", &[Event::Lock]),
     ("a deletion", &[Event::Deletion]),
-    ("one of all these at once", &[Event::Deployment, Event::Login, Event::Lock, Event::Deletion]),
+    ("an event while all four kinds run", &[Event::Deployment, Event::Login, Event::Lock, Event::Deletion]),
 ];
 
 /// Runs the section.
