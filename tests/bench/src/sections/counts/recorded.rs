@@ -6,7 +6,7 @@
 use super::operation::{Kind, Operation};
 
 /// The system calls of all four agents in an idle second.
-pub const IDLE_SYSTEM_CALLS: f64 = 817.0;
+pub const IDLE_SYSTEM_CALLS: f64 = 533.0;
 
 /// Single callers come first: valgrind translates code at its first use, which would delay a whole round.
 pub const OPERATIONS: [Operation; 11] = [
