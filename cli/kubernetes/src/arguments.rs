@@ -14,6 +14,13 @@ Examples:
   From outside, for one namespace:
     lictor kubernetes sync -cluster=prod -kubeconfig=prod.yaml -allow-namespace=shop";
 
+const UNBLOCK_EXAMPLES: &str = "\
+A rollout waits until its first server is ready, which needs a quorum. If the new pods run, this command
+deletes the outdated pods that do not run, or else one that does. Repeat it until the servers are ready.
+
+Example:
+  lictor kubernetes unblock -namespace=lictor lictor-server";
+
 #[derive(Debug, Subcommand)]
 pub enum KubernetesCommand {
     /// Keep the Services of a Kubernetes cluster in the catalog
@@ -26,7 +33,13 @@ pub enum KubernetesCommand {
     #[command(
         after_long_help = "Example:\n  lictor kubernetes secret -from=credentials -namespace=lictor lictor-admin"
     )]
-    Secret(SecretFlags),
+    Secret(StoreFlags),
+    /// Store the files of a directory as a ConfigMap, unless it exists
+    #[command(after_long_help = "Example:\n  lictor kubernetes config-map -from=results -update lictor-setup")]
+    ConfigMap(StoreFlags),
+    /// Continue the rollout of a StatefulSet of servers that has no ready pod
+    #[command(after_long_help = UNBLOCK_EXAMPLES)]
+    Unblock(ObjectFlags),
 }
 
 #[derive(Args, Debug)]
@@ -81,15 +94,24 @@ pub struct Selection {
 }
 
 #[derive(Args, Debug)]
-pub struct SecretFlags {
-    /// Name of the Secret
-    pub name: String,
+pub struct StoreFlags {
     /// Directory with the files
     #[arg(long, value_name = "DIR")]
     pub from: PathBuf,
-    /// Overwrite an existing Secret
+    /// Overwrite an existing one
     #[arg(long)]
     pub replace: bool,
+    /// Write these files into an existing one, and keep its labels and other keys
+    #[arg(long, conflicts_with = "replace")]
+    pub update: bool,
+    #[command(flatten)]
+    pub object: ObjectFlags,
+}
+
+#[derive(Args, Debug)]
+pub struct ObjectFlags {
+    /// Name in Kubernetes
+    pub name: String,
     /// Namespace [default: that of the pod, or of the current context]
     #[arg(long, value_name = "NAME", value_parser = label)]
     pub namespace: Option<String>,

@@ -52,7 +52,7 @@ impl ApiServer {
         self.client.send(&request).await
     }
 
-    /// Sends a request once. The caller checks the status, and limits the time and the size of the response.
+    /// Sends a request once; `PATCH` merges. The caller checks the status, and limits the time and the size of the response.
     pub async fn stream(
         &self,
         method: &Method,
@@ -60,7 +60,8 @@ impl ApiServer {
         json: Bytes,
     ) -> Result<Response<Incoming>, DiscoveryError> {
         let url = HttpUrl::parse(&format!("{}{target}", self.url))?;
-        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        let format = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(format))]);
         if let Some(credentials) = &self.authorization {
             let value = HeaderValue::from_bytes(credentials.as_bytes())
                 .map_err(|_| "the token has invalid characters".to_owned())?;
