@@ -138,6 +138,18 @@ groups:
             Run lictor doctor, or look for "backup failed" in the leader's log: both name the reason.
           runbook: docs/src/monitoring.md#lictorbackupold
 
+      # A server without a leader may have an outdated lock.
+      - alert: LictorKubernetesSyncSilent
+        expr: max by (datacenter) (lictor_kubernetes_silent_syncs and lictor_leader_known == 1) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} syncs from Kubernetes to {{ $labels.datacenter }} are silent."
+          description: >-
+            Lookups miss new pods, and return those that are gone. lictor doctor names the cluster, and the sync's log
+            the cause.
+          runbook: docs/src/monitoring.md#lictorkubernetessyncsilent
+
   - name: lictor-sidecars
     rules:
       - alert: LictorSidecarDown

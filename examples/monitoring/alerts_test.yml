@@ -630,6 +630,35 @@ tests:
       - expr: *firing
         eval_time: 100m
 
+  - name: 'LictorKubernetesSyncSilent'
+    interval: 1m
+    input_series:
+      - series: 'up{datacenter="dc1",instance="server-1",role="server",job="lictor"}'
+        values: '1x200'
+      # Another replica takes over at 5m. From 10m to 29m, none does.
+      - series: 'lictor_kubernetes_silent_syncs{datacenter="dc1",instance="server-1",role="server"}'
+        values: '0x4 1 0x3 1x19 0x30'
+      - series: 'lictor_leader_known{datacenter="dc1",instance="server-1",role="server"}'
+        values: '1x60'
+      # This server is cut off from 30m on, and misses the sync's return.
+      - series: 'lictor_kubernetes_silent_syncs{datacenter="dc1",instance="server-2",role="server"}'
+        values: '0x4 1 0x3 1x50'
+      - series: 'lictor_leader_known{datacenter="dc1",instance="server-2",role="server"}'
+        values: '1x29 0x30'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+      - expr: *firing
+        eval_time: 14m
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="LictorKubernetesSyncSilent"}', value: 1}
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="LictorServerWithoutLeader"}', value: 1}
+
   - name: 'LictorCertificateExpiresSoon'
     interval: 1m
     input_series:

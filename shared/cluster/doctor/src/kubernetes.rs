@@ -35,7 +35,8 @@ impl SyncReport {
 pub fn silent_sync(cluster: &str, node: &str) -> Symptom {
     let summary = format!("The sync of the Kubernetes cluster {cluster:?} is silent, so its instances may be outdated");
     let remedy = format!(
-        "Start `lictor kubernetes sync`, or read its log. If the cluster is gone: lictor kubernetes purge -cluster={} -node={}",
+        "Start `lictor kubernetes sync`, or read its log. With the Helm chart, the setup Job replaces a lost token: \
+         `kubectl create job NAME --from=cronjob/lictor-setup`. If the cluster is gone: lictor kubernetes purge -cluster={} -node={}",
         shell_word(cluster),
         shell_word(node)
     );

@@ -349,6 +349,8 @@ pub const LAST_CONTACT: &str = "lictor_leader_last_contact_seconds";
 pub const VIEW_ROWS: &str = "lictor_view_rows";
 /// How far `lictor mirror` is behind Consul.
 pub const MIRROR_LAG: &str = "lictor_mirror_lag_seconds";
+/// Kubernetes clusters whose sync is silent; only on servers.
+pub const SILENT_SYNCS: &str = "lictor_kubernetes_silent_syncs";
 /// Always 1, with this program's version as a label.
 pub const BUILD: &str = "lictor_build_info";
 /// Resident memory of the process.

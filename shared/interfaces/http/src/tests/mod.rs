@@ -11,6 +11,7 @@ mod events;
 mod health;
 mod history;
 mod key_listing;
+mod kubernetes;
 mod kv;
 mod large_responses;
 mod page;

@@ -37,7 +37,7 @@ use super::consul_metrics::ConsulMetrics;
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    handlers::acl,
+    handlers::{acl, reports::kubernetes::count_silent_syncs},
     json,
     params::switch,
     read::Rows,
@@ -88,7 +88,7 @@ pub(crate) async fn metrics(context: &Context, request: &Request) -> Result<Answ
     match request.query.filled("format") {
         Some("prometheus") => {
             let kind = HeaderValue::from_static(metrics::CONTENT_TYPE);
-            let mut all = sources.read();
+            let mut all = sources.read_for_client();
             all.extend(sources.consul.for_prometheus(|| sources.read_consul(&all)));
             Ok(Answer::text(metrics::exposition(&all)).with_header(header::CONTENT_TYPE, kind))
         }
@@ -194,7 +194,7 @@ struct MetricSources {
     backend: Arc<dyn Backend>,
     members: Pool,
     version: String,
-    role: &'static str,
+    is_server: bool,
     datacenter: String,
     consul: ConsulMetrics,
     /// Whether gauges in JSON have the host's name.
@@ -208,7 +208,7 @@ impl MetricSources {
             backend: context.backend.clone(),
             members: context.members.clone(),
             version: context.settings.versions.own.clone(),
-            role: if context.is_server() { "server" } else { "sidecar" },
+            is_server: context.is_server(),
             datacenter: context.datacenter().to_owned(),
             consul: context.settings.consul_metrics.clone(),
             names_host: context.has(Change::GaugesNameTheHost),
@@ -216,7 +216,7 @@ impl MetricSources {
     }
 
     fn summary(&self) -> Value {
-        let mut all = self.read();
+        let mut all = self.read_for_client();
         let hosted = |series: Series| match self.consul.naming.with_host(&series).filter(|_| self.names_host) {
             Some(name) => Series { name: name.into(), ..series },
             None => series,
@@ -229,13 +229,26 @@ impl MetricSources {
         self.consul.read(own, &self.members.members(), &self.datacenter, &self.version)
     }
 
+    /// Adds the metrics that read keys. Sinks poll all the time, and get only Consul's names, which need none of them.
+    fn read_for_client(&self) -> Vec<Series> {
+        let mut all = self.read();
+        // A sidecar has no locks, so any value would be a guess.
+        if self.is_server {
+            let silent = self.reader.read_keys(count_silent_syncs);
+            let help = "Kubernetes clusters whose instances no sync keeps current.";
+            all.push(Series::gauge(metrics::SILENT_SYNCS, help, as_f64(silent as u64)));
+        }
+        all
+    }
+
     fn read(&self) -> Vec<Series> {
         let mut all = metrics::read();
         all.extend(route::metrics::requests());
         all.extend(self.pool());
         all.extend(self.view());
         let build = Series::gauge(metrics::BUILD, "Version and role of this program; always 1.", 1.0);
-        all.push(build.with("version", self.version.clone()).with("role", self.role));
+        let role = if self.is_server { "server" } else { "sidecar" };
+        all.push(build.with("version", self.version.clone()).with("role", role));
 
         let process = process::current();
         all.extend([

@@ -1,7 +1,7 @@
 //! Requests about the agents' reports to the leader, which keeps them in memory and outside Raft.
 
 pub mod doctor;
-mod kubernetes;
+pub mod kubernetes;
 mod replication;
 pub mod silent_agents;
 pub mod usage;

@@ -1,7 +1,10 @@
 //! Asks the leader which instances of a service have an agent that gossips, but sends no checkups (`lictor why`). Such an agent
 //! probably cannot write the status of its checks either. Instances from Kubernetes count if their sync is silent.
 
-use std::{collections::BTreeSet, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
 
 use lictor_backend::{
     BackendError, Fetch,
@@ -81,14 +84,19 @@ async fn ask(
     }
 
     let caller = context.authority.identify_for(caller.token, caller.claimant).await?;
-    let state = context.reader.load();
     let now = Instant::now();
-    let silent = state.instances(&question.service).filter(|instance| {
-        let has_silent_agent = should_report(instance) && context.checkups.of(&instance.node.name, now).is_none();
-        (has_silent_agent || has_silent_sync(&state, &instance.node))
-            && caller.rights.sees_instance(&instance.node.name, &instance.service.name)
+    let nodes = context.reader.read_keys(|state| {
+        // All instances of a cluster share one node, and its lock may be on disk.
+        let mut silent_syncs = BTreeMap::new();
+        let silent = state.instances(&question.service).filter(|instance| {
+            let node = &instance.node;
+            let has_silent_agent = should_report(instance) && context.checkups.of(&node.name, now).is_none();
+            (has_silent_agent || *silent_syncs.entry(node.name.key()).or_insert_with(|| has_silent_sync(state, node)))
+                && caller.rights.sees_instance(&node.name, &instance.service.name)
+        });
+        silent.map(|instance| instance.node.name.to_string()).collect()
     });
-    Ok(SilentAgents { nodes: silent.map(|instance| instance.node.name.to_string()).collect() })
+    Ok(SilentAgents { nodes })
 }
 
 /// Whether its node has had a live agent for some time.
