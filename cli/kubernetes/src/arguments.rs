@@ -48,6 +48,9 @@ pub struct SyncFlags {
     pub api: ApiFlags,
     #[command(flatten)]
     pub selection: Selection,
+    /// Replace another Kubernetes cluster with the same name, as soon as no sync of it holds the lock
+    #[arg(long)]
+    pub take_over: bool,
     #[command(flatten)]
     pub catalog: CatalogFlags,
 }

@@ -26,7 +26,7 @@ pub async fn run(flags: CatalogFlags, out: &mut dyn io::Write) -> anyhow::Result
 
     let found = node::read(&catalog).await?;
     if let Some(node) = &found {
-        node.check_owner(&catalog, None)?;
+        node.check_owner(&catalog).await?;
     }
 
     // Also sent for a missing node: it fails if the token has only hidden that node.

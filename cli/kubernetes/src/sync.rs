@@ -15,7 +15,7 @@ use crate::{
     catalog::{
         Catalog,
         lock::{LockLost, Session},
-        node::{self, ForeignNode},
+        node::{self, Claimant, ForeignNode},
         writer::Writer,
     },
     log::{StatusLog, log},
@@ -42,20 +42,26 @@ pub async fn run(flags: SyncFlags) -> anyhow::Result<()> {
     log(&format!("syncing the cluster {:?} to the node {:?}", catalog.cluster, catalog.node));
 
     let mut session = None;
-    let mut replica =
-        Replica { catalog: &catalog, source: &source, status: StatusLog::default(), problems: BTreeSet::new() };
-    tokio::select! {
+    let mut replica = Replica {
+        catalog: &catalog,
+        source: &source,
+        takes_over: flags.take_over,
+        status: StatusLog::default(),
+        problems: BTreeSet::new(),
+    };
+    let outcome = tokio::select! {
         never = source.run() => match never {},
-        foreign = replica.run(&mut session) => return Err(foreign.into()),
-        _ = signals.next() => {}
-    }
+        foreign = replica.run(&mut session) => Err(foreign.into()),
+        _ = signals.next() => Ok(()),
+    };
     replica.release(&mut session).await;
-    Ok(())
+    outcome
 }
 
 struct Replica<'a> {
     catalog: &'a Catalog,
     source: &'a Source,
+    takes_over: bool,
     status: StatusLog,
     /// Those that are in the log.
     problems: BTreeSet<String>,
@@ -97,14 +103,15 @@ impl Replica<'_> {
             self.source.changed.notified().await;
         }
         let cluster_id = self.source.api.cluster_id().await?;
-        node::claim(self.catalog, cluster_id).await?;
+        let claimant = Claimant { cluster_id, takes_over: self.takes_over };
+        node::prepare(self.catalog, claimant).await?;
 
         while self.catalog.read_lock().await?.session.is_some() {
             self.status.set("standing by: another replica holds the lock");
             self.pause().await;
         }
         // The node may have been purged since.
-        node::claim(self.catalog, cluster_id).await?;
+        node::prepare(self.catalog, claimant).await?;
         if self.source.outage().is_some() {
             return Ok(());
         }
@@ -114,6 +121,8 @@ impl Replica<'_> {
         if !session.acquire(catalog).await? {
             return Ok(());
         }
+        node::take(catalog, session, claimant).await?;
+
         tokio::select! {
             lost = session.keep_alive(catalog) => Err(lost.into()),
             Err(error) = self.hold(session, cluster_id) => Err(error),

@@ -35,7 +35,7 @@ impl Catalog {
     /// Checks the flags. Sends nothing.
     pub fn new(CatalogFlags { cluster, node, http }: CatalogFlags) -> anyhow::Result<Self> {
         target::agent(&http)?;
-        let node = node.unwrap_or_else(|| format!("k8s-sync-{cluster}"));
+        let node = node.unwrap_or_else(|| node::default_name(&cluster));
         Ok(Self { lock_key: lock_key(&cluster), cluster, node, http })
     }
 

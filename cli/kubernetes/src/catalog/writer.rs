@@ -88,7 +88,7 @@ impl<'a> Writer<'a> {
 
         // A registration without `SkipNodeUpdate` clears the node's metadata.
         let node = node::read(self.catalog).await?.context("the node is gone, or the token may not read it")?;
-        node.mark(self.catalog, self.cluster_id).await?;
+        node.mark(self.catalog, self.session, self.cluster_id).await?;
 
         let mut services: Vec<_> = self.refusals.keys().cloned().collect();
         let index = node.content_index;

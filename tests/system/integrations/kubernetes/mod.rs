@@ -13,7 +13,7 @@ use lictor_tests::{
     process::Process,
     wait,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const NODE: &str = "k8s-sync-prod";
@@ -66,6 +66,16 @@ impl Setup {
     fn node_index(&self) -> String {
         let response = self.server().http().require("GET", &format!("/v1/catalog/node/{NODE}"), b"").unwrap();
         response.header("x-consul-index").unwrap().into()
+    }
+
+    /// Replaces the metadata of a node, as any registration does.
+    fn register_node(&self, node: &str, meta: &Value) {
+        let registration = json!({"Node": node, "Address": "127.0.0.1", "NodeMeta": meta});
+        self.server().http().put("/v1/catalog/register", &registration).unwrap();
+    }
+
+    fn node_meta(&self, node: &str) -> Value {
+        self.server().http().json(&format!("/v1/catalog/node/{node}?consistent")).unwrap()["Node"]["Meta"].take()
     }
 
     fn why(&self, service: &str) -> String {

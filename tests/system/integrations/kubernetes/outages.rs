@@ -71,10 +71,10 @@ fn the_catalog_is_repaired(setup: &mut Setup) {
     instances();
     setup.wait_for_addresses("web-shop", &["10.1.0.2"]);
 
-    setup.host().http().put("/v1/catalog/register", &json!({"Node": NODE, "Address": "127.0.0.1"})).unwrap();
+    setup.register_node(NODE, &json!({}));
     wait::until("the node has its owner again", LIMIT, || {
-        let node = setup.host().http().json(&format!("/v1/catalog/node/{NODE}"))?;
-        wait::ensure(node["Node"]["Meta"]["external-k8s-cluster"] == "prod", || node.to_string())
+        let meta = setup.node_meta(NODE);
+        wait::ensure(meta["external-k8s-cluster"] == "prod", || meta.to_string())
     });
     for removal in [json!({"Node": NODE, "ServiceID": id}), json!({"Node": NODE})] {
         setup.host().http().put("/v1/catalog/deregister", &removal).unwrap();

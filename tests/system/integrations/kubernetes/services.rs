@@ -29,6 +29,8 @@ fn the_catalog_follows_kubernetes() {
     readiness_is_health(&setup);
     a_problem_costs_only_its_service(&setup);
     let replica = nothing_is_written_without_a_change(&setup, replica);
+    let replica = a_rebuilt_cluster_takes_over(&setup, replica);
+    let replica = instances_prove_the_owner(&setup, replica);
     clusters_keep_apart(&setup, replica);
 
     chart::other_values_are_accepted(&setup);
@@ -119,6 +121,38 @@ fn nothing_is_written_without_a_change(setup: &Setup, mut first: Process) -> Pro
     second
 }
 
+/// The first replica stands for the sync of the former cluster, and for its session in a restored backup.
+fn a_rebuilt_cluster_takes_over(setup: &Setup, mut former: Process) -> Process {
+    let own = setup.node_meta(NODE);
+    let mut foreign = own.clone();
+    foreign["external-k8s-cluster-id"] = "former".into();
+    setup.register_node(NODE, &foreign);
+
+    let successor = setup.kubernetes.sync(&setup.lictor, "prod", &["-take-over"]);
+    wait_for_log(&successor, "standing by");
+    assert_eq!(setup.node_meta(NODE), foreign);
+
+    former.signal(Signal::TERM);
+    former.wait(LIMIT);
+    wait_for_log(&successor, "in sync");
+    assert_eq!(setup.node_meta(NODE), own);
+    successor
+}
+
+fn instances_prove_the_owner(setup: &Setup, mut replica: Process) -> Process {
+    let own = setup.node_meta(NODE);
+    replica.signal(Signal::TERM);
+    replica.wait(LIMIT);
+    setup.register_node(NODE, &json!({}));
+
+    let mistaken = attempt(&mut setup.lictor.files().admin(&["kubernetes", "purge", "-cluster=test", "-node", NODE]));
+    assert!(mistaken.unwrap_err().contains("lacks the metadata"));
+
+    let replica = setup.sync("in sync");
+    assert_eq!(setup.node_meta(NODE), own);
+    replica
+}
+
 fn clusters_keep_apart(setup: &Setup, mut replica: Process) {
     let Setup { kubernetes, lictor } = setup;
     let purge = |flags: &[&str]| attempt(lictor.files().admin(&["kubernetes", "purge"]).args(flags));
@@ -130,14 +164,13 @@ fn clusters_keep_apart(setup: &Setup, mut replica: Process) {
     let index = setup.node_index();
 
     kubernetes.grant(setup.server(), "test", r#"node_prefix "" { policy = "write" }"#);
-    assert!(refusal("test", &["-node", NODE]).contains(r#"belongs to the Kubernetes cluster "prod""#));
-    assert!(refusal("test", &["-node=server-1"]).contains("lacks the metadata"));
+    assert!(refusal("test", &["-take-over", "-node", NODE]).contains(r#"belongs to the Kubernetes cluster "prod""#));
+    assert!(refusal("test", &["-take-over", "-node=server-1"]).contains("lacks the metadata"));
     assert!(purge(&["-cluster=test", "-node", NODE]).unwrap_err().contains("belongs to"));
 
     let meta =
         json!({"external-source": "kubernetes", "external-k8s-cluster": "test", "external-k8s-cluster-id": "other"});
-    let namesake = json!({"Node": "k8s-sync-test", "Address": "127.0.0.1", "NodeMeta": meta});
-    setup.server().http().put("/v1/catalog/register", &namesake).unwrap();
+    setup.register_node("k8s-sync-test", &meta);
     assert!(refusal("test", &[]).contains(r#"Another Kubernetes cluster has the name "test""#));
     purge(&["-cluster=test"]).unwrap();
 
@@ -151,6 +184,7 @@ fn clusters_keep_apart(setup: &Setup, mut replica: Process) {
     kubernetes.grant(setup.server(), "prod", r#"node "new" { policy = "write" } session "new" { policy = "write" }"#);
     let moved = kubernetes.sync(lictor, "prod", &["-annotated-only", "-node=new"]);
     wait_for_log(&moved, "in sync");
+    setup.register_node(NODE, &json!({}));
     assert_eq!(purge(&["-cluster=prod"]).unwrap(), format!("Removed the node {NODE:?} with its instances"));
     setup.wait_for_addresses("bulk2-shop", &[]);
     doctor::wait_for_none(setup.host(), "kubernetes");
