@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::{
     backend::{LocalServer, ServerBackend, server_backend},
-    backups::{ArchiveService, InitialTokens, scheduled},
+    backups::{ArchiveService, KeptAccess, scheduled},
     consensus::Consensus,
     disk_symptom,
     enrollment::EnrollmentService,
@@ -278,7 +278,7 @@ impl ServerContext {
             config.node_name.as_str(),
             &config.datacenter,
             config.data_dir.clone(),
-            InitialTokens::new(&config.acl),
+            KeptAccess::new(&config.acl),
         );
         scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
 

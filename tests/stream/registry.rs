@@ -28,7 +28,7 @@ use lictor_registry::{
 };
 use lictor_server::{
     backend::{LocalServer, server_backend},
-    backups::{ArchiveService, InitialTokens},
+    backups::{ArchiveService, KeptAccess},
     consensus::Consensus,
     execute::Executor,
     fanout::Fanout,
@@ -121,7 +121,7 @@ impl Store {
         let executor = Executor::new(
             self.clone(),
             SessionTimers::new(self.reader.clone()),
-            ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None, InitialTokens::default()),
+            ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None, KeptAccess::default()),
             Arc::new(Authority::open(self.reader.clone())),
             self.reader.clone(),
             tasks,

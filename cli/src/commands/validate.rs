@@ -5,7 +5,7 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use lictor_config::AgentFlags;
+use lictor_config::{AgentFlags, Config};
 use lictor_dns::{FileEffect, FileKind, LoadedSettings};
 use lictor_net::tls::Tls;
 
@@ -18,6 +18,9 @@ pub struct ValidateFlags {
     /// The agent's data directory, in which an invited host has further settings [default: data_dir of the files]
     #[arg(long, value_name = "PATH")]
     pub data_dir: Option<PathBuf>,
+    /// Do not open the certificates, zones and other files that the settings name
+    #[arg(long)]
+    pub settings_only: bool,
     /// Print nothing if the configuration is valid
     #[arg(long)]
     pub quiet: bool,
@@ -44,14 +47,8 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
         writeln!(warnings, "No file was read: those in a directory must end in .json or .hcl")?;
     }
 
-    lictor_node::check_duplicate(&config).context(failed)?;
-    Tls::open(&config.tls).context(failed)?;
-    for problem in LoadedSettings::read(config.dns.clone()).problems() {
-        // BIND accepts such a zone, too.
-        if (problem.kind, problem.effect) != (FileKind::Zone, FileEffect::SkippedLines) {
-            bail!("{failed}: {}", problem.message);
-        }
-        config.warnings.push(problem.message.clone());
+    if !flags.settings_only {
+        check_named_files(&mut config).context(failed)?;
     }
     lictor_agent::validate_files(&config.services, &config.checks, config.script_checks).context(failed)?;
 
@@ -67,6 +64,19 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
     Ok(ExitCode::SUCCESS)
 }
 
+fn check_named_files(config: &mut Config) -> anyhow::Result<()> {
+    lictor_node::check_duplicate(config)?;
+    Tls::open(&config.tls)?;
+    for problem in LoadedSettings::read(config.dns.clone()).problems() {
+        // BIND accepts such a zone, too.
+        if (problem.kind, problem.effect) != (FileKind::Zone, FileEffect::SkippedLines) {
+            bail!("{}", problem.message);
+        }
+        config.warnings.push(problem.message.clone());
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -78,7 +88,13 @@ mod tests {
         std::fs::write(&file, text).unwrap();
         let mut out = Vec::new();
         let mut warnings = Vec::new();
-        let flags = ValidateFlags { config_format: format.map(String::from), data_dir: None, quiet, paths: vec![file] };
+        let flags = ValidateFlags {
+            config_format: format.map(String::from),
+            data_dir: None,
+            settings_only: false,
+            quiet,
+            paths: vec![file],
+        };
         run(flags, &mut out, &mut warnings).map_err(|error| format!("{error:#}"))?;
         out.extend(warnings);
         Ok(String::from_utf8(out).unwrap())
@@ -94,6 +110,23 @@ mod tests {
         assert_eq!(validate(text, "a.hcl", None, true).as_deref(), Ok(""));
         let other = validate("{}", "a.conf", None, false).unwrap_err();
         assert!(other.contains("a.conf: not read (the file name must end in .json or .hcl"), "{other}");
+    }
+
+    #[test]
+    fn the_settings_can_be_checked_without_the_files_that_they_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("a.hcl");
+        for (text, settings_only, is_valid) in [
+            (r#"ca_file = "/missing/ca.pem""#, false, false),
+            (r#"ca_file = "/missing/ca.pem""#, true, true),
+            (r#"log_levle = "debug""#, true, false),
+            (r#"expected_cluster_id = "first""#, true, false),
+        ] {
+            std::fs::write(&file, format!("bind_addr = \"127.0.0.1\"\n{text}")).unwrap();
+            let paths = vec![file.clone()];
+            let flags = ValidateFlags { config_format: None, data_dir: None, settings_only, quiet: true, paths };
+            assert_eq!(run(flags, &mut Vec::new(), &mut Vec::new()).is_ok(), is_valid, "{text}");
+        }
     }
 
     #[test]

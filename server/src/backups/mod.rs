@@ -5,6 +5,7 @@
 pub mod bucket;
 mod hosts;
 mod initial_tokens;
+mod kept_access;
 mod previous;
 mod removals;
 mod restore;
@@ -19,7 +20,7 @@ use lictor_backend::{PreviousArchive, forward::AskError};
 use lictor_registry::view::Reader;
 use tokio::sync::Semaphore;
 
-pub use self::initial_tokens::InitialTokens;
+pub use self::kept_access::KeptAccess;
 use self::previous::PreviousArchives;
 use crate::consensus::Consensus;
 
@@ -41,7 +42,7 @@ pub struct ArchiveService {
     /// Both are `None` without a data directory.
     before_restore: Option<Arc<PreviousArchives>>,
     before_upgrade: Option<Arc<PreviousArchives>>,
-    initial_tokens: InitialTokens,
+    kept_access: KeptAccess,
     saves: Arc<Semaphore>,
     restores: Semaphore,
 }
@@ -54,7 +55,7 @@ impl ArchiveService {
         node_name: &str,
         datacenter: &str,
         dir: Option<PathBuf>,
-        initial_tokens: InitialTokens,
+        kept_access: KeptAccess,
     ) -> Arc<Self> {
         let archives = |name| dir.as_ref().map(|dir| Arc::new(PreviousArchives::new(dir.join(name))));
         Arc::new(Self {
@@ -65,7 +66,7 @@ impl ArchiveService {
             before_restore: archives("before-restore"),
             before_upgrade: archives("before-upgrade"),
             dir,
-            initial_tokens,
+            kept_access,
             saves: Arc::new(Semaphore::new(MAX_SAVES)),
             restores: Semaphore::new(1),
         })
@@ -95,7 +96,7 @@ impl ArchiveService {
             term: self.consensus.term(),
             configuration: Configuration { servers: servers.collect() },
             datacenter: self.datacenter.clone(),
-            initial_tokens: Some(self.initial_tokens.0.clone()),
+            initial_tokens: Some(self.kept_access.initial_tokens.0.clone()),
             ..Manifest::default()
         }
     }

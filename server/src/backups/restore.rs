@@ -26,7 +26,9 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{
-    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts, save_failed,
+    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts,
+    kept_access::KeptPolicies,
+    save_failed,
     warnings::{self, ArchiveSummary},
 };
 use crate::raft::fail_point::FailPoint;
@@ -172,12 +174,14 @@ impl ArchiveService {
         let (sender, parts) = mpsc::channel(READ_AHEAD);
         let present = manifest.is_consul().then(|| self.reader.base());
         let digests: Vec<_> = summary.tokens.iter().map(|token| token.secret.digest()).collect();
-        let mut carried_over = self.initial_tokens.to_carry_over(manifest, &digests, &self.reader.base());
+        let mut carried_over = self.kept_access.initial_tokens.to_carry_over(manifest, &digests, &self.reader.base());
+        let kept = self.kept_access.policies(&self.reader.base());
         let reader = self.reader.clone();
         let level = reader.base().level();
         let reading = tokio::task::spawn_blocking(move || {
             let archived = summary.memberships();
-            read_parts(file, &archived, present.as_deref(), level, &sender);
+            read_parts(file, &archived, &kept, present.as_deref(), level, &sender);
+            carried_over.extend(kept.records());
             // Last, because hosts join while a large archive is restored.
             carried_over.extend(reader.base_with_keys().restored_memberships(&archived));
             for part in carried_over.chunks(PART_TOKENS) {
@@ -288,11 +292,12 @@ fn verify(mut file: File) -> Result<VerifiedArchive, AskError> {
     Ok(VerifiedArchive { file, manifest, unused, summary })
 }
 
-/// Reads a verified archive again and sends it in parts, without the `archived` memberships. Returns early if the receiver is closed.
+/// Reads a verified archive again and sends it in parts, without the `archived` memberships and what is `kept`. Returns early if the receiver is closed.
 /// For an archive of Consul, `present` is the current state of the registry.
 fn read_parts(
     file: impl Read,
     archived: &State,
+    kept: &KeptPolicies,
     present: Option<&State>,
     level: ClusterLevel,
     sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
@@ -301,7 +306,8 @@ fn read_parts(
     let mut part_bytes = 0;
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
     let is_withheld = |record: &Record| match record {
-        Record::Access(AccessRow::Token(token)) => archived.is_membership(token.accessor),
+        Record::Access(AccessRow::Token(token)) if archived.is_membership(token.accessor) => true,
+        Record::Access(row) => kept.replaces(row, archived),
         Record::Host(_) => !level.has(Feature::Hosts),
         _ => false,
     };

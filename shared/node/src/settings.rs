@@ -97,6 +97,7 @@ pub(super) fn read_settings(config: &Config) -> lictor_reads::Settings {
         node_name: config.node_name.clone(),
         is_server: config.is_server(),
         max_stale: config.values.discovery_max_stale,
+        expected_cluster: config.expected_cluster,
         leader_wait: config.rpc_timeouts.hold,
         translates_wan: config.http_access.translates_wan,
         cached_services: config.remote_copies.clone(),

@@ -43,6 +43,8 @@ pub enum ViewFault {
     Withheld,
     #[error("this agent has not received the catalog yet")]
     Unfilled,
+    #[error("the servers have formed a new cluster: restore a snapshot, or remove expected_cluster_id")]
+    AwaitsRestore,
     #[error("this agent's copy of the catalog is older than discovery_max_stale")]
     TooOld,
 }
@@ -116,11 +118,19 @@ impl Reads {
             Err(ViewFault::Withheld)
         } else if state.index() == Index(0) {
             Err(ViewFault::Unfilled)
+        } else if self.awaits_restore(state) {
+            Err(ViewFault::AwaitsRestore)
         } else if mode == Mode::Recent && self.backend.contact().is_too_old(self.settings.max_stale) {
             Err(ViewFault::TooOld)
         } else {
             Ok(())
         }
+    }
+
+    /// Whether the state belongs to a new cluster that has taken the place of the expected one, and lacks its data.
+    pub fn awaits_restore(&self, state: &State) -> bool {
+        let is_other = self.settings.expected_cluster.is_some_and(|expected| state.cluster() != Some(expected));
+        is_other && state.restored() == Index(0)
     }
 
     /// Whether a name that a caller does not find may exist all the same. Without a leader, that has two causes:

@@ -33,7 +33,7 @@ use std::{sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::{Backend, forward::Timeouts};
-use lictor_base::tasks::Tasks;
+use lictor_base::{cluster::ClusterId, tasks::Tasks};
 use lictor_gossip::Pool;
 use lictor_registry::{state::Requester, view::Reader};
 pub use lictor_usage::Usage;
@@ -71,6 +71,8 @@ pub struct Settings {
     pub is_server: bool,
     /// Up to which age a view that is not current answers lookups (`discovery_max_stale`).
     pub max_stale: Duration,
+    /// Any other cluster answers lookups only after a restore (`expected_cluster_id`).
+    pub expected_cluster: Option<ClusterId>,
     /// How long a read that needs a leader waits for one (`rpc_hold_timeout`).
     pub leader_wait: Duration,
     /// Whether answers about other datacenters have their WAN addresses (`translate_wan_addrs`).
@@ -88,6 +90,7 @@ impl Settings {
             node_name: node_name.into(),
             is_server: false,
             max_stale: Duration::MAX,
+            expected_cluster: None,
             leader_wait: Timeouts::default().hold,
             translates_wan: false,
             cached_services: Vec::new(),

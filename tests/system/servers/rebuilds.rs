@@ -5,11 +5,12 @@ use std::{fs, time::Duration};
 use lictor_tests::{
     agent::{Agent, texts},
     cluster::Cluster,
+    command::succeeded,
     doctor,
     http::Client,
     wait,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const SECRET: &str = "5ca1ab1e-0000-4000-8000-000000000002";
@@ -25,10 +26,14 @@ fn save(client: &Client) -> Vec<u8> {
     client.require("GET", "/v1/snapshot", &[]).unwrap().body
 }
 
-fn rebuild(cluster: &mut Cluster) {
+fn start_without_data(cluster: &mut Cluster) {
     cluster.kill_servers();
     fs::remove_dir_all(cluster.servers[0].data_directory()).unwrap();
     cluster.servers[0].start();
+}
+
+fn rebuild(cluster: &mut Cluster) {
+    start_without_data(cluster);
     cluster.settle();
 }
 
@@ -87,4 +92,75 @@ fn a_second_datacenter_keeps_its_tokens_until_the_rebuilt_primary_is_restored() 
 
     restore(first.servers[0].http(), &snapshot);
     wait_for_replication(false);
+}
+
+#[test]
+fn a_cluster_in_place_of_the_expected_one_answers_lookups_only_after_a_restore() {
+    let mut cluster = Cluster::init(1, 0);
+    let id = succeeded(&mut cluster.files().admin(&["operator", "cluster-id"]));
+    let db = json!({"Node": "vm", "Address": "10.8.0.1", "Service": {"Service": "db"}});
+    cluster.servers[0].http().put("/v1/catalog/register", &db).unwrap();
+    let snapshot = save(&second_admin(&cluster.servers[0]));
+
+    let ready = |server: &Agent| server.http().send("GET", "/v1/lictor/ready", &[], b"").map(|found| found.text());
+    let wait_for_db = |server: &Agent| {
+        wait::until("the server is ready and finds db", LIMIT, || {
+            let found = (ready(server)?, server.dns().addresses("db.service.consul")?);
+            wait::ensure(found.0 == "ready" && found.1.len() == 1, || format!("{found:?}"))
+        });
+    };
+    cluster.servers[0].write_file("expected.hcl", &format!("expected_cluster_id = \"{id}\""));
+    cluster.kill_servers();
+    cluster.servers[0].start();
+    wait_for_db(&cluster.servers[0]);
+
+    start_without_data(&mut cluster);
+    let server = &cluster.servers[0];
+    wait::until("the new cluster takes a write, and asks for a restore", LIMIT, || {
+        server.http().put("/v1/kv/written", &json!(1))?;
+        let reason = ready(server)?;
+        wait::ensure(reason.contains("restore a snapshot"), || reason.clone())
+    });
+    assert!(server.dns().addresses("db.service.consul").is_err());
+    assert!(server.http().json("/v1/health/service/db").unwrap_err().contains("restore a snapshot"));
+
+    restore(server.http(), &snapshot);
+    wait_for_db(server);
+}
+
+#[test]
+fn a_restore_leaves_a_kept_policy_and_its_tokens_as_they_are() {
+    let mut cluster = Cluster::init(1, 0);
+    let create_policy = |server: &Agent, prefix: &str| {
+        let rules = format!("key_prefix \"{prefix}\" {{ policy = \"write\" }}");
+        server.http().put("/v1/acl/policy", &json!({"Name": "sync", "Rules": rules})).unwrap();
+    };
+    let create_token = |server: &Agent, description: &str, services: Value| {
+        let token = json!({"Description": description, "Policies": [{"Name": "sync"}], "ServiceIdentities": services});
+        let created = server.http().put("/v1/acl/token", &token).unwrap();
+        serde_json::from_slice::<Value>(&created.body).unwrap()["SecretID"].as_str().unwrap().to_owned()
+    };
+    let added = |tokens: Vec<String>| tokens.into_iter().filter(|text| text.starts_with("Sync")).collect::<Vec<_>>();
+
+    let server = &cluster.servers[0];
+    server.write_file("kept.hcl", r#"acl { keep_on_restore = ["sync"] }"#);
+    create_policy(server, "old/");
+    create_token(server, "Sync, old", json!([]));
+    create_token(server, "Sync and web", json!([{"ServiceName": "web"}]));
+    let snapshot = save(&second_admin(server));
+
+    rebuild(&mut cluster);
+    let server = &cluster.servers[0];
+    create_policy(server, "new/");
+    let secret = create_token(server, "Sync, new", json!([]));
+    assert_eq!(added(restore(server.http(), &snapshot)), ["Sync and web", "Sync, new"]);
+    let write = |key: &str| {
+        let path = format!("/v1/kv/{key}");
+        server.http().showing(None).send("PUT", &path, &[("X-Consul-Token", &secret)], b"").unwrap().status
+    };
+    assert_eq!([write("new/a"), write("old/a")], [200, 403]);
+
+    // Without a present policy, there is nothing to keep.
+    rebuild(&mut cluster);
+    assert_eq!(added(restore(cluster.servers[0].http(), &snapshot)), ["Sync and web", "Sync, old"]);
 }

@@ -1,6 +1,7 @@
 //! `lictor operator`: the servers, their leader and their management. Messages are Consul's.
 
 mod autopilot;
+mod cluster_id;
 mod raft;
 mod rotate_secret;
 mod upgrade;
@@ -16,6 +17,8 @@ pub enum OperatorCommand {
     /// Autopilot: configuration, and the state of the servers
     #[command(subcommand)]
     Autopilot(autopilot::AutopilotCommand),
+    /// Print the ID of the cluster
+    ClusterId(cluster_id::ClusterIdFlags),
     /// The Raft servers
     #[command(subcommand)]
     Raft(raft::RaftCommand),
@@ -35,6 +38,7 @@ pub enum OperatorCommand {
 pub async fn run(command: OperatorCommand, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     match command {
         OperatorCommand::Autopilot(command) => autopilot::run(command, out).await,
+        OperatorCommand::ClusterId(flags) => cluster_id::run(&flags, out).await,
         OperatorCommand::Raft(command) => raft::run(command, out).await,
         OperatorCommand::RotateSecret(flags) => rotate_secret::run(&flags, out).await,
         OperatorCommand::Upgrade(command) => upgrade::run(command, out).await,

@@ -45,7 +45,7 @@ use lictor_agent::{
     OfflineRegistrations, ScriptChecks,
     definition::{CheckRegistration, ServiceDefinition},
 };
-use lictor_base::consul_version::ConsulVersion;
+use lictor_base::{cluster::ClusterId, consul_version::ConsulVersion};
 use lictor_net::limits::{Connections, Rate};
 use lictor_registry::{
     fields::DefinitionError,
@@ -97,6 +97,8 @@ pub struct Config {
     pub consul_version: ConsulVersion,
     /// A server does not start after a longer absence; `None`: no limit.
     pub rejoin_age_max: Option<Duration>,
+    /// Any other cluster answers lookups only after a restore.
+    pub expected_cluster: Option<ClusterId>,
     pub datacenter: String,
     /// The directory for persistent data; `None`: nothing is stored.
     pub data_dir: Option<PathBuf>,

@@ -25,6 +25,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         locality: "locality",
         consul_version: "consul_version",
         rejoin_age_max: "server_rejoin_age_max",
+        expected_cluster: "expected_cluster_id",
         datacenter: "datacenter",
         data_dir: "data_dir",
         role: "server, bootstrap_expect, raft_multiplier, raft_snapshot_threshold or raft_trailing_logs",
@@ -109,6 +110,7 @@ fn acl(old: &Config, new: &Config) -> impl Iterator<Item = &'static str> {
         settings: "acl or primary_datacenter",
         initial_management: "acl.tokens.initial_management",
         initial_dns: "acl.tokens.initial_dns",
+        keep_on_restore: "acl.keep_on_restore",
         replication_setup: "acl.tokens.replication_setup",
         keeps_tokens: "acl.enable_token_persistence",
         replicates_tokens: "acl.enable_token_replication"

@@ -6,7 +6,10 @@ use std::{
 };
 
 use lictor_agent::{OfflineRegistrations, ScriptChecks};
-use lictor_base::consul_version::{Change, ConsulVersion, UnknownVersion};
+use lictor_base::{
+    cluster::ClusterId,
+    consul_version::{Change, ConsulVersion, UnknownVersion},
+};
 use lictor_cloud_join::Source;
 use lictor_reads::{MAX_CACHED_SERVICES, RemoteService};
 use lictor_registry::{model::AGENTLESS_NODE, model::Locality, state::Protection};
@@ -66,6 +69,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         locality: locality(&given),
         consul_version: dns.consul_version,
         rejoin_age_max: rejoin_age_max(&given, dns.consul_version),
+        expected_cluster: expected_cluster(&given)?,
         role,
         advertise: advertise(&given, bind, host)?,
         tagged_addresses: tagged_addresses(&given, host)?,
@@ -247,6 +251,12 @@ fn node_id(given: &Partial) -> Resolved<Option<Uuid>> {
     let id = Uuid::parse_str(text);
     id.map(Some)
         .map_err(|_| ConfigError::setting("-node-id", format!("invalid UUID {text:?} (omit it to get a new one)")))
+}
+
+fn expected_cluster(given: &Partial) -> Resolved<Option<ClusterId>> {
+    let Some(text) = given.expected_cluster_id.as_ref().filter(|text| !text.is_empty()) else { return Ok(None) };
+    let problem = format!("invalid UUID {text:?} (give the output of `lictor operator cluster-id`)");
+    text.parse().map(Some).map_err(|_| ConfigError::setting("expected_cluster_id", problem))
 }
 
 fn join_lan(given: &Partial, host: Host) -> Resolved<Join> {

@@ -26,7 +26,7 @@ use lictor_base::ticks::next_tick;
 use lictor_consul_json::AccessControlled;
 use lictor_filter::{Filter, Schema};
 use lictor_reads::{
-    Freshness, JITTER_PART, Mode, Source,
+    Freshness, JITTER_PART, Mode, Source, Unresolved, ViewFault,
     copy_terms::{self, CopyTerms},
 };
 use lictor_registry::{
@@ -292,6 +292,9 @@ async fn answer_locally(
         } else {
             context.reads.ensure(options.mode).await?
         };
+        if context.reads.awaits_restore(&context.reader.load()) {
+            return Err(Unresolved::from(ViewFault::AwaitsRestore).into());
+        }
         if wait_for_change(context, request, question, options).await {
             if context.reader.is_withheld() {
                 return relay(context, request).await;

@@ -22,6 +22,8 @@ pub struct Acl {
     pub initial_management: Credential,
     /// The secret of a token for DNS, which the first leader creates; none: no such token.
     pub initial_dns: Credential,
+    /// The names of the policies that a restore leaves as they are, with their tokens.
+    pub keep_on_restore: Vec<SmolStr>,
     /// Creates the replication token in the primary datacenter, and stands in for it.
     pub replication_setup: Credential,
     /// Whether tokens that are set while the agent runs are stored in the data directory.
@@ -88,6 +90,7 @@ pub(crate) fn acl(given: &Partial, datacenter: &str, node_name: &str, is_server:
         },
         initial_management: secret(&given.acl_initial_management),
         initial_dns: secret(&given.acl_initial_dns),
+        keep_on_restore: given.acl_keep_on_restore.clone(),
         replication_setup: secret(&given.acl_replication_setup),
         keeps_tokens: given.acl_token_persistence.unwrap_or(false),
         replicates_tokens,

@@ -85,6 +85,9 @@ settings! {
         /// `0s`: no limit.
         server_rejoin_age_max: Option<Duration>, "server_rejoin_age_max", TIME, RESTART,
             words("`168h` with `consul_version = \"1.21\"`, otherwise no limit");
+        /// The ID of the cluster, from `lictor operator cluster-id`. If the servers lose their disks and form another one, they fail reads and
+        /// are not ready [until a restore](operations/backup.md#restore-into-a-new-cluster), instead of denying every service.
+        expected_cluster_id: Option<SmolStr>, "expected_cluster_id", UUID, RESTART;
         /// Reload when a configuration file, a certificate or its key has changed, within a few seconds.
         auto_reload_config: Option<bool> = false, "auto_reload_config" "-auto-reload-config", SWITCH, RELOAD;
         /// On SIGTERM, leave the cluster, which removes the node's services from the registry. Otherwise, the agent
@@ -427,6 +430,8 @@ settings! {
             TEXT, RESTART;
         /// The secret of a token for DNS, which the first leader adds to the registry. It is also the default of `acl.tokens.dns`.
         acl_initial_dns: Option<SmolStr>, "acl.tokens.initial_dns", TEXT, RESTART;
+        /// The names of policies that a restore [leaves as they are](reference/snapshots.md#what-a-restore-changes), with their tokens.
+        acl_keep_on_restore: Vec<SmolStr>, "acl.keep_on_restore", TEXTS, RESTART;
         /// The secret for requests without a token.
         acl_default_token: Option<SmolStr>, "acl.tokens.default acl_token", TEXT, RELOAD;
         /// The secret for the agent's own operations, such as registering its node.

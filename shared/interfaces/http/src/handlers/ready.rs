@@ -25,6 +25,8 @@ enum NotReady {
     Behind,
     #[error("no copy of the catalog yet")]
     NoCopy,
+    #[error("the servers have formed a new cluster; restore a snapshot, or remove expected_cluster_id")]
+    AwaitsRestore,
     #[error("the copy of the catalog is too old")]
     TooOld,
     #[error("the permissions of lookups are not known")]
@@ -117,12 +119,14 @@ async fn check_view(context: &Context) -> Result<(), NotReady> {
         return Err(NotReady::NoLeader);
     }
     let Ok(Ok(index)) = timeout(STEP_LIMIT, backend.barrier()).await else { return Err(NotReady::NoLeader) };
-    timeout(STEP_LIMIT, context.reader.reach(index)).await.map_err(|_| NotReady::Behind)
+    timeout(STEP_LIMIT, context.reader.reach(index)).await.map_err(|_| NotReady::Behind)?;
+    if context.reads.awaits_restore(&context.reader.load()) { Err(NotReady::AwaitsRestore) } else { Ok(()) }
 }
 
 fn check_lookups(reads: &Reads) -> Result<(), NotReady> {
     match reads.check_view(&reads.reader.load(), Mode::Recent) {
         Err(ViewFault::Unfilled) => Err(NotReady::NoCopy),
+        Err(ViewFault::AwaitsRestore) => Err(NotReady::AwaitsRestore),
         Err(ViewFault::TooOld) => Err(NotReady::TooOld),
         // The servers answer each lookup in place of a withheld view.
         Err(ViewFault::Withheld) if !reads.backend.contact().known_leader => Err(NotReady::NoLeader),

@@ -111,7 +111,7 @@ const PROXY_TOKEN: &str =
 
 impl WhyRow {
     pub fn new(facts: Explanation, agent: &AgentFacts<'_>) -> Self {
-        let blocks = |finding: &Finding| matches!(finding, Finding::View(ViewFault::Unfilled | ViewFault::TooOld));
+        let blocks = |finding: &Finding| matches!(finding, Finding::View(fault) if *fault != ViewFault::Withheld);
         let can_serve = agent.has_dns_port && !facts.findings.iter().any(blocks);
         let rows = facts.instances.iter().map(|candidate @ Candidate { instance, standing }| InstanceReasons {
             served: can_serve && standing.is_served(),
@@ -420,6 +420,11 @@ fn describe(finding: &Finding, facts: &Explanation) -> Reason {
             "no-state",
             "This agent has not received the catalog yet",
             "Check that it reaches the servers (-retry-join)",
+        ),
+        Finding::View(ViewFault::AwaitsRestore) => reason(
+            "no-state",
+            "The servers have formed a new cluster, which answers no lookup before a restore",
+            "Run `lictor snapshot restore`. To continue without the data, remove expected_cluster_id",
         ),
         Finding::View(ViewFault::TooOld) => {
             reason("too-old", "This agent's copy is older than discovery_max_stale, so it does not answer", servers)
