@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgAction, Args, Subcommand, ValueEnum};
 use lictor_api_client::target::HttpFlags;
+
+const DEFAULT_TAG: &str = "k8s";
 
 const SYNC_EXAMPLES: &str = "\
 The Service web in the namespace shop becomes web-shop.service.consul. Of several replicas, one writes.
@@ -74,7 +76,7 @@ pub struct CatalogFlags {
     pub http: HttpFlags,
 }
 
-#[derive(Args, Clone, Debug, Default)]
+#[derive(Args, Clone, Debug)]
 pub struct Selection {
     /// Sync only Services with the annotation consul.hashicorp.com/service-sync: "true"
     #[arg(long)]
@@ -94,6 +96,40 @@ pub struct Selection {
     /// Register the pods of a LoadBalancer instead of its own addresses
     #[arg(long)]
     pub load_balancer_pods: bool,
+    /// Sync Services of the type ClusterIP
+    #[arg(long, default_value_t = true, action = ArgAction::Set)]
+    pub sync_clusterip_services: bool,
+    /// Which address of its node a pod of a NodePort gets
+    #[arg(long, value_name = "TYPE", value_enum, default_value_t)]
+    pub node_port_sync_type: NodePortSyncType,
+    /// Tag of every instance; empty for none
+    #[arg(long, value_name = "TAG", default_value = DEFAULT_TAG)]
+    pub consul_k8s_tag: String,
+}
+
+impl Default for Selection {
+    fn default() -> Self {
+        Self {
+            annotated_only: false,
+            allow_namespace: Vec::new(),
+            deny_namespace: Vec::new(),
+            no_namespace_suffix: false,
+            service_prefix: None,
+            load_balancer_pods: false,
+            sync_clusterip_services: true,
+            node_port_sync_type: NodePortSyncType::default(),
+            consul_k8s_tag: DEFAULT_TAG.into(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+#[value(rename_all = "PascalCase")]
+pub enum NodePortSyncType {
+    ExternalOnly,
+    InternalOnly,
+    #[default]
+    ExternalFirst,
 }
 
 #[derive(Args, Debug)]

@@ -185,7 +185,10 @@ impl Replica<'_> {
             .refusals
             .iter()
             .map(|(service, reason)| format!("the catalog refuses the service {service:?}: {reason}"));
-        let problems: BTreeSet<_> = refusals.chain(self.source.inventory.borrow().problems.values().cloned()).collect();
+        let mut inventory = self.source.inventory.borrow_mut();
+        let mut problems: BTreeSet<_> = refusals.chain(inventory.conflicts()).collect();
+        problems.extend(inventory.problems.values().cloned());
+
         problems.difference(&self.problems).for_each(|problem| log(problem));
         self.problems = problems;
     }

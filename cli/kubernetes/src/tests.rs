@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use crate::{
-    arguments::Selection,
+    arguments::{NodePortSyncType, Selection},
     catalog::stored::Stored,
     mapping::instances::{Instance, Scope},
     source::{
@@ -194,6 +194,140 @@ fn a_changed_pod_is_the_only_instance_that_is_computed() {
     assert_eq!(inventory.instances("web-shop", &changes["web-shop"]).len(), 1);
 }
 
+#[test]
+fn flags_of_consul_k8s_select_types_and_the_tag() {
+    let selection = Selection { sync_clusterip_services: false, ..Selection::default() };
+    for (kind, count) in [("ClusterIP", 0), ("NodePort", 1), ("LoadBalancer", 1)] {
+        let inventory = inventory(selection.clone(), service("shop", kind, &[("sync", "true")]));
+        assert_eq!(instances(&inventory).len(), count, "{kind}");
+    }
+
+    for (tag, expected) in [("eu", &["eu", "v1"][..]), ("", &["v1"])] {
+        let selection = Selection { consul_k8s_tag: tag.into(), ..Selection::default() };
+        let inventory = inventory(selection, service("shop", "ClusterIP", &[("tags", "v1")]));
+        assert_eq!(instances(&inventory)[0].row.tags, expected);
+    }
+}
+
+fn ipv6_endpoint(number: u8, conditions: &Value) -> Value {
+    let mut endpoint = endpoint(number, conditions);
+    endpoint["addresses"] = json!([format!("fd01::{number}")]);
+    endpoint
+}
+
+#[test]
+fn a_node_port_has_an_address_of_its_family_and_type() {
+    use NodePortSyncType::{ExternalFirst, ExternalOnly, InternalOnly};
+
+    for (sync_type, families, external, internal, expected) in [
+        (ExternalFirst, "4", "192.0.2.1", "10.0.0.1", "192.0.2.1"),
+        (ExternalFirst, "4", "", "10.0.0.1", "10.0.0.1"),
+        (ExternalOnly, "4", "192.0.2.1", "10.0.0.1", "192.0.2.1"),
+        (ExternalOnly, "4", "", "10.0.0.1", ""),
+        (InternalOnly, "4", "192.0.2.1", "10.0.0.1", "10.0.0.1"),
+        (InternalOnly, "4", "192.0.2.1", "", ""),
+        (ExternalFirst, "4", "2001:db8::1", "10.0.0.1", "10.0.0.1"),
+        (ExternalFirst, "4", "2001:db8::1 192.0.2.1", "10.0.0.1", "192.0.2.1"),
+        (ExternalOnly, "4", "2001:db8::1", "10.0.0.1", "2001:db8::1"),
+        (ExternalFirst, "6", "2001:db8::1", "10.0.0.1", "2001:db8::1"),
+        (ExternalFirst, "6", "", "10.0.0.1 fd00::1", "fd00::1"),
+        (ExternalFirst, "46", "", "10.0.0.1", "10.0.0.1"),
+        (ExternalFirst, "46", "", "fd00::1", "fd00::1"),
+        (ExternalFirst, "46", "192.0.2.1", "10.0.0.1 fd00::1", "192.0.2.1"),
+        (ExternalFirst, "46", "2001:db8::1", "10.0.0.1", "10.0.0.1 2001:db8::1"),
+    ] {
+        let mut inventory = Inventory::new(Selection { node_port_sync_type: sync_type, ..Selection::default() });
+        set::<Service>(&mut inventory, service("shop", "NodePort", &[]), true);
+        for (family, pod) in [("4", endpoint(1, &json!({}))), ("6", ipv6_endpoint(1, &json!({})))] {
+            set::<EndpointSlice>(&mut inventory, slice("shop", family, vec![pod]), families.contains(family));
+        }
+        let mut addresses = Vec::new();
+        for (kind, list) in [("InternalIP", internal), ("ExternalIP", external)] {
+            addresses.extend(list.split_whitespace().map(|address| json!({"type": kind, "address": address})));
+        }
+        set::<Node>(&mut inventory, json!({"metadata": {"name": "worker"}, "status": {"addresses": addresses}}), true);
+
+        let mut found: Vec<_> = instances(&inventory).into_iter().map(|instance| instance.row.address).collect();
+        found.sort();
+        assert_eq!(found.join(" "), expected, "{sync_type:?} {families} {external:?} {internal:?}");
+    }
+}
+
+/// The Services `a/web` and `b/web` with the name `db`, the tags `a` and `b`, and the same pod.
+fn merged(annotations: [&[(&str, &str)]; 2], second_kind: &str, readiness: [bool; 2]) -> Inventory {
+    let mut inventory = Inventory::default();
+    set::<Node>(&mut inventory, node("192.0.2.1"), true);
+    for (position, (namespace, kind)) in [("a", "ClusterIP"), ("b", second_kind)].into_iter().enumerate() {
+        let annotations = [&[("name", "db"), ("tags", namespace)], annotations[position]].concat();
+        set::<Service>(&mut inventory, service(namespace, kind, &annotations), true);
+        let pod = endpoint(1, &json!({"ready": readiness[position]}));
+        set::<EndpointSlice>(&mut inventory, slice(namespace, "a", vec![pod]), true);
+    }
+    inventory
+}
+
+#[test]
+fn a_shared_pod_has_the_tags_for_which_it_is_ready() {
+    let id = crate::mapping::instances::id("db", "10.1.0.1");
+    for (kind, port, readiness, expected) in [
+        ("ClusterIP", "http", [true, true], "ID 8080 k8s,a,b passing"),
+        ("ClusterIP", "http", [true, false], "ID 8080 k8s,a passing"),
+        ("ClusterIP", "http", [false, true], "ID 8080 k8s,b passing"),
+        ("ClusterIP", "http", [false, false], "ID 8080 k8s,a,b critical"),
+        ("ClusterIP", "admin", [true, true], "ID 8080 k8s,a passing; ID-9090 9090 k8s,b passing"),
+        ("ClusterIP", "admin", [false, true], "ID 8080 k8s,a critical; ID-9090 9090 k8s,b passing"),
+        ("NodePort", "8080", [true, true], "ID 8080 k8s,a passing; ID-node-8080 8080 k8s,b passing"),
+    ] {
+        let line = |Instance { row, status, check_id }| {
+            assert!(check_id.ends_with(&row.id), "{check_id}");
+            format!("{} {} {} {}", row.id.replace(&id, "ID"), row.port, row.tags.join(","), status.as_str())
+        };
+        let found = instances(&merged([&[], &[("port", port)]], kind, readiness));
+        assert_eq!(found.into_iter().map(line).collect::<Vec<_>>().join("; "), expected, "{kind} {readiness:?}");
+    }
+}
+
+#[test]
+fn a_shared_pod_loses_no_value_without_a_message() {
+    let [red, blue] = [("meta-team", "red"), ("meta-team", "blue")];
+    let [light, heavy] = [("weight", "1"), ("weight", "5")];
+    for (first, second, team, weight, lost) in [
+        (red, heavy, Some("red"), 5, None),
+        (heavy, red, Some("red"), 5, None),
+        (red, red, Some("red"), 1, None),
+        (red, blue, Some("red"), 1, Some(r#"the metadata "team""#)),
+        (light, heavy, None, 1, Some("the weight")),
+    ] {
+        let mut inventory = merged([&[first], &[second]], "ClusterIP", [true, true]);
+        let row = instances(&inventory).remove(0).row;
+        assert_eq!((row.meta.get("team").map(String::as_str), row.weights.passing), (team, weight));
+
+        inventory.take_changes();
+        let conflicts = inventory.conflicts();
+        let expected = lost.map(|lost| format!("Service b/web: instances that it shares with a/web do not get {lost}"));
+        assert_eq!(conflicts.first().and_then(|message| message.split(" (").next()), expected.as_deref());
+
+        // Services without a common pod may differ.
+        set::<EndpointSlice>(&mut inventory, slice("b", "a", vec![endpoint(2, &json!({}))]), true);
+        inventory.take_changes();
+        assert!(inventory.conflicts().is_empty());
+    }
+}
+
+#[test]
+fn a_shared_pod_has_the_named_ports_of_all_services() {
+    let mut inventory = merged([&[], &[("port", "8080")]], "ClusterIP", [true, true]);
+    let mut slice = slice("b", "a", vec![endpoint(1, &json!({}))]);
+    slice["ports"] = json!([{"name": "admin", "port": 9091}, {"name": "sql", "port": 8080}]);
+    set::<EndpointSlice>(&mut inventory, slice, true);
+
+    let ports = instances(&inventory).remove(0).row.ports;
+    let ports: Vec<_> = ports.iter().map(|port| (port.name.as_str(), port.port, port.default)).collect();
+    assert_eq!(ports, [("admin", 9090, false), ("http", 8080, true), ("sql", 8080, false)]);
+    inventory.take_changes();
+    assert!(inventory.conflicts()[0].contains(r#"the port "admin""#));
+}
+
 #[derive(Clone, Debug)]
 enum Step {
     Service(Value),
@@ -205,14 +339,17 @@ fn step() -> impl Strategy<Value = Step> {
     let one_of = |texts: &'static [&'static str]| proptest::sample::select(texts);
     let namespace = || one_of(&["shop", "test"]);
     let services = (namespace(), one_of(&["ClusterIP", "NodePort", "LoadBalancer"]), one_of(&["a", "b", ""]));
-    let pod = (0..4_u8, any::<[bool; 2]>())
-        .prop_map(|(number, [ready, ends])| endpoint(number, &json!({"ready": ready, "terminating": ends})));
-    let slices = (namespace(), one_of(&["a", "b"]), proptest::collection::vec(pod, 0..4), 1..3_u16);
+    let pods = proptest::collection::vec((0..4_u8, any::<[bool; 2]>()), 0..4);
+    let slices = (namespace(), one_of(&["a", "b", "ipv6"]), pods, 1..3_u16);
     prop_oneof![
         services.prop_map(|(namespace, kind, name)| Step::Service(service(namespace, kind, &[("name", name)]))),
-        one_of(&["192.0.2.1", "192.0.2.2"]).prop_map(|address| Step::Node(node(address))),
-        slices.prop_map(|(namespace, name, endpoints, port)| {
-            let mut slice = slice(namespace, name, endpoints);
+        one_of(&["192.0.2.1", "192.0.2.2", "2001:db8::1"]).prop_map(|address| Step::Node(node(address))),
+        slices.prop_map(|(namespace, name, pods, port)| {
+            let endpoint = if name == "ipv6" { ipv6_endpoint } else { endpoint };
+            let pod = |(number, [ready, ends]): (u8, [bool; 2])| {
+                endpoint(number, &json!({"ready": ready, "terminating": ends}))
+            };
+            let mut slice = slice(namespace, name, pods.into_iter().map(pod).collect());
             slice["ports"][0]["port"] = port.into();
             Step::Slice(slice)
         }),

@@ -106,13 +106,21 @@ impl Stored {
         self.0.get(service)?.get(id)
     }
 
+    /// The IDs that derive from an address. Merged Services may have several.
+    fn ids_of(&self, service: &str, address: &str) -> Vec<String> {
+        let Some(instances) = self.0.get(service) else { return Vec::new() };
+        let first = instances::id(service, address);
+        let following = instances.range(first.clone()..).map(|(id, _)| id);
+        following.take_while(|id| id.starts_with(&first)).cloned().collect()
+    }
+
     /// The changes after which the scope has exactly the wanted instances. Removals come last, so that no answer is empty in between.
     pub fn changes(&self, service: &str, scope: &Scope, wanted: Instances) -> Vec<Change> {
         let mut surplus: Vec<String> = match scope {
             Scope::All => self.0.get(service).into_iter().flat_map(BTreeMap::keys).cloned().collect(),
-            Scope::Addresses(addresses) => addresses.iter().map(|address| instances::id(service, address)).collect(),
+            Scope::Addresses(addresses) => addresses.iter().flat_map(|address| self.ids_of(service, address)).collect(),
         };
-        surplus.retain(|id| !wanted.contains_key(id) && self.get(service, id).is_some());
+        surplus.retain(|id| !wanted.contains_key(id));
 
         let differs = |instance: &Instance| self.get(service, &instance.row.id) != Some(&StoredInstance::of(instance));
         let puts = wanted.into_values().filter(differs).map(|instance| Change::Put(instance.into()));

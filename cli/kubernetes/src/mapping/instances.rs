@@ -8,6 +8,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::{
     annotations::DefaultPort,
+    node_port::{NodeAddresses, NodePort},
     rows::{NamedPort, ServiceRow, Weights},
     template::{Addresses, Template},
 };
@@ -34,7 +35,7 @@ impl Scope {
     }
 }
 
-/// Slices and Services may repeat an address. The first instance in this order counts, so a ready one wins.
+/// The slices of a Service may repeat an address. The first instance in this order counts, so a ready one wins.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instance {
     pub status: Status,
@@ -50,14 +51,17 @@ pub fn id(service: &str, address: &str) -> String {
     format!("{service}-{}", hex(&digest.as_ref()[..6]))
 }
 
-/// Adds the instances of one Service.
-pub fn add(
-    found: &mut Instances,
-    template: &Template,
-    slices: &[&EndpointSlice],
-    node_addresses: &BTreeMap<String, String>,
-    scope: &Scope,
-) {
+/// Renames an instance whose ID another Service uses for another port or address. The new ID begins with the former one.
+pub fn rename_as_further(instance: &mut Instance, template: &Template) {
+    let place = if template.addresses == Addresses::Nodes { "node-" } else { "" };
+    let suffix = format!("-{place}{}", instance.row.port);
+    instance.row.id.push_str(&suffix);
+    instance.check_id.push_str(&suffix);
+}
+
+/// The instances of one Service.
+pub fn of_service(template: &Template, slices: &[&EndpointSlice], nodes: &NodeAddresses, scope: &Scope) -> Instances {
+    let mut found = Instances::new();
     let mut insert = |instance: Option<Instance>| {
         if let Some(new) = instance
             && found.get(&new.row.id).is_none_or(|other| new < *other)
@@ -73,16 +77,18 @@ pub fn add(
         for address in addresses.iter().filter(|address| scope.contains(address)) {
             insert(instance(template, address, template.ports.iter().map(|port| (&port.name, port.port)), is_ready));
         }
-        return;
+        return found;
     }
 
+    let node_port = (template.addresses == Addresses::Nodes).then(|| NodePort::new(nodes, slices));
     for slice in slices {
         for endpoint in slice.endpoints.iter().filter(|endpoint| !endpoint.is_terminating()) {
             for address in endpoint.addresses.iter().filter(|address| scope.contains(address)) {
-                insert(of_endpoint(template, slice, endpoint, address, node_addresses));
+                insert(of_endpoint(template, slice, endpoint, address, node_port.as_ref()));
             }
         }
     }
+    found
 }
 
 fn of_endpoint(
@@ -90,13 +96,13 @@ fn of_endpoint(
     slice: &EndpointSlice,
     endpoint: &Endpoint,
     address: &str,
-    node_addresses: &BTreeMap<String, String>,
+    node_port: Option<&NodePort<'_>>,
 ) -> Option<Instance> {
     let mut found;
-    if template.addresses == Addresses::Nodes {
+    if let Some(node_port) = node_port {
         let ports = template.ports.iter().map(|port| (&port.name, port.node_port));
         found = instance(template, address, ports, endpoint.is_ready())?;
-        found.row.address.clone_from(node_addresses.get(&endpoint.node_name)?);
+        found.row.address.clone_from(node_port.address(endpoint)?);
     } else {
         found =
             instance(template, address, slice.ports.iter().map(|port| (&port.name, port.port)), endpoint.is_ready())?;
@@ -131,11 +137,11 @@ fn instance<'a>(
         port,
         ports: named_ports(&ports, port),
         meta: template.meta.clone(),
-        weights: Weights { passing: template.weight, warning: 1 },
+        weights: Weights { passing: template.weight.unwrap_or(1), warning: 1 },
         registered_weights: None,
     };
     let status = if is_ready { Status::Passing } else { Status::Critical };
-    Some(Instance { status, check_id: format!("{}/{}", template.namespace, row.id), row })
+    Some(Instance { status, check_id: format!("{}/{}", template.source.namespace, row.id), row })
 }
 
 /// Finds a port under a name that the Service does not have. After a rename, the Service and its slices change one after the other.

@@ -2,5 +2,7 @@
 
 mod annotations;
 pub mod instances;
+pub mod merge;
+pub mod node_port;
 pub mod rows;
 pub mod template;

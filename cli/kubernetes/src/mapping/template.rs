@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{
     arguments::Selection,
-    source::objects::{ANNOTATION_PREFIX, Metadata, Port, Service, ServiceType},
+    source::objects::{ANNOTATION_PREFIX, Metadata, ObjectName, Port, Service, ServiceType},
 };
 
 const SYSTEM_NAMESPACES: [&str; 2] = ["kube-system", "kube-public"];
-const TAG: &str = "k8s";
+const META_PREFIX: &str = "meta-";
 /// The part of an invalid value that a message shows.
 const SHOWN_BYTES: usize = 64;
 
@@ -26,13 +26,15 @@ const SHOWN_BYTES: usize = 64;
 pub struct Template {
     /// In the catalog.
     pub name: String,
-    pub namespace: String,
+    pub source: ObjectName,
     pub addresses: Addresses,
     pub ports: Vec<Port>,
     pub default_port: DefaultPort,
     pub tags: Vec<String>,
     pub meta: Meta,
-    pub weight: u32,
+    /// The keys of the metadata that annotations set.
+    pub annotated_keys: Vec<String>,
+    pub weight: Option<u32>,
     pub has_selector: bool,
 }
 
@@ -51,7 +53,9 @@ impl Template {
     pub fn of(service: Service, selection: &Selection, problems: &mut Vec<String>) -> Option<Self> {
         let Service { metadata, spec, .. } = &service;
         let mut reader = AnnotationReader { values: &metadata.annotations, problems };
-        if !is_selected(&metadata.namespace, selection)
+        let is_excluded_type = matches!(spec.kind, ServiceType::ClusterIP) && !selection.sync_clusterip_services;
+        if is_excluded_type
+            || !is_selected(&metadata.namespace, selection)
             || !reader.optional("sync", annotations::flag).unwrap_or(!selection.annotated_only)
         {
             return None;
@@ -66,15 +70,22 @@ impl Template {
             (None, None) => DefaultPort::First,
         };
 
+        let mut tags = reader.optional("tags", annotations::tags).unwrap_or_default();
+        if !selection.consul_k8s_tag.is_empty() {
+            tags.insert(0, selection.consul_k8s_tag.clone());
+        }
+        let annotated_keys = metadata.annotations.keys().filter_map(|key| key.strip_prefix(META_PREFIX));
+
         Some(Self {
             name,
             addresses,
             default_port,
-            tags: [vec![TAG.into()], reader.optional("tags", annotations::tags).unwrap_or_default()].concat(),
-            weight: reader.optional("weight", annotations::weight).unwrap_or(1),
+            tags,
+            weight: reader.optional("weight", annotations::weight),
             meta: meta(&service, &mut reader),
+            annotated_keys: annotated_keys.map(Into::into).collect(),
             has_selector: spec.selector.is_some(),
-            namespace: service.metadata.namespace,
+            source: metadata.object_name(),
             ports: service.spec.ports,
         })
     }
@@ -112,7 +123,7 @@ fn meta(service: &Service, reader: &mut AnnotationReader<'_>) -> Meta {
     let mut pairs =
         vec![(SOURCE_KEY.into(), SOURCE.into()), ("external-k8s-ns".into(), service.metadata.namespace.clone())];
     for (annotation, text) in reader.values {
-        if let Some(key) = annotation.strip_prefix("meta-")
+        if let Some(key) = annotation.strip_prefix(META_PREFIX)
             && let Some(value) = reader.parse(annotation, text, IGNORED, |text| annotations::meta_value(key, text))
         {
             pairs.push((key.into(), value));

@@ -14,6 +14,8 @@ use crate::{
     arguments::Selection,
     mapping::{
         instances::{self, Instances, Scope},
+        merge::{Merged, merge},
+        node_port::NodeAddresses,
         template::{Addresses, Template},
     },
 };
@@ -26,9 +28,11 @@ pub struct Inventory {
     services_by_name: Groups<String>,
     slices: BTreeMap<ObjectName, EndpointSlice>,
     slices_by_service: Groups<ObjectName>,
-    node_addresses: BTreeMap<String, String>,
+    node_addresses: NodeAddresses,
     /// The invalid annotations of each Service that has any.
     pub problems: BTreeMap<ObjectName, String>,
+    /// The values that merged Services lose, by the name in the catalog. `None` after a change.
+    conflicts: BTreeMap<String, Option<BTreeSet<String>>>,
     changes: BTreeMap<String, Scope>,
 }
 
@@ -39,17 +43,38 @@ impl Inventory {
 
     /// The instances of a service that belong into the catalog.
     pub fn instances(&self, name: &str, scope: &Scope) -> Instances {
-        let mut found = Instances::new();
-        for service in self.services_by_name.0.get(name).into_iter().flatten() {
+        self.merged(name, scope).instances
+    }
+
+    fn merged(&self, name: &str, scope: &Scope) -> Merged {
+        merge(self.services_by_name.0.get(name).into_iter().flatten().map(|service| {
+            let template = &self.templates[service];
             let slices = self.slices_by_service.0.get(service).into_iter().flatten();
             let slices: Vec<_> = slices.map(|slice| &self.slices[slice]).collect();
-            instances::add(&mut found, &self.templates[service], &slices, &self.node_addresses, scope);
+            (template, instances::of_service(template, &slices, &self.node_addresses, scope))
+        }))
+    }
+
+    /// A message for each value that merged Services lose. It follows the changes that were taken.
+    pub fn conflicts(&mut self) -> Vec<String> {
+        let mut conflicts = mem::take(&mut self.conflicts);
+        let mut messages = Vec::new();
+        for (name, known) in &mut conflicts {
+            messages.extend(known.get_or_insert_with(|| self.merged(name, &Scope::All).conflicts).iter().cloned());
         }
-        found
+        self.conflicts = conflicts;
+        messages
     }
 
     /// What may have changed since the last call, by the name in the catalog.
     pub fn take_changes(&mut self) -> BTreeMap<String, Scope> {
+        for name in self.changes.keys() {
+            if self.services_by_name.0.get(name).is_some_and(|services| services.len() > 1) {
+                self.conflicts.insert(name.clone(), None);
+            } else {
+                self.conflicts.remove(name);
+            }
+        }
         mem::take(&mut self.changes)
     }
 
@@ -67,6 +92,14 @@ impl Inventory {
             Addresses::Pods | Addresses::Nodes => {
                 changed.extend(endpoints.into_iter().flat_map(|endpoint| endpoint.addresses.iter().cloned()));
             }
+        }
+
+        // The instance of a pod's IPv6 endpoint depends on its IPv4 endpoint.
+        if template.addresses == Addresses::Nodes {
+            let slices = self.slices_by_service.0.get(service).into_iter().flatten();
+            let endpoints = slices.filter_map(|slice| self.slices.get(slice)).flat_map(|slice| &slice.endpoints);
+            let ipv6 = endpoints.filter(|endpoint| endpoint.is_ipv6());
+            changed.extend(ipv6.flat_map(|endpoint| endpoint.addresses.iter().cloned()));
         }
     }
 }
@@ -166,12 +199,12 @@ impl Object for Node {
     }
 
     fn set(inventory: &mut Inventory, ObjectName { name, .. }: ObjectName, node: Option<Self>) {
-        let new = node.as_ref().and_then(Self::address);
-        let old = match new {
-            Some(address) => inventory.node_addresses.insert(name, address.into()),
+        let new = node.map(|node| node.addresses(inventory.selection.node_port_sync_type));
+        let old = match &new {
+            Some(addresses) => inventory.node_addresses.insert(name, addresses.clone()),
             None => inventory.node_addresses.remove(&name),
         };
-        if old.as_deref() != new {
+        if old != new {
             let on_nodes = inventory.templates.values().filter(|template| template.addresses == Addresses::Nodes);
             inventory.changes.extend(on_nodes.map(|template| (template.name.clone(), Scope::All)));
         }

@@ -5,6 +5,8 @@ use std::{collections::BTreeMap, fmt};
 use lictor_api_client::json::nullable;
 use serde::{Deserialize, Deserializer};
 
+use crate::arguments::NodePortSyncType;
+
 /// The prefix of consul-k8s's annotations.
 pub const ANNOTATION_PREFIX: &str = "consul.hashicorp.com/service-";
 
@@ -141,6 +143,11 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
+    /// All addresses of an endpoint have the same family.
+    pub fn is_ipv6(&self) -> bool {
+        self.addresses.first().is_some_and(|address| is_ipv6(address))
+    }
+
     pub fn is_terminating(&self) -> bool {
         self.conditions.terminating == Some(true)
     }
@@ -172,10 +179,15 @@ pub struct Node {
 }
 
 impl Node {
-    /// The external address, or else the internal one.
-    pub fn address(&self) -> Option<&str> {
-        let find = |kind| self.status.addresses.iter().find(|address| address.kind == kind);
-        find("ExternalIP").or_else(|| find("InternalIP")).map(|found| found.address.as_str())
+    /// The addresses that a `NodePort` may have, with the preferred one first.
+    pub fn addresses(&self, sync_type: NodePortSyncType) -> Vec<String> {
+        let kinds: &[&str] = match sync_type {
+            NodePortSyncType::ExternalOnly => &["ExternalIP"],
+            NodePortSyncType::InternalOnly => &["InternalIP"],
+            NodePortSyncType::ExternalFirst => &["ExternalIP", "InternalIP"],
+        };
+        let of_kind = |kind| self.status.addresses.iter().filter(move |address| address.kind == kind);
+        kinds.iter().copied().flat_map(of_kind).map(|found| found.address.clone()).collect()
     }
 }
 
@@ -190,6 +202,10 @@ struct NodeAddress {
     #[serde(rename = "type")]
     kind: String,
     address: String,
+}
+
+pub fn is_ipv6(address: &str) -> bool {
+    address.contains(':')
 }
 
 /// The API server accepts any number in an EndpointSlice. One such object must not make a whole list unreadable.

@@ -174,7 +174,9 @@ fn clusters_keep_apart(setup: &Setup, mut replica: Process) {
     assert!(refusal("test", &[]).contains(r#"Another Kubernetes cluster has the name "test""#));
     purge(&["-cluster=test"]).unwrap();
 
-    let empty = kubernetes.sync(lictor, "test", &["-annotated-only"]);
+    // Only ClusterIP and NodePort exist, and the one node has no external address.
+    let flags = ["-sync-clusterip-services=false", "-node-port-sync-type=ExternalOnly", "-consul-k8s-tag=test"];
+    let empty = kubernetes.sync(lictor, "test", &flags);
     wait_for_log(&empty, "in sync: 0 instances");
     assert!(purge(&["-cluster=prod"]).unwrap_err().contains("stop all replicas first"));
     replica.signal(Signal::TERM);
