@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, HeaderValue, Method, Response,
+    HeaderMap, HeaderName, HeaderValue, Method, Response,
     header::{AUTHORIZATION, CONTENT_TYPE},
 };
 use hyper::body::Incoming;
@@ -35,21 +35,29 @@ pub struct ApiServer {
     pub(super) client: Client,
     /// Without a slash at the end.
     pub url: String,
-    /// The value of the `Authorization` header.
-    pub(super) authorization: Option<String>,
+    /// The credentials, and the user to act as. A name may repeat.
+    pub(super) headers: Vec<(HeaderName, String)>,
     /// That of the own pod, or of the current context.
     pub namespace: Option<String>,
+    /// Names a setting of the kubeconfig file that is not used.
+    pub warning: Option<&'static str>,
 }
 
 impl ApiServer {
     /// Sends a `GET` request.
     pub(super) async fn get(&self, target: &str) -> Result<Reply, DiscoveryError> {
-        let request = Request::get(format!("{}{target}", self.url));
-        let request = match &self.authorization {
-            Some(credentials) => request.header(AUTHORIZATION, credentials),
-            None => request,
-        };
-        self.client.send(&request).await
+        let mut request = Request::get(format!("{}{target}", self.url));
+        for (name, value) in &self.headers {
+            request = request.header(name.clone(), value);
+        }
+        self.client.send(&request).await.map_err(|error| self.with_warning(error))
+    }
+
+    fn with_warning(&self, error: DiscoveryError) -> DiscoveryError {
+        match self.warning {
+            Some(warning) => format!("{error}; {warning}").into(),
+            None => error,
+        }
     }
 
     /// Sends a request once; `PATCH` merges. The caller checks the status, and limits the time and the size of the response.
@@ -62,12 +70,14 @@ impl ApiServer {
         let url = HttpUrl::parse(&format!("{}{target}", self.url))?;
         let format = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(format))]);
-        if let Some(credentials) = &self.authorization {
-            let value = HeaderValue::from_bytes(credentials.as_bytes())
-                .map_err(|_| "the token has invalid characters".to_owned())?;
-            headers.insert(AUTHORIZATION, value);
+        for (name, value) in &self.headers {
+            let value = HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|_| format!("the value for {name} has invalid characters"))?;
+            headers.append(name, value);
         }
-        Ok(self.client.outbound.request(method, &url, &headers, json, self.client.trust()).await?)
+
+        let response = self.client.outbound.request(method, &url, &headers, json, self.client.trust()).await;
+        response.map_err(|error| self.with_warning(error.into()))
     }
 }
 
@@ -94,7 +104,13 @@ impl Access {
                 let outbound = Outbound::trusting(roots(&read(&account.join("ca.crt")).await?)?);
                 let client = client.with_tls(Some(outbound), false);
                 let namespace = tokio::fs::read_to_string(account.join("namespace")).await.ok();
-                Ok(ApiServer { client, url: url.clone(), authorization: Some(token), namespace })
+                Ok(ApiServer {
+                    client,
+                    url: url.clone(),
+                    headers: vec![(AUTHORIZATION, token)],
+                    namespace,
+                    warning: None,
+                })
             }
         }
     }

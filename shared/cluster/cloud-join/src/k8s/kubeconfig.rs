@@ -1,9 +1,14 @@
 //! Reads a kubeconfig file: the cluster and the user of its current context. Users with a token, a client certificate
 //! or a password are supported, those that need another program are not.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use http::{HeaderName, header::AUTHORIZATION};
+use lictor_base::query;
 use lictor_net::outbound::Outbound;
 use saphyr_parser::{Event, Parser, ScalarStyle};
 use serde::Deserialize;
@@ -18,23 +23,22 @@ use super::{
     access::{ApiServer, bearer},
 };
 
+const PROXY_WARNING: &str = "proxy-url in the kubeconfig file is ignored (set HTTPS_PROXY instead)";
+
 /// The used fields of a kubeconfig file.
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[serde(default, rename_all = "kebab-case")]
 pub struct Kubeconfig {
-    #[serde(default)]
     current_context: String,
-    #[serde(default)]
     contexts: Vec<Named<Context>>,
-    #[serde(default)]
     clusters: Vec<Named<Cluster>>,
-    #[serde(default)]
     users: Vec<Named<User>>,
 }
 
 /// An entry of a list. The key of its content depends on the list.
-#[derive(Deserialize)]
-struct Named<T> {
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Named<T: Default> {
     name: String,
     #[serde(alias = "context", alias = "cluster", alias = "user")]
     content: T,
@@ -43,24 +47,23 @@ struct Named<T> {
     folder: PathBuf,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
+#[serde(default)]
 struct Context {
     cluster: String,
-    #[serde(default)]
     user: String,
     namespace: Option<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case")]
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "kebab-case")]
 struct Cluster {
     server: String,
     certificate_authority: Option<String>,
     certificate_authority_data: Option<String>,
-    #[serde(default)]
     insecure_skip_tls_verify: bool,
-    #[serde(default)]
     tls_server_name: String,
+    proxy_url: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
@@ -77,13 +80,21 @@ struct User {
     password: Option<String>,
     exec: Option<Value>,
     auth_provider: Option<Value>,
+    #[serde(rename = "as")]
+    as_user: Option<String>,
+    as_uid: Option<String>,
+    as_groups: Vec<String>,
+    as_user_extra: BTreeMap<String, Vec<String>>,
 }
 
 impl Kubeconfig {
     /// Adds a file in `folder`. Earlier files take precedence, as with a list in `KUBECONFIG`.
     pub fn add(&mut self, text: &str, folder: &Path) -> Result<(), DiscoveryError> {
-        let file: Self =
-            serde_json::from_value(yaml_to_json(text)?).map_err(|error| format!("not a kubeconfig file: {error}"))?;
+        let document = yaml_to_json(text)?;
+        let file: Option<Self> =
+            serde_json::from_value(document).map_err(|error| format!("not a kubeconfig file: {error}"))?;
+        let file = file.unwrap_or_default();
+
         if self.current_context.is_empty() {
             self.current_context = file.current_context;
         }
@@ -98,7 +109,11 @@ impl Kubeconfig {
         let context = &entry(&self.contexts, "context", &self.current_context)?.content;
         let Named { content: cluster, folder: cluster_folder, .. } =
             entry(&self.clusters, "cluster", &context.cluster)?;
-        let no_user = Named { name: String::new(), content: User::default(), folder: PathBuf::new() };
+        if cluster.server.is_empty() {
+            return Err(format!("the cluster {:?} has no server", context.cluster).into());
+        }
+
+        let no_user = Named::default();
         let user = if context.user.is_empty() { &no_user } else { entry(&self.users, "user", &context.user)? };
         let Named { content: user, folder, .. } = user;
         if user.exec.is_some() || user.auth_provider.is_some() {
@@ -122,18 +137,39 @@ impl Kubeconfig {
             _ => outbound,
         };
 
+        let mut headers = user.impersonation()?;
+        headers.extend(user.authorization(folder).await?.map(|credentials| (AUTHORIZATION, credentials)));
+
         Ok(ApiServer {
             client: client
                 .with_tls(outbound, cluster.insecure_skip_tls_verify)
                 .with_server_name(cluster.tls_server_name.clone()),
             url: cluster.server.trim_end_matches('/').into(),
-            authorization: user.authorization(folder).await?,
+            headers,
             namespace: context.namespace.clone(),
+            warning: cluster.proxy_url.as_ref().map(|_| PROXY_WARNING),
         })
     }
 }
 
 impl User {
+    /// The headers with which the user acts as another one.
+    fn impersonation(&self) -> Result<Vec<(HeaderName, String)>, DiscoveryError> {
+        // The API server refuses the other headers without a user.
+        let Some(user) = &self.as_user else { return Ok(Vec::new()) };
+
+        let mut headers = vec![(HeaderName::from_static("impersonate-user"), user.clone())];
+        headers.extend(self.as_uid.iter().map(|uid| (HeaderName::from_static("impersonate-uid"), uid.clone())));
+        headers
+            .extend(self.as_groups.iter().map(|group| (HeaderName::from_static("impersonate-group"), group.clone())));
+        for (key, values) in &self.as_user_extra {
+            let name = HeaderName::try_from(format!("impersonate-extra-{}", query::encode(key).replace(':', "%3A")))
+                .map_err(|_| format!("as-user-extra has the invalid key {key:?}"))?;
+            headers.extend(values.iter().map(|value| (name.clone(), value.clone())));
+        }
+        Ok(headers)
+    }
+
     async fn authorization(&self, folder: &Path) -> Result<Option<String>, DiscoveryError> {
         Ok(match (&self.token_file, &self.token, &self.username) {
             (Some(file), ..) => Some(bearer(&read(&folder.join(file)).await?)),
@@ -147,9 +183,13 @@ impl User {
     }
 }
 
-fn entry<'a, T>(list: &'a [Named<T>], kind: &str, name: &str) -> Result<&'a Named<T>, DiscoveryError> {
+fn entry<'a, T: Default>(list: &'a [Named<T>], kind: &str, name: &str) -> Result<&'a Named<T>, DiscoveryError> {
     let found = list.iter().find(|entry| entry.name == name);
-    found.ok_or_else(|| format!("no {kind} named {name:?}").into())
+    match found {
+        Some(entry) => Ok(entry),
+        None if name.is_empty() => Err(format!("no {kind} is selected").into()),
+        None => Err(format!("no {kind} named {name:?}").into()),
+    }
 }
 
 /// The content of a field that is either in the file, in base64, or in another file.
@@ -160,6 +200,7 @@ async fn inline_or_file(
 ) -> Result<Option<Vec<u8>>, DiscoveryError> {
     match (inline, file) {
         (Some(text), _) => {
+            let text: String = text.split_whitespace().collect();
             BASE64_STANDARD.decode(text).map(Some).map_err(|error| format!("invalid base64: {error}").into())
         }
         (None, Some(file)) => read(&folder.join(file)).await.map(Some),
@@ -168,6 +209,7 @@ async fn inline_or_file(
 }
 
 /// Converts a YAML document without anchors to JSON. Plain `true`, `false` and `null` are not strings.
+/// Fields that are null or an empty text are left out, because `kubectl` writes these for values that are not set.
 fn yaml_to_json(text: &str) -> Result<Value, DiscoveryError> {
     // The open collections. A mapping also has the key whose value comes next.
     let mut open: Vec<(Value, Option<String>)> = Vec::new();
@@ -200,6 +242,7 @@ fn yaml_to_json(text: &str) -> Result<Value, DiscoveryError> {
             None => return Ok(complete),
             Some((Value::Array(list), _)) => list.push(complete),
             Some((Value::Object(fields), key)) => match (key.take(), complete) {
+                (Some(_), value) if value.is_null() || value == "" => {}
                 (Some(key), value) => _ = fields.insert(key, value),
                 (None, Value::String(name)) => *key = Some(name),
                 (None, other) => *key = Some(other.to_string()),

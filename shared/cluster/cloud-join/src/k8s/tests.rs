@@ -7,7 +7,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedKey, IsCa, Issuer, Key
 use rustls::{ServerConfig, server::WebPkiClientVerifier};
 use serde_json::{Value, json};
 
+use super::{Access, ApiServer};
 use crate::{
+    DiscoveryError,
     client::Client,
     endpoints::Endpoints,
     mock::{Mock, ok, source},
@@ -103,6 +105,95 @@ async fn the_files_of_a_list_are_merged() {
     let list = format!("{}:/missing:{second}", first.display());
     assert_eq!(mock.addresses("provider=k8s", &[("KUBECONFIG", &list)]).await.unwrap(), ["10.0.0.1"]);
     assert_eq!(mock.received()[0].header("authorization"), "Bearer first");
+}
+
+/// Opens a list of files with these contents. Sends nothing.
+async fn open(contents: &[&[u8]]) -> Result<ApiServer, DiscoveryError> {
+    let folder = tempfile::tempdir().unwrap();
+    let mut paths = vec![folder.path().join("missing"), "".into()];
+    for content in contents {
+        let path = folder.path().join(paths.len().to_string());
+        fs::write(&path, content).unwrap();
+        paths.push(path);
+    }
+    Access::Kubeconfig(std::env::join_paths(paths).unwrap().into()).open(&Client::default()).await
+}
+
+#[tokio::test]
+async fn files_without_settings_change_nothing() {
+    for other in [
+        "",
+        "\n",
+        "# none\n",
+        "---\n",
+        "{}",
+        "apiVersion: v1\nclusters: null\ncontexts: null\ncurrent-context: \"\"\nkind: Config\nusers: null\n",
+        "current-context:\nusers:\n- name: a\n  user: null\n- name: b\n  user: {}\n- name: c\n",
+        "clusters:\n- cluster:\n    server: \"\"\n  name: a\ncontexts:\n- context: {}\n  name: a\n",
+    ] {
+        let server = open(&[other.as_bytes(), KUBECONFIG.as_bytes(), other.as_bytes()]).await;
+        assert_eq!(server.map(|server| server.url), Ok("SERVER".into()), "{other:?}");
+        let error = open(&[other.as_bytes()]).await.err().unwrap().to_string();
+        assert!(error.ends_with("no context is selected"), "{other:?}: {error}");
+    }
+}
+
+#[tokio::test]
+async fn forms_of_a_file() {
+    let with_cluster = |field: &str| KUBECONFIG.replace("    server:", &format!("    {field}\n    server:"));
+    let ca = BASE64_STANDARD.encode(Certificates::new().ca);
+    let (start, end) = ca.split_at(64);
+    let marked = format!("\u{feff}{}", KUBECONFIG.trim_start_matches("apiVersion: v1\n"));
+    let in_json = json!({
+        "current-context": "a", "contexts": [{"name": "a", "context": {"cluster": "b", "user": "c"}}],
+        "clusters": [{"name": "b", "cluster": {"server": "SERVER", "extensions": null}}],
+        "users": [{"name": "c", "user": {"token": "5ecre7-token"}}],
+    });
+    let forms: [(&str, Vec<u8>); 10] = [
+        ("CRLF", KUBECONFIG.replace('\n', "\r\n").into()),
+        ("UTF-16LE", marked.encode_utf16().flat_map(u16::to_le_bytes).collect()),
+        ("UTF-16BE", marked.encode_utf16().flat_map(u16::to_be_bytes).collect()),
+        ("BOM", marked.into()),
+        ("JSON", format!("{in_json:#}").into()),
+        ("JSON with tabs", format!("{in_json:#}").replace("  ", "\t").into()),
+        ("literal Base64", with_cluster(&format!("certificate-authority-data: |\n      {start}\n      {end}")).into()),
+        ("folded Base64", with_cluster(&format!("certificate-authority-data: {start}\n      {end}")).into()),
+        ("empty CA", with_cluster("certificate-authority: \"\"\n    tls-server-name: null").into()),
+        ("empty user", format!("{KUBECONFIG}    tokenFile: \"\"\n    exec: null\n    as-user-extra: null\n").into()),
+    ];
+    for (form, content) in forms {
+        let server = open(&[&content]).await.unwrap_or_else(|error| panic!("{form}: {error}"));
+        assert_eq!(server.url, "SERVER", "{form}");
+        assert_eq!(server.headers, [(http::header::AUTHORIZATION, "Bearer 5ecre7-token".into())], "{form}");
+    }
+}
+
+#[tokio::test]
+async fn a_user_acts_as_another_one() {
+    let mock = Mock::start(|_| ok(list(&[], ""))).await;
+    let fields = "    as: sync\n    as-uid: 7\n    as-groups: [a, b]\n    as-user-extra: {example.com/team: [red]}\n";
+    let text = KUBECONFIG.replace("SERVER", &mock.url()) + fields;
+    let server = open(&[text.as_bytes()]).await.unwrap();
+    server.get("/").await.unwrap();
+    server.stream(&http::Method::GET, "/", bytes::Bytes::new()).await.unwrap();
+
+    let groups = server.headers.iter().filter(|(name, _)| name == "impersonate-group");
+    assert!(groups.map(|(_, group)| group).eq(["a", "b"]));
+    for request in mock.received() {
+        assert_eq!(request.header("impersonate-user"), "sync");
+        assert_eq!(request.header("impersonate-uid"), "7");
+        assert_eq!(request.header("impersonate-extra-example.com%2fteam"), "red");
+    }
+}
+
+#[tokio::test]
+async fn an_ignored_proxy_is_named() {
+    let mock = Mock::in_order(vec![ok(list(&[], "")), (403, Vec::new(), String::new())]).await;
+    let text = KUBECONFIG.replace("SERVER/", &format!("{0}\n    proxy-url: {0}", mock.url()));
+    let server = open(&[text.as_bytes()]).await.unwrap();
+    server.get("/").await.unwrap();
+    let error = server.get("/").await.err().unwrap().to_string();
+    assert!(error.ends_with(server.warning.unwrap()), "{error}");
 }
 
 #[tokio::test]
