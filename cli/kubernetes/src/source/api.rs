@@ -12,7 +12,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use tokio::time::timeout;
 
 use super::objects::AnyObject;
-use crate::arguments::ApiFlags;
+use crate::{arguments::ApiFlags, log::log};
 
 /// How long the API server may send nothing.
 pub const SILENCE_LIMIT: Duration = Duration::from_secs(30);
@@ -69,6 +69,10 @@ impl Api {
         let access = KubernetesAccess::find(flags.kubeconfig.clone(), &variable).context(failure)?;
         let client = Client::default();
         let server = access.open(&client).await.context(failure)?;
+        if let Some(warning) = server.warning {
+            log(warning);
+        }
+
         let namespace = server.namespace.filter(|name| !name.is_empty()).unwrap_or_else(|| "default".into());
         Ok(Self { access, client, url: server.url, cluster_id: OnceCell::new(), namespace })
     }

@@ -160,7 +160,7 @@ impl Client {
         for (name, value) in &request.headers {
             let value = HeaderValue::from_bytes(value.as_bytes())
                 .map_err(|_| format!("the value for {name} has invalid characters"))?;
-            headers.insert(name, value);
+            headers.append(name, value);
         }
 
         let mut attempt = 1;
