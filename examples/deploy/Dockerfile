@@ -14,8 +14,7 @@ COPY . .
 ARG PROFILE=dist
 # The images have no shared libraries. With --target, the flag does not apply to the macros and build scripts.
 ENV RUSTFLAGS="-C target-feature=+crt-static"
-RUN echo "Compiling: about 20 minutes on 2 cores with the profile release, longer with dist" \
- && platform=$(rustc --print host-tuple) \
+RUN platform=$(rustc --print host-tuple) \
  && cargo build --profile "$PROFILE" --locked --target "$platform" -p lictor -p hello -p hello-client \
  && examples/deploy/image.sh /image "target/$platform/$PROFILE/lictor" \
  && mkdir /examples \

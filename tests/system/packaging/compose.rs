@@ -6,6 +6,7 @@
 use std::{
     env, fs,
     net::IpAddr,
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::{self, Command},
     time::Duration,
@@ -23,6 +24,12 @@ const COMPOSE_LIMIT: &str = "300";
 const LIMIT: Duration = Duration::from_secs(60);
 /// The published ports of each sidecar: HTTP and DNS.
 const SIDECARS: [(u16, u16); 3] = [(8501, 8601), (8502, 8602), (8511, 8611)];
+/// The tools that the tour may use besides [`OWN_PROGRAMS`]. macOS has them too. The test takes them from BusyBox, which lacks most
+/// options of GNU.
+const PORTABLE_TOOLS: [&str; 12] =
+    ["cat", "cut", "dirname", "grep", "mktemp", "rm", "sed", "sh", "sleep", "sort", "touch", "tr"];
+/// The programs that the tour requires of its user.
+const OWN_PROGRAMS: [&str; 5] = ["bash", "curl", "dig", "docker", "docker-compose"];
 /// Replaces the resolvers of this machine by one that knows `www.node.example.test`. The sidecars' settings stay unchanged.
 const OUTSIDE_RESOLVER: &str = "
 services:
@@ -32,9 +39,9 @@ services:
     networks:
       dc1: {ipv4_address: 10.81.1.53}
       dc2: {ipv4_address: 10.81.2.53}
-  dc1-sidecar-1: {dns: 10.81.1.53}
-  dc1-sidecar-2: {dns: 10.81.1.53}
-  dc2-sidecar-1: {dns: 10.81.2.53}
+  dc1-host-1: {dns: 10.81.1.53}
+  dc1-host-2: {dns: 10.81.1.53}
+  dc2-host-1: {dns: 10.81.2.53}
 ";
 
 /// The Compose project, stopped and removed when dropped.
@@ -43,20 +50,24 @@ struct Project {
     image: String,
     /// The file with [`OUTSIDE_RESOLVER`].
     additions: PathBuf,
+    /// The only directory in the tour's `PATH`.
+    tools: PathBuf,
 }
 
 impl Project {
     /// Builds the image. Returns `None` if this machine cannot run the test.
     fn prepared(directory: &Path) -> Option<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize().unwrap();
-        installed::find("busybox", "busybox-static")?;
+        let busybox = installed::find("busybox", "busybox-static")?;
         let additions = directory.join("resolver.yaml");
         fs::write(&additions, OUTSIDE_RESOLVER).unwrap();
-        let project = Self { root, additions, image: format!("lictor-tour-{}", process::id()) };
+        let tools = directory.join("tools");
+        let project = Self { root, additions, tools, image: format!("lictor-tour-{}", process::id()) };
         if let Err(error) = attempt(project.compose().arg("version")) {
             skip("docker-compose", &format!("no Docker Compose: {error}"));
             return None;
         }
+        project.link_tools(&busybox)?;
         containers::image_context(directory, &["lictor", "hello", "hello-client"]);
         let file = project.root.join("examples/multi-dc/Dockerfile");
         let file = file.to_string_lossy();
@@ -78,6 +89,23 @@ impl Project {
             return None;
         }
         Some(project)
+    }
+
+    fn link_tools(&self, busybox: &Path) -> Option<()> {
+        fs::create_dir(&self.tools).unwrap();
+        for tool in PORTABLE_TOOLS {
+            symlink(busybox, self.tools.join(tool)).unwrap();
+        }
+        for program in OWN_PROGRAMS {
+            symlink(installed::find_or(program, "the tour needs it")?, self.tools.join(program)).unwrap();
+        }
+        Some(())
+    }
+
+    fn tour(&self) -> Command {
+        let mut command = self.limited(TOUR_LIMIT, "env");
+        command.arg(format!("PATH={}", self.tools.display())).arg("examples/multi-dc/tour.sh");
+        command
     }
 
     fn compose(&self) -> Command {
@@ -115,13 +143,20 @@ fn the_tour_through_two_datacenters() {
     let directory = TempDir::new().unwrap();
     let Some(project) = Project::prepared(directory.path()) else { return };
     attempt(project.compose().args(["up", "-d", "--no-build"])).unwrap();
-    let tour = attempt(&mut project.limited(TOUR_LIMIT, "examples/multi-dc/tour.sh"));
+    let tour = attempt(&mut project.tour());
     let tour = tour.unwrap_or_else(|error| {
         let logs = attempt(project.compose().args(["logs", "--tail=15", "--no-color"]));
         panic!("{error}\n{}", logs.unwrap_or_else(|error| error))
     });
     eprintln!("{tour}");
-    assert!(tour.contains("All 8 steps passed"), "{tour}");
+    assert!(tour.contains("All 11 steps passed"), "{tour}");
+    // The tour explains these two warnings, and fails if `doctor` finds an error. A busy machine may cause further warnings.
+    for warning in ["Anybody who reaches the gossip port can join", "accepts clients without a certificate"] {
+        assert!(tour.contains(warning), "{tour}");
+    }
+    assert!(!tour.contains("Servers take no backups"), "{tour}");
+
+    an_application_outlives_its_sidecar(&project);
 
     for (http_port, dns_port) in SIDECARS {
         wait::until(&format!("port {http_port} serves the web UI"), LIMIT, || {
@@ -133,4 +168,16 @@ fn the_tour_through_two_datacenters() {
             wait::ensure(found == [IpAddr::from([10, 81, 1, 53])], || format!("{found:?}"))
         });
     }
+}
+
+fn an_application_outlives_its_sidecar(project: &Project) {
+    attempt(project.compose().args(["kill", "dc1-sidecar-2"])).unwrap();
+    attempt(project.compose().args(["start", "dc1-sidecar-2"])).unwrap();
+
+    // A lookup could still have the status from before the restart, so this calls the application from another host.
+    let call = "echo again | nc -w 2 10.81.1.22 9000";
+    wait::until("the application answers", LIMIT, || {
+        let reply = attempt(project.compose().args(["exec", "-T", "dc1-sidecar-1", "sh", "-c", call]))?;
+        wait::ensure(reply.contains("hello from dc1-hello-2"), || reply.clone())
+    });
 }
