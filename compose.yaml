@@ -46,11 +46,10 @@ x-sidecar: &sidecar
     # Root may use Docker's socket, whose group differs between machines.
     CONSUL_DISABLE_PERM_MGMT: "1"
     # Names outside `.consul` go to Docker's resolver, which asks those of this machine.
-    # There are no tokens, so only a host's applications and this machine may write. A published port's requests come from
-    # the network's gateway, or from the network of Docker Desktop.
+    # There are no tokens, so only private networks may write: those of this file, and the one from which the engine forwards published ports.
     CONSUL_LOCAL_CONFIG: >-
       {"consul_version": "1.21", "docker": {"enabled": true}, "ui_config": {"enabled": true}, "recursors": ["127.0.0.11"],
-      "http_config": {"allow_write_http_from": ["127.0.0.0/8", "10.81.1.1/32", "10.81.2.1/32", "192.168.65.0/24"]}}
+      "http_config": {"allow_write_http_from": ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"]}}
 
 x-docker-socket: &docker-socket /var/run/docker.sock:/var/run/docker.sock
 
