@@ -1,5 +1,14 @@
 # No value is a secret. docs/src/cookbooks/kubernetes.md describes the Secrets and the procedures.
 
+# For the `condition` of a parent chart.
+enabled: true
+
+# For all objects and pods.
+labels: {}
+
+# true lets OpenShift assign the IDs of users and groups.
+openShift: false
+
 # Build the image with examples/deploy/Dockerfile, and push it to a registry of yours.
 image:
   repository: lictor
@@ -26,16 +35,31 @@ server:
   storage: {size: 10Gi, className: ""}
   # The Service for HTTPS and the web UI.
   service: {type: ClusterIP, annotations: {}}
-  # Further DNS names in the servers' certificate, such as that of a load balancer.
+  # Further DNS names in the servers' certificate, such as that of a load balancer. Wildcards work.
   certificateNames: []
   # Further settings of the agent, such as {log_level: debug}.
   config: {}
   # The name of a Secret of yours, whose .hcl and .json files have further settings.
   configSecret: ""
+  # For the credentials of a bucket, such as {create: true, annotations: {eks.amazonaws.com/role-arn: ...}}. Default: that of the namespace.
+  serviceAccount: {create: false, name: "", annotations: {}}
+
+  # `sync`, `sidecar` and `jobs` take all the following values, too.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
+  podLabels: {}
   podAnnotations: {}
+  # Replaces single keys of the chart's, such as runAsUser.
+  podSecurityContext: {}
+  # In addition to the chart's.
+  env: []
+  volumes: []
+  volumeMounts: []
   nodeSelector: {}
+  affinity: {}
+  # Without a labelSelector, a constraint counts the pods of this component.
+  topologySpreadConstraints:
+    - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}
   tolerations: []
   priorityClassName: ""
 
@@ -43,12 +67,22 @@ server:
 dns:
   clusterIP: ""
   fallbackClusterIP: ""
+  # Agents without recursors in their `config` ask the cluster's DNS for other names, such as the host name of a load balancer.
+  recursion: true
+
+metrics:
+  # The Job writes the Secret RELEASE-metrics, with `ca.pem` and a `token` that reads metrics. With external servers, you create it.
+  enabled: false
+  # For the Prometheus Operator, which may select PodMonitors by their labels.
+  podMonitor: {enabled: false, labels: {}}
 
 # Copies Services into the catalog: docs/src/cookbooks/kubernetes-sync.md.
 sync:
   enabled: true
   # Tells this Kubernetes cluster from others in the same catalog. Required with external servers; otherwise the default is "main".
   cluster: ""
+  # With external servers: take that name from a lost Kubernetes cluster. The chart's own servers always allow it.
+  takeOver: false
   # One works, and the others wait for its lock.
   replicas: 2
   annotatedOnly: false
@@ -58,6 +92,11 @@ sync:
   namespaceSuffix: true
   servicePrefix: ""
   loadBalancerPods: false
+  # The address of a node for a NodePort: ExternalFirst (the default), ExternalOnly or InternalOnly.
+  nodePortSyncType: ""
+  # The tag of all instances. Default: k8s.
+  tag: ""
+  clusterIPServices: true
   # Appended to the sync's policy, such as: service "vault" { policy = "read" }. Not used with external servers.
   furtherRules: ""
   resources:

@@ -1,4 +1,5 @@
-# Stores the result of `lictor init` in one Secret, once. All other Secrets are derived from it, so an interrupted Job can start again.
+# Stores the secrets of `lictor init` in one Secret, once. All other Secrets are derived from it, so an interrupted Job can start again.
+# It has nothing of the release: a copy in another namespace must not lead to these servers.
 set -eu
 [ -z "${CA:-}" ] || exit 0
 if [ -n "${SERVERS_CA:-}" ]; then
@@ -7,13 +8,20 @@ if [ -n "${SERVERS_CA:-}" ]; then
 fi
 
 cd /tmp
-lictor init -servers="$SERVERS" -datacenter="$DATACENTER" -out=cluster >log 2>&1 || { cat log >&2 && exit 1; }
+lictor init -servers=server -datacenter="$DATACENTER" -out=cluster >log 2>&1 || { cat log >&2 && exit 1; }
 . cluster/admin.env
 
 mkdir admin
 printf %s "$CONSUL_HTTP_TOKEN" >admin/token
 cp cluster/consul-agent-ca.pem admin/ca.pem
 cp cluster/consul-agent-ca-key.pem admin/ca-key.pem
-# All servers share the file, and get these two settings from the chart.
-grep -vE '^(node_name|bootstrap_expect|# Server|# Start) ' "cluster/$SERVERS/server.hcl" >admin/server.hcl
+# The datacenter is as permanent as the keys.
+cat >admin/server.hcl <<END
+$(grep -E '^(datacenter|encrypt) ' cluster/server/server.hcl)
+acl {
+  tokens {
+$(grep -E '^ *initial_(management|dns) ' cluster/server/server.hcl)
+  }
+}
+END
 lictor kubernetes secret -from=admin "$NAME-admin"

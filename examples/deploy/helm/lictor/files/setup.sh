@@ -1,5 +1,5 @@
-# Writes the Secrets of the servers, the sync and the sidecars. It renews the certificate, and keeps credentials that are still valid.
-set -eu -o pipefail
+# Writes the Secrets of all other pods. It renews the certificate, and keeps credentials that are still valid.
+set -euf -o pipefail
 CERTIFICATE_DAYS=1825
 # A node may be added at any time, so the invitation has the longest lifetime, and gets a successor after half of it.
 INVITATION_HOURS=8760
@@ -9,43 +9,132 @@ fail() { echo "$1" >&2 && exit 1; }
 # field NAME: prints a text of the indented JSON on standard input.
 field() { sed -n "s/^ *\"$1\": \"\(.*\)\".*/\1/p"; }
 
-# store COMPONENT: replaces its Secret with the directory of that name.
-store() { lictor kubernetes secret -replace -from="$1" "$NAME-$1"; }
+# store COMPONENT: writes the directory of that name into its Secret.
+store() { lictor kubernetes secret -update -from="$1" "$NAME-$1"; }
+
+# record KEY VALUE: in the ConfigMap, which ends with the release.
+record() {
+    directory=$(mktemp -d)
+    printf %s "$2" >"$directory/$1"
+    lictor kubernetes config-map -update -from="$directory" "$NAME-setup"
+}
+
+# step FUNCTION: its failure fails the Job at the end, so that a wrong value delays no renewal.
+step() {
+    # As the condition of an `if`, a function would continue after a failed command.
+    set +e
+    (set -e && "$1")
+    [ $? = 0 ] || failed="$failed $1"
+    set -e
+}
 
 set_up_servers() {
-    printf %s "$SERVER_SETTINGS" >server/server.hcl
-    grep -q "^datacenter *= \"$DATACENTER\"" server/server.hcl ||
+    # The Secret of 0.4.0 also has the name of its first namespace.
+    printf %s "$SERVER_SECRETS" | grep -v '^retry_join ' >server/secrets.hcl
+    grep -q "^datacenter *= \"$DATACENTER\"" server/secrets.hcl ||
         fail "server.datacenter cannot change to $DATACENTER: use that of server.hcl in the Secret $NAME-admin"
 
     lictor tls cert create -server -dc="$DATACENTER" -days=$CERTIFICATE_DAYS -ca=ca.pem -key=ca-key.pem \
         $(printf ' -additional-dnsname=%s' $CERTIFICATE_NAMES) >/dev/null
-    mv ./*-server-consul-0.pem server/server.pem
-    mv ./*-server-consul-0-key.pem server/server-key.pem
+    mv "$DATACENTER-server-consul-0.pem" server/server.pem
+    mv "$DATACENTER-server-consul-0-key.pem" server/server-key.pem
     cp ca.pem server/
     printf %s "$CONSUL_HTTP_TOKEN" >server/token
     store server
 }
 
-has_sync_token() {
-    [ -n "${SYNC_TOKEN:-}" ] || return 1
-    answer=$(CONSUL_HTTP_TOKEN=$SYNC_TOKEN lictor acl token read -self 2>&1) && return
+check_server_config() {
+    printf 'bind_addr = "%s"\nbootstrap_expect = %s\n' "$POD_IP" "$REPLICAS" >flags.hcl
+    lictor validate -settings-only -quiet -data-dir=/tmp/data /etc/lictor/chart server /etc/lictor/config flags.hcl ||
+        fail "Correct server.config or the Secret of server.configSecret"
+}
+
+wait_for_servers() {
+    for _ in $(seq 120); do
+        lictor ready -wait=15s && return
+        [ -z "$failed" ] || exit 1
+        echo "No server is ready. For the reason, run: kubectl exec $NAME-server-0 -- lictor ready"
+        lictor kubernetes unblock "$NAME-server" || true
+    done
+    exit 1
+}
+
+# put_policy COMPONENT RULES
+put_policy() {
+    action=create
+    if lictor acl policy read -name="$NAME-$1" >/dev/null 2>&1; then action=update; fi
+    lictor acl policy $action -name="$NAME-$1" -rules="$2" >/dev/null
+}
+
+# has_policy COMPONENT SECRET
+has_policy() {
+    [ -n "$2" ] || return 1
+    if answer=$(CONSUL_HTTP_TOKEN=$2 lictor acl token read -self -format=json 2>&1); then
+        echo "$answer" | field Name | grep -x "$NAME-$1" >/dev/null
+        return
+    fi
     case $answer in
     *"not found"*) return 1 ;;
     *) fail "$answer" ;;
     esac
 }
 
-set_up_sync() {
-    action=create
-    if lictor acl policy read -name="$NAME-sync" >/dev/null 2>&1; then action=update; fi
-    lictor acl policy $action -name="$NAME-sync" -rules="$SYNC_POLICY" >/dev/null
-
-    if ! has_sync_token; then
-        SYNC_TOKEN=$(lictor acl token create -description="$NAME-sync" -policy-name="$NAME-sync" -format=json | field SecretID)
+# store_token COMPONENT PRESENT-SECRET
+store_token() {
+    token=$2
+    if ! has_policy "$1" "$token"; then
+        token=$(lictor acl token create -description="$NAME-$1" -policy-name="$NAME-$1" -format=json | field SecretID)
     fi
-    printf %s "$SYNC_TOKEN" >sync/token
-    cp ca.pem sync/
-    store sync
+    printf %s "$token" >"$1/token"
+    cp ca.pem "$1/"
+    store "$1"
+}
+
+set_up_metrics() {
+    put_policy metrics 'agent_prefix "" { policy = "read" }'
+    store_token metrics "${METRICS_TOKEN:-}"
+}
+
+# Prints the earlier values of sync.cluster. The policy keeps their rules until their instances are gone.
+former_syncs() {
+    { lictor acl policy read -name="$NAME-sync" 2>&1 || true; } |
+        sed -n 's/^# What `lictor kubernetes sync -cluster=\([a-z0-9-]*\)` needs: .*/\1/p' | sed "/^$SYNC_CLUSTER\$/d"
+}
+
+# sync_policy FORMER-CLUSTER...
+sync_policy() {
+    for cluster; do echo "$SYNC_RULES" | sed -n "s/CLUSTER/$cluster/gp"; done
+    echo "$SYNC_RULES" | sed "s/CLUSTER/$SYNC_CLUSTER/g"
+    echo "$FURTHER_RULES"
+}
+
+set_up_sync() {
+    put_policy sync "$(sync_policy $(former_syncs))" || fail "Check sync.furtherRules: the sync keeps its former policy"
+    store_token sync "${SYNC_TOKEN:-}"
+}
+
+# retry SECONDS COMMAND...: prints only the last error.
+retry() {
+    deadline=$(($(date +%s) + $1))
+    shift
+    while [ "$(date +%s)" -lt $deadline ]; do
+        "$@" 2>/dev/null && return
+        sleep 1
+    done
+    "$@"
+}
+
+has_synced() { lictor kv get -detailed "lictor/kubernetes/$SYNC_CLUSTER/lock" | grep '^Session  *[0-9a-f]' >/dev/null; }
+
+remove_former_syncs() {
+    former=$(former_syncs)
+    [ -n "$former" ] || return 0
+    retry 600 has_synced || fail "The sync of $SYNC_CLUSTER has not started, so the instances of $former stay"
+    for cluster in $former; do
+        # One that keeps running is somebody else's now.
+        retry 90 lictor kubernetes purge -cluster="$cluster" || return 0
+    done
+    put_policy sync "$(sync_policy)"
 }
 
 set_up_sidecars() {
@@ -55,7 +144,7 @@ set_up_sidecars() {
     lictor invite -ttl=${INVITATION_HOURS}h -description="$NAME-sidecar" -format=json >invitation
     printf %s "$(field ID <invitation)" >sidecar/id
     printf %s $(($(date +%s) + INVITATION_HOURS * 3600 / 2)) >sidecar/renew-after
-    printf 'auto_config { invitation = "%s" }\nretry_join = ["%s"]\n' "$(field Invitation <invitation)" "$SERVERS" >sidecar/join.hcl
+    printf 'auto_config { invitation = "%s" }\n' "$(field Invitation <invitation)" >sidecar/join.hcl
     store sidecar
 }
 
@@ -77,13 +166,24 @@ remove_surplus_servers() {
 }
 
 cd /tmp
-mkdir server sync sidecar
+mkdir server sync sidecar metrics
 printf %s "$CA" >ca.pem
 printf %s "$CA_KEY" >ca-key.pem
 export CONSUL_CACERT=/tmp/ca.pem
+failed=
 
 set_up_servers
-lictor ready -wait=30m
-[ -z "${SYNC_POLICY:-}" ] || set_up_sync
-[ "$SIDECARS" = false ] || set_up_sidecars
+step check_server_config
+wait_for_servers
+cluster_id=$(lictor operator cluster-id)
+record cluster-id "$cluster_id"
+
+[ "$SIDECARS" = false ] || step set_up_sidecars
+[ "$METRICS" = false ] || step set_up_metrics
+[ -z "${SYNC_CLUSTER:-}" ] || step set_up_sync
+[ -z "$failed" ] || fail "These steps have failed:$failed"
+
+# The sync's new pods wait for this key, and `helm --wait` for them.
+record "$JOB" succeeded
 remove_surplus_servers
+[ "${SYNC_REPLICAS:-0}" = 0 ] || remove_former_syncs

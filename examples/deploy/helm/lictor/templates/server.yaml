@@ -2,6 +2,12 @@
 {{- $name := include "lictor.name" . }}
 {{- $component := list . "server" }}
 {{- $server := .Values.server }}
+{{- $pod := append $component $server }}
+{{- $account := $server.serviceAccount | default dict }}
+{{- $accountName := $account.name | default (ternary "" (print $name "-server") (not $account.create)) }}
+{{- if and $account.annotations (not $account.create) }}
+{{- fail "server.serviceAccount.annotations need server.serviceAccount.create=true" }}
+{{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-server") | dig "spec" "replicas" 0 }}
 {{- if le (mul $server.replicas 2) (int64 $running) }}
 {{- fail (printf "server.replicas: %v of the present %v servers are no quorum (keep more than half)" $server.replicas $running) }}
@@ -46,6 +52,15 @@ kind: ConfigMap
 metadata: {{- include "lictor.metadata" $component | nindent 2 }}
 data:
   replicas: {{ quote $server.replicas }}
+{{- if $account.create }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ quote $accountName }}
+  {{- include "lictor.namespaceAndLabels" $component | nindent 2 }}
+  annotations: {{ $account.annotations | default dict | toJson }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -60,62 +75,66 @@ spec:
     matchLabels: {{- include "lictor.selector" $component | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "lictor.selector" $component | nindent 8 }}
-        lictor/dns: {{ $name }}
-      # The settings are part of the template. With a ConfigMap, wrong ones would also reach servers that the rollout has spared.
-      annotations: {{ merge (dict "lictor/config" (toJson $server.config)) $server.podAnnotations | toJson }}
+      labels: {{ include "lictor.podLabels" $pod }}
+      annotations: {{ merge (include "lictor.settings" . | fromJson) $server.podAnnotations | toJson }}
     spec:
-      {{- include "lictor.pod" (list . $server) | nindent 6 }}
-      automountServiceAccountToken: false
-      {{- if $server.separateNodes }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "lictor.selector" $component | nindent 18 }}
+      {{- include "lictor.pod" $pod | nindent 6 }}
+      {{- with $accountName }}
+      serviceAccountName: {{ quote . }}
       {{- end }}
+      automountServiceAccountToken: false
       containers:
         - name: lictor
-          {{- include "lictor.container" (list . $server) | nindent 10 }}
+          {{- include "lictor.container" $pod | nindent 10 }}
           {{- include "lictor.agentLifecycle" "https" | nindent 10 }}
-          command:
-            - lictor
-            - agent
+          # Kubernetes has no default for a variable that is absent.
+          command: [sh, -c, 'exec lictor agent "$@" -hcl="expected_cluster_id = \"${CLUSTER_ID:-}\""', sh]
+          args:
+            - -config-dir=/etc/lictor/chart
             - -config-dir=/etc/lictor/secret
             - -config-dir=/etc/lictor/config
             - -data-dir=/var/lib/lictor/data
             - -node=$(POD_NAME)
             - -bind=$(POD_IP)
             - -bootstrap-expect=$(REPLICAS)
+            - -retry-join={{ include "lictor.servers" . }}
             - -retry-interval=3s
             - -hcl=addresses { dns = "$(POD_IP)" }
+            {{- if not (dig "addresses" "https" "" $server.config) }}
+            # `kubectl port-forward` connects to loopback.
+            - -hcl=addresses { https = "$(POD_IP) 127.0.0.1" }
+            {{- end }}
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: REPLICAS, valueFrom: {configMapKeyRef: {name: {{ $name }}-server, key: replicas}}}
-            # For commands by `kubectl exec`, which can read the same token in server.hcl.
+            # Servers that lose all volumes then wait for a restore.
+            - {name: CLUSTER_ID, valueFrom: {configMapKeyRef: {name: {{ $name }}-setup, key: cluster-id, optional: true}}}
+            # For commands by `kubectl exec`, which can read the same token in secrets.hcl.
             - {name: CONSUL_HTTP_TOKEN_FILE, value: /etc/lictor/secret/token}
+            {{- with $server.env }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: https, containerPort: 8501}
           volumeMounts:
             - {name: data, mountPath: /var/lib/lictor}
+            - {name: chart, mountPath: /etc/lictor/chart}
             - {name: secret, mountPath: /etc/lictor/secret}
             - {name: config, mountPath: /etc/lictor/config}
             - {name: tmp, mountPath: /tmp}
+            {{- with $server.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
-        - {name: secret, secret: {secretName: {{ $name }}-server, defaultMode: 0440}}
-        - name: config
-          projected:
+        - name: secret
+          secret:
+            secretName: {{ $name }}-server
             defaultMode: 0440
-            sources:
-              - downwardAPI:
-                  items: [{path: values.json, fieldRef: {fieldPath: "metadata.annotations['lictor/config']"}}]
-              {{- with $server.configSecret }}
-              - secret: {name: {{ quote . }}}
+            # Not server.hcl, which the pods of 0.4.0 read.
+            items:
+              {{- range list "secrets.hcl" "token" "ca.pem" "server.pem" "server-key.pem" }}
+              - {key: {{ . }}, path: {{ . }}}
               {{- end }}
+        {{- include "lictor.settingsVolumes" . | nindent 8 }}
+        {{- with $server.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

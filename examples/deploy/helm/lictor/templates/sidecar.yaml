@@ -2,6 +2,8 @@
 {{- $name := include "lictor.name" . }}
 {{- $component := list . "sidecar" }}
 {{- $sidecar := .Values.sidecar }}
+{{- $pod := append $component $sidecar }}
+{{- $user := include "lictor.podSecurityContext" $pod | fromJson }}
 apiVersion: apps/v1
 kind: DaemonSet
 metadata: {{- include "lictor.metadata" $component | nindent 2 }}
@@ -10,12 +12,10 @@ spec:
     matchLabels: {{- include "lictor.selector" $component | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- include "lictor.selector" $component | nindent 8 }}
-        lictor/dns: {{ $name }}
+      labels: {{ include "lictor.podLabels" $pod }}
       annotations: {{ merge (dict "lictor/config" (toJson $sidecar.config)) $sidecar.podAnnotations | toJson }}
     spec:
-      {{- include "lictor.pod" (list . $sidecar) | nindent 6 }}
+      {{- include "lictor.pod" $pod | nindent 6 }}
       automountServiceAccountToken: false
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
@@ -23,7 +23,7 @@ spec:
         # The kubelet creates the directory for root, and does not apply fsGroup to it.
         - name: own-data
           {{- include "lictor.image" . | nindent 10 }}
-          command: [chown, "65532:65532", /var/lib/lictor]
+          command: [chown, "{{ int $user.runAsUser }}:{{ int $user.runAsGroup }}", /var/lib/lictor]
           resources: {{ toJson $sidecar.resources }}
           securityContext:
             runAsNonRoot: false
@@ -35,7 +35,7 @@ spec:
             - {name: data, mountPath: /var/lib/lictor}
       containers:
         - name: lictor
-          {{- include "lictor.container" (list . $sidecar) | nindent 10 }}
+          {{- include "lictor.container" $pod | nindent 10 }}
           {{- include "lictor.agentLifecycle" "http" | nindent 10 }}
           command:
             - lictor
@@ -45,18 +45,26 @@ spec:
             - -node=$(NODE_NAME)
             - -bind=$(HOST_IP)
             - -client=$(HOST_IP) 127.0.0.1
+            {{- if not .Values.externalServers.address }}
+            - -retry-join={{ include "lictor.servers" . }}
+            {{- end }}
             - -retry-interval=3s
+            {{- with include "lictor.recursors" (list . $sidecar.config) }}
+            - -hcl={{ . }}
+            {{- end }}
             # The node's services stay while this pod is replaced.
             - -hcl=leave_on_terminate = false
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+            {{- with $sidecar.env }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: http, containerPort: 8500}
           volumeMounts:
             - {name: data, mountPath: /var/lib/lictor}
             - {name: config, mountPath: /etc/lictor}
             - {name: tmp, mountPath: /tmp}
+            {{- with $sidecar.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: tmp, emptyDir: {}}
         - name: data
@@ -68,4 +76,5 @@ spec:
               - secret: {name: {{ $name }}-sidecar}
               - downwardAPI:
                   items: [{path: values.json, fieldRef: {fieldPath: "metadata.annotations['lictor/config']"}}]
+        {{- with $sidecar.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- end }}

@@ -2,6 +2,8 @@
 {{- $name := print (include "lictor.name" .) "-sync" }}
 {{- $component := list . "sync" }}
 {{- $sync := .Values.sync }}
+{{- $pod := append $component $sync }}
+{{- $hasServers := not .Values.externalServers.address }}
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "lictor.metadata" $component | nindent 2 }}
@@ -10,7 +12,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $name }}-{{ .Release.Namespace }}
-  labels: {{- include "lictor.selector" $component | nindent 4 }}
+  labels: {{ include "lictor.labels" $component }}
 rules:
   - {apiGroups: [""], resources: [services, nodes], verbs: [list, watch]}
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
@@ -21,7 +23,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $name }}-{{ .Release.Namespace }}
-  labels: {{- include "lictor.selector" $component | nindent 4 }}
+  labels: {{ include "lictor.labels" $component }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $name }}-{{ .Release.Namespace }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
@@ -37,19 +39,22 @@ spec:
     matchLabels: {{- include "lictor.selector" $component | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "lictor.selector" $component | nindent 8 }}
+      labels: {{ include "lictor.podLabels" $pod }}
       annotations: {{ toJson $sync.podAnnotations }}
     spec:
-      {{- include "lictor.pod" (list . $sync) | nindent 6 }}
+      {{- include "lictor.pod" $pod | nindent 6 }}
       serviceAccountName: {{ $name }}
       containers:
         - name: sync
-          {{- include "lictor.container" (list . $sync) | nindent 10 }}
+          {{- include "lictor.container" $pod | nindent 10 }}
           command:
             - lictor
             - kubernetes
             - sync
             - -cluster={{ include "lictor.cluster" . }}
+            {{- if or $hasServers $sync.takeOver }}
+            - -take-over
+            {{- end }}
             {{- if $sync.annotatedOnly }}
             - -annotated-only
             {{- end }}
@@ -68,12 +73,29 @@ spec:
             {{- if $sync.loadBalancerPods }}
             - -load-balancer-pods
             {{- end }}
+            {{- with $sync.nodePortSyncType }}
+            - -node-port-sync-type={{ . }}
+            {{- end }}
+            {{- with $sync.tag }}
+            - {{ print "-consul-k8s-tag=" . | quote }}
+            {{- end }}
+            {{- if not (dig "clusterIPServices" true $sync) }}
+            - -sync-clusterip-services=false
+            {{- end }}
           env:
+            {{- if $hasServers }}
+            # The pod starts only when the Job has succeeded, so `helm --wait` reports a failure. The former pods work until then.
+            - name: SETUP
+              valueFrom: {configMapKeyRef: {name: {{ include "lictor.name" . }}-setup, key: {{ include "lictor.job" . }}}}
+            {{- end }}
             - {name: CONSUL_HTTP_ADDR, value: {{ include "lictor.address" . | quote }}}
             - {name: CONSUL_CACERT, value: /etc/lictor/ca.pem}
             - {name: CONSUL_HTTP_TOKEN_FILE, value: /etc/lictor/token}
+            {{- with $sync.env }}{{ toYaml . | nindent 12 }}{{ end }}
           volumeMounts:
             - {name: secret, mountPath: /etc/lictor}
+            {{- with $sync.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: secret, secret: {secretName: {{ $name }}, defaultMode: 0440}}
+        {{- with $sync.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- end }}
