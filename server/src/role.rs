@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::{
     backend::{LocalServer, ServerBackend, server_backend},
-    backups::{ArchiveService, KeptAccess, scheduled},
+    backups::{ArchiveService, ArchiveSettings, KeptAccess, scheduled},
     consensus::Consensus,
     disk_symptom,
     enrollment::EnrollmentService,
@@ -194,6 +194,7 @@ impl Role for ServerRole {
             executor,
             backend: backend.clone(),
             cluster: server.cluster.clone(),
+            expected_cluster: server.config.expected_cluster,
             enrollment,
             interface,
             reader: server.reader.clone(),
@@ -272,14 +273,14 @@ impl ServerContext {
     fn start_executor(&self, timers: Arc<SessionTimers>) -> Result<Arc<Executor>, RoleError> {
         let Self { config, raft, reader, authority, notices, tasks, .. } = self;
         let consensus: Arc<dyn Consensus> = Arc::new(raft.clone());
-        let archives = ArchiveService::new(
-            consensus.clone(),
-            reader.clone(),
-            config.node_name.as_str(),
-            &config.datacenter,
-            config.data_dir.clone(),
-            KeptAccess::new(&config.acl),
-        );
+        let settings = ArchiveSettings {
+            node_name: config.node_name.clone(),
+            datacenter: config.datacenter.clone(),
+            data_dir: config.data_dir.clone(),
+            kept_access: KeptAccess::new(&config.acl),
+            expected_cluster: config.expected_cluster,
+        };
+        let archives = ArchiveService::new(consensus.clone(), reader.clone(), settings);
         scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
 
         let executor = Executor::new(consensus, timers, archives, authority.clone(), reader.clone(), tasks);
@@ -364,6 +365,7 @@ impl ServerContext {
             tags,
             pool,
             cluster,
+            expected_cluster: config.expected_cluster,
             raft,
             client,
             authority,

@@ -28,7 +28,7 @@ use lictor_registry::{
 };
 use lictor_server::{
     backend::{LocalServer, server_backend},
-    backups::{ArchiveService, KeptAccess},
+    backups::{ArchiveService, ArchiveSettings},
     consensus::Consensus,
     execute::Executor,
     fanout::Fanout,
@@ -118,10 +118,12 @@ impl Store {
 
     /// The Registry service, set up as in a server.
     pub fn service(self: &Arc<Self>, tasks: &Tasks) -> RegistryService {
+        let archives =
+            ArchiveSettings { node_name: "server".into(), datacenter: "dc1".into(), ..ArchiveSettings::default() };
         let executor = Executor::new(
             self.clone(),
             SessionTimers::new(self.reader.clone()),
-            ArchiveService::new(self.clone(), self.reader.clone(), "server", "dc1", None, KeptAccess::default()),
+            ArchiveService::new(self.clone(), self.reader.clone(), archives),
             Arc::new(Authority::open(self.reader.clone())),
             self.reader.clone(),
             tasks,
@@ -138,7 +140,17 @@ impl Store {
         let backend = Arc::new(server_backend(own, Client::new(), reader.clone(), tasks));
         let cluster = OwnCluster::default();
         let interface = self.interface.clone();
-        let parts = ServerParts { executor, backend, cluster, enrollment: None, interface, reader, fanout, pool: None };
+        let parts = ServerParts {
+            executor,
+            backend,
+            cluster,
+            expected_cluster: None,
+            enrollment: None,
+            interface,
+            reader,
+            fanout,
+            pool: None,
+        };
         RegistryService::new(parts, "dc1", tasks)
     }
 

@@ -117,8 +117,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("a.hcl");
         for (text, settings_only, is_valid) in [
-            (r#"ca_file = "/missing/ca.pem""#, false, false),
-            (r#"ca_file = "/missing/ca.pem""#, true, true),
+            (r#"dns_config { hosts_file = "/missing/hosts" }"#, false, false),
+            (r#"dns_config { hosts_file = "/missing/hosts" }"#, true, true),
             (r#"log_levle = "debug""#, true, false),
             (r#"expected_cluster_id = "first""#, true, false),
         ] {

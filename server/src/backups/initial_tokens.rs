@@ -11,7 +11,7 @@ use lictor_registry::{
 };
 
 /// The secrets of these tokens in this server's settings.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct InitialTokens(pub(super) Vec<SecretDigest>);
 
 impl InitialTokens {

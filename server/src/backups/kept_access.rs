@@ -2,7 +2,10 @@
 //!
 //! A program that belongs to the installation, such as the sync of Kubernetes, has the token of today. An archive may be older than that token.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
+};
 
 use lictor_config::Acl;
 use lictor_registry::{
@@ -14,7 +17,7 @@ use uuid::Uuid;
 
 use super::initial_tokens::InitialTokens;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct KeptAccess {
     pub(super) initial_tokens: InitialTokens,
     /// `acl.keep_on_restore`.
@@ -27,59 +30,66 @@ impl KeptAccess {
     }
 
     /// A policy that `present` lacks comes from the archive, with its tokens.
-    pub(super) fn policies(&self, present: &State) -> KeptPolicies {
-        let policies: Vec<_> =
-            self.policy_names.iter().filter_map(|name| present.access_policy_named(name)).cloned().collect();
-        let has_one = |token: &&Arc<AccessToken>| {
-            !present.is_membership(token.accessor)
-                && policies.iter().any(|policy| token.grants.policies.contains(&policy.id))
-        };
-        let tokens: Vec<_> = present.access_tokens().filter(has_one).cloned().collect();
-        let accessors = tokens.iter().map(|token| token.accessor).collect();
-        let secrets = tokens.iter().map(|token| token.secret.digest()).collect();
-        KeptPolicies { policies, tokens, accessors, secrets }
+    pub(super) fn policies(&self, present: &State, archived: &State) -> KeptPolicies {
+        let mut kept = KeptPolicies::default();
+        // A policy takes the ID of its archived namesake, to which the archive's tokens and roles refer.
+        let mut new_ids = HashMap::new();
+        for policy in self.policy_names.iter().filter_map(|name| present.access_policy_named(name)) {
+            let id = archived.access_policy_named(&policy.name).map_or(policy.id, |namesake| namesake.id);
+            new_ids.insert(policy.id, id);
+            kept.policies.insert(id, Policy { id, ..Policy::clone(policy) });
+            if id == policy.id {
+                kept.continued.insert(id);
+            }
+        }
+
+        for token in present.access_tokens().filter(|token| !present.is_membership(token.accessor)) {
+            if token.grants.policies.iter().any(|id| new_ids.contains_key(id)) {
+                let mut token = AccessToken::clone(token);
+                token.grants.policies.iter_mut().for_each(|id| *id = *new_ids.get(id).unwrap_or(id));
+                kept.secrets.insert(token.secret.digest());
+                kept.tokens.insert(token.accessor, token);
+            }
+        }
+        kept
     }
 }
 
-/// Present policies, and the tokens that have one of them.
+/// Present policies, and the tokens that have one of them, as they are after the restore.
+#[derive(Default)]
 pub(super) struct KeptPolicies {
-    policies: Vec<Arc<Policy>>,
-    tokens: Vec<Arc<AccessToken>>,
-    accessors: HashSet<Uuid>,
+    policies: BTreeMap<Uuid, Policy>,
+    /// The policies that have existed since the archive was saved.
+    continued: HashSet<Uuid>,
+    tokens: BTreeMap<Uuid, AccessToken>,
     secrets: HashSet<SecretDigest>,
 }
 
 impl KeptPolicies {
-    /// Whether the restore leaves out this row of the state `archived`.
-    pub fn replaces(&self, row: &AccessRow, archived: &State) -> bool {
+    /// Whether the restore leaves out this row of the archive.
+    pub fn replaces(&self, row: &AccessRow) -> bool {
         match row {
-            AccessRow::Policy(policy) => self.replaces_policy(policy),
-            AccessRow::Token(token) => self.has_token(token) || self.is_predecessor(token, archived),
+            AccessRow::Policy(policy) => self.policies.contains_key(&policy.id),
+            AccessRow::Token(token) => {
+                self.tokens.contains_key(&token.accessor)
+                    || self.secrets.contains(&token.secret.digest())
+                    || self.is_predecessor(token)
+            }
             _ => false,
         }
     }
 
     pub fn records(self) -> impl Iterator<Item = Record> {
-        let policies = self.policies.into_iter().map(AccessRow::Policy);
-        policies.chain(self.tokens.into_iter().map(AccessRow::Token)).map(Record::Access)
+        let policies = self.policies.into_values().map(Arc::new).map(AccessRow::Policy);
+        let tokens = self.tokens.into_values().map(Arc::new).map(AccessRow::Token);
+        policies.chain(tokens).map(Record::Access)
     }
 
-    fn replaces_policy(&self, archived: &Policy) -> bool {
-        self.policies.iter().any(|kept| kept.id == archived.id || kept.name == archived.name)
-    }
-
-    fn has_token(&self, archived: &AccessToken) -> bool {
-        self.accessors.contains(&archived.accessor) || self.secrets.contains(&archived.secret.digest())
-    }
-
-    /// Whether the token has nothing but kept policies. If it was deleted since, it must not return.
-    fn is_predecessor(&self, token: &AccessToken, archived: &State) -> bool {
+    /// Whether the token has nothing but continued policies. Unless it is kept, it was deleted on purpose.
+    fn is_predecessor(&self, token: &AccessToken) -> bool {
         let policies = &token.grants.policies;
         let has_only_policies = token.grants == Grants { policies: policies.clone(), ..Grants::default() };
-        let is_kept = |id| archived.access_policy(id).is_some_and(|policy| self.replaces_policy(policy));
-        token.accessor != ANONYMOUS
-            && has_only_policies
-            && !policies.is_empty()
-            && policies.iter().copied().all(is_kept)
+        let has_only_continued = !policies.is_empty() && policies.iter().all(|id| self.continued.contains(id));
+        token.accessor != ANONYMOUS && has_only_policies && has_only_continued
     }
 }

@@ -17,6 +17,8 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_archive::{Configuration, Manifest, Server};
 use lictor_backend::{PreviousArchive, forward::AskError};
+use lictor_base::cluster::ClusterId;
+use lictor_reads::awaits_restore;
 use lictor_registry::view::Reader;
 use tokio::sync::Semaphore;
 
@@ -43,30 +45,36 @@ pub struct ArchiveService {
     before_restore: Option<Arc<PreviousArchives>>,
     before_upgrade: Option<Arc<PreviousArchives>>,
     kept_access: KeptAccess,
+    expected_cluster: Option<ClusterId>,
     saves: Arc<Semaphore>,
     restores: Semaphore,
 }
 
+#[derive(Default)]
+pub struct ArchiveSettings {
+    pub node_name: String,
+    pub datacenter: String,
+    pub data_dir: Option<PathBuf>,
+    pub kept_access: KeptAccess,
+    /// Any other cluster saves nothing before a restore.
+    pub expected_cluster: Option<ClusterId>,
+}
+
 impl ArchiveService {
-    /// `reader` reads the view of this server, and `dir` is its data directory.
-    pub fn new(
-        consensus: Arc<dyn Consensus>,
-        reader: Reader,
-        node_name: &str,
-        datacenter: &str,
-        dir: Option<PathBuf>,
-        kept_access: KeptAccess,
-    ) -> Arc<Self> {
+    /// `reader` reads the view of this server.
+    pub fn new(consensus: Arc<dyn Consensus>, reader: Reader, settings: ArchiveSettings) -> Arc<Self> {
+        let ArchiveSettings { node_name, datacenter, data_dir: dir, kept_access, expected_cluster } = settings;
         let archives = |name| dir.as_ref().map(|dir| Arc::new(PreviousArchives::new(dir.join(name))));
         Arc::new(Self {
             consensus,
             reader,
-            node_name: node_name.into(),
-            datacenter: datacenter.into(),
+            node_name,
+            datacenter,
             before_restore: archives("before-restore"),
             before_upgrade: archives("before-upgrade"),
             dir,
             kept_access,
+            expected_cluster,
             saves: Arc::new(Semaphore::new(MAX_SAVES)),
             restores: Semaphore::new(1),
         })
@@ -83,6 +91,11 @@ impl ArchiveService {
             Err(error) => Err(save_failed(&archives, &server, &error)),
         })
         .await
+    }
+
+    /// An archive of the empty registry would look like the newest backup.
+    fn awaits_restore(&self) -> bool {
+        awaits_restore(self.expected_cluster, &self.reader.base())
     }
 
     fn manifest(&self) -> Manifest {

@@ -175,11 +175,12 @@ impl ArchiveService {
         let present = manifest.is_consul().then(|| self.reader.base());
         let digests: Vec<_> = summary.tokens.iter().map(|token| token.secret.digest()).collect();
         let mut carried_over = self.kept_access.initial_tokens.to_carry_over(manifest, &digests, &self.reader.base());
-        let kept = self.kept_access.policies(&self.reader.base());
+        let kept_access = self.kept_access.clone();
         let reader = self.reader.clone();
         let level = reader.base().level();
         let reading = tokio::task::spawn_blocking(move || {
             let archived = summary.memberships();
+            let kept = kept_access.policies(&reader.base(), &archived);
             read_parts(file, &archived, &kept, present.as_deref(), level, &sender);
             carried_over.extend(kept.records());
             // Last, because hosts join while a large archive is restored.
@@ -307,7 +308,7 @@ fn read_parts(
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
     let is_withheld = |record: &Record| match record {
         Record::Access(AccessRow::Token(token)) if archived.is_membership(token.accessor) => true,
-        Record::Access(row) => kept.replaces(row, archived),
+        Record::Access(row) => kept.replaces(row),
         Record::Host(_) => !level.has(Feature::Hosts),
         _ => false,
     };

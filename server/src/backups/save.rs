@@ -16,6 +16,7 @@ use lictor_archive::{
     write,
 };
 use lictor_backend::{Archive, BackendError, ByteStream, SaveOptions, forward::AskError};
+use lictor_reads::ViewFault;
 use lictor_registry::state::StateWithKeys;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -36,6 +37,9 @@ impl ArchiveService {
         if !options.any_server {
             let index = self.consensus.read_index().await?;
             self.reader.reach(index).await;
+        }
+        if self.awaits_restore() {
+            return Err(AskError::Rejected(ViewFault::AwaitsRestore.to_string()));
         }
 
         let contact = self.consensus.contact();

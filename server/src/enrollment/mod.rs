@@ -30,6 +30,7 @@ use lictor_gossip::Pool;
 use lictor_http::IntroductionVerifier;
 use lictor_net::tls::{Issued, Tls};
 use lictor_proto::internal::{EnrollRequest, Enrolled, ProveAuthoritiesReply, ProveAuthoritiesRequest};
+use lictor_reads::{ViewFault, awaits_restore};
 use lictor_registry::{
     command::Applicant,
     model::{Secret, SecretDigest},
@@ -163,6 +164,11 @@ impl EnrollmentService {
     /// # Errors
     /// [`AskError`]: `NotLeader` if only the leader can execute the request.
     pub async fn enroll(&self, request: EnrollRequest, caller: &Caller) -> Result<Enrolled, AskError> {
+        // After a refusal, a host would use its invitation again. That ends the tokens with which its copy answers.
+        if awaits_restore(self.config.expected_cluster, &self.reader.load()) {
+            return Err(AskError::Unsent(ViewFault::AwaitsRestore.to_string()));
+        }
+
         let EnrollRequest { node, node_id, public_key, dns_names, ip_addresses, introduction, invitation } = request;
         let applicant = Applicant {
             name: node.as_str().into(),

@@ -37,7 +37,11 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use futures_util::Stream;
 use lictor_acl::Credential;
 use lictor_backend::{self as backend, Backend, LocalInterface, forward::AskError};
-use lictor_base::{cluster::OwnCluster, error_phrases::SHED, tasks::Tasks};
+use lictor_base::{
+    cluster::{ClusterId, OwnCluster},
+    error_phrases::SHED,
+    tasks::Tasks,
+};
 use lictor_gossip::Pool;
 use lictor_net::{
     limits::{Acceptor, Connections, Port},
@@ -59,6 +63,7 @@ use lictor_proto::{
     },
     metering::{self, Meter},
 };
+use lictor_reads::{ViewFault, awaits_restore};
 use lictor_registry::{model::NodeName, view::Reader};
 use tokio::{
     net::TcpListener,
@@ -117,6 +122,8 @@ pub struct ServerParts {
     /// Reaches the leader.
     pub backend: Arc<ServerBackend>,
     pub cluster: OwnCluster,
+    /// Any other cluster gives sidecars its state only after a restore.
+    pub expected_cluster: Option<ClusterId>,
     /// Issues the certificates of sidecars.
     pub enrollment: Option<Arc<EnrollmentService>>,
     /// Answers the HTTP requests that sidecars forward.
@@ -134,6 +141,7 @@ struct Inner {
     /// `backend` with its concrete type, which can relay requests to the leader.
     relay: Arc<ServerBackend>,
     cluster: OwnCluster,
+    expected_cluster: Option<ClusterId>,
     enrollment: Option<Arc<EnrollmentService>>,
     interface: LocalInterface,
     reader: Reader,
@@ -152,12 +160,14 @@ struct Inner {
 impl RegistryService {
     /// Creates the service for a server of `datacenter`.
     pub fn new(parts: ServerParts, datacenter: &str, tasks: &Tasks) -> Self {
-        let ServerParts { executor, backend, cluster, enrollment, interface, reader, fanout, pool } = parts;
+        let ServerParts { executor, backend, cluster, expected_cluster, enrollment, interface, reader, fanout, pool } =
+            parts;
         let inner = Inner {
             executor,
             backend: backend.clone(),
             relay: backend,
             cluster,
+            expected_cluster,
             enrollment,
             interface,
             reader,
@@ -396,6 +406,10 @@ impl Registry for RegistryService {
 impl Inner {
     /// Admits the stream of a node that follows this server. Returns its token, for later checks, and its entry.
     async fn admit<T>(&self, caller: &Request<T>, begin: &WatchRequest) -> Result<(Credential, WatcherEntry), Status> {
+        if awaits_restore(self.expected_cluster, &self.reader.load()) {
+            return Err(Status::unavailable(ViewFault::AwaitsRestore.to_string()));
+        }
+
         let token = access::request_token(caller);
         self.authorize_token_of(&begin.node, &token).await?;
         self.check_watch_request(begin)?;

@@ -50,7 +50,11 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use lictor_acl::{Authority, Credential, Level, Resource};
-use lictor_base::{cluster::OwnCluster, tasks::Tasks, time::Time};
+use lictor_base::{
+    cluster::{ClusterId, OwnCluster},
+    tasks::Tasks,
+    time::Time,
+};
 use lictor_config::Acl;
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_http::json::operator::HealthRow;
@@ -114,6 +118,8 @@ pub struct Duties {
     /// The LAN pool.
     pub pool: Pool,
     pub cluster: OwnCluster,
+    /// The setting `expected_cluster_id`.
+    pub expected_cluster: Option<ClusterId>,
     pub raft: RaftNode,
     /// Asks other servers for their cluster.
     pub client: Client,
@@ -141,8 +147,8 @@ impl Duties {
         let duty_loop = DutyLoop {
             bootstrap: Bootstrap::load(self.data_dir.as_deref())?,
             proofs: Proofs::new(self.raft.clone(), self.address.clone(), self.datacenter.clone()),
+            missing_members: MissingMembers::new(self.expected_cluster),
             duties: self,
-            missing_members: MissingMembers::default(),
             failure_limiter: FailureLimiter::default(),
             has_deferred_failures: false,
             has_founded: false,

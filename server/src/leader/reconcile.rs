@@ -21,7 +21,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lictor_base::time::Time;
+use lictor_base::{cluster::ClusterId, time::Time};
 use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_registry::{
     command::{CatalogRow, Command, Deregistration, Operation, Registration},
@@ -33,6 +33,8 @@ use uuid::Uuid;
 
 /// How long the leader waits for a node that is in the catalog but not in the pool.
 const DISCOVERY_GRACE: Duration = Duration::from_secs(15);
+/// The same in a cluster that has replaced the expected one. Its hosts first need new certificates, and ask for them every 30 seconds.
+const SUCCESSION_GRACE: Duration = Duration::from_secs(60);
 
 /// The rows of a renamed node that one command moves. The size of a command is limited to 8
 /// MiB, and few nodes have this many rows.
@@ -276,9 +278,14 @@ fn server_service(member: &Member, rpc: SocketAddr) -> Service {
 #[derive(Debug, Default)]
 pub struct MissingMembers {
     since: HashMap<Key, (NodeName, Instant)>,
+    expected_cluster: Option<ClusterId>,
 }
 
 impl MissingMembers {
+    pub fn new(expected_cluster: Option<ClusterId>) -> Self {
+        Self { expected_cluster, ..Self::default() }
+    }
+
     /// Updates the list and returns the nodes that have been missing for too long.
     pub fn update(&mut self, members: &[Member], state: &State, now: Instant) -> Vec<NodeName> {
         let in_pool: HashSet<Key> = members.iter().map(|member| Key::new(&member.name)).collect();
@@ -294,7 +301,11 @@ impl MissingMembers {
             self.since.entry(key).or_insert((name, now));
         }
 
-        let too_long = self.since.values().filter(|(_, since)| now.duration_since(*since) >= DISCOVERY_GRACE);
+        let grace = match self.expected_cluster {
+            Some(expected) if state.cluster() != Some(expected) => SUCCESSION_GRACE,
+            _ => DISCOVERY_GRACE,
+        };
+        let too_long = self.since.values().filter(|(_, since)| now.duration_since(*since) >= grace);
         too_long.map(|(name, _)| name.clone()).collect()
     }
 
@@ -531,6 +542,11 @@ mod tests {
         let start = Instant::now();
         let in_pool = [member("n1", MemberStatus::Alive)];
         assert_eq!(absent.update(&in_pool, &state, start), []);
+        let mut in_successor = MissingMembers::new(Some(ClusterId::random()));
+        let counts = [Duration::ZERO, DISCOVERY_GRACE, SUCCESSION_GRACE]
+            .map(|waited| in_successor.update(&in_pool, &state, start + waited).len());
+        assert_eq!(counts, [0, 0, 1]);
+
         let missing = absent.update(&in_pool, &state, start + DISCOVERY_GRACE);
         assert_eq!(missing, [NodeName::from("n2")]);
         let commands = commands(&in_pool, &state, DC, &missing, &|_| true, &|_, _| true);

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use lictor_acl::Rights;
 use lictor_backend::{BackendError, forward::RETRY_PAUSE};
+use lictor_base::cluster::ClusterId;
 use lictor_registry::{
     model::Index,
     state::State,
@@ -108,6 +109,13 @@ pub struct Freshness {
     pub consistency: Consistency,
 }
 
+/// Whether the state belongs to a new cluster that has taken the place of the `expected` one, and lacks its data.
+/// What such a state lacks is unknown, so nobody may read or copy it, and it refuses no host.
+pub fn awaits_restore(expected: Option<ClusterId>, state: &State) -> bool {
+    let is_other = expected.is_some_and(|expected| state.cluster() != Some(expected));
+    is_other && state.restored() == Index(0)
+}
+
 impl Reads {
     /// Whether a state of the view may answer without asking the servers. Reads the clock.
     ///
@@ -118,7 +126,7 @@ impl Reads {
             Err(ViewFault::Withheld)
         } else if state.index() == Index(0) {
             Err(ViewFault::Unfilled)
-        } else if self.awaits_restore(state) {
+        } else if awaits_restore(self.settings.expected_cluster, state) {
             Err(ViewFault::AwaitsRestore)
         } else if mode == Mode::Recent && self.backend.contact().is_too_old(self.settings.max_stale) {
             Err(ViewFault::TooOld)
@@ -127,10 +135,9 @@ impl Reads {
         }
     }
 
-    /// Whether the state belongs to a new cluster that has taken the place of the expected one, and lacks its data.
-    pub fn awaits_restore(&self, state: &State) -> bool {
-        let is_other = self.settings.expected_cluster.is_some_and(|expected| state.cluster() != Some(expected));
-        is_other && state.restored() == Index(0)
+    /// Whether the view [awaits a restore](awaits_restore).
+    pub fn awaits_restore(&self) -> bool {
+        awaits_restore(self.settings.expected_cluster, &self.reader.load())
     }
 
     /// Whether a name that a caller does not find may exist all the same. Without a leader, that has two causes:

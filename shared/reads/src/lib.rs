@@ -40,7 +40,7 @@ pub use lictor_usage::Usage;
 use tokio::sync::Semaphore;
 
 pub use self::{
-    consistency::{Consistency, Freshness, Mode, ViewFault},
+    consistency::{Consistency, Freshness, Mode, ViewFault, awaits_restore},
     follower::{Followed, Follower, JITTER_PART, Pace},
     lookup::{Lookup, LookupError, LookupSubject},
     remote::{

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use lictor_acl::{Authority, Credential, Membership};
 use lictor_backend::Backend;
 use lictor_base::{
@@ -11,7 +12,10 @@ use lictor_base::{
 };
 use lictor_config::{Config, EnrollmentRequest, Proof};
 use lictor_gossip::{Pool, tags};
-use lictor_net::tls::{Issued, Tls, fingerprint, set_fingerprint};
+use lictor_net::{
+    peers,
+    tls::{Issued, Tls, fingerprint, set_fingerprint},
+};
 use lictor_node::{rejoin, server_addresses};
 use lictor_proto::internal::Heartbeat;
 use lictor_registry::view::Reader;
@@ -32,6 +36,8 @@ use super::{
 
 /// The time between two comparisons.
 const TICK: Duration = Duration::from_secs(1);
+/// As long as a request waits for its connection.
+const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The fingerprints in a server's heartbeat. A server may lack the CAs, or be too old to send them.
 #[derive(Clone, Copy, Debug)]
@@ -316,6 +322,7 @@ impl RenewalTask {
                 Err(error) if servers.is_empty() => return Err(RequestError::Failed(error.to_string())),
                 Err(_) => {}
             }
+            servers = without_vacant(servers).await;
         }
         let followed = self.node.announcement.borrow().map(|announced| announced.server);
         servers.sort_by_key(|server| Some(*server) != followed);
@@ -358,6 +365,18 @@ impl RenewalTask {
         tracing::warn!(%error, expires_in_s, remedy, "certificate not renewed; retrying");
         self.last_error = Some(error);
     }
+}
+
+/// Leaves out the addresses that accept no connection, unless none does. Servers that have moved leave many of them, and
+/// each would delay every attempt of a renewal.
+async fn without_vacant(servers: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let try_connect = |server: SocketAddr| async move {
+        let connected = timeout(PROBE_LIMIT, peers::connect_to(&server.to_string())).await;
+        matches!(connected, Ok(Ok(_))).then_some(server)
+    };
+    let accepting: Vec<_> =
+        join_all(servers.clone().into_iter().map(try_connect)).await.into_iter().flatten().collect();
+    if accepting.is_empty() { servers } else { accepting }
 }
 
 /// Whether the node has left the cluster that issued its certificate. An unknown issuer is set to the first cluster.

@@ -4,6 +4,7 @@ use std::{fs, time::Duration};
 
 use lictor_tests::{
     agent::{Agent, texts},
+    binary,
     cluster::Cluster,
     command::succeeded,
     doctor,
@@ -24,6 +25,10 @@ fn second_admin(server: &Agent) -> Client {
 
 fn save(client: &Client) -> Vec<u8> {
     client.require("GET", "/v1/snapshot", &[]).unwrap().body
+}
+
+fn server_with_further_files() -> Cluster {
+    Cluster::init_with(&binary::path("lictor"), 1, 0, Agent::with_config_directory)
 }
 
 fn start_without_data(cluster: &mut Cluster) {
@@ -96,7 +101,7 @@ fn a_second_datacenter_keeps_its_tokens_until_the_rebuilt_primary_is_restored() 
 
 #[test]
 fn a_cluster_in_place_of_the_expected_one_answers_lookups_only_after_a_restore() {
-    let mut cluster = Cluster::init(1, 0);
+    let mut cluster = server_with_further_files();
     let id = succeeded(&mut cluster.files().admin(&["operator", "cluster-id"]));
     let db = json!({"Node": "vm", "Address": "10.8.0.1", "Service": {"Service": "db"}});
     cluster.servers[0].http().put("/v1/catalog/register", &db).unwrap();
@@ -123,6 +128,7 @@ fn a_cluster_in_place_of_the_expected_one_answers_lookups_only_after_a_restore()
     });
     assert!(server.dns().addresses("db.service.consul").is_err());
     assert!(server.http().json("/v1/health/service/db").unwrap_err().contains("restore a snapshot"));
+    assert!(server.http().get("/v1/snapshot").unwrap().text().contains("restore a snapshot"));
 
     restore(server.http(), &snapshot);
     wait_for_db(server);
@@ -130,37 +136,46 @@ fn a_cluster_in_place_of_the_expected_one_answers_lookups_only_after_a_restore()
 
 #[test]
 fn a_restore_leaves_a_kept_policy_and_its_tokens_as_they_are() {
-    let mut cluster = Cluster::init(1, 0);
+    let mut cluster = server_with_further_files();
     let create_policy = |server: &Agent, prefix: &str| {
         let rules = format!("key_prefix \"{prefix}\" {{ policy = \"write\" }}");
         server.http().put("/v1/acl/policy", &json!({"Name": "sync", "Rules": rules})).unwrap();
     };
-    let create_token = |server: &Agent, description: &str, services: Value| {
-        let token = json!({"Description": description, "Policies": [{"Name": "sync"}], "ServiceIdentities": services});
+    let create_token = |server: &Agent, description: &str| {
+        let token = json!({"Description": description, "Policies": [{"Name": "sync"}]});
         let created = server.http().put("/v1/acl/token", &token).unwrap();
         serde_json::from_slice::<Value>(&created.body).unwrap()["SecretID"].as_str().unwrap().to_owned()
     };
     let added = |tokens: Vec<String>| tokens.into_iter().filter(|text| text.starts_with("Sync")).collect::<Vec<_>>();
+    let writes = |server: &Agent, secret: &str| {
+        ["new", "old"].map(|folder| {
+            let path = format!("/v1/kv/{folder}/a");
+            server.http().showing(None).send("PUT", &path, &[("X-Consul-Token", secret)], b"").unwrap().status
+        })
+    };
 
     let server = &cluster.servers[0];
     server.write_file("kept.hcl", r#"acl { keep_on_restore = ["sync"] }"#);
     create_policy(server, "old/");
-    create_token(server, "Sync, old", json!([]));
-    create_token(server, "Sync and web", json!([{"ServiceName": "web"}]));
+    let archived = create_token(server, "Sync, old");
     let snapshot = save(&second_admin(server));
 
+    // In a new installation, the archive's tokens get the present policy.
     rebuild(&mut cluster);
     let server = &cluster.servers[0];
     create_policy(server, "new/");
-    let secret = create_token(server, "Sync, new", json!([]));
-    assert_eq!(added(restore(server.http(), &snapshot)), ["Sync and web", "Sync, new"]);
-    let write = |key: &str| {
-        let path = format!("/v1/kv/{key}");
-        server.http().showing(None).send("PUT", &path, &[("X-Consul-Token", &secret)], b"").unwrap().status
-    };
-    assert_eq!([write("new/a"), write("old/a")], [200, 403]);
+    let present = create_token(server, "Sync, new");
+    assert_eq!(added(restore(server.http(), &snapshot)), ["Sync, new", "Sync, old"]);
+    assert_eq!([writes(server, &present), writes(server, &archived)], [[200, 403]; 2]);
+
+    // From then on it is the same policy, and a deleted token does not return.
+    let own = server.http().showing(None).send("GET", "/v1/acl/token/self", &[("X-Consul-Token", &archived)], b"");
+    let own: Value = serde_json::from_slice(&own.unwrap().body).unwrap();
+    server.http().require("DELETE", &format!("/v1/acl/token/{}", own["AccessorID"].as_str().unwrap()), &[]).unwrap();
+    assert_eq!(added(restore(server.http(), &snapshot)), ["Sync, new"]);
 
     // Without a present policy, there is nothing to keep.
     rebuild(&mut cluster);
-    assert_eq!(added(restore(cluster.servers[0].http(), &snapshot)), ["Sync and web", "Sync, old"]);
+    assert_eq!(added(restore(cluster.servers[0].http(), &snapshot)), ["Sync, old"]);
+    assert_eq!(writes(&cluster.servers[0], &archived), [403, 200]);
 }

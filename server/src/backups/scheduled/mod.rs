@@ -105,7 +105,8 @@ impl Schedule {
         loop {
             sleep(PAUSE).await;
             self.watch_space().await;
-            let Some(cluster) = self.archives.reader.base().cluster().filter(|_| self.raft.is_leader()) else {
+            let is_responsible = self.raft.is_leader() && !self.archives.awaits_restore();
+            let Some(cluster) = self.archives.reader.base().cluster().filter(|_| is_responsible) else {
                 self.notices.set(SymptomKind::Backup, None);
                 due = Instant::now();
                 continue;

@@ -292,7 +292,7 @@ async fn answer_locally(
         } else {
             context.reads.ensure(options.mode).await?
         };
-        if context.reads.awaits_restore(&context.reader.load()) {
+        if context.reads.awaits_restore() {
             return Err(Unresolved::from(ViewFault::AwaitsRestore).into());
         }
         if wait_for_change(context, request, question, options).await {

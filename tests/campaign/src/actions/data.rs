@@ -9,13 +9,15 @@ use serde_json::{Value, json};
 use super::{Outcome, Performed, disks, heal, settle};
 use crate::{
     installation::{Installation, LIMIT, Node},
-    oracles::{Oracle, Violation, leader},
+    oracles::{Oracle, Violation, health, leader},
     schedule::Feature,
     timeline::{Rollback, Span, Time, Trouble, now},
 };
 
 /// A key that is set just before a restore, so that no backup has it.
 const AFTER_BACKUP: &str = "/v1/kv/after-backup";
+/// Stands for the ID of the cluster that a rebuild replaces.
+const LOST_CLUSTER: &str = "5ca1ab1e-0000-4000-8000-00000000c1d0";
 /// How long gossip needs to declare the former servers failed, if no other sidecar confirms it.
 const FAILURE_DETECTION: Duration = Duration::from_secs(25);
 /// The tree that is deleted has this many transactions of this many keys.
@@ -106,18 +108,43 @@ pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed 
         super::gather(installation)?;
     }
     installation.was_rebuilt = true;
+    // As with the Helm chart. The previous release lacks the setting.
+    let awaits_restore =
+        installation.schedule.has(Feature::AccessControl) && !installation.schedule.has(Feature::PreviousRelease);
     roll_back(installation, datacenter, saved, |installation| {
         installation.kill(&servers);
         installation.timeline().record_ongoing(Trouble::Procedure(datacenter), now(), FAILURE_DETECTION);
         for &at in &servers {
             disks::replace(installation, at, None)?;
             installation.nodes[at].bootstrap_expect = Some(servers.len());
+            if awaits_restore {
+                installation.nodes[at].next_flags.push(format!("-hcl=expected_cluster_id = \"{LOST_CLUSTER}\""));
+            }
         }
         start_new_cluster(installation, datacenter)?;
         correct_join_addresses(installation, datacenter)?;
-        settle(installation, datacenter)?;
+        if awaits_restore {
+            wait_for_empty_cluster(installation, datacenter)?;
+        } else {
+            settle(installation, datacenter)?;
+        }
         send_backup(installation, datacenter)
     })
+}
+
+/// Waits until all servers vote, and checks that none of them denies a service.
+fn wait_for_empty_cluster(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
+    let all_servers = installation.select(|node| node.is_server);
+    heal(installation, |at| all_servers.contains(&at))?;
+    installation.retry(|installation| health::voters(installation, datacenter))?;
+
+    for at in installation.servers(datacenter) {
+        let server = &installation.nodes[at];
+        if server.http().get("/v1/health/service/host").is_ok_and(|answer| answer.status == 200) {
+            return Err(Oracle::Agreement.violated(format!("{} answers a lookup before the restore", server.name)));
+        }
+    }
+    Ok(())
 }
 
 /// As backup.md says, one server goes first if they are no longer those that `lictor init` has counted.

@@ -30,19 +30,11 @@ fn ensure(holds: bool, node: &Node, wrong: impl FnOnce() -> String) -> Result<()
 /// All servers are healthy voters, and each has what the leader had when this check began.
 pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
     let leader = leader(installation, datacenter)?;
-    let servers = installation.servers(datacenter);
     let written = crate::timeline::now().as_micros().to_string();
     let key = "/v1/kv/probe";
     leader.http().put(key, &written.as_str().into()).map_err(|error| Oracle::Availability.violated(error))?;
-    let health = report(leader, "/v1/operator/autopilot/health")?;
-    let expected = names(installation, |node| node.datacenter == datacenter && node.is_server);
-    let are_voters = health["Servers"].as_array().into_iter().flatten().all(|server| server["Voter"] == true);
-    let is_right =
-        texts(&health["Servers"], "/Name") == expected && health["FailureTolerance"] == (servers.len() - 1) / 2;
-    ensure(health["Healthy"] == true && are_voters && is_right, leader, || {
-        format!("reports {health} for {expected:?}")
-    })?;
-    servers.into_iter().map(|at| &installation.nodes[at]).try_for_each(|server| {
+    voters(installation, datacenter)?;
+    installation.servers(datacenter).into_iter().map(|at| &installation.nodes[at]).try_for_each(|server| {
         let has_it = || {
             server
                 .http()
@@ -52,6 +44,17 @@ pub fn servers(installation: &Installation, datacenter: usize) -> Result<(), Vio
         let caught_up = lictor_tests::wait::attempt(std::time::Duration::from_secs(1), has_it);
         ensure(caught_up.is_ok(), server, || format!("is reported as healthy, but lacks a write: {caught_up:?}"))
     })
+}
+
+/// The leader reports all servers as healthy voters.
+pub fn voters(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
+    let leader = leader(installation, datacenter)?;
+    let health = report(leader, "/v1/operator/autopilot/health")?;
+    let expected = names(installation, |node| node.datacenter == datacenter && node.is_server);
+    let are_voters = health["Servers"].as_array().into_iter().flatten().all(|server| server["Voter"] == true);
+    let is_right =
+        texts(&health["Servers"], "/Name") == expected && health["FailureTolerance"] == (expected.len() - 1) / 2;
+    ensure(health["Healthy"] == true && are_voters && is_right, leader, || format!("reports {health} for {expected:?}"))
 }
 
 /// Every agent tells a caller without a token that it is ready, and that a rollout may go on.

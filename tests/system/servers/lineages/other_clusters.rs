@@ -168,6 +168,27 @@ fn sidecars_follow_servers_that_were_rebuilt_at_the_same_addresses() {
 }
 
 #[test]
+fn sidecars_keep_their_copies_while_rebuilt_servers_wait_for_a_restore() {
+    let mut cluster = Cluster::start_with(1, 1, Agent::with_config_directory);
+    register(&cluster.servers[0], "saved");
+    let snapshot = cluster.servers[0].http().require("GET", "/v1/snapshot", b"").unwrap().body;
+    register(&cluster.servers[0], "newer");
+    wait_for_web(cluster.agents(), &["newer", "saved"]);
+
+    let expected = format!("expected_cluster_id = \"{}\"", cluster_id(&cluster.servers[0]));
+    cluster.servers[0].write_file("expected.hcl", &expected);
+    cluster.kill_servers();
+    fs::remove_dir_all(cluster.servers[0].data_directory()).unwrap();
+    cluster.servers[0].start();
+    cluster.sidecars[0].wait_for_log("changing to the cluster at a join address", LIMIT);
+    cluster.sidecars[0].wait_for_log("no leader is known", LIMIT);
+    wait_for_web(&cluster.sidecars, &["newer", "saved"]);
+
+    cluster.servers[0].http().require("PUT", "/v1/snapshot", &snapshot).unwrap();
+    wait_for_web(cluster.agents(), &["saved"]);
+}
+
+#[test]
 fn a_datacenter_has_one_cluster_in_the_wan_pool() {
     let mut first = Agent::server("first", 1).started();
     let second = Agent::server("second", 1).started();

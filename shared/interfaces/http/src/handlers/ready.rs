@@ -120,7 +120,7 @@ async fn check_view(context: &Context) -> Result<(), NotReady> {
     }
     let Ok(Ok(index)) = timeout(STEP_LIMIT, backend.barrier()).await else { return Err(NotReady::NoLeader) };
     timeout(STEP_LIMIT, context.reader.reach(index)).await.map_err(|_| NotReady::Behind)?;
-    if context.reads.awaits_restore(&context.reader.load()) { Err(NotReady::AwaitsRestore) } else { Ok(()) }
+    if context.reads.awaits_restore() { Err(NotReady::AwaitsRestore) } else { Ok(()) }
 }
 
 fn check_lookups(reads: &Reads) -> Result<(), NotReady> {
