@@ -1,5 +1,5 @@
 # Stores the secrets of `lictor init` in one Secret, once. All other Secrets are derived from it, so an interrupted Job can start again.
-# It has nothing of the release: a copy in another namespace must not lead to these servers.
+# It has no address: a copy in another namespace must not lead to these servers.
 set -eu
 [ -z "${CA:-}" ] || exit 0
 if [ -n "${SERVERS_CA:-}" ]; then
@@ -13,6 +13,7 @@ lictor init -servers=server -datacenter="$DATACENTER" -out=cluster >log 2>&1 || 
 
 mkdir admin
 printf %s "$CONSUL_HTTP_TOKEN" >admin/token
+printf %s "$NAMESPACE/$NAME" >admin/owner
 cp cluster/consul-agent-ca.pem admin/ca.pem
 cp cluster/consul-agent-ca-key.pem admin/ca-key.pem
 # The datacenter is as permanent as the keys.

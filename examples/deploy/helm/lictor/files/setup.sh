@@ -28,10 +28,22 @@ step() {
     set -e
 }
 
+# Whether another release has created the Secret with the keys. That of 0.4.0 names it only in retry_join.
+is_copy() {
+    owner=${OWNER:-$(echo "$SERVER_SECRETS" | sed -n 's|^retry_join *= \["\([^.]*\)-server\.\([^.]*\)\.svc\..*|\2/\1|p')}
+    [ -n "$owner" ] && [ "$owner" != "$NAMESPACE/$NAME" ]
+}
+
 set_up_servers() {
-    # The Secret of 0.4.0 also has the name of its first namespace.
-    printf %s "$SERVER_SECRETS" | grep -v '^retry_join ' >server/secrets.hcl
-    grep -q "^datacenter *= \"$DATACENTER\"" server/secrets.hcl ||
+    secrets=server/secrets-$NAMESPACE.hcl
+    printf %s "$SERVER_SECRETS" | grep -v '^retry_join ' >"$secrets"
+    if is_copy; then
+        # With the same key, the original would take a new pod at a former address of its server for that server.
+        echo "The Secret $NAME-admin belongs to the release $owner, so this copy gets another gossip key"
+        key=$(echo "$CA_KEY $NAMESPACE/$NAME" | sha256sum | head -c 32 | base64)
+        sed -i "s|^encrypt *=.*|encrypt = \"$key\"|" "$secrets"
+    fi
+    grep -q "^datacenter *= \"$DATACENTER\"" "$secrets" ||
         fail "server.datacenter cannot change to $DATACENTER: use that of server.hcl in the Secret $NAME-admin"
 
     lictor tls cert create -server -dc="$DATACENTER" -days=$CERTIFICATE_DAYS -ca=ca.pem -key=ca-key.pem \
@@ -66,13 +78,10 @@ put_policy() {
     lictor acl policy $action -name="$NAME-$1" -rules="$2" >/dev/null
 }
 
-# has_policy COMPONENT SECRET
-has_policy() {
-    [ -n "$2" ] || return 1
-    if answer=$(CONSUL_HTTP_TOKEN=$2 lictor acl token read -self -format=json 2>&1); then
-        echo "$answer" | field Name | grep -x "$NAME-$1" >/dev/null
-        return
-    fi
+# is_token SECRET
+is_token() {
+    [ -n "$1" ] || return 1
+    answer=$(CONSUL_HTTP_TOKEN=$1 lictor acl token read -self 2>&1) && return
     case $answer in
     *"not found"*) return 1 ;;
     *) fail "$answer" ;;
@@ -82,7 +91,7 @@ has_policy() {
 # store_token COMPONENT PRESENT-SECRET
 store_token() {
     token=$2
-    if ! has_policy "$1" "$token"; then
+    if ! is_token "$token"; then
         token=$(lictor acl token create -description="$NAME-$1" -policy-name="$NAME-$1" -format=json | field SecretID)
     fi
     printf %s "$token" >"$1/token"
@@ -97,7 +106,8 @@ set_up_metrics() {
 
 # Prints the earlier values of sync.cluster. The policy keeps their rules until their instances are gone.
 former_syncs() {
-    { lictor acl policy read -name="$NAME-sync" 2>&1 || true; } |
+    # sync.furtherRules follows the rule for services, and may name other clusters.
+    { lictor acl policy read -name="$NAME-sync" 2>&1 || true; } | sed '/^service_prefix /,$d' |
         sed -n 's/^# What `lictor kubernetes sync -cluster=\([a-z0-9-]*\)` needs: .*/\1/p' | sed "/^$SYNC_CLUSTER\$/d"
 }
 

@@ -139,7 +139,7 @@ lifecycle:
 {{/* Takes a list: the root, and an agent's `config`. A load balancer's host name in the catalog needs a recursor. */}}
 {{- define "lictor.recursors" -}}
 {{- $config := last . | default dict -}}
-{{- $hasOwn := or $config.recursors $config.recursor (dig "dns_config" "recursors_file" "" $config) -}}
+{{- $hasOwn := or $config.recursors $config.recursor ($config.dns_config | default dict).recursors_file -}}
 {{- if and (dig "recursion" true (first .).Values.dns) (not $hasOwn) -}}
 dns_config { recursors_file = "/etc/resolv.conf" }
 {{- end -}}

@@ -100,7 +100,7 @@ spec:
             - -retry-join={{ include "lictor.servers" . }}
             - -retry-interval=3s
             - -hcl=addresses { dns = "$(POD_IP)" }
-            {{- if not (dig "addresses" "https" "" $server.config) }}
+            {{- if not (($server.config | default dict).addresses | default dict).https }}
             # `kubectl port-forward` connects to loopback.
             - -hcl=addresses { https = "$(POD_IP) 127.0.0.1" }
             {{- end }}
@@ -128,9 +128,10 @@ spec:
           secret:
             secretName: {{ $name }}-server
             defaultMode: 0440
-            # Not server.hcl, which the pods of 0.4.0 read.
+            # Not server.hcl, which the pods of 0.4.0 read. With a Secret from another namespace, the pod waits for the Job.
             items:
-              {{- range list "secrets.hcl" "token" "ca.pem" "server.pem" "server-key.pem" }}
+              - {key: secrets-{{ .Release.Namespace }}.hcl, path: secrets.hcl}
+              {{- range list "token" "ca.pem" "server.pem" "server-key.pem" }}
               - {key: {{ . }}, path: {{ . }}}
               {{- end }}
         {{- include "lictor.settingsVolumes" . | nindent 8 }}

@@ -18,6 +18,7 @@ spec:
       command: [sh, -c, {{ .Files.Get "files/init.sh" | quote }}]
       env:
         - {name: NAME, value: {{ $name }}}
+        - {name: NAMESPACE, value: {{ quote .Release.Namespace }}}
         - {name: DATACENTER, value: {{ quote .Values.server.datacenter }}}
         - {name: CA, valueFrom: {secretKeyRef: {name: {{ $name }}-admin, key: ca.pem, optional: true}}}
         - {name: SERVERS_CA, valueFrom: {secretKeyRef: {name: {{ $name }}-server, key: ca.pem, optional: true}}}
@@ -32,6 +33,7 @@ spec:
       # Unlike a volume, a variable is read after the first container has created the Secret.
       env:
         - {name: NAME, value: {{ $name }}}
+        - {name: NAMESPACE, value: {{ quote .Release.Namespace }}}
         - {name: DATACENTER, value: {{ quote .Values.server.datacenter }}}
         - {name: JOB, valueFrom: {fieldRef: {fieldPath: "metadata.annotations['lictor/job']"}}}
         - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -42,6 +44,7 @@ spec:
         - {name: CA, valueFrom: {secretKeyRef: {name: {{ $name }}-admin, key: ca.pem}}}
         - {name: CA_KEY, valueFrom: {secretKeyRef: {name: {{ $name }}-admin, key: ca-key.pem}}}
         - {name: SERVER_SECRETS, valueFrom: {secretKeyRef: {name: {{ $name }}-admin, key: server.hcl}}}
+        - {name: OWNER, valueFrom: {secretKeyRef: {name: {{ $name }}-admin, key: owner, optional: true}}}
         - {name: SIDECARS, value: {{ quote .Values.sidecar.enabled }}}
         - {name: INVITATION_ID, valueFrom: {secretKeyRef: {name: {{ $name }}-sidecar, key: id, optional: true}}}
         - {name: INVITATION_RENEWAL, valueFrom: {secretKeyRef: {name: {{ $name }}-sidecar, key: renew-after, optional: true}}}
