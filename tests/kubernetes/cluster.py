@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import shlex
 import subprocess
 import time
@@ -55,6 +56,10 @@ def secret(name):
     return {key: base64.b64decode(value).decode() for key, value in get(f"secret {name}")["data"].items()}
 
 
+def credentials():
+    return [secret(f"lictor-{name}") for name in ("admin", "sync", "sidecar")]
+
+
 def selector(component):
     return f"-l app.kubernetes.io/component={component}"
 
@@ -81,17 +86,17 @@ def upgrade(flags):
     helm(f"upgrade {CHART} --reuse-values {flags}")
 
 
-def admin(arguments):
-    return run(f"kubectl exec lictor-server-0 -- lictor {arguments}")
+def admin(arguments, namespace="lictor"):
+    return run(f"kubectl -n {namespace} exec lictor-server-0 -- lictor {arguments}")
 
 
 def wait_for_voters(count):
     until(f"{count} servers vote", lambda: admin("operator raft list-peers").split().count("true") == count)
 
 
-def pod_finds(service, address):
+def pod_finds(service, address, seconds=120):
     lookup = f"kubectl -n default exec web -- nslookup -type=a {service}.service.consul"
-    until(f"a pod finds {service}", lambda: address in run(lookup).split())
+    until(f"a pod finds {service}", lambda: address in run(lookup).split(), seconds)
 
 
 def outside_finds(service, address):
@@ -125,3 +130,32 @@ def create_volume(name):
     }
     volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name}, "spec": spec}
     run("kubectl apply -f -", json.dumps(volume))
+
+
+def prepare(volumes):
+    """Creates volumes, each for one claim, and selects the namespace `lictor`."""
+    for number in range(volumes):
+        create_volume(f"volume-{number}")
+    run("kubectl config set-context --current --namespace=lictor")
+
+
+def follow_manual(heading):
+    """Runs the commands below a heading of the page about recovery, in the directory `files`."""
+    section = Path("kubernetes-recovery.md").read_text().split(f"# {heading}\n")[1].split("\n#")[0]
+    commands = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
+    assert commands, heading
+    script = "cd files\nchart=../chart\n" + "".join(commands)
+    return run(f"bash -ec {shlex.quote(script)}")
+
+
+def run_steps(steps):
+    for step in steps:
+        print(step.__name__.replace("_", " "))
+        began = time.monotonic()
+        try:
+            step()
+        except Exception:
+            print(run("kubectl get pods --all-namespaces -o wide"))
+            Path("logs/events.log").write_text(run("kubectl events --all-namespaces"))
+            raise
+        print(f"   ok after {time.monotonic() - began:.0f} s")

@@ -1,8 +1,6 @@
 """The life of one installation of the chart. Each step continues with the cluster of the previous one."""
 
 import json
-import time
-from pathlib import Path
 
 from cluster import (
     CHART,
@@ -11,12 +9,15 @@ from cluster import (
     OUTSIDE,
     admin,
     create_volume,
+    credentials,
     error_of,
     helm,
     outside_finds,
     pod_finds,
     pods,
+    prepare,
     run,
+    run_steps,
     secret,
     selector,
     start_outside,
@@ -31,17 +32,6 @@ from traffic import Traffic
 traffic = Traffic()
 
 
-def register(service, address, host=""):
-    token = json.loads(admin(f"acl token create -service-identity={service} -format=json"))["SecretID"]
-    run(f"{host} lictor services register -token={token} -name={service} -port=80")
-    pod_finds(service, address)
-    traffic.services[service] = address
-
-
-def credentials():
-    return [secret(f"lictor-{name}") for name in ("admin", "sync", "sidecar")]
-
-
 def replace_pods(component):
     count = len(pods(component))
     run(f"kubectl delete pods {selector(component)}")
@@ -53,10 +43,8 @@ def wait_for_removal():
 
 
 def install_at_the_level_restricted():
-    for number in range(5):
-        create_volume(f"volume-{number}")
+    prepare(volumes=5)
     run("kubectl create namespace lictor")
-    run("kubectl config set-context --current --namespace=lictor")
     run("kubectl label namespace lictor pod-security.kubernetes.io/enforce=restricted")
 
     run(f"helm install {CHART} --wait")
@@ -69,7 +57,7 @@ def install_at_the_level_restricted():
 def pods_and_an_invited_host_find_each_other():
     web = start_service("web")
     start_outside("outside", f"-invitation={admin('invite')}")
-    register("db", OUTSIDE, ON_OUTSIDE)
+    traffic.register("db", OUTSIDE, ON_OUTSIDE)
 
     outside_finds("web-default", web)
     assert run(f"{ON_OUTSIDE} busybox wget -qO- http://{web}/hostname") == "web"
@@ -116,7 +104,7 @@ def add_sidecars():
     run("kubectl label namespace lictor --overwrite pod-security.kubernetes.io/enforce=privileged")
     with traffic.running():
         upgrade("--set sidecar.enabled=true")
-    register("on-node", NODE)
+    traffic.register("on-node", NODE)
 
 
 def replace_sidecars():
@@ -234,19 +222,6 @@ STEPS = [
 ]
 
 
-def main():
-    for step in STEPS:
-        print(step.__name__.replace("_", " "))
-        began = time.monotonic()
-        try:
-            step()
-        except Exception:
-            print(run("kubectl get pods --all-namespaces -o wide"))
-            Path("logs/events.log").write_text(run("kubectl events"))
-            raise
-        print(f"   ok after {time.monotonic() - began:.0f} s")
-    print(f"None of {len(traffic.acknowledged)} acknowledged writes was lost")
-
-
 if __name__ == "__main__":
-    main()
+    run_steps(STEPS)
+    print(f"None of {len(traffic.acknowledged)} acknowledged writes was lost")

@@ -1,6 +1,7 @@
 """Lookups through CoreDNS, and writes through the servers' Service, while a step of the test runs."""
 
 import http.client
+import json
 import socket
 import ssl
 import struct
@@ -9,7 +10,7 @@ import time
 import uuid
 from contextlib import closing, contextmanager
 
-from cluster import COREDNS, admin, get, secret, until
+from cluster import COREDNS, admin, get, pod_finds, run, secret, until
 
 PAUSE = 0.05
 MAX_LOOKUP_OUTAGE = 1.0
@@ -85,21 +86,34 @@ class Traffic:
         self.services = {}
         self.acknowledged = set()
 
+    def register(self, service, address, host=""):
+        """Registers a service at the node's sidecar, or at the agent that the command `host` leads to."""
+        token = json.loads(admin(f"acl token create -service-identity={service} -format=json"))["SecretID"]
+        run(f"{host} lictor services register -token={token} -name={service} -port=80")
+        pod_finds(service, address)
+        self.services[service] = address
+
     @contextmanager
     def running(self):
         servers = Servers()
+        with self.looking_up():
+            writes = Probe(lambda: self.write(servers))
+            try:
+                yield writes
+                count = len(self.acknowledged)
+                until("writes succeed", lambda: len(self.acknowledged) > count)
+            finally:
+                writes.stop("writes")
+        self.check_writes()
+
+    @contextmanager
+    def looking_up(self):
         lookups = Probe(lambda: all(resolves(*service) for service in self.services.items()))
-        writes = Probe(lambda: self.write(servers))
         try:
-            yield writes
-            count = len(self.acknowledged)
-            until("writes succeed", lambda: len(self.acknowledged) > count)
+            yield
         finally:
             lookups.stop("lookups")
-            writes.stop("writes")
-
         assert lookups.longest_outage <= MAX_LOOKUP_OUTAGE
-        self.check_writes()
 
     def write(self, servers):
         key = f"test/{uuid.uuid4()}"
