@@ -97,10 +97,10 @@ async fn get_if_present(api: &Api, path: &str) -> anyhow::Result<Option<Value>> 
 
 fn to_replace(pods: &[Pod]) -> Vec<&Pod> {
     let (outdated, current): (Vec<_>, Vec<_>) = pods.iter().partition(|pod| pod.is_outdated);
-    let moves_by_itself = pods.iter().any(|pod| matches!(pod.phase, Phase::Ready | Phase::Ending));
+    let needs_no_help = pods.iter().any(|pod| matches!(pod.phase, Phase::Ready | Phase::Ending));
     // Otherwise the new values may be the wrong ones.
     let new_pods_run = current.iter().all(|pod| pod.phase == Phase::Running);
-    if moves_by_itself || !new_pods_run {
+    if needs_no_help || !new_pods_run {
         return Vec::new();
     }
 

@@ -6,7 +6,7 @@ ports       { https = 8501 }
 ui_config   { enabled = true }
 auto_config { allow_invitations = true }
 
-# A StatefulSet forgets no server, and nobody could remove a file from a pod that refuses to start.
+# A StatefulSet forgets no server, and `kubectl exec` cannot remove a file from a pod that refuses to start.
 server_rejoin_age_max = "0s"
 
 tls {

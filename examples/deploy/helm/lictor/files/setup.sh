@@ -141,7 +141,7 @@ remove_former_syncs() {
     [ -n "$former" ] || return 0
     retry 600 has_synced || fail "The sync of $SYNC_CLUSTER has not started, so the instances of $former stay"
     for cluster in $former; do
-        # One that keeps running is somebody else's now.
+        # A sync that keeps running belongs to another installation now.
         retry 90 lictor kubernetes purge -cluster="$cluster" || return 0
     done
     put_policy sync "$(sync_policy)"
