@@ -49,15 +49,26 @@ const PROGRAMS: [(&str, &str); 8] = [
     ("unshare", "util-linux"),
 ];
 /// The first lines of the blocks that are not run. The page gives the reason.
-const NOT_RUN: [(&str, &str); 12] = [
+const NOT_RUN: [(&str, &str); 20] = [
     ("CONTRIBUTING.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 30 --jobs 4"),
     ("docs/src/guarantees.md", "cargo run --profile campaign -p lictor-campaign -- run --minutes 60"),
     ("README.md", "tests/run"),
     (
         "docs/src/cookbooks/kubernetes.md",
-        r"helm install lictor examples/deploy/helm/lictor -n lictor --create-namespace --wait \",
+        r"helm install lictor examples/deploy/helm/lictor -n lictor --create-namespace --wait --wait-for-jobs \",
     ),
     ("docs/src/cookbooks/kubernetes.md", ". cluster/admin.env"),
+    (RECOVERY, "umask 077"),
+    (RECOVERY, "helm -n drill install lictor $chart -f drill.yaml --create-namespace --wait"),
+    (RECOVERY, "helm -n drill uninstall lictor"),
+    (RECOVERY, "kubectl -n lictor delete pvc data-lictor-server-1 --wait=false"),
+    (
+        RECOVERY,
+        "kubectl -n lictor exec lictor-server-0 -- lictor snapshot save -stale /var/lib/lictor/before-recovery.snap",
+    ),
+    (RECOVERY, "kubectl -n lictor cp backup.snap lictor-server-0:/tmp/backup.snap"),
+    (RECOVERY, r#"kubectl -n lictor patch configmap lictor-setup -p '{"data": {"cluster-id": null}}'"#),
+    (RECOVERY, "kubectl create namespace lictor"),
     ("docs/src/first-five-minutes.md", "docker compose up -d && examples/multi-dc/tour.sh"),
     ("docs/src/applications/grpc.md", "python3 -m venv venv && venv/bin/pip install -r watch-python/requirements.txt"),
     ("docs/src/applications/grpc.md", r#"grpcurl -plaintext -H "x-consul-token: $CONSUL_HTTP_TOKEN" \"#),
@@ -66,6 +77,9 @@ const NOT_RUN: [(&str, &str); 12] = [
     ("docs/testing.md", "cargo run -p lictor-bench -- --only counts"),
     ("examples/deploy/README.md", "examples/deploy/deb.sh && sha256sum target/dist/lictor target/debian/*.deb"),
 ];
+
+/// The tests on a node of Kubernetes run the commands of this page.
+const RECOVERY: &str = "docs/src/operations/kubernetes-recovery.md";
 
 fn main() -> ExitCode {
     let mut tests = vec![
