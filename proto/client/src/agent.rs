@@ -10,8 +10,8 @@ use tonic::{
 };
 
 use crate::{
-    Config, ConfigError, Endpoints, InvalidAddress, Service, TokenInterceptor, follow, resets::with_reset_limits,
-    token::TokenSource,
+    Config, ConfigError, Endpoints, InvalidAddress, Keys, Service, TokenInterceptor, WatchedKeys, follow::follow,
+    keys::KeyWatch, resets::with_reset_limits, service::ServiceWatch, token::TokenSource,
 };
 
 /// The default address of an agent.
@@ -96,9 +96,13 @@ impl Agent {
     /// Watches the instances of a service. The set is empty, with the state unknown, until the agent has answered.
     #[must_use]
     pub fn watch(&self, service: Service) -> watch::Receiver<Endpoints> {
-        let (sender, receiver) = watch::channel(Endpoints::default());
-        tokio::spawn(follow::follow(self.clone(), service, sender));
-        receiver
+        follow(self.clone(), ServiceWatch::new(service))
+    }
+
+    /// Watches a key or a folder in the agent's datacenter. Clones of the receiver share one stream and one copy.
+    #[must_use]
+    pub fn watch_keys(&self, keys: Keys) -> watch::Receiver<WatchedKeys> {
+        follow(self.clone(), KeyWatch::new(keys))
     }
 }
 

@@ -33,7 +33,7 @@ pub enum State {
     /// The agent has not answered yet.
     #[default]
     NotKnown,
-    /// No instance of the service is registered.
+    /// No instance of the service is registered, or the datacenter or the prepared query does not exist.
     NoSuchService,
     /// The service has instances, but none matches the requested tags and filter.
     NoneMatches,

@@ -3,15 +3,15 @@
 //! A stream that ends, breaks or falls silent is reopened with increasing delays and resumes
 //! from its last position. The last set remains available in the meantime.
 
-use std::{error::Error, iter, sync::Arc, time::Duration};
+use std::{error::Error, iter, time::Duration};
 
 use tokio::{sync::watch, time::timeout};
-use tonic::{Code, Status, transport::Uri};
+use tonic::{Code, Response, Status, Streaming, transport::Uri};
 use tracing::{debug, warn};
 
 use crate::{
-    Agent, Endpoints, Service,
-    instance_set::{Set, SetChange, SetError},
+    Agent, Client,
+    assembly::{SetChange, SetError},
 };
 
 /// The first delay before a stream is reopened. It doubles each time, up to the longest.
@@ -22,6 +22,35 @@ const OPEN_LIMIT: Duration = Duration::from_secs(5);
 /// How long a stream may be silent. Heartbeats arrive every 5 s.
 const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 
+/// A request, and the set that its streams have delivered so far.
+pub trait Subject: Send + 'static {
+    type Message: Send;
+    /// What the application receives.
+    type Published: Default + Send + Sync;
+
+    /// What the token needs, for the message about a refusal.
+    const PERMISSIONS: &'static str;
+
+    /// The name of the service, query, key or prefix, for the log.
+    fn name(&self) -> &str;
+
+    /// Opens a stream that resumes from the set.
+    fn open(&mut self, client: Client) -> impl Future<Output = Opened<Self::Message>> + Send;
+
+    /// What the agent is too old to watch, if `status` is its refusal of that.
+    fn unsupported(&self, status: &Status) -> Option<&'static str>;
+
+    /// Applies the next message of the stream.
+    fn take(&mut self, message: Self::Message) -> Result<SetChange, SetError>;
+
+    /// Brings `published` up to date, after a message with this effect.
+    fn publish(&self, published: &mut Self::Published, change: SetChange);
+
+    fn trouble(published: &mut Self::Published) -> &mut Option<String>;
+}
+
+pub type Opened<Message> = Result<Response<Streaming<Message>>, Status>;
+
 /// Why a stream ended.
 #[derive(Debug, thiserror::Error)]
 enum StreamEnd {
@@ -31,8 +60,10 @@ enum StreamEnd {
     Unreachable { uri: Uri, cause: String },
     #[error("the agent requires a token (set CONSUL_HTTP_TOKEN for Agent::from_env, or use Config::token): {}", .0.message())]
     TokenRequired(Status),
-    #[error("the agent refuses the token (give the SecretID of one with service:read and node:read): {}", .0.message())]
-    TokenRefused(Status),
+    #[error("the agent refuses the token (give the SecretID of one with {permissions}): {}", .status.message())]
+    TokenRefused { permissions: &'static str, status: Status },
+    #[error("the agent cannot watch {subject} (upgrade it to Lictor 0.5 or later)")]
+    Unsupported { subject: &'static str },
     #[error("the agent did not respond within {OPEN_LIMIT:?}")]
     NoAnswer,
     #[error("no message from the agent for {SILENCE_LIMIT:?}")]
@@ -50,42 +81,45 @@ impl StreamEnd {
             Self::Status(status) => {
                 matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition | Code::Unimplemented)
             }
-            Self::TokenRequired(_) | Self::TokenRefused(_) => true,
+            Self::TokenRequired(_) | Self::TokenRefused { .. } | Self::Unsupported { .. } => true,
             Self::Unreachable { .. } | Self::NoAnswer | Self::Silent | Self::Closed | Self::Set(_) => false,
         }
     }
 }
 
-/// Publishes the instances of `service` to `endpoints` until all receivers are dropped.
-pub async fn follow(agent: Agent, service: Service, endpoints: watch::Sender<Endpoints>) {
-    let sender = endpoints.clone();
-    let mut task = WatchTask { agent, service, endpoints, set: Set::default() };
-    tokio::select! {
-        () = sender.closed() => {}
-        () = task.run() => {}
-    }
+/// Starts a task that publishes the subject until all receivers are dropped.
+pub fn follow<S: Subject>(agent: Agent, subject: S) -> watch::Receiver<S::Published> {
+    let (sender, receiver) = watch::channel(S::Published::default());
+    let mut task = WatchTask { agent, subject, published: sender.clone() };
+    tokio::spawn(async move {
+        tokio::select! {
+            () = sender.closed() => {}
+            () = task.run() => {}
+        }
+    });
+    receiver
 }
 
-struct WatchTask {
+struct WatchTask<S: Subject> {
     agent: Agent,
-    service: Service,
-    endpoints: watch::Sender<Endpoints>,
-    set: Set,
+    subject: S,
+    published: watch::Sender<S::Published>,
 }
 
-impl WatchTask {
+impl<S: Subject> WatchTask<S> {
     async fn run(&mut self) {
         let mut backoff = MIN_BACKOFF;
         loop {
             let (ended, has_worked) = self.follow_stream().await;
-            let service = self.service.name();
+            let subject = self.subject.name();
             let trouble = ended.to_string();
             if ended.is_refusal() {
-                warn!(service, trouble, "the agent rejects the watch; retrying");
+                warn!(subject, trouble, "the agent rejects the watch; retrying");
             } else {
-                debug!(service, trouble, "the agent is unreachable; keeping the last known instances");
+                debug!(subject, trouble, "the agent is unreachable; keeping the last known set");
             }
-            self.endpoints.send_if_modified(|published| published.trouble.replace(trouble.clone()) != Some(trouble));
+            self.published
+                .send_if_modified(|published| S::trouble(published).replace(trouble.clone()) != Some(trouble));
 
             if has_worked {
                 backoff = MIN_BACKOFF;
@@ -97,9 +131,7 @@ impl WatchTask {
 
     /// Follows one stream until it ends. Also returns whether the stream has delivered a set.
     async fn follow_stream(&mut self) -> (StreamEnd, bool) {
-        self.set.begin();
-        let request = self.service.request(self.set.position());
-        let mut stream = match timeout(OPEN_LIMIT, self.agent.client().watch_service(request)).await {
+        let mut stream = match timeout(OPEN_LIMIT, self.subject.open(self.agent.client())).await {
             Err(_) => return (StreamEnd::NoAnswer, false),
             Ok(Err(status)) => return (self.failed_to_open(status), false),
             Ok(Ok(response)) => response.into_inner(),
@@ -113,11 +145,11 @@ impl WatchTask {
                 Ok(Ok(None)) => break StreamEnd::Closed,
                 Ok(Ok(Some(message))) => message,
             };
-            match self.set.take(message) {
+            match self.subject.take(message) {
                 Ok(SetChange::Part) => {}
                 Ok(change) => {
                     has_worked = true;
-                    self.publish(&change);
+                    self.publish(change);
                 }
                 Err(error) => break error.into(),
             }
@@ -130,25 +162,23 @@ impl WatchTask {
         if let Some(cause) = iter::successors(status.source(), |&error| error.source()).last() {
             return StreamEnd::Unreachable { uri: self.agent.uri.clone(), cause: cause.to_string() };
         }
+        if let Some(subject) = self.subject.unsupported(&status) {
+            return StreamEnd::Unsupported { subject };
+        }
         match status.code() {
             Code::Unauthenticated | Code::PermissionDenied if self.agent.token.has_token() => {
-                StreamEnd::TokenRefused(status)
+                StreamEnd::TokenRefused { permissions: S::PERMISSIONS, status }
             }
             Code::Unauthenticated | Code::PermissionDenied => StreamEnd::TokenRequired(status),
             _ => StreamEnd::Status(status),
         }
     }
 
-    fn publish(&self, change: &SetChange) {
-        let index = self.set.position().map_or(0, |position| position.index);
-        self.endpoints.send_if_modified(|published| {
-            published.index = index;
-            let had_trouble = published.trouble.take().is_some();
-            if *change == SetChange::Changed {
-                published.instances = self.set.instances().map(|(_, instance)| Arc::clone(instance)).collect();
-                published.state = self.set.state().into();
-            }
-            had_trouble || *change == SetChange::Changed
+    fn publish(&self, change: SetChange) {
+        self.published.send_if_modified(|published| {
+            self.subject.publish(published, change);
+            let had_trouble = S::trouble(published).take().is_some();
+            had_trouble || change == SetChange::Changed
         });
     }
 }

@@ -6,67 +6,45 @@ use lictor_proto::v1::{
     Instance, InstanceId, Position, ServiceState, WatchServiceResponse, watch_service_response::Event,
 };
 
-use crate::endpoints::InstanceKey;
+use crate::{
+    assembly::{self, Assembly, SetChange, SetError},
+    endpoints::InstanceKey,
+};
 
 /// The most instances accepted for one service. Far above the size of a real one.
 const MAX_INSTANCES: usize = 1_000_000;
 
-/// Why a stream cannot be continued.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SetError {
-    /// A delta arrived before the whole set.
-    #[error("the agent sent a delta before the complete set")]
-    OutOfPlace,
-    /// The index has decreased.
-    #[error("the agent's index went back from {had} to {found}")]
-    WentBack { had: u64, found: u64 },
-    /// The service exceeds the limit of instances.
-    #[error("the service has more than {MAX_INSTANCES} instances")]
-    TooLarge,
-}
-
-/// The effect of a message.
-#[derive(Debug, PartialEq, Eq)]
-pub enum SetChange {
-    /// The set has changed.
-    Changed,
-    /// The set is unchanged and up to date.
-    Same,
-    /// The message was a part of a set or delta, or arrived before the set.
-    Part,
-}
-
 /// A set that is kept up to date across streams.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Set {
     instances: BTreeMap<InstanceKey, Arc<Instance>>,
     state: ServiceState,
-    position: Option<Position>,
-    /// The received parts of an incomplete set or delta.
-    pending: Pending,
+    assembly: Assembly<Instance, InstanceId>,
     /// The index of the last message in this stream.
     last_index: u64,
-    /// Whether this stream has sent the whole set, or has confirmed that it is known.
-    has_whole_set: bool,
 }
 
-#[derive(Debug, Default)]
-struct Pending {
-    upserted: Vec<Instance>,
-    removed: Vec<InstanceId>,
+impl Default for Set {
+    fn default() -> Self {
+        Self {
+            instances: BTreeMap::new(),
+            state: ServiceState::Unspecified,
+            assembly: Assembly::new(MAX_INSTANCES),
+            last_index: 0,
+        }
+    }
 }
 
 impl Set {
     /// Prepares for a new stream. Drops incomplete parts from the previous one.
     pub fn begin(&mut self) {
-        self.pending = Pending::default();
+        self.assembly.begin();
         self.last_index = 0;
-        self.has_whole_set = false;
     }
 
     /// The position from which a watch can resume. `None` without a set.
     pub fn position(&self) -> Option<Position> {
-        self.position
+        self.assembly.position()
     }
 
     /// The instances, sorted by key.
@@ -90,56 +68,28 @@ impl Set {
         }
         self.last_index = position.index;
 
-        let change = match message.event {
+        let (state, event) = match message.event {
             Some(Event::Whole(part)) => {
-                let state = part.state();
-                self.add(part.instances, Vec::new())?;
-                self.finish(part.complete, state, true)
+                (part.state(), assembly::Event::Whole { entries: part.instances, complete: part.complete })
             }
-            Some(Event::Delta(_)) if !self.has_whole_set => return Err(SetError::OutOfPlace),
-            Some(Event::Delta(part)) => {
-                let state = part.state();
-                self.add(part.upserted, part.removed)?;
-                self.finish(part.complete, state, false)
-            }
-            Some(Event::Resumed(_)) => {
-                self.has_whole_set = true;
-                SetChange::Same
-            }
-            Some(Event::Heartbeat(_)) if self.has_whole_set => SetChange::Same,
-            // The first heartbeat arrives before the set. An unknown event is from a later version.
-            Some(Event::Heartbeat(_)) | None => SetChange::Part,
+            Some(Event::Delta(part)) => (
+                part.state(),
+                assembly::Event::Delta { upserted: part.upserted, removed: part.removed, complete: part.complete },
+            ),
+            Some(Event::Resumed(_)) => (self.state, assembly::Event::Resumed),
+            Some(Event::Heartbeat(_)) => (self.state, assembly::Event::Heartbeat),
+            None => (self.state, assembly::Event::Unknown),
         };
-
-        // The digest is 0 before the set and in all parts except the last.
-        if position.digest != 0 {
-            self.position = Some(position);
-        }
-        Ok(change)
-    }
-
-    fn add(&mut self, upserted: Vec<Instance>, removed: Vec<InstanceId>) -> Result<(), SetError> {
-        self.pending.upserted.extend(upserted);
-        self.pending.removed.extend(removed);
-        let reported = self.pending.upserted.len().max(self.pending.removed.len());
-        if reported > MAX_INSTANCES { Err(SetError::TooLarge) } else { Ok(()) }
-    }
-
-    fn finish(&mut self, is_complete: bool, state: ServiceState, is_whole: bool) -> SetChange {
-        if !is_complete {
-            return SetChange::Part;
-        }
-        let Pending { upserted, removed } = std::mem::take(&mut self.pending);
-        if is_whole {
-            self.instances.clear();
-        }
-        for id in &removed {
-            self.instances.remove(&id.into());
-        }
-        self.instances.extend(upserted.into_iter().map(|one| (InstanceKey::of(&one), Arc::new(one))));
-        self.state = state;
-        self.has_whole_set = true;
-        SetChange::Changed
+        self.assembly.take(position, event, |step| {
+            if step.is_whole {
+                self.instances.clear();
+            }
+            for id in &step.removed {
+                self.instances.remove(&id.into());
+            }
+            self.instances.extend(step.upserted.into_iter().map(|one| (InstanceKey::of(&one), Arc::new(one))));
+            self.state = state;
+        })
     }
 }
 
@@ -164,7 +114,7 @@ mod tests {
     fn whole(ids: &[&str], complete: bool) -> Event {
         let state = if complete { ServiceState::Available } else { ServiceState::Unspecified };
         let instances = ids.iter().map(|id| instance(id)).collect();
-        Event::Whole(ServiceInstances { instances, state: state.into(), complete })
+        Event::Whole(ServiceInstances { instances, state: state.into(), complete, ..Default::default() })
     }
 
     fn delta(upserted: &[&str], removed: &[&str]) -> Event {
@@ -173,6 +123,7 @@ mod tests {
             removed: removed.iter().map(|id| id_of(id)).collect(),
             state: ServiceState::Available.into(),
             complete: true,
+            ..Default::default()
         })
     }
 

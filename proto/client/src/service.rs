@@ -1,6 +1,16 @@
-//! Selects the instances that an application wants.
+//! Selects the instances that an application wants, and watches them.
 
-use lictor_proto::v1::{Position, Wanted, WatchServiceRequest};
+use std::sync::Arc;
+
+use lictor_proto::v1::{Wanted, WatchServiceRequest, WatchServiceResponse};
+use tonic::{Code, Status};
+
+use crate::{
+    Client, Endpoints,
+    assembly::{SetChange, SetError},
+    follow::{Opened, Subject},
+    instance_set::Set,
+};
 
 /// A service and the conditions for its instances. By default, all instances that are not critical.
 #[derive(Clone, Debug)]
@@ -15,6 +25,26 @@ impl Service {
         let request =
             WatchServiceRequest { service: name.to_owned(), wanted: Wanted::Healthy.into(), ..Default::default() };
         Self { request }
+    }
+
+    /// The instances that the prepared query with this name or ID selects, also after a failover to another datacenter.
+    ///
+    /// The query has its own conditions, so the agent refuses [`tagged`](Self::tagged), [`filtered`](Self::filtered) and
+    /// [`in_any_health`](Self::in_any_health). For an agent before 0.5, [`Endpoints::trouble`] asks for an upgrade.
+    #[must_use]
+    pub fn from_query(query: &str) -> Self {
+        let request =
+            WatchServiceRequest { query: query.to_owned(), wanted: Wanted::Healthy.into(), ..Default::default() };
+        Self { request }
+    }
+
+    /// The instances in this datacenter, instead of those in the agent's own.
+    ///
+    /// An agent before 0.5 refuses another datacenter, and [`Endpoints::trouble`] asks for an upgrade.
+    #[must_use]
+    pub fn in_datacenter(mut self, datacenter: &str) -> Self {
+        datacenter.clone_into(&mut self.request.datacenter);
+        self
     }
 
     /// Only instances whose checks are all passing.
@@ -45,14 +75,67 @@ impl Service {
         self
     }
 
-    /// The name of the service.
+    /// The name of the service, or of the prepared query.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.request.service
+        if self.is_query() { &self.request.query } else { &self.request.service }
     }
 
-    /// The request for a watch that resumes from `resume`.
-    pub(crate) fn request(&self, resume: Option<Position>) -> WatchServiceRequest {
-        WatchServiceRequest { resume, ..self.request.clone() }
+    fn is_query(&self) -> bool {
+        !self.request.query.is_empty()
+    }
+}
+
+pub(crate) struct ServiceWatch {
+    service: Service,
+    set: Set,
+}
+
+impl ServiceWatch {
+    pub(crate) fn new(service: Service) -> Self {
+        Self { service, set: Set::default() }
+    }
+}
+
+impl Subject for ServiceWatch {
+    type Message = WatchServiceResponse;
+    type Published = Endpoints;
+
+    const PERMISSIONS: &'static str = "service:read and node:read";
+
+    fn name(&self) -> &str {
+        self.service.name()
+    }
+
+    async fn open(&mut self, mut client: Client) -> Opened<Self::Message> {
+        self.set.begin();
+        client.watch_service(WatchServiceRequest { resume: self.set.position(), ..self.service.request.clone() }).await
+    }
+
+    fn unsupported(&self, status: &Status) -> Option<&'static str> {
+        // The message of a refusal begins with the field.
+        let field = status.message().split(':').next();
+        match (status.code(), field) {
+            (Code::FailedPrecondition, Some("datacenter")) => Some("another datacenter"),
+            // An older agent skips the unknown field `query`, and misses the service.
+            (Code::InvalidArgument, Some("service")) if self.service.is_query() => Some("a prepared query"),
+            _ => None,
+        }
+    }
+
+    fn take(&mut self, message: Self::Message) -> Result<SetChange, SetError> {
+        self.set.take(message)
+    }
+
+    fn publish(&self, published: &mut Endpoints, change: SetChange) {
+        published.index = self.set.position().map_or(0, |position| position.index);
+        if change == SetChange::Changed {
+            published.instances = self.set.instances().map(|(_, instance)| Arc::clone(instance)).collect();
+            published.state = self.set.state().into();
+        }
+    }
+
+    fn trouble(published: &mut Endpoints) -> &mut Option<String> {
+        &mut published.trouble
     }
 }
