@@ -238,6 +238,7 @@ impl From<&Refusal> for internal::Refusal {
             Refusal::Bootstrapped(index) => refusal::Reason::Bootstrapped(index.0),
             Refusal::Forgotten => refusal::Reason::Forgotten(internal::Forgotten {}),
             Refusal::FalsePremise => refusal::Reason::FalsePremise(internal::FalsePremise {}),
+            Refusal::UncheckedNode(id) => refusal::Reason::UncheckedNode(id.to_string()),
             Refusal::NotRestoring(restore) => refusal::Reason::NotRestoring(encode_id(*restore)),
         };
         Self { reason: Some(reason) }
@@ -267,6 +268,7 @@ impl TryFrom<internal::Refusal> for Refusal {
             refusal::Reason::Bootstrapped(index) => Self::Bootstrapped(Index(index)),
             refusal::Reason::Forgotten(_) => Self::Forgotten,
             refusal::Reason::FalsePremise(_) => Self::FalsePremise,
+            refusal::Reason::UncheckedNode(id) => Self::UncheckedNode(id.into()),
             refusal::Reason::NotRestoring(restore) => Self::NotRestoring(decode_id(&restore, "Refusal.not_restoring")?),
         })
     }

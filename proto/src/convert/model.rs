@@ -7,8 +7,8 @@ use lictor_base::{
     time::Time,
 };
 use lictor_registry::model::{
-    Autopilot, Check, CheckDefinition, Index, Locality, MeshFields, NamedPort, Node, NodeCoordinate, Origin, SentEmpty,
-    Service, ServiceAddress, Status, Weights,
+    Autopilot, Check, CheckDefinition, CheckTag, Index, Locality, MeshFields, NamedPort, Node, NodeCoordinate, Origin,
+    SentEmpty, Service, ServiceAddress, Status, Weights,
 };
 use smol_str::SmolStr;
 
@@ -258,6 +258,9 @@ impl From<&CheckDefinition> for internal::CheckDefinition {
             alias_service: definition.alias_service.to_string(),
             os_service: definition.os_service.to_string(),
             session_name: definition.session_name.to_string(),
+            expect_status: definition.expect_status.iter().map(|code| u32::from(*code)).collect(),
+            expect_body: definition.expect_body.to_string(),
+            tag: definition.tag.to_string(),
             ttl_ns: nanoseconds(definition.ttl),
             interval_ns: nanoseconds(definition.interval),
             timeout_ns: nanoseconds(definition.timeout),
@@ -295,6 +298,10 @@ impl From<internal::CheckDefinition> for CheckDefinition {
             alias_service: definition.alias_service.into(),
             os_service: definition.os_service.into(),
             session_name: definition.session_name.into(),
+            // No response has such a code.
+            expect_status: definition.expect_status.into_iter().map(|code| code.try_into().unwrap_or(0)).collect(),
+            expect_body: definition.expect_body.into(),
+            tag: definition.tag.into(),
             ttl: Duration::from_nanos(definition.ttl_ns),
             interval: Duration::from_nanos(definition.interval_ns),
             timeout: Duration::from_nanos(definition.timeout_ns),
@@ -308,6 +315,19 @@ impl From<internal::CheckDefinition> for CheckDefinition {
     }
 }
 
+impl From<&CheckTag> for internal::CheckTag {
+    fn from(tag: &CheckTag) -> Self {
+        let result = tag.result.map_or(internal::Status::Unspecified, Into::into);
+        Self { name: tag.name.to_string(), result: result.into() }
+    }
+}
+
+impl From<internal::CheckTag> for CheckTag {
+    fn from(tag: internal::CheckTag) -> Self {
+        Self { name: tag.name.into(), result: status(tag.result, "CheckTag.result").ok() }
+    }
+}
+
 impl From<&Check> for internal::Check {
     fn from(check: &Check) -> Self {
         Self {
@@ -315,6 +335,7 @@ impl From<&Check> for internal::Check {
             id: check.id.to_string(),
             name: check.name.to_string(),
             status: internal::Status::from(check.status).into(),
+            tag: check.tag.as_deref().map(Into::into),
             notes: check.notes.to_string(),
             output: check.output.to_string(),
             service_id: check.service_id.to_string(),
@@ -341,6 +362,7 @@ impl TryFrom<internal::Check> for Check {
             id: check.id.into(),
             name: check.name.into(),
             status: status(check.status, "Check.status")?,
+            tag: check.tag.map(|tag| Box::new(tag.into())),
             notes: check.notes.into(),
             output: check.output.into(),
             service_id: check.service_id.into(),

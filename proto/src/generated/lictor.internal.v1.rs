@@ -527,6 +527,22 @@ pub struct CheckDefinition {
     pub tcp_use_tls: bool,
     #[prost(string, tag = "29")]
     pub session_name: ::prost::alloc::string::String,
+    /// Each at most 65535.
+    #[prost(uint32, repeated, tag = "30")]
+    pub expect_status: ::prost::alloc::vec::Vec<u32>,
+    #[prost(string, tag = "31")]
+    pub expect_body: ::prost::alloc::string::String,
+    #[prost(string, tag = "32")]
+    pub tag: ::prost::alloc::string::String,
+}
+/// The tag that a check decides about, in place of the health of its instance.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckTag {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Unspecified: the writer has no result, and the tag stays as it is.
+    #[prost(enumeration = "Status", tag = "2")]
+    pub result: i32,
 }
 /// A check of a node or of a service on it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -567,6 +583,8 @@ pub struct Check {
     pub create_index: u64,
     #[prost(uint64, tag = "17")]
     pub modify_index: u64,
+    #[prost(message, optional, tag = "18")]
+    pub tag: ::core::option::Option<CheckTag>,
 }
 /// The position of a node in the network. Distances are in seconds.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1736,7 +1754,7 @@ pub struct Done {}
 pub struct Refusal {
     #[prost(
         oneof = "refusal::Reason",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     pub reason: ::core::option::Option<refusal::Reason>,
 }
@@ -1789,6 +1807,9 @@ pub mod refusal {
         Drain(::prost::alloc::string::String),
         #[prost(message, tag = "17")]
         FalsePremise(super::FalsePremise),
+        /// The check's ID.
+        #[prost(string, tag = "18")]
+        UncheckedNode(::prost::alloc::string::String),
     }
 }
 /// A premise of the command does not hold.

@@ -167,9 +167,8 @@ fn unquoted(mut value: Value) -> Value {
                 *field = match (fold(key).as_str(), field.take()) {
                     ("meta" | "header" | "config", free) => free,
                     ("ports", one @ Value::Object(_)) => vec![unquoted(one)].into(),
-                    (key, Value::String(text)) if NUMBERS.contains(&key) => {
-                        text.parse::<i64>().map_or(text.into(), Value::from)
-                    }
+                    ("expectstatus", Value::Array(codes)) => codes.into_iter().map(unquoted_number).collect(),
+                    (key, number) if NUMBERS.contains(&key) && number.is_string() => unquoted_number(number),
                     (key, Value::String(text)) if FLAGS.contains(&key) => {
                         boolean::parse(&text).map_or(text.into(), Value::from)
                     }
@@ -180,6 +179,10 @@ fn unquoted(mut value: Value) -> Value {
         _ => {}
     }
     value
+}
+
+fn unquoted_number(value: Value) -> Value {
+    value.as_str().and_then(|text| text.parse::<i64>().ok()).map_or(value, Value::from)
 }
 
 /// Converts a service to a request body. There, `check` is a

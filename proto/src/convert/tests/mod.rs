@@ -17,9 +17,9 @@ use lictor_registry::{
     level::{ClusterLevel, LevelRise},
     lineage::{Epoch, EpochCause, EpochId, Position},
     model::{
-        Autopilot, Behavior, Check, CheckDefinition, CheckId, ConsulRecord, Failover, FailoverTarget, Index, KeyValue,
-        Locality, Mesh, MeshFields, NamedPort, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty, Service,
-        ServiceAddress, ServiceQuery, Session, Status, Template, Token, Weights,
+        Autopilot, Behavior, Check, CheckDefinition, CheckId, CheckTag, ConsulRecord, Failover, FailoverTarget, Index,
+        KeyValue, Locality, Mesh, MeshFields, NamedPort, Node, NodeCoordinate, Origin, PreparedQuery, SentEmpty,
+        Service, ServiceAddress, ServiceQuery, Session, Status, Template, Token, Weights,
     },
     state::{CoordinationIndexes, Indexes, Row},
 };
@@ -119,8 +119,9 @@ fn definition() -> BoxedStrategy<CheckDefinition> {
     let numbers = prop::array::uniform4(any::<u32>());
     let texts = prop::array::uniform14(text());
     let header = btree_map(text(), vec(text(), 0..3), 0..3);
-    (flags, times, numbers, texts, header, vec(text(), 0..4))
-        .prop_map(|(flags, times, numbers, texts, header, script_args)| {
+    let own = (vec(any::<u16>(), 0..3), text(), text());
+    (flags, times, numbers, texts, header, vec(text(), 0..4), own)
+        .prop_map(|(flags, times, numbers, texts, header, script_args, (expect_status, expect_body, tag))| {
             let [http, method, body, tls_server_name, tcp, udp, grpc, h2ping, docker_container_id, shell, ..] =
                 texts.clone();
             let [.., session_name, alias_node, alias_service, os_service] = texts;
@@ -149,6 +150,9 @@ fn definition() -> BoxedStrategy<CheckDefinition> {
                 alias_service,
                 os_service,
                 session_name,
+                expect_status,
+                expect_body,
+                tag,
                 ttl,
                 interval,
                 timeout,
@@ -167,14 +171,16 @@ fn check() -> BoxedStrategy<Check> {
     let shown = prop_oneof![Just(CheckDefinition::default()), definition()];
     let runs = option::of(definition().prop_map(Box::new));
     let indexes = (index(), index(), any::<u64>().prop_map(Time));
-    (prop::array::uniform10(text()), status, shown, runs, origin(), indexes)
-        .prop_map(|(texts, status, definition, runs, origin, (create_index, modify_index, since))| {
+    let tag = (text(), option::of(status.clone())).prop_map(|(name, result)| Box::new(CheckTag { name, result }));
+    (prop::array::uniform10(text()), status, option::of(tag), shown, runs, origin(), indexes)
+        .prop_map(|(texts, status, tag, definition, runs, origin, (create_index, modify_index, since))| {
             let [node, id, name, notes, output, service_id, service_name, kind, interval, timeout] = texts;
             Check {
                 node: node.into(),
                 id: id.into(),
                 name,
                 status,
+                tag,
                 notes,
                 output,
                 service_id: service_id.into(),
@@ -571,8 +577,10 @@ fn an_outcome_comes_back() {
         Refusal::TemplateForAllTaken,
         Refusal::TooManyQueries(6),
     ];
-    let refusals =
-        [Refusal::MissingService, Refusal::FalsePremise, taken].into_iter().chain(of_sessions).chain(of_queries);
+    let refusals = [Refusal::MissingService, Refusal::FalsePremise, Refusal::UncheckedNode("c".into()), taken]
+        .into_iter()
+        .chain(of_sessions)
+        .chain(of_queries);
     for refusal in std::iter::once(None).chain(refusals.map(Some)) {
         let written = Written { index: Index(7), outcome: refusal.map_or(Outcome::Done, Outcome::Refused) };
         assert_eq!(Written::try_from(internal::Written::from(&written)), Ok(written));

@@ -52,7 +52,7 @@ pub struct CheckRegistration {
     pub notes: SmolStr,
     /// The service that it checks; empty: the node.
     pub service_id: ServiceId,
-    /// The status until the first run; critical by default.
+    /// The status until the first run; critical by default. `None` for a check with a tag, which only a result can give.
     pub status: Option<Status>,
     /// What to run, and how often.
     pub definition: CheckDefinition,
@@ -210,6 +210,7 @@ impl CheckRegistration {
             runs: Some(Box::new(self.definition.clone())),
             ..Check::default()
         }
+        .with_defined_tag()
     }
 
     /// Decodes the body of a check's registration. Keys may be in any letter case.
@@ -243,6 +244,7 @@ impl CheckRegistration {
             return Err(DefinitionError::invalid("Missing check name"));
         }
         validate_check(&check, "Bad check status")?;
+        validate_tag(&check.registration.definition, &check.registration.service_id)?;
         if check.registration.id.is_empty() {
             check.registration.id = CheckId(check.registration.name.clone());
         }
@@ -388,13 +390,14 @@ fn read_check(fields: &mut Fields<'_>) -> Result<UnvalidatedCheck, DefinitionErr
         // Consul accepts any text and treats an unknown status as not passing.
         status = SmolStr::default();
     }
+    let definition = check_definition(fields)?;
     let registration = CheckRegistration {
         id: CheckId(if check_id.is_empty() { id } else { check_id }),
         name: fields.text("name")?,
         notes: fields.text("notes")?,
         service_id: ServiceId(fields.text("serviceid")?),
-        status: Status::parse(&status),
-        definition: check_definition(fields)?,
+        status: Status::parse(&status).filter(|_| definition.tag.is_empty()),
+        definition,
         nested: false,
         file: SmolStr::default(),
         token: Credential::none(),
@@ -411,12 +414,14 @@ pub fn check_definition(fields: &mut Fields<'_>) -> Result<CheckDefinition, Defi
     if fields.strictness() == Strictness::Body {
         fields.ignore(&MESH_CHECK_KEYS);
     }
-    Ok(CheckDefinition {
+    let definition = CheckDefinition {
         http: fields.text("http")?,
         header: fields.map_of_texts("header")?,
         method: fields.text("method")?,
         body: fields.text("body")?,
         disable_redirects: fields.flag("disableredirects")?,
+        expect_status: fields.numbers("expectstatus")?,
+        expect_body: fields.text("expectbody")?,
         tls_server_name: fields.text("tlsservername")?,
         tls_skip_verify: fields.flag("tlsskipverify")?,
         tcp: fields.text("tcp")?,
@@ -434,6 +439,7 @@ pub fn check_definition(fields: &mut Fields<'_>) -> Result<CheckDefinition, Defi
         os_service: fields.text("osservice")?,
         // Only the catalog has checks that follow a session.
         session_name: SmolStr::default(),
+        tag: fields.text("tag")?,
         ttl: fields.duration("ttl")?,
         interval: fields.duration("interval")?,
         timeout: fields.duration("timeout")?,
@@ -442,7 +448,19 @@ pub fn check_definition(fields: &mut Fields<'_>) -> Result<CheckDefinition, Defi
         success_before_passing: fields.number("successbeforepassing")?.unwrap_or_default(),
         failures_before_warning: fields.number("failuresbeforewarning")?.unwrap_or_default(),
         failures_before_critical: fields.number("failuresbeforecritical")?.unwrap_or_default(),
-    })
+    };
+    check::validate_expectations(&definition)
+        .map_err(|error| DefinitionError::invalid(format!("Invalid check: {error}")))?;
+    Ok(definition)
+}
+
+/// Refuses a tag for a check of the node, whose `service_id` is empty.
+pub fn validate_tag(definition: &CheckDefinition, service_id: &str) -> Result<(), DefinitionError> {
+    if definition.tag.is_empty() || !service_id.is_empty() {
+        return Ok(());
+    }
+    let tag = definition.tag.as_str();
+    Err(DefinitionError::invalid(format!("Invalid check: a node cannot have the Tag {tag:?} (add a ServiceID)")))
 }
 
 fn validate_check(check: &UnvalidatedCheck, bad_status: &str) -> Result<(), DefinitionError> {
@@ -455,7 +473,7 @@ fn validate_check(check: &UnvalidatedCheck, bad_status: &str) -> Result<(), Defi
         return invalid("Interval and TTL cannot both be specified");
     }
     check::kind(definition).validate(definition).or_else(invalid)?;
-    if !check.status.is_empty() && check.registration.status.is_none() {
+    if !check.status.is_empty() && Status::parse(&check.status).is_none() {
         return Err(DefinitionError::invalid(bad_status));
     }
     Ok(())
@@ -607,11 +625,38 @@ mod tests {
             (json!({"TTL": "10s"}), "Missing check name"),
             (json!({"Name": "x", "TTL": "10s", "Status": "bogus"}), "Bad check status"),
             (
+                json!({"Name": "x", "TTL": "10s", "Tag": "primary"}),
+                "Invalid check: a node cannot have the Tag \"primary\" (add a ServiceID)",
+            ),
+            (
                 json!({"Name": "x", "TTL": "1s", "Interval": "1s"}),
                 "Invalid check: Interval and TTL cannot both be specified",
             ),
         ] {
             assert_eq!(CheckRegistration::from_json(&body).unwrap_err().to_string(), message, "{body}");
+        }
+    }
+
+    #[test]
+    fn an_expectation_that_cannot_be_met_is_refused() {
+        for (mut check, message) in [
+            (
+                json!({"HTTP": "", "TCP": "a:1", "ExpectStatus": [200]}),
+                "need an HTTP check, and this is of the kind tcp",
+            ),
+            (json!({"Args": ["true"], "ExpectBody": "UP"}), "need an HTTP check, and this is of the kind script"),
+            (json!({"ExpectStatus": [200, 20]}), "ExpectStatus has 20, which is no final status code"),
+            (json!({"ExpectStatus": [70_000]}), "ExpectStatus: expected a number in range, found 70000"),
+            (json!({"ExpectStatus": 200}), "ExpectStatus: expected a list of numbers, found 200"),
+            (json!({"ExpectBody": "UP", "Method": "HEAD"}), "the response to HEAD has no body"),
+            (json!({"ExpectBody": "(UP"}), "ExpectBody \"(UP\" is no valid regular expression: unclosed group"),
+            (json!({"ExpectBody": "(a{1000}){1000}"}), "exceeds size limit"),
+            (json!({"ExpectBody": "a".repeat(9000)}), "ExpectBody has 9000 bytes (at most 8192)"),
+        ] {
+            check.as_object_mut().unwrap().entry("HTTP").or_insert("http://a/".into());
+            check["Interval"] = "1s".into();
+            let error = ServiceDefinition::from_json(&json!({"Name": "x", "Check": check})).unwrap_err().to_string();
+            assert!(error.contains(message), "{error}");
         }
     }
 

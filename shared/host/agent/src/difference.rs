@@ -4,14 +4,15 @@
 //! that each group is updated as a whole. Rows that the leader manages on this node (`serfHealth`, drains, a
 //! server's `consul` service) are ignored. All other rows that the local table does not have are removed.
 
-use std::collections::BTreeSet;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
-    level::Feature,
-    model::{Check, Key, Node, SERF_HEALTH, SERVER_SERVICE, Service},
+    level::{ClusterLevel, Feature},
+    model::{Check, CheckDefinition, CheckTag, Key, Node, SERF_HEALTH, SERVER_SERVICE, Service},
     state::State,
 };
+use smol_str::SmolStr;
 use tokio::time::Instant;
 
 use super::local_table::{LocalCheck, LocalTable, group_of};
@@ -32,7 +33,7 @@ impl LocalTable {
         }
         for check in self.checks.values() {
             let found = state.node_check(&self.node.name, &check.row.id);
-            if found.is_none_or(|found| check_differs(check, found, now)) {
+            if found.is_none_or(|found| check_differs(check, found, state.level(), now)) {
                 groups.insert(group_of(&check.row));
             }
         }
@@ -43,6 +44,10 @@ impl LocalTable {
 
     /// The commands that make a group in the view match the local table, in order; empty if it matches.
     pub(super) fn commands(&self, group: &Key, state: &State, now: Instant) -> Vec<Command> {
+        self.commands_at(state.level(), group, state, now)
+    }
+
+    fn commands_at(&self, level: ClusterLevel, group: &Key, state: &State, now: Instant) -> Vec<Command> {
         let mut commands = Vec::new();
         let node = &self.node.name;
         let found = state.node_service(node, group.as_str());
@@ -58,14 +63,14 @@ impl LocalTable {
         let service =
             wanted.filter(|wanted| found.is_none_or(|found| self.service_differs(group, wanted, found, state)));
         let service = service.map(|wanted| {
-            let found = found.filter(|_| self.keeps_registry_tags(group, wanted));
-            Service { tags: found.unwrap_or(wanted).tags.clone(), ..Service::clone(wanted) }
+            let tags = self.wanted_tags(group, wanted, found.map(|found| &**found), state).into_owned();
+            Service { tags, ..Service::clone(wanted) }
         });
-        let checks: Vec<Check> = self
-            .checks_of(group)
-            .filter(|check| state.node_check(node, &check.row.id).is_none_or(|found| check_differs(check, found, now)))
-            .map(|check| Check::clone(&check.row))
-            .collect();
+        let differs = |check: &&LocalCheck| {
+            state.node_check(node, &check.row.id).is_none_or(|found| check_differs(check, found, level, now))
+        };
+        let checks: Vec<Check> =
+            self.checks_of(group).filter(differs).map(|check| storable(&check.row, level).into_owned()).collect();
 
         // Groups are written concurrently, so the first write must create a missing node.
         let update_node = state.node(node).is_none() || (is_node_group(group) && self.node_differs(state));
@@ -78,10 +83,10 @@ impl LocalTable {
         commands
     }
 
-    /// The commands that give a group its wanted state, whatever state it has. They remove no single check.
+    /// The commands that give a group its wanted state in this node's view, whatever state it has. They remove no single check.
     pub(super) fn unconditional_commands(&self, group: &Key, now: Instant) -> Vec<Command> {
         if is_node_group(group) || self.services.contains_key(group) {
-            return self.commands(group, &State::default(), now);
+            return self.commands_at(ClusterLevel::SUPPORTED, group, &State::default(), now);
         }
         vec![Command::Deregister(Deregistration::Service(self.node.name.clone(), group.as_str().into()))]
     }
@@ -107,15 +112,32 @@ impl LocalTable {
             || placement_differs(locality, &found.locality, state)
     }
 
-    /// Whether the service keeps the tags in the registry, which other clients may change.
-    fn keeps_registry_tags(&self, group: &Key, wanted: &Service) -> bool {
-        wanted.enable_tag_override && !self.overwrites_tags(group)
+    /// The tags that the registry should have. They include those of checks, which servers of a lower level do not add.
+    fn wanted_tags<'a>(
+        &self,
+        group: &Key,
+        wanted: &'a Service,
+        found: Option<&'a Service>,
+        state: &State,
+    ) -> Cow<'a, [SmolStr]> {
+        let registered = match found {
+            // Other clients may change these tags.
+            Some(found) if wanted.enable_tag_override && !self.overwrites_tags(group) => {
+                CheckTag::others(&found.tags, &state.check_tags(found))
+            }
+            _ => Cow::from(&wanted.tags),
+        };
+        let checks: Vec<&CheckTag> = self.checks_of(group).filter_map(|check| check.row.tag.as_deref()).collect();
+        if checks.is_empty() {
+            return registered;
+        }
+        CheckTag::apply(&registered, &checks, found.map_or(&[], |found| &found.tags)).into_owned().into()
     }
 
     fn service_differs(&self, group: &Key, wanted: &Service, found: &Service, state: &State) -> bool {
         wanted.id != found.id
             || wanted.name != found.name
-            || (!self.keeps_registry_tags(group, wanted) && wanted.tags != found.tags)
+            || *self.wanted_tags(group, wanted, Some(found), state) != found.tags
             || wanted.address != found.address
             || wanted.port != found.port
             || placement_differs(&wanted.ports, &found.ports, state)
@@ -146,13 +168,31 @@ fn placement_differs<T: Default + PartialEq>(wanted: &T, found: &T, state: &Stat
     wanted != found && (state.level().has(Feature::Placement) || *found != T::default())
 }
 
+/// The row that servers of this level can store. The check has its effect nevertheless, because this agent runs it.
+pub(super) fn storable(check: &Check, level: ClusterLevel) -> Cow<'_, Check> {
+    let extended = check.runs.as_deref().filter(|runs| runs.has_tag_or_expectations());
+    match extended {
+        Some(runs) if !level.has(Feature::TagChecks) => {
+            let reduced = CheckDefinition {
+                expect_status: Vec::new(),
+                expect_body: SmolStr::default(),
+                tag: SmolStr::default(),
+                ..runs.clone()
+            };
+            Cow::Owned(Check { tag: None, runs: Some(Box::new(reduced)), ..check.clone() })
+        }
+        _ => Cow::Borrowed(check),
+    }
+}
+
 /// If only the output differs, the check is written when `output_due` has passed.
-fn check_differs(wanted: &LocalCheck, found: &Check, now: Instant) -> bool {
+fn check_differs(wanted: &LocalCheck, found: &Check, level: ClusterLevel, now: Instant) -> bool {
     let output_counts = wanted.output_due.is_some_and(|due| due <= now);
-    let wanted = &*wanted.row;
+    let wanted = &*storable(&wanted.row, level);
     wanted.id != found.id
         || wanted.name != found.name
-        || wanted.status != found.status
+        || !wanted.decides_as(found)
+        || wanted.result().is_some_and(|result| Some(result) != found.result())
         || wanted.notes != found.notes
         || (output_counts && wanted.output != found.output)
         || wanted.service_id != found.service_id

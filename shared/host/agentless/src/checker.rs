@@ -160,7 +160,7 @@ impl<'a> Checker<'a> {
         jobs.unsent_overdue =
             jobs.running.iter().filter(|(_, job)| job.is_overdue).map(|(id, _)| (*id, true)).collect();
         let networks = self.settings.networks.iter().map(ToString::to_string).collect();
-        Basis::Whole { networks, jobs: jobs.running.keys().copied().collect() }
+        Basis::Whole { networks, jobs: jobs.running.keys().copied().collect(), knows_expectations: true }
     }
 
     fn follow(&mut self, orders: Orders) {

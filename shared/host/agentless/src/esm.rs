@@ -8,8 +8,6 @@ use lictor_registry::{
     state::State,
 };
 
-use crate::external::definition;
-
 /// The metadata with the value `true` on nodes that consul-esm pings.
 pub const PROBE_KEY: &str = "external-probe";
 /// The check to which consul-esm writes the result of its pings. It has no definition.
@@ -53,6 +51,6 @@ pub(crate) fn relies_on_pings(state: &State, node: &Node, counts: impl Fn(&str) 
 
 /// A UDP check passes without a response.
 fn notices_silence(check: &Check) -> bool {
-    let definition = definition(check);
+    let definition = check.any_definition();
     RemoteCheck::of(definition).is_some() && kind_name(definition) != "udp"
 }

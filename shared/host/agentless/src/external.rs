@@ -8,7 +8,7 @@ use std::{
 
 use lictor_agent::check::{RemoteCheck, kind_name};
 use lictor_registry::{
-    model::{AGENTLESS_NODE, Check, CheckDefinition, SERF_HEALTH},
+    model::{AGENTLESS_NODE, Check, SERF_HEALTH},
     state::State,
 };
 use serde::{Deserialize, Serialize};
@@ -20,10 +20,6 @@ use crate::{
 
 pub(crate) fn has_no_agent(state: &State, node: &str) -> bool {
     state.node(node).is_some_and(|node| node.is_external()) && state.node_check(node, SERF_HEALTH).is_none()
-}
-
-pub(crate) fn definition(check: &Check) -> &CheckDefinition {
-    check.runs.as_deref().unwrap_or(&check.definition)
 }
 
 /// Equal on all servers with the same program. After an upgrade, checks may move once.
@@ -53,6 +49,8 @@ pub enum Obstacle {
     NoPings,
     /// Only consul-esm writes this check.
     LeftByEsm,
+    /// The agents that reach its target would ignore what it expects.
+    OutdatedCheckers,
     /// One of a later release.
     #[serde(other)]
     Other,
@@ -71,6 +69,7 @@ pub(crate) struct Probe {
     pub job: JobId,
     /// `None` if the target has a name, which only a checker can judge.
     pub ip: Option<IpAddr>,
+    pub has_expectations: bool,
 }
 
 /// How a check gets its status.
@@ -87,11 +86,12 @@ impl Method {
         if check.is_maintenance() || !has_no_agent(state, &check.node) {
             return None;
         }
-        let definition = definition(check);
+        let definition = check.any_definition();
         if let Some(remote) = RemoteCheck::of(definition) {
             let row = (check.node.key(), check.id.key(), check.create_index);
             let job = hash((row, owner(check), serde_json::to_vec(definition).ok()));
-            return Some(Self::Probe(Probe { job: JobId(job), ip: remote.ip() }));
+            let has_expectations = definition.has_expectations();
+            return Some(Self::Probe(Probe { job: JobId(job), ip: remote.ip(), has_expectations }));
         }
 
         match kind_name(definition) {

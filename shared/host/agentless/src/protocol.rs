@@ -127,7 +127,13 @@ pub(crate) enum Basis {
     /// The outcome of the orders with this version.
     Version(u64),
     /// These jobs. All of their results follow again.
-    Whole { networks: Vec<String>, jobs: Vec<JobId> },
+    Whole {
+        networks: Vec<String>,
+        jobs: Vec<JobId>,
+        /// Release 0.4.0 does not set it, and would let every response of 2xx pass.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        knows_expectations: bool,
+    },
 }
 
 #[derive(Default, Serialize, Deserialize)]

@@ -137,7 +137,8 @@ impl Registrations {
         }
 
         let mut row = Check { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..check.row() };
-        if let Some(old) = self.check(&check.id).filter(|_| keeps_status) {
+        // The registry keeps the result for a tag itself.
+        if let Some(old) = self.check(&check.id).filter(|old| keeps_status && row.tag.is_none() && old.tag.is_none()) {
             row.status = old.status;
             // Without its output, the leader gives a failing service time to recover.
             if old.status != Status::Critical {
@@ -152,7 +153,9 @@ impl Registrations {
 fn inherit(checks: &mut Vec<Check>, copy: &Instance) {
     for old in copy.checks.iter().filter(|old| !old.service_id.is_empty() && !old.is_drain()) {
         if let Some(check) = checks.iter_mut().find(|check| check.id.key() == old.id.key()) {
-            check.status = old.status;
+            if let Some(result) = old.result().filter(|_| check.decides_as(old)) {
+                check.set_result(result);
+            }
         } else if old.is_maintenance() {
             checks.push(Check { node: AGENTLESS_NODE.into(), ..Check::clone(old) });
         }

@@ -16,7 +16,7 @@ use lictor_registry::{
     command::{Command, Outcome, Written},
     level::Feature,
     model::{
-        Key, SERF_HEALTH, Status,
+        CheckDefinition, Key, SERF_HEALTH, Status,
         timeline::{Author, Cause, Sender},
     },
     state::{State, Topic},
@@ -297,6 +297,7 @@ impl Context {
         command: Command,
     ) -> Result<Written, Failure> {
         command.check_sizes()?;
+        self.require_level_for(&command.check_definitions()).await?;
         let node = &self.settings.identity.node_name;
         if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader.load(), node) {
             self.wait_for_registration().await;
@@ -311,6 +312,20 @@ impl Context {
     /// Whether the leader confirms that the cluster's level is below that of a feature.
     pub(super) async fn lacks(&self, feature: Feature) -> bool {
         self.reads.require(Mode::Leader).await.is_ok() && !self.reader.load().level().has(feature)
+    }
+
+    /// Refuses definitions of checks that the servers cannot store. An older leader would drop their fields without an error.
+    pub(super) async fn require_level_for(&self, definitions: &[&CheckDefinition]) -> Result<(), Failure> {
+        // A new cluster gets its level before its settings for autopilot.
+        let may_lack = |state: &State| state.autopilot().is_some() && !state.level().has(Feature::TagChecks);
+        let needs_level = definitions.iter().any(|definition| definition.has_tag_or_expectations());
+        if needs_level && may_lack(&self.reader.load()) && self.lacks(Feature::TagChecks).await {
+            return Err(Failure::BadRequest(format!(
+                "Invalid check: Tag, ExpectStatus and ExpectBody need {} (finish the upgrade: lictor operator upgrade)",
+                Feature::TagChecks.level()
+            )));
+        }
+        Ok(())
     }
 
     /// Waits until this node is registered and alive, which takes a moment after startup. If that takes longer than

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use lictor_base::time::Time;
 use lictor_registry::{
     command::{Command, Registration},
-    model::{Check, Index, Locality, Meta, NamedPort, Node, Service, ServiceAddress, Status, Weights},
+    model::{Check, CheckTag, Index, Locality, Meta, NamedPort, Node, Service, ServiceAddress, Status, Weights},
     state::{Instance, State, StateWithKeys},
     view::Contact,
 };
@@ -83,6 +83,14 @@ struct RemoteCheck {
     service_id: SmolStr,
     #[serde(rename = "Type")]
     kind: SmolStr,
+    tagging: Option<RemoteTagging>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct RemoteTagging {
+    tag: SmolStr,
+    result: SmolStr,
 }
 
 #[derive(Default, Deserialize)]
@@ -235,6 +243,7 @@ impl From<RemoteInstance> for Registration {
         let checks = remote.checks.unwrap_or_default().into_iter().map(|check| Check {
             id: check.id.into(),
             status: Status::parse(&check.status).unwrap_or_default(),
+            tag: check.tagging.map(|own| Box::new(CheckTag { name: own.tag, result: Status::parse(&own.result) })),
             service_id: check.service_id.into(),
             kind: check.kind,
             name: check.name,

@@ -10,7 +10,9 @@ use lictor_base::{
     time::{Time, moment},
 };
 use lictor_registry::{
-    model::{Check, CheckDefinition, Locality, Meta, NamedPort, Node, SentEmpty, Service, ServiceAddress, Weights},
+    model::{
+        Check, CheckDefinition, Locality, Meta, NamedPort, Node, SentEmpty, Service, ServiceAddress, Status, Weights,
+    },
     state::{Instance, State},
 };
 use schemars::JsonSchema;
@@ -306,6 +308,9 @@ pub struct CheckRow<'a> {
     name: &'a str,
     #[schemars(with = "StatusName")]
     status: &'static str,
+    /// Only for a check with `Tag`, whose `Status` is always passing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tagging: Option<TaggingRow<'a>>,
     notes: &'a str,
     output: &'a str,
     #[serde(rename = "ServiceID")]
@@ -327,6 +332,17 @@ pub struct CheckRow<'a> {
     since: Option<String>,
 }
 
+/// The tag that a check decides about. The instance has it while the result is passing.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "Tagging", rename_all = "PascalCase")]
+struct TaggingRow<'a> {
+    tag: &'a str,
+    /// Absent while it is unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "StatusName")]
+    result: Option<&'static str>,
+}
+
 impl<'a> CheckRow<'a> {
     /// Creates the row of a check. `service_tags` are the tags of its service; empty for a check of the node.
     pub fn new(check: &'a Check, service_tags: &'a [SmolStr]) -> Self {
@@ -335,6 +351,10 @@ impl<'a> CheckRow<'a> {
             check_id: &check.id,
             name: &check.name,
             status: check.status.as_str(),
+            tagging: check
+                .tag
+                .as_ref()
+                .map(|tag| TaggingRow { tag: &tag.name, result: tag.result.map(Status::as_str) }),
             notes: &check.notes,
             output: &check.output,
             service_id: &check.service_id,
@@ -403,6 +423,10 @@ struct DefinitionRow {
     body: SmolStr,
     #[serde(skip_serializing_if = "is_false")]
     disable_redirects: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    expect_status: Vec<u16>,
+    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    expect_body: SmolStr,
     #[serde(rename = "TCP", skip_serializing_if = "SmolStr::is_empty")]
     tcp: SmolStr,
     #[serde(rename = "TCPUseTLS", skip_serializing_if = "is_false")]
@@ -433,6 +457,8 @@ struct DefinitionRow {
     os_service: SmolStr,
     #[serde(skip_serializing_if = "SmolStr::is_empty")]
     session_name: SmolStr,
+    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    tag: SmolStr,
     #[serde(skip_serializing_if = "is_zero")]
     success_before_passing: u32,
     #[serde(skip_serializing_if = "is_zero")]

@@ -189,6 +189,7 @@ impl Binder<'_> {
             return Err(FilterError::TooManyPatterns);
         }
         Pattern::new(pattern)
+            .map_err(|error| FilterError::Pattern { pattern: pattern.into(), reason: error.to_string() })
     }
 }
 

@@ -28,6 +28,7 @@ mod tests;
 pub use self::{
     error::{FilterError, Position},
     expression::{Expression, Match, Selector, Test},
+    pattern::{InvalidPattern, Pattern},
     schema::Schema,
 };
 

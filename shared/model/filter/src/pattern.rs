@@ -12,27 +12,31 @@ use std::{
 use parking_lot::Mutex;
 use regex::{Regex, RegexBuilder};
 
-use super::{FilterError, MAX_DEPTH, MAX_PATTERN_BYTES, MAX_PATTERNS};
+use super::{MAX_DEPTH, MAX_PATTERN_BYTES, MAX_PATTERNS};
 
 /// The number of compiled expressions in the cache.
 const CACHE_CAPACITY: usize = 8 * MAX_PATTERNS;
 
 static COMPILED: Mutex<VecDeque<Arc<Regex>>> = Mutex::new(VecDeque::new());
 
-/// A valid regular expression.
+/// A valid regular expression, with the syntax of `matches`.
 #[derive(Debug)]
-pub(super) struct Pattern {
+pub struct Pattern {
     text: Box<str>,
     compiled: Mutex<Weak<Regex>>,
 }
 
+/// Why a text is no regular expression, or too large a one.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidPattern(String);
+
 impl Pattern {
-    pub fn new(text: &str) -> Result<Self, FilterError> {
+    pub fn new(text: &str) -> Result<Self, InvalidPattern> {
         let compiled = compile(text).map_err(|error| {
             // The message of a syntax error spans several lines; the last one has the reason.
             let message = error.to_string();
-            let reason = message.lines().last().unwrap_or_default().trim_start_matches("error: ").into();
-            FilterError::Pattern { pattern: text.into(), reason }
+            InvalidPattern(message.lines().last().unwrap_or_default().trim_start_matches("error: ").into())
         })?;
         Ok(Self { text: text.into(), compiled: Mutex::new(Arc::downgrade(&compiled)) })
     }

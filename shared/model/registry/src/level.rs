@@ -98,6 +98,8 @@ pub enum Feature {
     ExplicitClaims,
     /// An expired deletion raises the index of its folder, and not that of all prefixes.
     FolderTombstones,
+    /// Checks may decide about a tag, and expect a status code or a body.
+    TagChecks,
 }
 
 impl Feature {
@@ -115,7 +117,7 @@ impl Feature {
                 ClusterLevel::V3
             }
             Self::Hosts | Self::SparseViews | Self::CallSeries | Self::FailoverErrors => ClusterLevel::V4,
-            Self::Premises | Self::ExplicitClaims | Self::FolderTombstones => ClusterLevel::V5,
+            Self::Premises | Self::ExplicitClaims | Self::FolderTombstones | Self::TagChecks => ClusterLevel::V5,
         }
     }
 }

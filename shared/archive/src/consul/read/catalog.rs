@@ -211,5 +211,6 @@ impl CheckRow {
             modify_index: index(self.modify_index, archive),
             ..Check::default()
         }
+        .with_defined_tag()
     }
 }

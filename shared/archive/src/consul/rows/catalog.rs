@@ -200,6 +200,12 @@ struct DefinitionRow {
     failures_before_warning: u32,
     #[serde(skip_serializing_if = "is_zero")]
     failures_before_critical: u32,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    expect_status: Vec<u16>,
+    #[serde(with = "go", skip_serializing_if = "SmolStr::is_empty")]
+    expect_body: SmolStr,
+    #[serde(with = "go", skip_serializing_if = "SmolStr::is_empty")]
+    tag: SmolStr,
 }
 
 fn is_zero(number: &u32) -> bool {

@@ -21,6 +21,8 @@ pub enum Omission {
     Tokens(Vec<String>),
     /// The numbers of results after which checks change their status.
     Thresholds(Vec<String>),
+    /// What checks expect of a response, and the tags that they decide about.
+    TagsAndExpectations(Vec<String>),
     /// Drains, by their services. Nothing would end them in Consul.
     Drains(Vec<String>),
     /// The definitions of the cluster's own checks. No agent would register them again.
@@ -34,10 +36,13 @@ pub fn omissions(state: &State) -> Vec<Omission> {
 
     let name = |check: &Arc<Check>| format!("{}/{}", check.node.0, check.id.0);
     let checks = state.checks().filter(|check| has_thresholds(check)).map(name).collect();
+    let is_extended = |check: &&Arc<Check>| check.any_definition().has_tag_or_expectations();
+    let extended = Omission::TagsAndExpectations(state.checks().filter(is_extended).map(name).collect());
     let agentless = state.node_checks(AGENTLESS_NODE).filter(|check| check.runs.is_some()).map(name).collect();
 
     let drains = Omission::Drains(state.drains().map(|drain| drain.selector.service.to_string()).collect());
-    let all = [Omission::Tokens(tokens), Omission::Thresholds(checks), drains, Omission::Definitions(agentless)];
+    let all =
+        [Omission::Tokens(tokens), Omission::Thresholds(checks), extended, drains, Omission::Definitions(agentless)];
     all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
 }
 
@@ -51,7 +56,11 @@ impl Omission {
     /// The accessor IDs of tokens, `NODE/ID` of checks, or the services of drains.
     pub fn rows(&self) -> &[String] {
         match self {
-            Self::Tokens(rows) | Self::Thresholds(rows) | Self::Drains(rows) | Self::Definitions(rows) => rows,
+            Self::Tokens(rows)
+            | Self::Thresholds(rows)
+            | Self::TagsAndExpectations(rows)
+            | Self::Drains(rows)
+            | Self::Definitions(rows) => rows,
         }
     }
 }
@@ -70,6 +79,11 @@ impl fmt::Display for Omission {
                 "check",
                 "Consul has no such fields; set them where the checks run",
             ),
+            Self::TagsAndExpectations(_) => (
+                "Tag, ExpectStatus and ExpectBody of ",
+                "check",
+                "Consul has no such fields, and the tags stay as they are now; replace these checks",
+            ),
             Self::Definitions(_) => {
                 ("the definitions of ", "check", "After a restore in Consul, register their services again")
             }
@@ -83,7 +97,7 @@ impl fmt::Display for Omission {
         let plural = if count == 1 { "" } else { "s" };
         let loss = match self {
             Self::Tokens(_) | Self::Drains(_) => "the snapshot omits",
-            Self::Thresholds(_) | Self::Definitions(_) => "Consul does not restore",
+            Self::Thresholds(_) | Self::TagsAndExpectations(_) | Self::Definitions(_) => "Consul does not restore",
         };
         write!(formatter, "{loss} {part}{count} {noun}{plural} ({named}). {advice}")
     }

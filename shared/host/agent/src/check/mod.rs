@@ -26,13 +26,13 @@ use lictor_net::outbound::Trust;
 use lictor_registry::model::{CheckDefinition, Origin};
 
 use self::runner::Runner;
-pub(super) use self::runner::start;
 pub use self::{
     error::UnsupportedCheck,
     remote::{RemoteCheck, RemoteEvent, RemoteResult, RemoteRunner},
     script::ScriptChecks,
     streak::Streak,
 };
+pub(super) use self::{http::expectations::validate as validate_expectations, runner::start};
 
 /// All kinds. If a definition selects several, the first one applies, as in Consul.
 const KINDS: [&dyn CheckKind; 10] = [

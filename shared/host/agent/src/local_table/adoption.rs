@@ -108,8 +108,7 @@ impl LocalTable {
             if let Some(local) = self.checks.get_mut(&key) {
                 let same = proof::same_definition(&local.row, check) && group_of(&local.row) == group_of(check);
                 if same && !local.status_is_known {
-                    local.set(check.status, check.output.clone());
-                    local.has_result = had_result(check);
+                    local.continue_from(check);
                     local.status_is_known = self.adopted;
                 }
                 continue;
@@ -164,8 +163,8 @@ impl LocalTable {
             });
             match found {
                 Some(found) => {
-                    let Check { status, output, runs, .. } = Check::clone(&local.row);
-                    local.row = Arc::new(Check { status, output, runs, ..Check::clone(found) });
+                    let Check { status, tag, output, runs, .. } = Check::clone(&local.row);
+                    local.row = Arc::new(Check { status, tag, output, runs, ..Check::clone(found) });
                 }
                 None => _ = self.remove_check_entry(&check),
             }
@@ -191,11 +190,13 @@ impl LocalTable {
         let output =
             format!("This {} check is not restored from the registry, because {reason}: register it again", check.kind)
                 .into();
-        self.start(Check { node: self.node.name.clone(), status: Status::Critical, output, ..check }, None, true, now);
+        let mut row = Check { node: self.node.name.clone(), output, ..check };
+        row.set_result(Status::Critical);
+        self.start(row, None, true, now);
     }
 }
 
 /// Whether the status in the registry is the result of a run: a critical check without output has not run yet.
 pub(super) fn had_result(check: &Check) -> bool {
-    check.status != Status::Critical || !check.output.is_empty()
+    check.result().is_some_and(|result| result != Status::Critical || !check.output.is_empty())
 }

@@ -2,7 +2,7 @@
 //!
 //! Checks keep their status only through a restart in place. After any other end of the process, the host's programs may be
 //! gone: a TTL ends when it would have ended anyway, and other checks are critical until a run, which starts
-//! immediately.
+//! immediately. A tag stays as the registry has it until that run, except after a reboot.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -11,7 +11,7 @@ use lictor_base::time::Time;
 use lictor_registry::model::{Check, Key, Origin, Service, Status};
 use tokio::time::Instant;
 
-use super::{LocalTable, RowKey, adoption::had_result};
+use super::{LocalTable, RowKey};
 use crate::{
     clock::Moment,
     journal::{Entry, Header, JournaledGroup},
@@ -117,6 +117,14 @@ impl LocalTable {
         self.tick(now.instant);
     }
 
+    /// After a reboot, no program has the role that it had before.
+    pub(crate) fn withdraw_tags(&mut self) {
+        for check in self.checks.values_mut().filter(|check| check.row.tag.is_some()) {
+            check.forget_result();
+            check.set(Status::Critical, "".into());
+        }
+    }
+
     fn restore_service(&mut self, group: &Key, wanted: &JournaledGroup, now: Instant) {
         if self.services.contains_key(group) {
             return;
@@ -134,8 +142,7 @@ impl LocalTable {
         let is_wanted = saved.origin == Origin::Agent && !self.is_deregistered(group);
         match self.checks.get_mut(&saved.id.key()) {
             Some(check) if proof::same_definition(&check.row, saved) && check.row.service_id == saved.service_id => {
-                check.set(saved.status, saved.output.clone());
-                check.has_result = had_result(saved);
+                check.continue_from(saved);
             }
             None if is_wanted => self.adopt_check(saved, true, now),
             _ => return false,
@@ -146,8 +153,7 @@ impl LocalTable {
     /// The check is critical, unless the registry has its status.
     fn forget_health(&mut self, key: &Key) {
         let Some(check) = self.checks.get_mut(key) else { return };
-        check.set(Status::Critical, "".into());
-        check.has_result = false;
+        check.forget_result();
         check.status_is_known = false;
     }
 
@@ -155,9 +161,7 @@ impl LocalTable {
         let Some(check) = self.checks.get_mut(key) else { return };
         let Some(kind) = check.kind else { return };
         if !kind.is_reported() {
-            // An empty output tells the leader that the check has not run.
-            check.set(Status::Critical, "".into());
-            check.has_result = false;
+            check.forget_result();
             check.runs_immediately = check.definition().is_some_and(|definition| !definition.interval.is_zero());
         } else if let Some(end) = ttl_end.and_then(|end| now.instant_of(end)) {
             // Setting the clock back adds no more than one period.

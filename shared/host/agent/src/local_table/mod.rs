@@ -173,9 +173,27 @@ impl LocalCheck {
         self.critical_since?.checked_add(after)
     }
 
+    /// Takes the result of its row in the registry or the journal.
+    fn continue_from(&mut self, former: &Check) {
+        Arc::make_mut(&mut self.row).continue_from(former);
+        self.has_result = adoption::had_result(former);
+        self.status_is_known = true;
+    }
+
+    /// Forgets the result of an earlier process. An empty output tells the leader that the check has not run.
+    fn forget_result(&mut self) {
+        let row = Arc::make_mut(&mut self.row);
+        match &mut row.tag {
+            Some(tag) => tag.result = None,
+            None => row.status = Status::Critical,
+        }
+        row.output = SmolStr::default();
+        self.has_result = false;
+    }
+
     fn set(&mut self, status: Status, output: SmolStr) {
         let row = Arc::make_mut(&mut self.row);
-        row.status = status;
+        row.set_result(status);
         row.output = output;
         self.status_is_known = true;
     }
@@ -378,10 +396,15 @@ impl LocalTable {
             self.mark_changed(old_group);
         }
 
+        // Before adoption, the registry may have the result of an earlier process.
+        let is_continued = self.checks.get(&key).is_some_and(|old| row.decides_as(&old.row));
+        if row.result().is_none() && self.adopted && !is_continued {
+            row.set_result(Status::Critical);
+        }
+
         if let Some(old) = self.checks.get_mut(&key) {
-            if keep_state {
-                row.status = old.row.status;
-                row.output = old.row.output.clone();
+            if keep_state && is_continued {
+                row.continue_from(&old.row);
                 status_is_known = old.status_is_known;
             }
             if proof::same_definition(&old.row, &row) && old.kind.is_some() {

@@ -22,12 +22,17 @@ impl LocalCheck {
     fn apply_thresholds(&mut self, result: Status) -> Status {
         let Some(definition) = self.row.runs.as_deref().filter(|_| self.has_result) else { return result };
         self.streak.add(result, definition);
-        self.streak.status(definition).unwrap_or(self.row.status)
+        self.streak.status(definition).or(self.row.result()).unwrap_or(result)
     }
 }
 
 fn log_status(row: &Check, status: Status, output: &str) {
     let Check { id: check, service_id: service, .. } = row;
+    if let Some(tag) = &row.tag {
+        // A replica is no fault.
+        let held = status == Status::Passing;
+        return tracing::info!(%check, %service, tag = %tag.name, held, output, "check has decided about a tag");
+    }
     match status {
         Status::Passing => tracing::info!(%check, %service, output, "Check is now passing"),
         Status::Warning => tracing::warn!(%check, %service, output, "Check is now warning"),
@@ -80,7 +85,7 @@ impl LocalTable {
         self.new_deadline |= begins && check.reap_at().is_some();
 
         let is_first = !std::mem::replace(&mut check.has_result, true);
-        let new_status = status != check.row.status;
+        let new_status = Some(status) != check.row.result();
         let new_output = output != check.row.output;
         if new_status || is_first {
             log_status(&check.row, status, output);

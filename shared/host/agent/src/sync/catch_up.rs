@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Agent,
+    difference::storable,
     local_table::{group_of, is_node_group},
 };
 
@@ -72,13 +73,13 @@ impl EarlyResults {
     /// Writes the checks that have failed, or recovered since. That removes nothing, so it needs no knowledge of the registry.
     async fn send_changes(&mut self, agent: &Agent) {
         for check in self.changes(agent) {
-            let status = check.status;
+            let status = check.result();
             let group = group_of(&check);
             let result = self.0.entry(check.id.key()).or_insert(EarlyResult { status: None, committed: None });
             match write_of(agent, &group, check).send(agent).await {
-                Ok(write) => *result = EarlyResult { status: Some(status), committed: Some((group, write)) },
+                Ok(write) => *result = EarlyResult { status, committed: Some((group, write)) },
                 // The registry lacks the service, so no lookup returns it. Adoption reports other causes.
-                Err(WriteError::Refused(_) | WriteError::Denied(_)) => result.status = Some(status),
+                Err(WriteError::Refused(_) | WriteError::Denied(_)) => result.status = status,
                 Err(WriteError::Unreachable(_)) => return result.status = None,
             }
         }
@@ -89,9 +90,10 @@ impl EarlyResults {
         let has_node = agent.inner.reader.base().node(&agent.inner.node.name).is_some();
         let is_changed = |check: &&Check| {
             let sent = self.0.get(&check.id.key()).map_or(Some(Status::Passing), |result| result.status);
-            sent != Some(check.status) && (has_node || !is_node_group(&group_of(check)))
+            sent != check.result() && (has_node || !is_node_group(&group_of(check)))
         };
-        agent.inner.local().own_results().filter(is_changed).cloned().collect()
+        let level = agent.inner.reader.base().level();
+        agent.inner.local().own_results().filter(is_changed).map(|check| storable(check, level).into_owned()).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests the agent with an in-memory registry.
 
 mod acknowledgement;
+mod check_tags;
 mod journaling;
 mod kinds;
 mod lag;

@@ -16,7 +16,7 @@ use lictor_registry::model::{Check, NodeName, Status};
 use smol_str::SmolStr;
 
 use crate::{
-    external::{Probe, definition, hash, owner},
+    external::{Probe, hash, owner},
     protocol::{Basis, Job, JobId, Orders, Poll, batch},
 };
 
@@ -29,6 +29,7 @@ pub(super) struct Checkers(BTreeMap<NodeName, Checker>);
 #[derive(Default)]
 struct Checker {
     networks: Vec<Network>,
+    knows_expectations: bool,
     last_poll: Duration,
     version: u64,
     running: HashMap<JobId, Progress>,
@@ -65,13 +66,19 @@ impl Checkers {
         self.0.is_empty()
     }
 
+    /// Whether a checker could run the check after an upgrade.
+    pub fn has_outdated_for(&self, probe: Probe) -> bool {
+        self.0.values().any(|checker| checker.may_reach(probe) && !checker.may_run(probe))
+    }
+
     /// Takes a checker's results. `None` if it builds on orders that are not the last ones.
     pub fn poll(&mut self, poll: Poll, now: Duration) -> Option<Orders> {
         let checker = match poll.basis {
             Basis::Version(version) => self.0.get_mut(&poll.node).filter(|checker| checker.version == version)?,
-            Basis::Whole { networks, jobs } => {
+            Basis::Whole { networks, jobs, knows_expectations } => {
                 let checker = self.0.entry(poll.node).or_default();
                 checker.networks = networks.iter().filter_map(|network| network.parse().ok()).collect();
+                checker.knows_expectations = knows_expectations;
                 checker.running = jobs.into_iter().map(|job| (job, Progress::default())).collect();
                 checker
             }
@@ -103,8 +110,8 @@ impl Checkers {
     pub fn assign(&mut self, probe: Probe, check: &Arc<Check>) -> Assignment {
         let assignment = self.assignment(probe);
         // An early run may precede the start of the service, and must not lead to its removal.
-        let is_new = check.status == Status::Critical && check.output.is_empty();
-        let may_deregister = definition(check).removes_service_after().is_some();
+        let is_new = check.result() == Some(Status::Critical) && check.output.is_empty();
+        let may_deregister = check.any_definition().removes_service_after().is_some();
         for (rank, node) in assignment.outside.iter().chain(&assignment.runners).enumerate() {
             if let Some(wanted) = self.0.get_mut(node).and_then(|checker| checker.wanted.as_mut()) {
                 wanted.insert(
@@ -147,7 +154,7 @@ impl Checkers {
     /// The checkers that may reach the target. The order is found lazily, because most checks need only the first.
     fn ranked(&self, probe: Probe) -> impl Iterator<Item = (&NodeName, &Checker)> {
         let best_below = move |limit: u64| {
-            let able = self.0.iter().filter(|(_, checker)| checker.may_reach(probe));
+            let able = self.0.iter().filter(|(_, checker)| checker.may_run(probe));
             let scored = able.map(|(node, checker)| (hash((probe.job, node)), node, checker));
             scored.filter(|(score, ..)| *score < limit).max_by_key(|(score, ..)| *score)
         };
@@ -157,6 +164,10 @@ impl Checkers {
 }
 
 impl Checker {
+    fn may_run(&self, probe: Probe) -> bool {
+        self.may_reach(probe) && (self.knows_expectations || !probe.has_expectations)
+    }
+
     fn may_reach(&self, probe: Probe) -> bool {
         probe.ip.is_none_or(|ip| self.networks.iter().any(|network| network.contains(ip)))
     }
@@ -170,7 +181,7 @@ impl Checker {
         let missing = wanted.iter().filter(|(job, _)| !self.running.contains_key(job));
         let start = batch(missing.map(|(&id, job)| Job {
             id,
-            definition: definition(&job.check).clone(),
+            definition: job.check.any_definition().clone(),
             is_urgent: job.is_urgent,
             owner: Some(owner(&job.check)),
         }));

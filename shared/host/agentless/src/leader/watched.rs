@@ -13,10 +13,7 @@ use lictor_registry::{
 use smol_str::SmolStr;
 
 use super::table::MAX_STEP;
-use crate::{
-    Heartbeat,
-    external::{Method, definition},
-};
+use crate::{Heartbeat, external::Method};
 
 /// The state that a check should have.
 #[derive(Clone)]
@@ -31,7 +28,7 @@ impl Verdict {
     }
 
     fn matches(&self, row: &Check) -> bool {
-        self.status == row.status && self.output == row.output
+        Some(self.status) == row.result() && self.output == row.output
     }
 }
 
@@ -94,7 +91,7 @@ impl Watched {
 
     pub fn take_heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) -> Verdict {
         self.ttl_start = now;
-        let output = output::reported(definition(&self.row), &heartbeat.output);
+        let output = output::reported(self.row.any_definition(), &heartbeat.output);
         self.last_heartbeat.insert(Verdict::new(heartbeat.status, &output)).clone()
     }
 
@@ -110,17 +107,18 @@ impl Watched {
 
     /// `None` while no threshold is reached.
     pub fn verdict_of_run(&self, streak: Streak, output: &str) -> Option<Verdict> {
-        let status = streak.status(definition(&self.row))?;
+        let status = streak.status(self.row.any_definition())?;
         // A new checker counts from zero, which must not bring a failing instance back.
-        Some(Verdict::new(if streak.is_failure() { status.max(self.row.status) } else { status }, output))
+        let worst = status.max(self.row.result().unwrap_or(status));
+        Some(Verdict::new(if streak.is_failure() { worst } else { status }, output))
     }
 
     pub fn write_for(&mut self, verdict: Verdict, now: Duration, output_delay: Duration) -> Option<Write> {
         let row = &self.row;
         self.failing_since = (verdict.status == Status::Critical).then(|| self.failing_since.unwrap_or(now));
-        let limit = definition(row).removes_service_after().filter(|_| !row.service_id.is_empty());
+        let limit = row.any_definition().removes_service_after().filter(|_| !row.service_id.is_empty());
 
-        let effect = if verdict.status != row.status {
+        let effect = if Some(verdict.status) != row.result() {
             Effect::Status
         } else if self.failing_since.zip(limit).is_some_and(|(since, limit)| now - since >= limit) {
             Effect::Deregistration
@@ -131,6 +129,8 @@ impl Watched {
         } else {
             return None;
         };
-        Some(Write { effect, row: Check { status: verdict.status, output: verdict.output, ..Check::clone(row) } })
+        let mut row = Check { output: verdict.output, ..Check::clone(row) };
+        row.set_result(verdict.status);
+        Some(Write { effect, row })
     }
 }

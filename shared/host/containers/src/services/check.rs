@@ -24,11 +24,14 @@ const KINDS: [(&str, CheckType); 5] = [
     ("ttl", CheckType::Ttl),
 ];
 /// The keys that mean the same as in a configuration file.
-const OPTIONS: [&str; 10] = [
+const OPTIONS: [&str; 13] = [
     "interval",
     "timeout",
     "status",
     "method",
+    "expect_status",
+    "expect_body",
+    "tag",
     "tls_server_name",
     "tls_skip_verify",
     "grpc_use_tls",
@@ -78,6 +81,8 @@ impl<'a> DeclaredCheck<'a> {
             self.port = Some(Port::from_label(label, value)?);
         } else if key == "interval" && duration::parse(value).is_ok_and(|time| !time.is_zero() && time < MIN_INTERVAL) {
             self.options.insert(key.into(), duration::show(MIN_INTERVAL).into());
+        } else if key == "expect_status" {
+            self.options.insert(key.into(), status_codes(label, value)?.into());
         } else if OPTIONS.contains(&key) {
             self.options.insert(key.into(), value.into());
         } else {
@@ -137,4 +142,14 @@ impl<'a> DeclaredCheck<'a> {
         self.options.insert(key.into(), value.into());
         Ok(Some(self.options.into()))
     }
+}
+
+/// Reads `200,204`, or the list as a configuration file has it.
+fn status_codes(label: &str, value: &str) -> Result<Vec<u16>, DeclarationError> {
+    let codes = value.trim_matches(['[', ']']).split(',').map(|code| code.trim().parse());
+    codes.collect::<Result<_, _>>().map_err(|_| DeclarationError::InvalidValue {
+        label: label.into(),
+        value: value.into(),
+        remedy: "give status codes, such as 200,204",
+    })
 }

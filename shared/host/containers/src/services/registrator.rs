@@ -144,7 +144,7 @@ fn option<'a>(kind: &str, key: &'a str, value: &'a str) -> Option<(&'a str, &'a 
         ("grpc_use_tls" | "tls_skip_verify", _) => return is_on(value).then_some((key, "true")),
         ("interval" | "timeout", _) => kind != "ttl",
         // Registrator ignores the following keys, so an image may use them for something else.
-        ("method" | "tls_server_name", _) => true,
+        ("method" | "tls_server_name" | "expect_status" | "expect_body" | "tag", _) => true,
         ("port", _) => Port::parse(value).is_some(),
         ("status", _) => matches!(value, "passing" | "warning" | "critical"),
         ("success_before_passing" | "failures_before_warning" | "failures_before_critical", _) => {

@@ -96,6 +96,18 @@ fn checks_go_to_the_container() {
 }
 
 #[test]
+fn a_check_has_expectations_and_a_tag() {
+    for declaration in [
+        "lictor.service=db lictor.check.http=/ lictor.check.expect_status=200,204 lictor.check.expect_body=^UP lictor.check.tag=primary",
+        "SERVICE_NAME=db SERVICE_CHECK_HTTP=/ SERVICE_CHECK_EXPECT_STATUS=[200,204] SERVICE_CHECK_EXPECT_BODY=^UP SERVICE_CHECK_TAG=primary",
+    ] {
+        let services = derive(&container(declaration, &["80/tcp=:8080"]), &settings()).unwrap();
+        let runs = &services[0].definition.checks[0].definition;
+        assert_eq!((&*runs.expect_status, &*runs.expect_body, &*runs.tag), (&[200, 204][..], "^UP", "primary"));
+    }
+}
+
+#[test]
 fn networks_select_the_address() {
     let both = json!({"a": {"IPAddress": "172.18.0.2"}, "b": {"IPAddress": "", "GlobalIPv6Address": "fd00::2"}});
     for (mode, networks, setting, expected) in [
@@ -239,6 +251,9 @@ fn mistakes_are_explained() {
         (web("lictor.token=secret"), "lictor.token is unknown (remove it)"),
         (web("lictor.network=lan"), "the container has no address in the network \"lan\""),
         (web("lictor.meta.a.b=c"), "Key contains invalid characters"),
+        (web("lictor.check.http=/ lictor.check.expect_status=2xx"), "give status codes, such as 200,204"),
+        (web("lictor.check.http=/ lictor.check.expect_body=("), "is no valid regular expression"),
+        (web("lictor.check.tcp=1 lictor.check.expect_body=UP"), "need an HTTP check"),
         (web("lictor.check.htpt=/"), "lictor.check.htpt is unknown"),
         (web("lictor.check.http=http://127.0.0.9/"), "invalid value \"http://127.0.0.9/\" (give a path"),
         (web("lictor.check.tcp=127.0.0.9:1"), "lictor.check.tcp: invalid value \"127.0.0.9:1\" (give true or false)"),

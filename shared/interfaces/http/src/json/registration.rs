@@ -4,8 +4,8 @@
 //! Other errors, such as a port out of range or an unknown status, have status 400.
 
 use lictor_agent::{
-    check::kind_name,
-    definition::{catalog_weights, check_definition, tagged_addresses, validate_service_address},
+    check::{RemoteCheck, kind_name},
+    definition::{catalog_weights, check_definition, tagged_addresses, validate_service_address, validate_tag},
 };
 use lictor_base::{
     consul_version::{Change, ConsulVersion},
@@ -28,7 +28,7 @@ const REQUEST_FIELDS: [&str; 3] = ["token", "writerequest", "address"];
 /// Fields of a service without effect: only responses have them.
 const SERVICE_FIELDS: [&str; 2] = ["contenthash", "datacenter"];
 /// Fields of a check without effect.
-const CHECK_FIELDS: [&str; 4] = ["servicename", "servicetags", "exposedport", "since"];
+const CHECK_FIELDS: [&str; 5] = ["servicename", "servicetags", "exposedport", "since", "tagging"];
 
 /// A write and its datacenter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -247,7 +247,18 @@ pub(super) fn check(mut fields: Fields<'_>) -> Result<Check, DefinitionError> {
         origin: Origin::Catalog,
         ..Check::default()
     };
-    finish(fields, &CHECK_FIELDS).map(|()| check)
+    finish(fields, &CHECK_FIELDS)?;
+
+    let definition = &*check.definition;
+    validate_tag(definition, &check.service_id)?;
+    if !definition.tag.is_empty() && RemoteCheck::of(definition).is_none() && definition.session_name.is_empty() {
+        return Err(DefinitionError::invalid(format!(
+            "Invalid check: nothing would run it, so it cannot decide about the Tag {:?} (use an http, tcp, udp, grpc or \
+             h2ping check, or write the tag to the service)",
+            definition.tag.as_str()
+        )));
+    }
+    Ok(check.with_defined_tag())
 }
 
 /// Parses a status.

@@ -242,6 +242,10 @@ fn selection_reason(instance: &Instance, standing: Standing, facts: &Explanation
         }
         Standing::LacksTag => {
             let tag = facts.tag.as_deref().unwrap_or_default();
+            if instance.checks.iter().filter_map(|check| check.tag.as_ref()).any(|own| own.is(tag)) {
+                // The reason about that check says more.
+                return None;
+            }
             let tags = listed(service.tags.iter().map(AsRef::as_ref).collect());
             Some(reason(
                 "tag",
@@ -320,7 +324,8 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
     let metadata = ServiceSettings::invalid(&service.meta).map(|invalid| {
         reason("proxy-metadata", format!("Its metadata {invalid} has no effect"), format!("Use {}", invalid.expected))
     });
-    let checks = failing.map(|check| check_reason(check, instance, facts));
+    let tags = instance.checks.iter().filter_map(|check| tag_reason(check, service));
+    let checks = failing.map(|check| check_reason(check, instance, facts)).chain(tags);
     selection.into_iter().chain(hint_reason(instance, standing)).chain(checks).chain(weight).chain(metadata).collect()
 }
 
@@ -340,7 +345,7 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
     let is_of_cluster = instance.node.name.as_str() == AGENTLESS_NODE;
     let node = if is_of_cluster { instance.address() } else { &instance.node.name };
     let agent = if is_of_cluster { "an agent with agentless.registrations" } else { node };
-    let name = if check.name.is_empty() { check.id.as_str() } else { &check.name };
+    let name = name_of(check);
     let of = if check.service_id.is_empty() { "Its node's" } else { "Its" };
     let notes = &check.notes;
     let found = match check.status {
@@ -389,7 +394,28 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
             format!("On {node}, fix the cause, or correct the check"),
         ),
     };
-    Reason { output: check.output.to_string(), since: (check.since > Time(0)).then(|| moment(check.since)), ..found }
+    with_result(found, check)
+}
+
+/// What a check has decided about its tag, if it has one.
+fn tag_reason(check: &Check, service: &Service) -> Option<Reason> {
+    let tag = check.tag.as_ref()?;
+    let verb = if service.tags.iter().any(|own| tag.is(own)) { "has" } else { "lacks" };
+    let result = match tag.result {
+        Some(Status::Passing) => "passes",
+        Some(_) => "does not pass",
+        None => "has not run yet",
+    };
+    let summary = format!("It {verb} the tag {:?}: its check {:?} {result}", tag.name.as_str(), name_of(check));
+    Some(with_result(reason("tag", summary, ""), check))
+}
+
+fn name_of(check: &Check) -> &str {
+    if check.name.is_empty() { &check.id } else { &check.name }
+}
+
+fn with_result(reason: Reason, check: &Check) -> Reason {
+    Reason { output: check.output.to_string(), since: (check.since > Time(0)).then(|| moment(check.since)), ..reason }
 }
 
 fn describe(finding: &Finding, facts: &Explanation) -> Reason {

@@ -108,7 +108,8 @@ objects! {
         GRPCUseTLS: bool, H2PING: String, H2PingUseTLS: bool, Args: Vec<String>, ScriptArgs: Vec<String>,
         DockerContainerID: String, Shell: String, AliasNode: String, AliasService: String, OSService: String, TTL: Span,
         Interval: Span, Timeout: Span, DeregisterCriticalServiceAfter: Span, OutputMaxSize: u64,
-        SuccessBeforePassing: u64, FailuresBeforeWarning: u64, FailuresBeforeCritical: u64
+        SuccessBeforePassing: u64, FailuresBeforeWarning: u64, FailuresBeforeCritical: u64, ExpectStatus: Vec<u64>,
+        ExpectBody: String, Tag: String
     };
     /// A check of a service.
     ServiceCheckDefinition extends CheckSettings optional {

@@ -255,7 +255,14 @@ fn full_definition() -> CheckDefinition {
             _ => json!(Duration::from_secs(1)),
         };
     }
-    CheckDefinition { session_name: "x".into(), ..serde_json::from_value(fields).unwrap() }
+    let [session_name, expect_body, tag] = ["x"; 3].map(Into::into);
+    CheckDefinition {
+        session_name,
+        expect_status: vec![200],
+        expect_body,
+        tag,
+        ..serde_json::from_value(fields).unwrap()
+    }
 }
 
 #[test]

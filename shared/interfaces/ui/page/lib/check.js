@@ -37,6 +37,8 @@ class CheckList extends Part {
     return this.#checks.map((check) => h("div", { class: "check", key: check.CheckID },
       h("div", { class: "bar" }, badge(checkState(check)), h("strong", null, check.Name || check.CheckID), h("code", { class: "hint" }, check.CheckID),
         check.Type && h("span", { class: "tag" }, check.Type), check.Since ? since(check.Since) : h("span", { class: "hint" }, `changed at index ${check.ModifyIndex}`)),
+      check.Tagging && h("p", { class: "hint" },
+        `Decides about the tag “${check.Tagging.Tag}”, and not about the health. Its result is ${check.Tagging.Result ?? "unknown"}.`),
       this.#runners.has(check.CheckID) && runners(this.#runners.get(check.CheckID)),
       check.Notes && h("p", { class: "hint" }, check.Notes), check.Output && h("pre", { tabindex: "0", "aria-label": "Output" }, check.Output)));
   }

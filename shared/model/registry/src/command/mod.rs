@@ -40,7 +40,7 @@ pub use self::{
 use crate::{
     level::{Feature, LevelRise},
     model::{
-        Autopilot, Check, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId,
+        Autopilot, Check, CheckDefinition, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId,
         timeline::{Author, Cause},
     },
     state::AccessRow,
@@ -181,6 +181,22 @@ impl Command {
         }
     }
 
+    /// The definitions of the checks that the command writes.
+    pub fn check_definitions(&self) -> Vec<&CheckDefinition> {
+        match self {
+            Self::Register(registration) => registration.checks.iter().map(Check::any_definition).collect(),
+            Self::Transaction(operations) => {
+                let definitions = operations.iter().filter_map(|operation| match operation {
+                    Operation::Put(CatalogRow::Check(check), _) => Some(check.any_definition()),
+                    _ => None,
+                });
+                definitions.collect()
+            }
+            Self::By(_, command) | Self::Once(_, command) | Self::Assuming(_, command) => command.check_definitions(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Whether applying the command twice has the same effect as applying it once. Such a
     /// command may be retried after a timeout.
     pub fn is_idempotent(&self) -> bool {
@@ -285,6 +301,12 @@ pub enum Refusal {
     /// A [`Premise`] no longer holds. The leader then authorizes the command again.
     #[error("other writes keep changing the rows on which the permission depends")]
     FalsePremise,
+    /// A check in the catalog has a tag or expectations, and nothing would run it.
+    #[error(
+        "Invalid check \"{0}\": Tag, ExpectStatus and ExpectBody need a node whose checks Lictor runs (give it the \
+         metadata external-node = \"true\", or register the service at its agent)"
+    )]
+    UncheckedNode(CheckId),
 }
 
 /// The result of a committed and applied command.

@@ -116,7 +116,7 @@ pub fn service(service: &Service) -> Result<(), TooLarge> {
 
 /// Checks the sizes in a check's definition.
 pub fn check_definition(id: &str, name: &str, notes: &str, runs: &CheckDefinition) -> Result<(), TooLarge> {
-    names([("The check's ID", id), ("The check's name", name)])?;
+    names([("The check's ID", id), ("The check's name", name), ("The check's tag", &runs.tag)])?;
     bytes("The check's notes", notes, OUTPUT_BYTES)?;
     if *runs == CheckDefinition::default() { Ok(()) } else { definition("The check's definition", runs) }
 }

@@ -256,10 +256,22 @@ impl<'a> Fields<'a> {
     /// # Errors
     /// The field has another type or does not fit in `T`.
     pub fn number<T: TryFrom<i64>>(&mut self, name: &str) -> Result<Option<T>, DefinitionError> {
-        let Some((key, value)) = self.take_one(name) else { return Ok(None) };
+        self.take_one(name).map(|(key, value)| self.number_of(key, value)).transpose()
+    }
+
+    /// Takes a list of integers; empty if absent.
+    pub fn numbers<T: TryFrom<i64>>(&mut self, name: &str) -> Result<Vec<T>, DefinitionError> {
+        match self.take(name) {
+            None => Ok(Vec::new()),
+            Some((key, Value::Array(list))) => list.iter().map(|value| self.number_of(key, value)).collect(),
+            Some((key, other)) => Err(wrong_type(key, "a list of numbers", other)),
+        }
+    }
+
+    fn number_of<T: TryFrom<i64>>(&self, key: &str, value: &Value) -> Result<T, DefinitionError> {
         let quoted = || value.as_str().filter(|_| self.strictness == Strictness::File)?.parse().ok();
         let number = integer(value).or_else(quoted).ok_or_else(|| wrong_type(key, "a whole number", value))?;
-        T::try_from(number).map(Some).map_err(|_| wrong_type(key, "a number in range", value))
+        T::try_from(number).map_err(|_| wrong_type(key, "a number in range", value))
     }
 
     /// Takes a duration; zero if absent or empty.

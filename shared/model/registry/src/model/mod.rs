@@ -6,6 +6,7 @@
 
 mod access;
 mod capitals;
+mod check_tags;
 mod consul;
 mod coordination;
 mod drain;
@@ -30,6 +31,7 @@ pub use self::{
         SubMillisecondNanos, TemplatedPolicy,
     },
     capitals::Capitals,
+    check_tags::CheckTag,
     consul::ConsulRecord,
     coordination::{Behavior, KeyValue, Session},
     drain::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector},
@@ -267,7 +269,7 @@ pub struct Service {
     pub id: ServiceId,
     /// The service it is an instance of.
     pub name: ServiceName,
-    /// In the order in which they were registered.
+    /// In the order in which they were registered. The catalog appends those that its checks give it ([`CheckTag`]).
     pub tags: Vec<SmolStr>,
     /// An IP address or a host name; empty: the node's address.
     pub address: SmolStr,
@@ -351,6 +353,12 @@ pub struct CheckDefinition {
     pub body: SmolStr,
     /// Do not follow redirects.
     pub disable_redirects: bool,
+    /// The status codes that pass, in place of 2xx.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub expect_status: Vec<u16>,
+    /// A regular expression that the body of the response must contain.
+    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    pub expect_body: SmolStr,
     /// The server name for TLS handshakes.
     pub tls_server_name: SmolStr,
     /// Accept any certificate.
@@ -385,6 +393,9 @@ pub struct CheckDefinition {
     /// A check of the kind [`SESSION`] follows the beginning and the end of its node's sessions with this name.
     #[serde(skip_serializing_if = "SmolStr::is_empty")]
     pub session_name: SmolStr,
+    /// The instance has this tag while the check passes, and its health does not depend on the check.
+    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    pub tag: SmolStr,
     /// The check turns critical unless it is reported within this time.
     pub ttl: Duration,
     /// The interval between runs.
@@ -410,7 +421,17 @@ impl CheckDefinition {
     /// How long the check must be critical before the service is deregistered; at least one minute. `None`: never.
     pub fn removes_service_after(&self) -> Option<Duration> {
         let after = self.deregister_critical_service_after;
-        (!after.is_zero()).then(|| after.max(REMOVAL_DELAY_MIN))
+        (!after.is_zero() && self.tag.is_empty()).then(|| after.max(REMOVAL_DELAY_MIN))
+    }
+
+    /// Whether it says what an HTTP response must be.
+    pub fn has_expectations(&self) -> bool {
+        !self.expect_status.is_empty() || !self.expect_body.is_empty()
+    }
+
+    /// Whether the servers store it only with [`Feature::TagChecks`](crate::level::Feature::TagChecks).
+    pub fn has_tag_or_expectations(&self) -> bool {
+        !self.tag.is_empty() || self.has_expectations()
     }
 }
 
@@ -451,7 +472,10 @@ pub struct Check {
     pub id: CheckId,
     /// A display name.
     pub name: SmolStr,
+    /// Its effect on the health. Always passing if it has a tag.
     pub status: Status,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tag: Option<Box<CheckTag>>,
     /// Notes for operators.
     pub notes: SmolStr,
     /// The output of the last reported run.
@@ -472,7 +496,7 @@ pub struct Check {
     /// restart, or the leader can assign it. Responses omit it.
     pub runs: Option<Box<CheckDefinition>>,
     pub origin: Origin,
-    /// When the status last changed, filled in by the catalog.
+    /// When the result last changed, filled in by the catalog.
     pub since: Time,
     /// The index of the first registration.
     pub create_index: Index,
@@ -481,6 +505,11 @@ pub struct Check {
 }
 
 impl Check {
+    /// Its definition, whether it was registered at an agent or in the catalog.
+    pub fn any_definition(&self) -> &CheckDefinition {
+        self.runs.as_deref().unwrap_or(&self.definition)
+    }
+
     /// Whether it is the servers' verdict on the node's agent.
     pub fn is_liveness(&self) -> bool {
         self.service_id.is_empty() && self.id.as_str() == SERF_HEALTH

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use lictor_base::time::Time;
 
-use super::{Change, ChangedTopics, Row, State, StateWithKeys};
+use super::{Change, ChangedTopics, Row, State, StateWithKeys, check_tags};
 use crate::{
     command::{Command, Deregistration, Outcome, Refusal, Registration},
     model::{Autopilot, Check, Index, Key, Node, NodeCoordinate, NodeName, Service, timeline::Author},
@@ -112,6 +112,7 @@ impl State {
         }
         for check in &registration.checks {
             self.refuse_unknown_service(node, registration.service.as_ref(), check)?;
+            self.refuse_unchecked_node(registration, check)?;
         }
 
         // This is the last step that can refuse.
@@ -179,6 +180,7 @@ impl State {
         let mut row =
             Service { node: node.clone(), create_index: self.index, modify_index: self.index, ..service.clone() };
         let old = self.node_service(node, &row.id);
+        row.tags = self.tags_with_checks(&row, old);
         // Under the same name, the same drains select it. Copy their weight, because a sidecar that applies its pending
         // commands has no drains.
         let same_name = old.filter(|old| old.name.key() == row.name.key());
@@ -210,9 +212,11 @@ impl State {
             modify_index: self.index,
             ..check.clone()
         };
-        if let Some(old) = self.node_check(node, &check.id) {
+        let old = self.node_check(node, &check.id).cloned();
+        check_tags::complete_result(&mut row, old.as_deref());
+        if let Some(old) = &old {
             row.create_index = old.create_index;
-            if row.status == old.status {
+            if row.result() == old.result() {
                 row.since = old.since;
             }
             let unchanged = Check { modify_index: old.modify_index, ..row.clone() };
@@ -220,7 +224,10 @@ impl State {
                 return;
             }
         }
-        self.change(Row::Check(Arc::new(row)), changes);
+
+        let row = Arc::new(row);
+        self.change(Row::Check(row.clone()), changes);
+        self.update_check_tags(old.as_deref(), Some(&row), changes);
     }
 
     pub(super) fn deregister(&mut self, target: &Deregistration, changes: &mut Changes) {
@@ -233,6 +240,7 @@ impl State {
             Deregistration::Check(node, id) => {
                 if let Some(check) = self.node_check(node, id).filter(|_| !self.is_held_by_drain(node, id)).cloned() {
                     self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
+                    self.update_check_tags(Some(&check), None, changes);
                 }
             }
         }
@@ -295,6 +303,11 @@ impl State {
     /// Writes a row as part of a command: records it, updates the tables, and ends the sessions that depend on it.
     pub(super) fn change(&mut self, row: Row, changes: &mut Changes) {
         self.record_row(&row, changes);
+        self.change_unrecorded(row, changes);
+    }
+
+    /// As [`Self::change`], for a caller that records its own event.
+    pub(super) fn change_unrecorded(&mut self, row: Row, changes: &mut Changes) {
         self.put(&row, &mut changes.touched);
         // Add the row first, because ending a session may change the same check again.
         changes.push_row(row.clone());

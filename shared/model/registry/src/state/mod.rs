@@ -31,6 +31,7 @@
 //! - `with_keys` has the only type that reads keys and the timeline.
 //! - `row_set` orders rows by names in them, so that large tables need no keys.
 //! - `topic` defines what a reader can wait for, and `minimum_index` handles changes without a log index.
+//! - `check_tags` gives instances the tags that their checks decide about.
 //! - `steering`, `protection` and `hints` decide which instances a lookup returns, beyond their health.
 //! - `difference` compares two states, and `stored` lists the edits with which a database follows a state.
 //! - `copies` handles states with only some services and nodes, `parts` computes their changes, and `use_marks` records
@@ -38,6 +39,7 @@
 
 mod access;
 mod apply;
+mod check_tags;
 mod copies;
 mod difference;
 mod disclosure;

@@ -140,7 +140,9 @@ impl State {
             checks.filter(|check| self.follows_sessions(check) && check.definition.session_name == session.name);
         for check in checks.cloned().collect::<Vec<_>>() {
             let output = format!("Session '{}' {description}", session.id).into();
-            self.register_check(&check.node, &Check { status, output, ..Check::clone(&check) }, changes);
+            let mut row = Check { output, ..Check::clone(&check) };
+            row.set_result(status);
+            self.register_check(&check.node, &row, changes);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Reads the body of a response into a check's output, and decompresses it if it has gzip.
+//! Reads the body of a response for a check's output and expectations, and decompresses it if it has gzip.
 
 use std::io::{self, Write};
 
@@ -11,13 +11,28 @@ use lictor_process::Tail;
 /// Reading stops after this many bytes, compressed or not. Only the last ones are kept, as in Consul.
 const READ_MAX: u64 = 1 << 20;
 
-/// Reads until the body ends, breaks or reaches the limit. If it is cancelled, `tail` has the data received so far.
-pub(super) async fn read(response: Response<Incoming>, tail: &mut Tail) {
+/// The parts of a body that a check keeps.
+pub(super) struct KeptBody {
+    /// For `expect_body`.
+    pub head: Vec<u8>,
+    head_limit: usize,
+    /// For the output.
+    pub tail: Tail,
+}
+
+impl KeptBody {
+    pub fn new(head_limit: usize, tail_limit: usize) -> Self {
+        Self { head: Vec::new(), head_limit, tail: Tail::new(tail_limit) }
+    }
+}
+
+/// Reads until the body ends, breaks or reaches the limit. If it is cancelled, `kept` has the data received so far.
+pub(super) async fn read(response: Response<Incoming>, kept: &mut KeptBody) {
     let encoding = response.headers().get(CONTENT_ENCODING);
     if encoding.is_some_and(|encoding| encoding.as_bytes().eq_ignore_ascii_case(b"gzip")) {
-        copy(response.into_body(), MultiGzDecoder::new(LimitedTail(tail))).await;
+        copy(response.into_body(), MultiGzDecoder::new(kept)).await;
     } else {
-        copy(response.into_body(), LimitedTail(tail)).await;
+        copy(response.into_body(), kept).await;
     }
 }
 
@@ -34,14 +49,14 @@ async fn copy(mut body: Incoming, mut output: impl Write) {
 }
 
 /// Fails at the limit, which stops the decompression.
-struct LimitedTail<'a>(&'a mut Tail);
-
-impl Write for LimitedTail<'_> {
+impl Write for KeptBody {
     fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        if self.0.total() >= READ_MAX {
+        if self.tail.total() >= READ_MAX {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
-        self.0.push(data);
+        let room = self.head_limit - self.head.len();
+        self.head.extend_from_slice(&data[..data.len().min(room)]);
+        self.tail.push(data);
         Ok(data.len())
     }
 

@@ -1,8 +1,9 @@
-//! HTTP checks: a run sends a request and evaluates the status code. 2xx passes, 429 warns, any other is critical.
+//! HTTP checks: a run sends a request and evaluates the response. By default, 2xx passes, 429 warns, and any other status is critical.
 
 mod body;
 #[cfg(test)]
 mod endpoints;
+pub(super) mod expectations;
 #[cfg(test)]
 mod tests;
 
@@ -11,16 +12,16 @@ use std::{str::FromStr, time::Duration};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode,
+    HeaderMap, HeaderName, HeaderValue, Method, Response,
     header::{ACCEPT, ACCEPT_ENCODING, RANGE, USER_AGENT},
 };
 use hyper::{body::Incoming, ext::ReasonPhrase};
 use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError, UrlError};
-use lictor_process::Tail;
 use lictor_registry::model::{CheckDefinition, Status};
 use smol_str::SmolStr;
 use tokio::time::{Instant, timeout_at};
 
+use self::body::KeptBody;
 use super::{CheckKind, output, runner::Runner, trust};
 
 /// Applications recognize a check by this exact `User-Agent`, to grant access or to filter their logs.
@@ -76,7 +77,7 @@ pub(super) async fn probe(
 ) -> (Status, String) {
     let deadline = Instant::now() + limit;
     match send(definition, in_container, deadline, outbound).await {
-        Ok((summary, response)) => evaluate(&summary, response, output::captured(definition), deadline).await,
+        Ok((summary, response)) => evaluate(&summary, response, definition, deadline).await,
         Err(error) => (Status::Critical, error.to_string()),
     }
 }
@@ -89,8 +90,10 @@ async fn send(
     outbound: &Outbound,
 ) -> Result<(String, Response<Incoming>), HttpCheckError> {
     let request = request(definition)?;
-    let follows =
-        |location: &str| !definition.disable_redirects || (in_container && request.url.is_own_address(location));
+    let follows = |location: &str| {
+        let is_allowed = !definition.disable_redirects || (in_container && request.url.is_own_address(location));
+        is_allowed && !expectations::expects_redirect(definition)
+    };
     let response = match timeout_at(deadline, outbound.request_following(&request, &follows, trust(definition))).await {
         Ok(response) => response,
         Err(_) => Err(RequestError::timeout(&request.method, &request.url)),
@@ -136,21 +139,27 @@ fn headers(definition: &CheckDefinition, method: &Method) -> Result<HeaderMap, H
     Ok(headers)
 }
 
-async fn evaluate(request: &str, response: Response<Incoming>, limit: usize, deadline: Instant) -> (Status, String) {
+async fn evaluate(
+    request: &str,
+    response: Response<Incoming>,
+    definition: &CheckDefinition,
+    deadline: Instant,
+) -> (Status, String) {
     let code = response.status();
-    let status = match code {
-        code if code.is_success() => Status::Passing,
-        StatusCode::TOO_MANY_REQUESTS => Status::Warning,
-        _ => Status::Critical,
-    };
-
     let reason = match response.extensions().get::<ReasonPhrase>() {
         Some(reason) => String::from_utf8_lossy(reason.as_bytes()).into_owned(),
         None => code.canonical_reason().unwrap_or_default().to_owned(),
     };
     let status_line = format!("{} {reason}", code.as_u16());
-    let mut tail = Tail::new(limit);
-    // A body that is cut off or too slow does not change the result.
-    let _ = timeout_at(deadline, body::read(response, &mut tail)).await;
-    (status, format!("{request}: {} Output: {}", status_line.trim_end(), tail.text()))
+
+    let searched = if definition.expect_body.is_empty() { 0 } else { expectations::SEARCHED_BYTES };
+    let mut kept = KeptBody::new(searched, output::captured(definition));
+    // Of a body that is cut off or too slow, the received part counts.
+    let _ = timeout_at(deadline, body::read(response, &mut kept)).await;
+
+    let (status, mismatch) = match expectations::judge(definition, code, kept.head).await {
+        Ok(status) => (status, String::new()),
+        Err(expected) => (Status::Critical, format!(" (expected {expected})")),
+    };
+    (status, format!("{request}: {}{mismatch} Output: {}", status_line.trim_end(), kept.tail.text()))
 }

@@ -92,6 +92,42 @@ async fn the_user_of_a_url_is_sent_as_authorization_and_the_password_not_shown()
 }
 
 #[tokio::test]
+async fn a_response_must_be_what_the_check_expects() {
+    use Status::{Critical, Passing, Warning};
+    let (address, _) = serve("127.0.0.1", |path| {
+        let (status, body) = match path {
+            "/moved" => return redirect(302, "/200/UP"),
+            "/early" => ("200", format!("{}UP", ".".repeat(expectations::SEARCHED_BYTES - 2))),
+            "/late" => ("200", format!("{}UP", ".".repeat(expectations::SEARCHED_BYTES - 1))),
+            "/marked" => ("200", "\u{feff}UP\r\n".into()),
+            _ => path[1..].split_once('/').map(|(status, body)| (status, format!("{body}\n"))).unwrap(),
+        };
+        format!("HTTP/1.1 {status} X\r\nContent-Length: {}\r\n\r\n{body}", body.len())
+    })
+    .await;
+    for (path, codes, body, expected, text) in [
+        ("/401/no", &[204, 401][..], "", Passing, "401 X Output: no"),
+        ("/200/UP", &[204, 401], "", Critical, "200 X (expected the status 204 or 401) Output: UP"),
+        ("/429/UP", &[200], "", Critical, "429 X (expected the status 200)"),
+        ("/429/UP", &[], "UP", Warning, "429 X Output"),
+        ("/500/UP", &[], "UP", Critical, "500 X Output"),
+        ("/503/UP", &[503], "^UP$", Passing, "503 X Output"),
+        ("/200/DOWN", &[], "^UP$", Critical, "200 X (expected a body that matches `^UP$`) Output: DOWN"),
+        ("/200/UP", &[], r"UP\n", Passing, ""),
+        ("/marked", &[], "^UP$", Passing, ""),
+        ("/early", &[], "UP", Passing, ""),
+        ("/late", &[], "UP", Critical, "(expected a body that matches `UP` in its first 256 KiB)"),
+        ("/moved", &[302], "", Passing, "302 Moved"),
+        ("/moved", &[200], "UP", Passing, "200 X"),
+    ] {
+        let plain = asks(format!("http://{address}{path}"), &[]);
+        let (status, output) =
+            run(&CheckDefinition { expect_status: codes.into(), expect_body: body.into(), ..plain }).await;
+        assert!(status == expected && output.contains(text), "{path} {codes:?} {body}: {status} {output:.200}");
+    }
+}
+
+#[tokio::test]
 async fn failures_read_like_gos_and_hide_the_password() {
     // Bound, but not listening.
     let closed = TcpSocket::new_v4().unwrap();

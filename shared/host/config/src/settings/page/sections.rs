@@ -296,6 +296,11 @@ const CHECK: &[Row] = rows! {
     "The body of the HTTP request."
     "disable_redirects" "", FLAG, OFF, RELOAD;
     "Evaluate redirects as the result instead of following them."
+    "expect_status" "", format("list of numbers", "[200, 204]"), words("2xx"), RELOAD;
+    "The status codes that pass. Any other is critical. With a code of 3xx, no redirect is followed."
+    "expect_body" "", TEXT, NOTHING, RELOAD;
+    "A [regular expression](applications/check.md#say-what-you-expect) that the first 256 KiB of the body must contain. \
+     Otherwise the check is critical."
     "tcp" "", TEXT, NOTHING, RELOAD;
     "`HOST:PORT` to open a connection to."
     "tcp_use_tls" "", FLAG, OFF, RELOAD;
@@ -327,6 +332,9 @@ const CHECK: &[Row] = rows! {
     "The node of that instance. Without `alias_service`, the check has the status of that node."
     "os_service" "", TEXT, NOTHING, RELOAD;
     "A systemd unit, or a service of Windows. `active` is passing, a transitional state such as `activating` is warning, any other is critical."
+    "tag" "", TEXT, NOTHING, RELOAD;
+    "The instance [has this tag](applications/primary.md) while the check passes. The check then has no effect on its \
+     health, and `status` and `deregister_critical_service_after` do not apply."
     "success_before_passing" "", NUMBER, words("`0`"), RELOAD;
     "The number of consecutive successes before the check is passing."
     "failures_before_warning" "", NUMBER, words("`failures_before_critical`"), RELOAD;

@@ -236,6 +236,10 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
         cluster::require_ids(context, request, definition)?;
     }
 
+    let checks: Vec<_> =
+        definition.with_sidecar().flat_map(|service| &service.checks).map(|check| &check.definition).collect();
+    context.require_level_for(&checks).await?;
+
     let replace = switch(&request.query, "replace-existing-checks")?;
     if context.agentless.takes(&definition.service) {
         cluster::register_service(context, request, &definition, replace).await?;
@@ -267,6 +271,7 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
     let agent = agent_for(context, request);
     // A missing permission comes before the other errors.
     agent.authorize(LocalChange::RegisterCheck(&registration))?;
+    context.require_level_for(&[&registration.definition]).await?;
     agent.register_check(registration, &request.token).await?;
     Ok(Answer::empty())
 }

@@ -1,3 +1,4 @@
+mod check_tags;
 mod coordination;
 mod copies;
 mod drains;

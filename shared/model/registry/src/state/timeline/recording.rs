@@ -143,6 +143,16 @@ impl State {
         self.record(Event { action: Action::Removed, detail, ..about_service(service) }, changes);
     }
 
+    /// Records that checks have changed the tags of an instance. A new order of them is no event.
+    pub(in crate::state) fn record_check_tags(&mut self, old: &Service, new: &Service, changes: &mut Changes) {
+        for (verb, with, without) in [("lost", old, new), ("gained", new, old)] {
+            for tag in with.tags.iter().filter(|tag| !without.tags.contains(tag)) {
+                let detail = format_smolstr!("{verb} the tag {tag:?}");
+                self.record(Event { detail, ..about_service(new) }, changes);
+            }
+        }
+    }
+
     /// The event for a check that gets this status, or is removed. A passing check comes and goes without one, because
     /// it does not affect the health of an instance.
     fn check_event(&mut self, check: &Check, is: Option<Status>, time: Time) -> Option<Event> {
