@@ -1,9 +1,9 @@
-//! Converts rows of the catalog to messages of `lictor.v1`. Encoding only, because applications do not send rows.
+//! Converts rows of the registry to messages of `lictor.v1`. Encoding only, because applications do not send rows.
 
 use std::sync::Arc;
 
 use lictor_registry::{
-    model::{Check, Node, ServiceAddress, Status},
+    model::{Check, KeyValue, Node, ServiceAddress, Status},
     state::Instance,
     view::Contact,
 };
@@ -68,6 +68,20 @@ impl v1::Node {
             status: v1::Status::from(status).into(),
             checks: checks.into_iter().map(|check| v1::Check::from(&**check)).collect(),
             modify_index: node.modify_index.0,
+        }
+    }
+}
+
+impl From<&KeyValue> for v1::KeyValue {
+    fn from(row: &KeyValue) -> Self {
+        Self {
+            key: row.key.to_string(),
+            value: row.value.clone(),
+            flags: row.flags,
+            session: row.session.map(|id| id.to_string()).unwrap_or_default(),
+            lock_index: row.lock_index,
+            create_index: row.create_index.0,
+            modify_index: row.modify_index.0,
         }
     }
 }

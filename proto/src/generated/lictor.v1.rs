@@ -21,7 +21,8 @@ pub struct Freshness {
     #[prost(bool, tag = "1")]
     pub known_leader: bool,
     /// The age of the data, in milliseconds: the time since the agent last had everything that the
-    /// leader had committed.
+    /// leader had committed. 100 years if that is unknown. For another datacenter it is the time since its last
+    /// response, which may take a minute while nothing changes.
     #[prost(uint64, tag = "2")]
     pub last_contact_ms: u64,
 }
@@ -124,10 +125,10 @@ pub struct Check {
 /// Watches the instances of a service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchServiceRequest {
-    /// The name of the service, case-insensitive, 1 to 512 bytes.
+    /// The name of the service, case-insensitive, 1 to 512 bytes. Empty if `query` is set.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// Must be the agent's own datacenter, or empty.
+    /// Empty: the agent's own datacenter. An agent before 0.5 refuses another one with FAILED_PRECONDITION.
     #[prost(string, tag = "2")]
     pub datacenter: ::prost::alloc::string::String,
     #[prost(enumeration = "Wanted", tag = "3")]
@@ -142,6 +143,11 @@ pub struct WatchServiceRequest {
     /// The last position. Absent if the watcher has no set.
     #[prost(message, optional, tag = "6")]
     pub resume: ::core::option::Option<Position>,
+    /// The name or the ID of a prepared query, in place of `service`, at most 512 bytes. The query selects the instances,
+    /// so `tags`, `filter` and WANTED_ALL are invalid. An agent before 0.5 refuses the request for its empty `service`.
+    /// A result that only a server can give, as after a failover, is requested again every 2 s.
+    #[prost(string, tag = "7")]
+    pub query: ::prost::alloc::string::String,
 }
 /// A message of a service watch.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -176,8 +182,11 @@ pub struct ServiceInstances {
     /// Whether this is the last part.
     #[prost(bool, tag = "3")]
     pub complete: bool,
+    /// The datacenter of the instances. Only valid if `complete` is set. Empty from an agent before 0.5.
+    #[prost(string, tag = "4")]
+    pub datacenter: ::prost::alloc::string::String,
 }
-/// The changes, or a part of them, sorted by node and ID. Also sent if only the state has changed.
+/// The changes, or a part of them, sorted by node and ID. Also sent if only the state or the datacenter has changed.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceDelta {
     /// New or changed instances.
@@ -192,6 +201,9 @@ pub struct ServiceDelta {
     /// Whether this is the last part.
     #[prost(bool, tag = "4")]
     pub complete: bool,
+    /// As in ServiceInstances. It changes when a prepared query fails over.
+    #[prost(string, tag = "5")]
+    pub datacenter: ::prost::alloc::string::String,
 }
 /// Watches the names of all services.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -360,10 +372,10 @@ pub struct NodeDelta {
 /// Returns the instances of a service once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResolveRequest {
-    /// The name of the service, case-insensitive, 1 to 512 bytes.
+    /// The name of the service, case-insensitive, 1 to 512 bytes. Empty if `query` is set.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// Must be the agent's own datacenter, or empty.
+    /// Empty: the agent's own datacenter. An agent before 0.5 refuses another one with FAILED_PRECONDITION.
     #[prost(string, tag = "2")]
     pub datacenter: ::prost::alloc::string::String,
     #[prost(enumeration = "Wanted", tag = "3")]
@@ -377,6 +389,9 @@ pub struct ResolveRequest {
     /// The most instances to return. 0 and values above 1,000 mean 1,000.
     #[prost(uint32, tag = "6")]
     pub limit: u32,
+    /// As in WatchServiceRequest.
+    #[prost(string, tag = "7")]
+    pub query: ::prost::alloc::string::String,
 }
 /// The instances of a service at one point in time.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -387,7 +402,7 @@ pub struct ResolveResponse {
     #[prost(enumeration = "ServiceState", tag = "2")]
     pub state: i32,
     /// The selected instances, in a new random order for each request, so that a client can always
-    /// use the first one. Limited to about 1 MiB.
+    /// use the first one. A prepared query sets its own order. Limited to about 1 MiB.
     #[prost(message, repeated, tag = "3")]
     pub instances: ::prost::alloc::vec::Vec<Instance>,
     /// The number of matching instances, whether or not they are returned.
@@ -395,6 +410,108 @@ pub struct ResolveResponse {
     pub total: u32,
     #[prost(message, optional, tag = "5")]
     pub freshness: ::core::option::Option<Freshness>,
+    /// The datacenter of the instances, which is another one if a prepared query has failed over. Empty from an agent
+    /// before 0.5.
+    #[prost(string, tag = "6")]
+    pub datacenter: ::prost::alloc::string::String,
+}
+/// Watches a key, or all keys with a prefix. The token needs the permissions of the same read at `/v1/kv`, and keys that
+/// it may not read are left out. The keys may take 256 MiB, counted with 192 bytes for each in addition to its name
+/// and value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchKeysRequest {
+    /// Must be the agent's own datacenter, or empty.
+    #[prost(string, tag = "3")]
+    pub datacenter: ::prost::alloc::string::String,
+    /// The last position. Absent if the watcher has no set.
+    #[prost(message, optional, tag = "4")]
+    pub resume: ::core::option::Option<Position>,
+    /// Required. Case-sensitive, and at most 8 KiB.
+    #[prost(oneof = "watch_keys_request::Subject", tags = "1, 2")]
+    pub subject: ::core::option::Option<watch_keys_request::Subject>,
+}
+/// Nested message and enum types in `WatchKeysRequest`.
+pub mod watch_keys_request {
+    /// Required. Case-sensitive, and at most 8 KiB.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Subject {
+        /// Exactly this key. The set is empty while it does not exist.
+        #[prost(string, tag = "1")]
+        Key(::prost::alloc::string::String),
+        /// All keys that start with this text, for example `app/config/`. Empty: all keys.
+        #[prost(string, tag = "2")]
+        Prefix(::prost::alloc::string::String),
+    }
+}
+/// A message of a watch of keys. Each set is the content at one index of the registry, so a transaction is never split
+/// between two deltas. A further `whole` means that the watch begins again, because the agent has missed changes or the
+/// registry was restored. Only with such a `whole`, the position's index and the indexes of keys may decrease.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchKeysResponse {
+    #[prost(message, optional, tag = "1")]
+    pub position: ::core::option::Option<Position>,
+    #[prost(oneof = "watch_keys_response::Event", tags = "2, 3, 4, 5")]
+    pub event: ::core::option::Option<watch_keys_response::Event>,
+}
+/// Nested message and enum types in `WatchKeysResponse`.
+pub mod watch_keys_response {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Event {
+        #[prost(message, tag = "2")]
+        Whole(super::Keys),
+        #[prost(message, tag = "3")]
+        Delta(super::KeysDelta),
+        #[prost(message, tag = "4")]
+        Resumed(super::Resumed),
+        #[prost(message, tag = "5")]
+        Heartbeat(super::Heartbeat),
+    }
+}
+/// A key and its value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyValue {
+    /// The full name, with the prefix.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    /// A number that the writer has chosen.
+    #[prost(uint64, tag = "3")]
+    pub flags: u64,
+    /// The ID of the session that holds the key as a lock. Empty if none does.
+    #[prost(string, tag = "4")]
+    pub session: ::prost::alloc::string::String,
+    /// How often the key has been acquired as a lock.
+    #[prost(uint64, tag = "5")]
+    pub lock_index: u64,
+    /// The registry index at which the key was created.
+    #[prost(uint64, tag = "6")]
+    pub create_index: u64,
+    /// The registry index of its last change, as `?cas=` needs it.
+    #[prost(uint64, tag = "7")]
+    pub modify_index: u64,
+}
+/// All watched keys, or a part of them, sorted by name.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Keys {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<KeyValue>,
+    /// Whether this is the last part.
+    #[prost(bool, tag = "2")]
+    pub complete: bool,
+}
+/// The changes, or a part of them, sorted by name. No key is in both lists.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeysDelta {
+    /// New or changed keys.
+    #[prost(message, repeated, tag = "1")]
+    pub upserted: ::prost::alloc::vec::Vec<KeyValue>,
+    /// The names of deleted keys. The deletion of a tree names each of its keys.
+    #[prost(string, repeated, tag = "2")]
+    pub removed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether this is the last part.
+    #[prost(bool, tag = "3")]
+    pub complete: bool,
 }
 /// The status of a check, or the worst status of several checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -473,11 +590,11 @@ impl Wanted {
 #[repr(i32)]
 pub enum ServiceState {
     Unspecified = 0,
-    /// No instance of the service is registered in this datacenter.
+    /// No instance of the service is registered in the datacenter, or the datacenter or the prepared query does not exist.
     Unknown = 1,
     /// The service has instances, but none matches the requested tags and filter.
     NoneMatches = 2,
-    /// The service has matching instances, but none with the requested health.
+    /// The service has matching instances, but none with the requested health. Also any empty result of a prepared query.
     NoneHealthy = 3,
     /// The service has instances that match the request.
     Available = 4,
@@ -701,6 +818,31 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.v1.Registry", "Resolve"));
             self.inner.unary(req, path, codec).await
         }
+        /// Watches a key, or all keys with a prefix. An agent before 0.5 answers UNIMPLEMENTED.
+        pub async fn watch_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WatchKeysResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lictor.v1.Registry/WatchKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lictor.v1.Registry", "WatchKeys"));
+            self.inner.server_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -761,6 +903,17 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::ResolveRequest>,
         ) -> std::result::Result<tonic::Response<super::ResolveResponse>, tonic::Status>;
+        /// Server streaming response type for the WatchKeys method.
+        type WatchKeysStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WatchKeysResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Watches a key, or all keys with a prefix. An agent before 0.5 answers UNIMPLEMENTED.
+        async fn watch_keys(
+            &self,
+            request: tonic::Request<super::WatchKeysRequest>,
+        ) -> std::result::Result<tonic::Response<Self::WatchKeysStream>, tonic::Status>;
     }
     /// The registry, as known to the agent.
     #[derive(Debug)]
@@ -1016,6 +1169,52 @@ pub mod registry_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lictor.v1.Registry/WatchKeys" => {
+                    #[allow(non_camel_case_types)]
+                    struct WatchKeysSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::ServerStreamingService<super::WatchKeysRequest>
+                    for WatchKeysSvc<T> {
+                        type Response = super::WatchKeysResponse;
+                        type ResponseStream = T::WatchKeysStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WatchKeysRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::watch_keys(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WatchKeysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -9,7 +9,7 @@
 //!
 //! [`Follower`] keeps remote data up to date, and `remote` uses it for the services of other datacenters. [`explanation`] has the
 //! facts by which DNS explains an answer to the HTTP interface, and [`destination`] those that it gives the proxy.
-//! [`scans`] runs the reads of large tables.
+//! [`scans`] runs the reads of large tables, and [`keys`] follows keys for the watches of applications.
 //!
 //! Nodes forward reads as requests of Consul's HTTP API, so a server needs no second implementation of them, and nodes
 //! of different releases work together. The interfaces ask typed questions, and only this crate writes them as paths.
@@ -19,6 +19,7 @@ pub mod copy_terms;
 pub mod destination;
 pub mod explanation;
 mod follower;
+pub mod keys;
 mod lookup;
 mod remote;
 mod resolve;
@@ -58,6 +59,7 @@ pub use self::{
     source::Source,
 };
 use self::{
+    keys::KeySources,
     remote::{subscriptions::Subscriptions, successors::SuccessorGuard},
     shared_lookups::SharedLookups,
 };
@@ -114,6 +116,7 @@ pub struct Reads {
     pub usage: Arc<Usage>,
     cached_services: Vec<CachedService>,
     subscriptions: Subscriptions,
+    key_sources: KeySources,
     shared_lookups: SharedLookups,
     patient_lookups: Semaphore,
     successors: Arc<SuccessorGuard>,
@@ -141,6 +144,7 @@ impl Reads {
             usage,
             cached_services: Vec::new(),
             subscriptions: Subscriptions::default(),
+            key_sources: KeySources::default(),
             shared_lookups: SharedLookups::default(),
             patient_lookups: Semaphore::new(resolve::queries::MAX_PATIENT),
             successors,

@@ -6,6 +6,8 @@ use lictor_acl::Resource;
 
 /// The path of a prepared query that fails over to another datacenter. It is not a public endpoint.
 pub const FAILOVER_PATH: &str = "/internal/query";
+/// The path at which a node asks a server for the changes of watched keys. It is not a public endpoint.
+pub const KEY_CHANGES_PATH: &str = "/internal/key-changes";
 
 /// A row of the table.
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +87,7 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/query/", subject: Some(Resource::Query), relay: Relay::All, ..CATALOG },
     Route { prefix: "/v1/query", ..REGISTRY },
     Route { prefix: FAILOVER_PATH, is_lookup: true, ..LOCAL },
+    Route { prefix: KEY_CHANGES_PATH, is_beyond_view: true, ..LOCAL },
     Route { prefix: "/v1/kv/", time: Time::LocalScan, ..KEYS },
     Route { prefix: "/v1/txn", within_datacenter: &["PUT"], ..KEYS },
     Route { prefix: "/v1/session/renew/", within_datacenter: &["PUT"], ..KEYS },

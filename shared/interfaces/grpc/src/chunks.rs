@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use lictor_proto::v1;
+use smol_str::SmolStr;
 
 use crate::subject::{Entry, Row};
 
@@ -10,7 +11,7 @@ use crate::subject::{Entry, Row};
 /// registration (1 MiB), so every message is well below the 4 MiB that gRPC clients accept by default.
 pub const PART_BYTES: usize = 256 << 10;
 /// The most bytes that protobuf adds to a field.
-const FRAMING_BYTES: usize = 16;
+pub const FRAMING_BYTES: usize = 16;
 
 /// The part of the content that is not a row.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,6 +20,8 @@ pub struct Trailer {
     pub state: v1::ServiceState,
     /// The node, if a node is watched and exists.
     pub node: Option<v1::Node>,
+    /// The datacenter of the rows.
+    pub datacenter: SmolStr,
 }
 
 /// The content of one message.
@@ -40,6 +43,11 @@ impl<R: Row> Part<R> {
     /// The state of a service. Unspecified in all parts except the last.
     pub fn state(&self) -> v1::ServiceState {
         self.trailer.as_ref().map_or(v1::ServiceState::Unspecified, |trailer| trailer.state)
+    }
+
+    /// The datacenter of the rows. Empty in all parts except the last.
+    pub fn datacenter(&self) -> String {
+        self.trailer.as_ref().map(|trailer| trailer.datacenter.to_string()).unwrap_or_default()
     }
 }
 

@@ -4,20 +4,26 @@
 //! A change reaches an application as follows. The view's writer touches a topic, which wakes the streams that
 //! watch it. Each stream loads the newest snapshot (`stream`), takes its rows from the feed that all streams of
 //! the same subject share (`feed`, with rows from `subject`), compares them with the last sent set (`sent_set`)
-//! and sends the difference, split into messages (`chunks`). A burst of changes therefore becomes one delta. A
+//! and sends the difference (`outbox`), split into messages (`chunks`). A burst of changes therefore becomes one delta. A
 //! stream that is not read does not affect others, and only two messages and the last sent rows are kept for it.
+//!
+//! `lookup_watch` follows other datacenters and prepared queries, and `key_watch` follows keys. Both get their data from
+//! `lictor_reads`, which may ask a server.
 //!
 //! `xds` is another API on the same port, for proxies and gRPC clients. `consul` has a few calls of Consul's own API.
 //!
 //! `selection` defines what each method selects, `service` implements the methods, `memory` limits their calls, and
 //! `lictor_proto::connection` limits connections.
 //!
-//! `lictor.v1` never changes the registry and answers without network requests.
+//! `lictor.v1` never changes the registry.
 
 mod chunks;
 mod consul;
 mod feed;
+mod key_watch;
+mod lookup_watch;
 mod memory;
+mod outbox;
 mod selection;
 mod sent_set;
 mod service;
@@ -57,6 +63,7 @@ use self::{
     xds::{DiscoveryService, ServiceLists},
 };
 pub use self::{
+    key_watch::MAX_KEY_BYTES,
     selection::{MAX_NAME_BYTES, MAX_RESOLVED, MAX_TAGS},
     service::{MAX_STREAMS, RegistryService},
     stream::{Events, HEARTBEAT, QUEUED_MESSAGES, STALL_LIMIT},

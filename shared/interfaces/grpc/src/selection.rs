@@ -3,20 +3,24 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use lictor_acl::{Level, Resource, Rights};
+use lictor_acl::{Denial, Level, Resource, Rights};
 use lictor_consul_json::instance_filter::InstanceFilter;
 use lictor_proto::v1::{
     self, ServiceState, Wanted, watch_node_response, watch_service_response, watch_services_response,
 };
-use lictor_reads::{Filter, Mode, Question, Snapshot, Standing};
+use lictor_reads::{
+    Filter, Known, LookupError, Mode, Question, Reads, Snapshot, Standing, Target, Unknown, Unresolved,
+};
 use lictor_registry::{
     model::{Key, Status as Health},
     state::Instance,
 };
+use smol_str::SmolStr;
 use tonic::Status;
 
 use crate::{
     chunks::Part,
+    service::denied,
     subject::{Entry, NamesSubject, NodeSubject, Row, ServiceSubject, Subject},
 };
 
@@ -68,16 +72,59 @@ pub trait Selection: Sized + Send + Sync + 'static {
     fn response(position: v1::Position, event: Event<RowOf<Self>>) -> Self::Response;
 }
 
+/// The fields with which `WatchService` and `Resolve` ask for instances.
+pub struct InstanceRequest {
+    pub service: String,
+    pub query: String,
+    pub datacenter: String,
+    pub wanted: i32,
+    pub tags: Vec<String>,
+    pub filter: String,
+}
+
+impl InstanceRequest {
+    /// The question for the service or the prepared query, without further conditions.
+    fn question(&self) -> Result<Question<'static>, Status> {
+        if self.query.is_empty() {
+            return Ok(Question::service(name("service", &self.service)?.as_str()));
+        }
+
+        // A server that executes the query would not apply these.
+        let conflicts = [
+            ("service", !self.service.is_empty()),
+            ("tags", !self.tags.is_empty()),
+            ("filter", !self.filter.is_empty()),
+            ("wanted", self.wanted == i32::from(Wanted::All)),
+        ];
+        if let Some((field, _)) = conflicts.iter().find(|(_, is_set)| *is_set) {
+            return Err(Status::invalid_argument(format!(
+                "{field}: not possible with a prepared query, which selects the instances itself"
+            )));
+        }
+        Ok(Question::query(check_length("query", &self.query)?))
+    }
+}
+
 /// Selects instances of a service.
 pub struct ServiceSelection {
     /// Without the filter.
     pub question: Question<'static>,
     filter: Option<InstanceFilter>,
+    /// The requested datacenter, or else the agent's.
+    datacenter: SmolStr,
 }
 
 impl ServiceSelection {
-    /// Validates the conditions of a request.
-    pub fn new(service: &Key, wanted: i32, tags: Vec<String>, filter: &str, datacenter: &str) -> Result<Self, Status> {
+    /// Validates a request.
+    pub fn new(request: InstanceRequest, reads: &Reads) -> Result<Self, Status> {
+        let question = request.question()?;
+        let InstanceRequest { datacenter, wanted, tags, filter, .. } = request;
+        let other = match reads.is_local(&datacenter) {
+            true => None,
+            false => Some(SmolStr::new(name("datacenter", &datacenter)?.as_str())),
+        };
+        let datacenter = other.clone().unwrap_or_else(|| reads.settings.datacenter.as_str().into());
+
         let worst = match Wanted::try_from(wanted) {
             Ok(Wanted::Unspecified | Wanted::Healthy) => Health::Warning,
             Ok(Wanted::Passing) => Health::Passing,
@@ -96,19 +143,52 @@ impl ServiceSelection {
             let most = lictor_filter::MAX_TEXT_BYTES;
             return Err(Status::invalid_argument(format!("filter: {} bytes, the maximum is {most}", filter.len())));
         }
-        let filter = match filter {
+        let filter = match filter.as_str() {
             "" => None,
             text => Some(
-                InstanceFilter::parse(text, datacenter)
+                InstanceFilter::parse(text, &datacenter)
                     .map_err(|error| Status::invalid_argument(format!("filter: {error}")))?,
             ),
         };
         let tags = tags.into_iter().map(Into::into).collect();
-        Ok(Self { question: Question { tags, worst, mode: MODE, ..Question::service(service.as_str()) }, filter })
+        Ok(Self { question: Question { datacenter: other, tags, worst, mode: MODE, ..question }, filter, datacenter })
     }
 
     pub fn passes_filter(&self, instance: &Instance) -> bool {
         self.filter.as_ref().is_none_or(|filter| filter.keeps(instance))
+    }
+
+    /// The name of the service, if the question is about one of this datacenter.
+    pub fn local_service(&self) -> Option<Key> {
+        match &self.question.target {
+            Target::Service(name) if self.question.datacenter.is_none() => Some(Key::new(name)),
+            Target::Service(_) | Target::Query(_) => None,
+        }
+    }
+
+    /// The datacenter of an answer's instances.
+    pub fn datacenter_of<'a>(&'a self, known: &'a Known) -> &'a str {
+        known.datacenter.as_ref().unwrap_or(&self.datacenter)
+    }
+
+    pub fn state_of(&self, known: &Known) -> ServiceState {
+        match self.question.target {
+            // A server that executes a query does not say why it leaves instances out.
+            Target::Query(_) if known.is_empty() && known.missing.is_none() => ServiceState::NoneHealthy,
+            Target::Query(_) | Target::Service(_) => service_state(known.standings()),
+        }
+    }
+}
+
+/// The status for a lookup that a token has made fail. `None` if it may succeed later.
+pub fn refusal_of(error: &Unresolved) -> Option<Status> {
+    match error {
+        Unresolved::Denied(Denial::Unknown(_)) => None,
+        Unresolved::Denied(denial) => Some(denied(denial.clone())),
+        Unresolved::Unknown(Unknown::Servers(LookupError::Refused(403, reason))) => {
+            Some(Status::permission_denied(reason))
+        }
+        Unresolved::Unknown(_) => None,
     }
 }
 
@@ -155,11 +235,13 @@ impl Selection for ServiceSelection {
             Event::Whole(part) => WireEvent::Whole(v1::ServiceInstances {
                 complete: part.is_last(),
                 state: part.state().into(),
+                datacenter: part.datacenter(),
                 instances: part.upserted,
             }),
             Event::Delta(part) => WireEvent::Delta(v1::ServiceDelta {
                 complete: part.is_last(),
                 state: part.state().into(),
+                datacenter: part.datacenter(),
                 upserted: part.upserted,
                 removed: part.removed,
             }),

@@ -5,7 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use lictor_reads::{Snapshot, Standing};
+use lictor_proto::v1;
+use lictor_reads::{Known, Snapshot, Standing};
 
 use crate::{
     chunks::Trailer,
@@ -34,12 +35,30 @@ pub struct Difference<R> {
     pub removed: Vec<Arc<Entry<R>>>,
 }
 
+impl SentSet<v1::Instance> {
+    /// The instances that a lookup has selected. They are not shared with other watchers.
+    pub fn of_lookup(known: &Known, state: v1::ServiceState, datacenter: &str, before: Option<&Self>) -> Self {
+        let mut served: Vec<_> = known.served().map(|candidate| &candidate.instance).collect();
+        served.sort_by_cached_key(|instance| (instance.node.name.key(), instance.service.id.key()));
+        let previous = before.map(|before| before.content.clone()).unwrap_or_default();
+        let content = Arc::new(Content::of_instances(served.into_iter(), &previous));
+
+        let admitted = vec![true; content.entries.len()];
+        let standings = vec![Standing::Served; content.entries.len()];
+        let trailer = Trailer { state, node: None, datacenter: datacenter.into() };
+        let mut sent = Self { content, admitted, standings, trailer, digest: 0 };
+        sent.digest = sent.digest_of_all();
+        sent
+    }
+}
+
 impl<R: Row> SentSet<R> {
     /// Selects the rows of `content` for a watch. `content` is that of the snapshot. `None` if the set is not known.
     pub fn new<S>(
         selection: &S,
         snapshot: &Snapshot<'_>,
         content: Arc<Content<R>>,
+        datacenter: &str,
         before: Option<&Self>,
     ) -> Option<Self>
     where
@@ -61,7 +80,8 @@ impl<R: Row> SentSet<R> {
         let admitted: Vec<bool> = content.entries.iter().map(admits).collect();
         let standings = selection.standings(snapshot, &content.entries, &admitted)?;
 
-        let trailer = Trailer { state: service_state(standings.iter().copied()), node: content.node.clone() };
+        let state = service_state(standings.iter().copied());
+        let trailer = Trailer { state, node: content.node.clone(), datacenter: datacenter.into() };
         let mut sent = Self { content, admitted, standings, trailer, digest: 0 };
         sent.digest = sent.digest_of_all();
         Some(sent)
@@ -101,6 +121,7 @@ impl<R: Row> SentSet<R> {
     fn digest_of_all(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         i32::from(self.trailer.state).hash(&mut hasher);
+        self.trailer.datacenter.to_ascii_lowercase().hash(&mut hasher);
         self.trailer.node.as_ref().map(digest).hash(&mut hasher);
         self.selected().for_each(|entry| entry.digest.hash(&mut hasher));
         hasher.finish().max(1)

@@ -10,11 +10,14 @@ use lictor_proto::{
     connection::ConnectInfo,
     metering,
     v1::{
-        self, ResolveRequest, ResolveResponse, WatchNodeRequest, WatchNodeResponse, WatchServiceRequest,
-        WatchServiceResponse, WatchServicesRequest, WatchServicesResponse, registry_server::Registry,
+        self, ResolveRequest, ResolveResponse, WatchKeysRequest, WatchKeysResponse, WatchNodeRequest,
+        WatchNodeResponse, WatchServiceRequest, WatchServiceResponse, WatchServicesRequest, WatchServicesResponse,
+        registry_server::Registry,
     },
 };
-use lictor_reads::{Filter, Known, Question, Reads, Unresolved, ViewFault};
+use lictor_reads::{
+    Confirmed, Filter, Known, MAX_SUBSCRIBED_SERVICES, Question, Reads, RemoteService, Target, Unresolved, ViewFault,
+};
 use lictor_registry::{
     model::Key,
     state::{Instance, Topic},
@@ -24,12 +27,19 @@ use lictor_usage::{Interface, Watching};
 use prost::Message;
 use rand::seq::SliceRandom;
 use tonic::{Request, Response, Status};
+use tracing::debug_span;
 use uuid::Uuid;
 
 use crate::{
     feed::{Feed, Feeds},
-    selection::{MAX_RESOLVED, MODE, NamesSelection, NodeSelection, Selection, ServiceSelection, name, service_state},
-    stream::{self, Authorization, Events, WatchParameters},
+    key_watch::{self, KeyWatch},
+    lookup_watch::Lookup,
+    outbox::Outbox,
+    selection::{
+        InstanceRequest, MAX_RESOLVED, MODE, NamesSelection, NodeSelection, Selection, ServiceSelection, name,
+        refusal_of,
+    },
+    stream::{self, Authorization, Events, WatchParameters, spawn_stream},
     subject::{NamesSubject, NodeSubject, ServiceSubject, Subject},
 };
 
@@ -83,9 +93,7 @@ impl RegistryService {
     pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Authorization, StreamPermits), Status> {
         let caller = self.inner.caller(request).await?;
         let stream_permits = self.inner.stream_permits(caller.client, Watching::default())?;
-        let authorization =
-            Authorization { authority: self.inner.reads.authority.clone(), token: caller.token, rights: caller.rights };
-        Ok((authorization, stream_permits))
+        Ok((caller.into_authorization(&self.inner.reads), stream_permits))
     }
 
     /// The permissions of a token.
@@ -118,11 +126,18 @@ struct Caller {
 }
 
 impl Caller {
-    /// Validates the name of a service, and checks that the caller may read it.
-    fn readable_service(&self, service: &str) -> Result<Key, Status> {
-        let key = name("service", service)?;
-        self.rights.require(Resource::Service, Level::Read, service).map_err(denied)?;
-        Ok(key)
+    /// Validates a request. Another datacenter and a prepared query apply the permissions to their instances.
+    fn selection(&self, request: InstanceRequest, reads: &Reads) -> Result<ServiceSelection, Status> {
+        let service = request.service.clone();
+        let selection = ServiceSelection::new(request, reads)?;
+        if selection.local_service().is_some() {
+            self.rights.require(Resource::Service, Level::Read, &service).map_err(denied)?;
+        }
+        Ok(selection)
+    }
+
+    fn into_authorization(self, reads: &Reads) -> Authorization {
+        Authorization { authority: reads.authority.clone(), token: self.token, rights: self.rights }
     }
 }
 
@@ -173,11 +188,39 @@ impl Inner {
         };
 
         let stream_permits = self.stream_permits(caller.client, watching)?;
-        let authorization =
-            Authorization { authority: self.reads.authority.clone(), token: caller.token, rights: caller.rights };
+        let authorization = caller.into_authorization(&self.reads);
         let parameters =
             WatchParameters { selection, feed, resume, reads: self.reads.clone(), authorization, stream_permits };
         Ok(Response::new(stream::start(parameters, &self.tasks)))
+    }
+
+    /// Watches a service of another datacenter, or a prepared query.
+    fn watch_lookup(
+        &self,
+        selection: ServiceSelection,
+        resume: Option<v1::Position>,
+        caller: Caller,
+    ) -> Result<Response<Events<WatchServiceResponse>>, Status> {
+        let stream_permits = self.stream_permits(caller.client, Watching::default())?;
+        let subscription = match (&selection.question.target, &selection.question.datacenter) {
+            (Target::Service(service), Some(datacenter)) => {
+                let service = RemoteService { datacenter: datacenter.to_string(), service: service.to_string() };
+                let subscription = self.reads.subscribe(service, &caller.token).ok_or_else(|| {
+                    Status::resource_exhausted(format!(
+                        "this agent follows {MAX_SUBSCRIBED_SERVICES} services of other datacenters (try again later)"
+                    ))
+                })?;
+                Some(subscription)
+            }
+            _ => None,
+        };
+
+        let span = debug_span!("application watch", target = ?selection.question.target);
+        let claimant = caller.client;
+        let authorization = caller.into_authorization(&self.reads);
+        let lookup = Lookup { reads: self.reads.clone(), selection, authorization, claimant, subscription };
+        let watch = move |sender| lookup.watch(Outbox::new(sender, resume));
+        Ok(Response::new(spawn_stream(&self.tasks, span, stream_permits, watch)))
     }
 
     async fn resolve(&self, selection: &ServiceSelection, caller: &Caller) -> Result<Known, Unresolved> {
@@ -188,9 +231,12 @@ impl Inner {
         self.reads.resolve(&question, lictor_reads::Caller { token: &caller.token, claimant: caller.client }).await
     }
 
-    fn response(&self, known: &Known, limit: u32) -> ResolveResponse {
+    fn response(&self, selection: &ServiceSelection, known: &Known, limit: u32) -> ResolveResponse {
         let mut selected: Vec<&Instance> = known.served().map(|candidate| &*candidate.instance).collect();
-        selected.shuffle(&mut rand::rng());
+        // A prepared query has its own order.
+        if let Target::Service(_) = selection.question.target {
+            selected.shuffle(&mut rand::rng());
+        }
 
         let limit = usize::try_from(limit).ok().filter(|limit| (1..MAX_RESOLVED).contains(limit));
         let mut bytes = 0;
@@ -200,18 +246,22 @@ impl Inner {
             bytes += instance.encoded_len();
             fits
         });
+
+        let index = if selection.local_service().is_some() { known.index } else { self.reads.reader.load().index() };
+        let contact = known.confirmed.map_or_else(|| self.reads.backend.contact(), Confirmed::contact);
         ResolveResponse {
-            index: known.index.0,
-            state: service_state(known.standings()).into(),
+            index: index.0,
+            state: selection.state_of(known).into(),
             instances: instances.collect(),
             total: u32::try_from(selected.len()).unwrap_or(u32::MAX),
-            freshness: Some(self.reads.backend.contact().into()),
+            freshness: Some(contact.into()),
+            datacenter: selection.datacenter_of(known).to_owned(),
         }
     }
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-fn denied(denial: Denial) -> Status {
+pub(crate) fn denied(denial: Denial) -> Status {
     match denial {
         Denial::NotFound => Status::unauthenticated(denial.to_string()),
         Denial::Unknown(_) => Status::unavailable(denial.to_string()),
@@ -224,6 +274,7 @@ impl Registry for RegistryService {
     type WatchServiceStream = Events<WatchServiceResponse>;
     type WatchServicesStream = Events<WatchServicesResponse>;
     type WatchNodeStream = Events<WatchNodeResponse>;
+    type WatchKeysStream = Events<WatchKeysResponse>;
 
     async fn watch_service(
         &self,
@@ -231,13 +282,14 @@ impl Registry for RegistryService {
     ) -> Result<Response<Self::WatchServiceStream>, Status> {
         let inner = &self.inner;
         let caller = inner.caller(&request).await?;
-        let request = request.into_inner();
-        inner.refuse_other_datacenter(&request.datacenter)?;
-        let key = caller.readable_service(&request.service)?;
-        let datacenter = &inner.reads.settings.datacenter;
-        let selection = ServiceSelection::new(&key, request.wanted, request.tags, &request.filter, datacenter)?;
+        let WatchServiceRequest { service, query, datacenter, wanted, tags, filter, resume } = request.into_inner();
+        let request = InstanceRequest { service, query, datacenter, wanted, tags, filter };
+        let selection = caller.selection(request, &inner.reads)?;
 
-        inner.watch(selection, inner.services.get(&key, ServiceSubject), request.resume, caller)
+        match selection.local_service() {
+            Some(key) => inner.watch(selection, inner.services.get(&key, ServiceSubject), resume, caller),
+            None => inner.watch_lookup(selection, resume, caller),
+        }
     }
 
     async fn watch_services(
@@ -266,19 +318,38 @@ impl Registry for RegistryService {
     async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
         let inner = &self.inner;
         let caller = inner.caller(&request).await?;
-        let request = request.into_inner();
-        inner.refuse_other_datacenter(&request.datacenter)?;
-        let key = caller.readable_service(&request.service)?;
-        let datacenter = &inner.reads.settings.datacenter;
-        let selection = ServiceSelection::new(&key, request.wanted, request.tags, &request.filter, datacenter)?;
+        let ResolveRequest { service, query, datacenter, wanted, tags, filter, limit } = request.into_inner();
+        let request = InstanceRequest { service, query, datacenter, wanted, tags, filter };
+        let selection = caller.selection(request, &inner.reads)?;
 
-        inner.reads.usage.count(key.as_str(), Interface::Grpc, caller.accessor);
-        match inner.resolve(&selection, &caller).await {
-            Ok(known) => Ok(Response::new(inner.response(&known, request.limit))),
-            Err(Unresolved::Denied(denial)) => Err(denied(denial)),
-            Err(Unresolved::Unknown(_)) => Err(Status::unavailable(
-                "this agent has no copy of the service, and no server can be reached (try again)",
-            )),
+        let service = selection.local_service();
+        if let Some(service) = &service {
+            inner.reads.usage.count(service.as_str(), Interface::Grpc, caller.accessor);
         }
+        let unavailable = |error: &Unresolved| match service {
+            Some(_) => "this agent has no copy of the service, and no server can be reached (try again)".into(),
+            None => format!("the instances are not known: {error} (try again)"),
+        };
+        match inner.resolve(&selection, &caller).await {
+            Ok(known) => Ok(Response::new(inner.response(&selection, &known, limit))),
+            Err(Unresolved::Denied(denial)) => Err(denied(denial)),
+            Err(error) => Err(refusal_of(&error).unwrap_or_else(|| Status::unavailable(unavailable(&error)))),
+        }
+    }
+
+    async fn watch_keys(&self, request: Request<WatchKeysRequest>) -> Result<Response<Self::WatchKeysStream>, Status> {
+        let inner = &self.inner;
+        let caller = inner.caller(&request).await?;
+        let WatchKeysRequest { subject, datacenter, resume } = request.into_inner();
+        inner.refuse_other_datacenter(&datacenter)?;
+        let subject = key_watch::subject(subject)?;
+        subject.require_read(&inner.reads.authority, &caller.rights).map_err(denied)?;
+
+        let stream_permits = inner.stream_permits(caller.client, Watching::default())?;
+        let origin = lictor_reads::Caller { token: &caller.token, claimant: caller.client };
+        let subscription = inner.reads.subscribe_to_keys(subject, origin, &caller.rights);
+        let authorization = caller.into_authorization(&inner.reads);
+        let watch = move |sender| KeyWatch::new(subscription, authorization, resume, sender).run();
+        Ok(Response::new(spawn_stream(&inner.tasks, debug_span!("watch of keys"), stream_permits, watch)))
     }
 }

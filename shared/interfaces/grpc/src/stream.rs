@@ -27,9 +27,9 @@ use tonic::Status;
 use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::{
-    chunks::Parts,
     feed::Feed,
-    selection::{Event, MODE, RowOf, Selection},
+    outbox::Outbox,
+    selection::{MODE, RowOf, Selection},
     sent_set::SentSet,
     service::StreamPermits,
     subject::{Content, Subject},
@@ -114,18 +114,7 @@ pub fn start<S: Selection>(parameters: WatchParameters<S>, tasks: &Tasks) -> Eve
     let WatchParameters { selection, feed, resume, reads, authorization, stream_permits } = parameters;
     let topic = feed.subject.topic();
     spawn_stream(tasks, debug_span!("application watch", ?topic), stream_permits, move |sender| {
-        let watch = Watch {
-            selection,
-            feed,
-            resume,
-            reads,
-            authorization,
-            sender,
-            sent: None,
-            index: Index(0),
-            next_heartbeat: Instant::now(),
-        };
-        watch.run()
+        Watch { selection, feed, reads, authorization, outbox: Outbox::new(sender, resume) }.run()
     })
 }
 
@@ -201,18 +190,13 @@ impl CloseReason {
     }
 }
 
+/// A watch of the view.
 struct Watch<S: Selection> {
     selection: S,
     feed: Arc<Feed<S::Subject>>,
-    resume: Option<v1::Position>,
     reads: Arc<Reads>,
     authorization: Authorization,
-    sender: mpsc::Sender<S::Response>,
-    /// The last sent set. `None` until the watcher has one.
-    sent: Option<SentSet<RowOf<S>>>,
-    /// The index up to which the watcher has everything.
-    index: Index,
-    next_heartbeat: Instant,
+    outbox: Outbox<S>,
 }
 
 impl<S: Selection> Watch<S> {
@@ -234,7 +218,7 @@ impl<S: Selection> Watch<S> {
 
             let loaded_at = Instant::now();
             let state = reader.load_full();
-            if loaded_at >= self.next_heartbeat && self.sent.is_none() {
+            if loaded_at >= self.outbox.next_heartbeat && self.outbox.sent.is_none() {
                 self.heartbeat(loaded_at).await?;
             }
             let is_covered = state.covers(&topic);
@@ -244,13 +228,13 @@ impl<S: Selection> Watch<S> {
             } else if has_view && is_covered {
                 self.send_changes(&state, self.feed.at(&state)).await?;
             }
-            if Instant::now() >= self.next_heartbeat {
+            if Instant::now() >= self.outbox.next_heartbeat {
                 self.heartbeat(loaded_at).await?;
             }
 
             tokio::select! {
-                () = self.sender.closed() => return Err(CloseReason::Disconnected),
-                _ = timeout_at(self.next_heartbeat, next) => {}
+                () = self.outbox.sender.closed() => return Err(CloseReason::Disconnected),
+                _ = timeout_at(self.outbox.next_heartbeat, next) => {}
                 () = revoked => {}
                 // The change that fills the view need not touch the watched topic.
                 () = reader.reach(Index(1)), if state.index() == Index(0) => {}
@@ -258,7 +242,7 @@ impl<S: Selection> Watch<S> {
             }
             if !S::PACE.is_zero() {
                 tokio::select! {
-                    () = self.sender.closed() => return Err(CloseReason::Disconnected),
+                    () = self.outbox.sender.closed() => return Err(CloseReason::Disconnected),
                     () = sleep_until(loaded_at + S::PACE) => {}
                 }
             }
@@ -267,55 +251,19 @@ impl<S: Selection> Watch<S> {
 
     /// Sends the difference between the content of `state` and the last sent set. Sends nothing while the set is not known.
     async fn send_changes(&mut self, state: &State, content: Arc<Content<RowOf<S>>>) -> Result<(), CloseReason> {
-        if self.sent.as_ref().is_some_and(|before| before.is_of(&content)) {
-            self.index = self.index.max(state.index());
+        let before = self.outbox.sent.as_ref();
+        if before.is_some_and(|before| before.is_of(&content)) {
+            self.outbox.advance(state.index());
             return Ok(());
         }
+
         let snapshot = self.reads.snapshot(state, &self.authorization.rights, MODE);
-        let Some(sent) = SentSet::new(&self.selection, &snapshot, content, self.sent.as_ref()) else { return Ok(()) };
-        self.index = self.index.max(state.index());
-        let Some(before) = &self.sent else { return self.send_initial(sent).await };
-
-        let difference = sent.since(before);
-        let has_changed =
-            sent.trailer != before.trailer || !difference.upserted.is_empty() || !difference.removed.is_empty();
-        let trailer = sent.trailer.clone();
-        let digest = sent.digest;
-        self.sent = Some(sent);
-
-        if has_changed {
-            for part in Parts::new(&difference.upserted, &difference.removed, trailer) {
-                self.send(if part.is_last() { digest } else { 0 }, Event::Delta(part)).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Sends the whole set, unless the watcher has it from an earlier stream.
-    async fn send_initial(&mut self, sent: SentSet<RowOf<S>>) -> Result<(), CloseReason> {
-        let digest = sent.digest;
-        let trailer = sent.trailer.clone();
-        let can_resume = self.resume.take().is_some_and(|at| at.digest == digest && at.index <= self.index.0);
-        let rows: Vec<_> = if can_resume { Vec::new() } else { sent.selected().cloned().collect() };
-        self.sent = Some(sent);
-
-        if can_resume {
-            return self.send(digest, Event::Resumed).await;
-        }
-        for part in Parts::new(&rows, &[], trailer) {
-            self.send(if part.is_last() { digest } else { 0 }, Event::Whole(part)).await?;
-        }
-        Ok(())
+        let datacenter = &self.reads.settings.datacenter;
+        let Some(sent) = SentSet::new(&self.selection, &snapshot, content, datacenter, before) else { return Ok(()) };
+        self.outbox.send_set(sent, state.index()).await
     }
 
     async fn heartbeat(&mut self, now: Instant) -> Result<(), CloseReason> {
-        self.next_heartbeat = now + HEARTBEAT;
-        let digest = self.sent.as_ref().map_or(0, |sent| sent.digest);
-        self.send(digest, Event::Heartbeat(self.reads.backend.contact().into())).await
-    }
-
-    async fn send(&self, digest: u64, event: Event<RowOf<S>>) -> Result<(), CloseReason> {
-        let response = S::response(v1::Position { index: self.index.0, digest }, event);
-        enqueue(&self.sender, response).await
+        self.outbox.heartbeat(now, self.reads.backend.contact()).await
     }
 }

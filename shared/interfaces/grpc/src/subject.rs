@@ -130,6 +130,13 @@ impl Subject for ServiceSubject {
     }
 
     fn list(&self, state: &State, previous: &Content<v1::Instance>) -> Content<v1::Instance> {
+        Content::of_instances(state.instances(self.0.as_str()), previous)
+    }
+}
+
+impl Content<v1::Instance> {
+    /// The rows of instances that are sorted by node and ID. Reuses unchanged entries of `previous`.
+    pub fn of_instances<'a>(instances: impl Iterator<Item = &'a Arc<Instance>>, previous: &Self) -> Self {
         let mut previous = Previous { entries: &previous.entries };
         let entry = |instance: &Arc<Instance>| {
             let identity = (instance.node.name.key(), instance.service.id.key());
@@ -140,7 +147,7 @@ impl Subject for ServiceSubject {
                 _ => Arc::new(Entry::new(identity, (&**instance).into(), Some(instance.clone()))),
             }
         };
-        Content { node: None, entries: state.instances(self.0.as_str()).map(entry).collect() }
+        Self { node: None, entries: instances.map(entry).collect() }
     }
 }
 

@@ -23,7 +23,7 @@ use http::{Method, StatusCode};
 use lictor_acl::Resource;
 use lictor_backend::{
     Fetch, FetchHandler, Fetched,
-    routes::{FAILOVER_PATH, Relay, Route, Time},
+    routes::{FAILOVER_PATH, KEY_CHANGES_PATH, Relay, Route, Time},
     tokens,
 };
 use lictor_base::tasks::grace_ended;
@@ -43,7 +43,7 @@ use super::{
 };
 use crate::{
     cache::remote_copies,
-    handlers::{acl::foreign_tokens, prepared::execution, reports::silent_agents},
+    handlers::{acl::foreign_tokens, kv, prepared::execution, reports::silent_agents},
 };
 
 /// Timeout of a response, in addition to the duration of a blocking query.
@@ -267,6 +267,9 @@ impl FetchHandler for HttpInterface {
         if is_local && context.is_server() && fetch.path_and_query == tokens::PATH {
             let answer = foreign_tokens::answer(context, &fetch).await;
             return answer.unwrap_or_else(Answer::from).into_fetched();
+        }
+        if fetch.datacenter.is_empty() && context.is_server() && fetch.path_and_query.starts_with(KEY_CHANGES_PATH) {
+            return kv::answer_changes(context, &fetch).await.into_fetched();
         }
 
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {

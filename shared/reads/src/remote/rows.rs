@@ -20,18 +20,24 @@ use crate::{Known, LookupError, Question, Reply, Standing, resolve::select::Sele
 #[derive(Clone, Copy, Debug)]
 pub struct Confirmed {
     at: Instant,
-    pub(super) contact: Contact,
+    pub(crate) contact: Contact,
 }
 
 impl Confirmed {
-    pub(crate) fn now(contact: Contact) -> Self {
+    /// Data with this contact has just arrived.
+    pub fn now(contact: Contact) -> Self {
         Self { at: Instant::now(), contact }
     }
 
-    /// How current the data is now, while its source does not answer.
-    pub fn in_outage(self) -> Contact {
+    /// How current the data is now.
+    pub fn contact(self) -> Contact {
         let silence = self.at.elapsed();
-        Contact { known_leader: false, silence, age: self.contact.age.after(silence), ..self.contact }
+        Contact { silence, age: self.contact.age.after(silence), ..self.contact }
+    }
+
+    /// As [`Self::contact`], while its source does not answer.
+    pub fn in_outage(self) -> Contact {
+        Contact { known_leader: false, ..self.contact() }
     }
 }
 
@@ -100,7 +106,9 @@ impl RemoteInstances {
         let selector = Selector { question, query, rights: self.rights.as_deref(), requester };
         let worst = selector.worst();
         let known = selector.select(self.rows.iter().map(|row| (&row.instance, row.verdict.protects(worst))));
-        Known { datacenter: question.datacenter.clone(), confirmed: Some(self.confirmed), ..known }
+        let mut confirmed = self.confirmed;
+        confirmed.contact.known_leader &= self.is_reachable;
+        Known { datacenter: question.datacenter.clone(), confirmed: Some(confirmed), ..known }
     }
 
     /// The rows that answer a question, or a prepared query with these conditions.

@@ -10,7 +10,7 @@ use lictor_acl::Credential;
 use lictor_backend::BackendError;
 use parking_lot::Mutex;
 
-use crate::{CachedService, Known, Question, Reads, RemoteService, Resolution};
+use crate::{CachedService, Known, LookupError, Question, Reads, RemoteService, Resolution};
 
 /// The most services that all streams of a node follow.
 pub const MAX_SUBSCRIBED_SERVICES: usize = 8192;
@@ -63,6 +63,14 @@ impl Subscription {
                 // The node is stopping.
                 std::future::pending::<()>().await;
             }
+        }
+    }
+
+    /// The datacenter's reason, if it has refused the token in the last query.
+    pub fn denial(&self) -> Option<String> {
+        match &self.service.content.borrow().failure {
+            Some(LookupError::Refused(403, reason)) => Some(reason.clone()),
+            _ => None,
         }
     }
 

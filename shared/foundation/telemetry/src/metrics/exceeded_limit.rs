@@ -63,6 +63,7 @@ limits! {
     GossipConnections: "gossip_connections", "connections", FIXED;
     ProxyConnections: "proxy_connections", "connections", OPEN_FILES;
     ProxyMemory: "proxy_memory", "bytes for open requests at the proxy", MEMORY;
+    WatchedKeys: "watched_keys", "bytes for watched keys", FIXED;
 }
 
 impl ExceededLimit {

@@ -266,6 +266,7 @@ async fn resolve_answers_once() {
 async fn requests_that_are_wrong_are_refused() {
     let world = World::new();
     let good = WatchServiceRequest { service: "web".into(), ..Default::default() };
+    let query = WatchServiceRequest { query: "web".into(), ..Default::default() };
     for (request, code, words) in [
         (WatchServiceRequest { service: String::new(), ..good.clone() }, Code::InvalidArgument, "service: empty"),
         (
@@ -290,10 +291,13 @@ async fn requests_that_are_wrong_are_refused() {
             "the maximum is 8192",
         ),
         (
-            WatchServiceRequest { datacenter: "dc2".into(), ..good.clone() },
-            Code::FailedPrecondition,
-            "\"dc1\", not \"dc2\"",
+            WatchServiceRequest { query: "web".into(), ..good.clone() },
+            Code::InvalidArgument,
+            "service: not possible with a prepared query",
         ),
+        (WatchServiceRequest { tags: vec!["t".into()], ..query.clone() }, Code::InvalidArgument, "tags: not possible"),
+        (WatchServiceRequest { filter: "x".into(), ..query.clone() }, Code::InvalidArgument, "filter: not possible"),
+        (WatchServiceRequest { wanted: Wanted::All.into(), ..query }, Code::InvalidArgument, "wanted: not possible"),
     ] {
         let status = world.service.watch_service(Request::new(request)).await.unwrap_err();
         assert_eq!(status.code(), code, "{status}");

@@ -16,7 +16,7 @@
 //!
 //! **Keys.** A state with keys refers to one version of a server's database, which can reuse no space until that state
 //! is dropped. So readers get snapshots without keys, and may keep them for any time. Only [`Reader::read_keys`] and
-//! [`Reader::base_with_keys`] return a [`StateWithKeys`].
+//! [`Reader::base_with_keys`] return a [`StateWithKeys`]. A [`KeyLog`] names the keys that have changed recently.
 //!
 //! **Partial states.** In a large registry, the base of a sidecar has only some services and nodes. [`Reader::copy`]
 //! waits until it has a topic, and the sidecar requests what readers wait for ([`Writer::demand`]).
@@ -25,6 +25,7 @@ mod age;
 mod change_tracker;
 mod contact;
 mod demand;
+mod key_log;
 mod sender_clock;
 
 use std::{
@@ -46,6 +47,7 @@ pub use self::{
     change_tracker::ChangeTracker,
     contact::Contact,
     demand::Demand,
+    key_log::{ChangedKeys, KeyLog},
     sender_clock::SenderClock,
 };
 use self::{change_tracker::Trackers, demand::PendingDemand};
@@ -88,6 +90,8 @@ struct Layers {
     /// The base, without its keys.
     base: Arc<State>,
     base_with_keys: Arc<StateWithKeys>,
+    /// The latest changes of its keys.
+    key_log: KeyLog,
     /// The readers that track changes of the base.
     trackers: Trackers,
     /// This node's commands that could not yet be sent to the servers, and when they were created.
@@ -210,6 +214,12 @@ impl Shared {
 
         let is_restored = base.index() > Index(0) && state.restored() != base.restored();
         state.replacements = base.replacements + u64::from(has_diverged || is_restored);
+        match update {
+            // The first state may have keys that no change has named.
+            Update::ChangedTopics(touched) if base.index() > Index(0) => layers.key_log.record(index, touched),
+            _ => layers.key_log = KeyLog::after(index),
+        }
+
         layers.base_with_keys = Arc::new(state);
         layers.base = Arc::new(layers.base_with_keys.without_keys());
         self.refresh_visible(&mut layers, update);
@@ -330,6 +340,12 @@ impl Reader {
     /// As [`Reader::base`], with the keys. The caller must limit how long it keeps the state.
     pub fn base_with_keys(&self) -> Arc<StateWithKeys> {
         self.shared.layers.lock().base_with_keys.clone()
+    }
+
+    /// As [`Reader::base_with_keys`], with the changes of keys that have led to that state.
+    pub fn base_with_key_log(&self) -> (Arc<StateWithKeys>, KeyLog) {
+        let layers = self.shared.layers.lock();
+        (layers.base_with_keys.clone(), layers.key_log.clone())
     }
 
     /// Calls `read` with the current snapshot, including its keys. The caller must limit how long it keeps a clone.

@@ -11,7 +11,9 @@ use std::fmt::Display;
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use lictor_acl::{Level, Resource, Rights};
+use lictor_backend::Fetch;
 use lictor_consul_json::kv::KeyRow;
+use lictor_reads::keys::KeySubject;
 use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, Outcome, Refusal},
     model::{Index, KeyValue},
@@ -82,20 +84,24 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
     .await
 }
 
-/// Checks whether the caller may read this key, or list keys with this prefix. Keys that it may not see are omitted,
-/// unless listing requires its own permission.
+/// Checks whether the caller may read this key, or list keys with this prefix.
 pub(super) fn require_read(
     context: &Context,
     request: &Request,
     is_prefix: bool,
     rights: &Rights,
 ) -> Result<(), Failure> {
-    let level = match (is_prefix, context.authority.settings().key_list_policy) {
-        (true, true) => Level::List,
-        (true, false) => return Ok(()),
-        (false, _) => Level::Read,
-    };
-    Ok(rights.require(Resource::Key, level, &request.parameter)?)
+    let name = request.parameter.as_str().into();
+    let subject = if is_prefix { KeySubject::Prefix(name) } else { KeySubject::Key(name) };
+    Ok(subject.require_read(&context.authority, rights)?)
+}
+
+/// Answers a node whose applications watch keys.
+pub(crate) async fn answer_changes(context: &Context, fetch: &Fetch) -> Answer {
+    match context.reads.answer_key_changes(fetch).await {
+        Ok(changes) => Answer::json(changes),
+        Err(error) => Answer::text(error.to_string()).with_status(error.status()),
+    }
 }
 
 fn not_found() -> Answer {

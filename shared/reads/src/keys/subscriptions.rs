@@ -1,0 +1,193 @@
+//! The subscribers of keys at one node. Those with the same subject and the same permissions share a *source*: one copy, and one
+//! request at a server. A subscriber only reads the latest version of the copy, so a slow one delays no other.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, OnceLock, Weak},
+};
+
+use lictor_acl::{Credential, Rights};
+use lictor_net::limits::{Capacity, Claimant, Exhausted};
+use lictor_registry::{
+    model::Index,
+    view::{Age, Contact},
+};
+use lictor_telemetry::metrics::ExceededLimit;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::{KeySet, KeySubject, updater::Updater};
+use crate::{Caller, Confirmed, Reads};
+
+/// The most memory of one copy, in bytes.
+pub const MAX_WATCHED_BYTES: usize = 256 << 20;
+
+/// Why a subscription has ended.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum KeyWatchError {
+    /// A server refuses the token, with its reason.
+    #[error("{0}")]
+    Denied(String),
+    #[error("a server is too old for watches of keys (upgrade all servers to 0.5 or later)")]
+    OldServer,
+    #[error("the watched keys take more than {} MiB (watch a longer prefix)", MAX_WATCHED_BYTES >> 20)]
+    TooLarge,
+    #[error(transparent)]
+    Exhausted(#[from] Exhausted),
+}
+
+/// The sources of a node. The limit on streams limits their number.
+pub(crate) struct KeySources {
+    /// By subject, and by the fingerprint of the permissions.
+    sources: Mutex<HashMap<(KeySubject, Vec<u8>), Weak<Source>>>,
+    /// A copy counts against the client that has caused it.
+    memory: Capacity,
+}
+
+impl Default for KeySources {
+    fn default() -> Self {
+        // A copy that begins again exists twice for a while.
+        Self { sources: Mutex::default(), memory: Capacity::memory(ExceededLimit::WatchedKeys, 2 * MAX_WATCHED_BYTES) }
+    }
+}
+
+/// Its task ends with its last subscription.
+struct Source {
+    content: watch::Receiver<Content>,
+    subscribers: Subscribers,
+}
+
+/// In the order of their arrival.
+pub(super) type Subscribers = Arc<Mutex<Vec<Weak<Subscriber>>>>;
+
+pub(super) struct Subscriber {
+    pub token: Credential,
+    pub claimant: Claimant,
+    /// The reason for which a server has refused the token.
+    pub denial: OnceLock<String>,
+}
+
+#[derive(Default)]
+pub(super) struct Content {
+    /// `None` until the first set is complete.
+    pub latest: Option<KeyUpdate>,
+    /// Whether a request waits for the changes after `latest`.
+    pub is_following: bool,
+    /// Whether new subscribers need another source.
+    pub is_retired: bool,
+    pub failure: Option<KeyWatchError>,
+}
+
+/// A version of a copy.
+#[derive(Clone, Debug)]
+pub struct KeyUpdate {
+    pub keys: KeySet,
+    /// The index of the state that has these keys.
+    pub index: Index,
+    /// Grows when the copy begins again, after a gap or a restore.
+    pub generation: u64,
+    pub confirmed: Confirmed,
+}
+
+/// Keys that are followed until all their subscriptions are dropped.
+pub struct KeySubscription {
+    reads: Arc<Reads>,
+    source: Arc<Source>,
+    subscriber: Arc<Subscriber>,
+}
+
+impl Reads {
+    /// Follows the keys that a caller with these permissions may read. The caller must end the subscription when its permissions
+    /// change, and check that after each [`KeySubscription::latest`].
+    pub fn subscribe_to_keys(
+        self: &Arc<Self>,
+        subject: KeySubject,
+        caller: Caller<'_>,
+        rights: &Arc<Rights>,
+    ) -> KeySubscription {
+        let subscriber = Subscriber { token: caller.token.clone(), claimant: caller.claimant, denial: OnceLock::new() };
+        let subscriber = Arc::new(subscriber);
+
+        let mut sources = self.key_sources.sources.lock();
+        // Ended sources are removed before the table would grow.
+        if sources.len() == sources.capacity() {
+            sources.retain(|_, source| source.strong_count() > 0);
+        }
+        let entry = sources.entry((subject.clone(), rights.fingerprint().to_vec())).or_default();
+        let source = match entry.upgrade().filter(|source| !source.content.borrow().is_retired) {
+            Some(source) => {
+                let mut subscribers = source.subscribers.lock();
+                subscribers.retain(|other| other.strong_count() > 0);
+                subscribers.push(Arc::downgrade(&subscriber));
+                drop(subscribers);
+                source
+            }
+            None => self.start_source(subject, &subscriber, rights),
+        };
+        *entry = Arc::downgrade(&source);
+
+        KeySubscription { reads: self.clone(), source, subscriber }
+    }
+
+    fn start_source(
+        self: &Arc<Self>,
+        subject: KeySubject,
+        first: &Arc<Subscriber>,
+        rights: &Arc<Rights>,
+    ) -> Arc<Source> {
+        let (sender, content) = watch::channel(Content::default());
+        let subscribers = Arc::new(Mutex::new(vec![Arc::downgrade(first)]));
+        let updater = Updater {
+            reads: self.clone(),
+            subject,
+            rights: rights.clone(),
+            subscribers: subscribers.clone(),
+            content: sender,
+        };
+        self.tasks.spawn_short(updater.run(self.key_sources.memory.clone(), first.claimant));
+        Arc::new(Source { content, subscribers })
+    }
+}
+
+impl KeySubscription {
+    /// Returns when [`Self::latest`] may differ from its result at this call.
+    pub fn next(&self) -> impl Future<Output = ()> + use<> {
+        let mut content = self.source.content.clone();
+        content.mark_unchanged();
+        async move {
+            if content.changed().await.is_err() {
+                // The source has failed, or the node is stopping.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// The latest version. `None` while the keys are not known.
+    ///
+    /// # Errors
+    /// The subscription has ended.
+    pub fn latest(&self) -> Result<Option<KeyUpdate>, KeyWatchError> {
+        if let Some(reason) = self.subscriber.denial.get() {
+            return Err(KeyWatchError::Denied(reason.clone()));
+        }
+        let content = self.source.content.borrow();
+        content.failure.clone().map_or_else(|| Ok(content.latest.clone()), Err)
+    }
+
+    /// How current a version is that [`Self::latest`] has returned.
+    pub fn contact(&self, version: Option<&KeyUpdate>) -> Contact {
+        let of_view = self.reads.backend.contact();
+        let Some(version) = version else { return Contact { age: Age::Unknown, ..of_view } };
+        let content = self.source.content.borrow();
+        let is_latest = content.latest.as_ref().is_some_and(|latest| latest.keys.digest() == version.keys.digest());
+
+        if !content.is_following {
+            version.confirmed.in_outage()
+        } else if is_latest && version.confirmed.contact.is_current() {
+            // The request waits at the server that the view follows, so that server's heartbeats confirm both.
+            of_view
+        } else {
+            version.confirmed.contact()
+        }
+    }
+}
