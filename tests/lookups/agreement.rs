@@ -68,11 +68,12 @@ fn check(world: &mut World, name: &str, case: &Case) -> Result<(), TestCaseError
 
     let query = Lookup { is_query: true, tag: None, ..lookup };
     let executed = query.http("");
-    prop_assert_eq!([&query.dns(), &query.proxy()], [&executed; 2], "a query in DNS and in the proxy");
+    let others = [query.dns(), query.resolve(Wanted::Healthy), query.watch(LIMIT), query.proxy()];
+    prop_assert_eq!(others.each_ref(), [&executed; 4], "a query in DNS, Resolve, WatchService and the proxy");
 
     // Neither HTTP nor a prepared query has the policies.
     let passing = lookup.http("");
-    prop_assert_eq!(&query.http("&passing"), &passing);
+    prop_assert_eq!([&query.http("&passing"), &query.resolve(Wanted::Passing)], [&passing; 2]);
     if case.policies.is_empty() {
         prop_assert_eq!([passing, executed], [lookup.resolve(Wanted::Passing), healthy]);
     }

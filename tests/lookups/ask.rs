@@ -95,13 +95,21 @@ impl<'a> Lookup<'a> {
         numbers(rows.as_array().unwrap().iter().map(|row| row["Service"]["Port"].as_u64().unwrap()))
     }
 
+    pub fn request(&self) -> WatchServiceRequest {
+        let (service, query) = if self.is_query { ("", self.name) } else { (self.name, "") };
+        WatchServiceRequest {
+            service: service.into(),
+            query: query.into(),
+            datacenter: self.datacenter.unwrap_or_default().into(),
+            tags: self.tag.into_iter().map(String::from).collect(),
+            ..Default::default()
+        }
+    }
+
     /// `Resolve` of `lictor.v1`.
     pub fn resolve(&self, wanted: Wanted) -> String {
-        if self.is_query || self.datacenter.is_some() {
-            return NOT_ASKED.into();
-        }
-        let tags = self.tag.into_iter().map(String::from).collect();
-        let request = ResolveRequest { service: self.name.into(), tags, wanted: wanted.into(), ..Default::default() };
+        let WatchServiceRequest { service, query, datacenter, tags, .. } = self.request();
+        let request = ResolveRequest { service, query, datacenter, tags, wanted: wanted.into(), ..Default::default() };
         self.runtime.block_on(async {
             let mut client = RegistryClient::connect(format!("http://{}", self.agent.grpc)).await.unwrap();
             match client.resolve(request).await {
@@ -113,14 +121,9 @@ impl<'a> Lookup<'a> {
 
     /// The first set of `WatchService`, if it comes within `patience`.
     pub fn watch(&self, patience: Duration) -> String {
-        if self.is_query || self.datacenter.is_some() {
-            return NOT_ASKED.into();
-        }
-        let tags = self.tag.into_iter().map(String::from).collect();
-        let request = WatchServiceRequest { service: self.name.into(), tags, ..Default::default() };
         self.first_set(patience, async {
             let mut client = RegistryClient::connect(format!("http://{}", self.agent.grpc)).await.unwrap();
-            let mut events = client.watch_service(request).await?.into_inner();
+            let mut events = client.watch_service(self.request()).await?.into_inner();
             loop {
                 if let Some(Event::Whole(whole)) = events.message().await?.unwrap().event {
                     return Ok(numbers(whole.instances.iter().map(|instance| instance.port.into())));

@@ -58,11 +58,11 @@ fn query(world: &World) -> Lookup<'_> {
 }
 
 fn of_dc2(result: &str) -> [&str; 6] {
-    [result, result, "-", "-", result, result]
+    [result; 6]
 }
 
 fn of_query(result: &str) -> [&str; 6] {
-    [result, result, "-", "-", "-", result]
+    [result, result, result, result, "-", result]
 }
 
 fn with_access_control() -> World {
@@ -138,9 +138,10 @@ fn no_copy_and_no_server() {
 
 #[test]
 fn a_partial_copy_with_only_its_own_instance() {
-    for (health, expected, of_its_query) in
-        [(Passing, ["0"; 6], of_query("0")), (Critical, UNKNOWN, ["ServFail", "status 500", "-", "-", "-", ""])]
-    {
+    for (health, expected, of_its_query) in [
+        (Passing, ["0"; 6], of_query("0")),
+        (Critical, UNKNOWN, ["ServFail", "status 500", "Unavailable", SILENT, "-", ""]),
+    ] {
         let mut world = World::start(Setup::default());
         world.server.register_web(&[health, Passing], &[]);
         world.server.manage("POST", "/v1/query", &json!({"Name": "web", "Service": {"Service": "web"}}));
@@ -262,7 +263,7 @@ fn a_query_ends_with_its_token() {
     world.server.manage("DELETE", &format!("/v1/acl/token/{}", own.accessor), &Value::Null);
     world.sidecar.use_token(&world.token(&[0, 1]));
     world.sync();
-    expect(query(&world), ["ServFail", "status 403", "-", "-", "-", ""]);
+    expect(query(&world), ["ServFail", "status 403", "PermissionDenied", "PermissionDenied", "-", ""]);
 }
 
 #[test]
@@ -276,7 +277,7 @@ fn another_datacenter_decides_what_it_protects() {
         for (third, healthy) in [(Passing, "23"), (Warning, "23"), (Critical, "013")] {
             world.remote.register_web(&[Vanished, Vanished, third, Passing], &[]);
             let passing = if third == Passing { "23" } else { "013" };
-            expect(in_dc2(&world), [healthy, passing, "-", "-", healthy, healthy]);
+            expect(in_dc2(&world), [healthy, passing, healthy, healthy, healthy, healthy]);
             wait::until("a stale read agrees", LIMIT, || {
                 wait::ensure(in_dc2(&world).http("&stale") == passing, || format!("{has_copy} {third:?}"))
             });
@@ -324,6 +325,6 @@ fn no_interface_keeps_remote_instances_beyond_discovery_max_stale() {
         world.sidecar.backend.cut(true);
         // Ends the blocking queries, which the cut has left open.
         world.remote.register("web", 0, Passing, &["changed"], &[]);
-        expect(in_dc2(&world), ["ServFail", "status 503", "-", "-", SILENT, ""]);
+        expect(in_dc2(&world), ["ServFail", "status 503", "Unavailable", SILENT, SILENT, ""]);
     }
 }
