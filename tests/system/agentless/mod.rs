@@ -1,5 +1,6 @@
 //! Services without an agent on their host.
 
+mod check_tags;
 mod checks;
 mod esm;
 mod load_balancer;
