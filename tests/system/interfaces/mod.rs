@@ -3,6 +3,7 @@
 mod bodies;
 mod client;
 mod client_credentials;
+mod client_watches;
 mod commands;
 mod conformance;
 mod current_consul;
