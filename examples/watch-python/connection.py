@@ -57,10 +57,10 @@ class Connection:
         """The metadata for every call."""
         return [("x-consul-token", self.token)] if self.token else []
 
-    def advice(self) -> str:
+    def advice(self, permissions: str) -> str:
         """What to do after UNAUTHENTICATED or PERMISSION_DENIED."""
         if self.token:
-            return "the agent refuses the token (give the SecretID of one with service:read and node:read)"
+            return f"the agent refuses the token (give the SecretID of one with {permissions})"
         return "the agent requires a token (set CONSUL_HTTP_TOKEN, or use --token-file)"
 
 

@@ -1,5 +1,7 @@
 """The parts of lictor.v1 that a watch needs, from the agent's gRPC reflection. Generated code has the same names."""
 
+from typing import Any
+
 import grpc
 from google.protobuf.descriptor_pool import DescriptorPool
 from google.protobuf.internal.enum_type_wrapper import EnumTypeWrapper
@@ -9,17 +11,30 @@ from grpc_reflection.v1alpha import proto_reflection_descriptor_database as refl
 SERVICE = "lictor.v1.Registry"
 
 
+class OldAgentError(Exception):
+    """The agent's release lacks a kind of watch."""
+
+
 class Protocol:
     def __init__(self, channel: grpc.Channel) -> None:
         """Asks the agent, which needs no token. Raises grpc.RpcError if it does not respond."""
         pool = DescriptorPool()
         pool.Add(reflection.ProtoReflectionDescriptorDatabase(channel).FindFileContainingSymbol(SERVICE))
-        method = pool.FindServiceByName(SERVICE).methods_by_name["WatchService"]
+        methods = pool.FindServiceByName(SERVICE).methods_by_name
+
+        def watch(name: str) -> tuple[Any, Any]:
+            """The class of a watch's request, and its call."""
+            request = GetMessageClass(methods[name].input_type)
+            response = GetMessageClass(methods[name].output_type)
+            return request, channel.unary_stream(f"/{SERVICE}/{name}", request.SerializeToString, response.FromString)
 
         self.ServiceState = EnumTypeWrapper(pool.FindEnumTypeByName("lictor.v1.ServiceState"))
-        self.WatchServiceRequest = GetMessageClass(method.input_type)
-        self.WatchService = channel.unary_stream(
-            f"/{SERVICE}/{method.name}",
-            self.WatchServiceRequest.SerializeToString,
-            GetMessageClass(method.output_type).FromString,
-        )
+        self.WatchServiceRequest, self.WatchService = watch("WatchService")
+        self.is_current = "WatchKeys" in methods
+        if self.is_current:
+            self.WatchKeysRequest, self.WatchKeys = watch("WatchKeys")
+
+    def require_current(self, subject: str) -> None:
+        """Raises OldAgentError unless the agent can watch keys and prepared queries."""
+        if not self.is_current:
+            raise OldAgentError(f"the agent cannot watch {subject} (upgrade it to Lictor 0.5 or later)")
