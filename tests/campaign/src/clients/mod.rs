@@ -12,6 +12,7 @@ mod drains;
 mod health;
 pub mod hints;
 mod history;
+mod key_watches;
 mod keys;
 mod locks;
 mod lookups;
@@ -39,6 +40,7 @@ pub use self::registrations::TTL;
 use crate::{
     installation::{Installation, LIMIT},
     oracles::Violation,
+    programs::Programs,
     schedule::{Feature, Schedule},
     timeline::Timeline,
 };
@@ -57,7 +59,7 @@ pub enum Kind {
     Transactions,
     /// Sessions that compete for a lock
     Locks,
-    /// Services and TTL checks at every agent
+    /// Services and TTL checks at every agent, some with `Tag` (those not with previous-release)
     Registrations,
     /// Lookups by HTTP, DNS and the service proxy
     Lookups,
@@ -87,6 +89,8 @@ pub enum Kind {
     Hints,
     /// Numbered writes, and reads whose stated age must account for the missing ones (not with previous-release)
     Ages,
+    /// Transactions and deletions in a folder, and its watchers with `lictor.v1`
+    KeyWatches,
 }
 
 impl Kind {
@@ -120,6 +124,7 @@ impl Kind {
             Self::Calls => Box::new(calls::Calls::start()),
             Self::Hints => Box::<hints::Hints>::default(),
             Self::Ages => Box::<ages::Ages>::default(),
+            Self::KeyWatches => Box::<key_watches::KeyWatches>::default(),
         }
     }
 }
@@ -154,6 +159,8 @@ pub struct Shared {
     datacenters: usize,
     /// Whether the tokens for DNS lack private services. Those of `lictor init` read all.
     restricts_dns: bool,
+    /// Whether all agents know checks with `Tag` for the whole run.
+    has_tag_checks: bool,
     /// The pauses of a thread that reads and of one that writes.
     pauses: [Duration; 2],
     mirrored: OnceLock<http::Client>,
@@ -173,7 +180,7 @@ fn taken<T: Default>(mutex: &Mutex<T>) -> T {
 
 impl Shared {
     /// The clients are paused at first.
-    pub fn new(schedule: &Schedule) -> Self {
+    pub fn new(schedule: &Schedule, programs: &Programs) -> Self {
         let agents: usize = schedule.datacenters.iter().map(|size| size.servers + size.sidecars).sum();
         let writes = if schedule.has(Feature::BusyClients) { BUSY_WRITES_PER_SECOND } else { WRITES_PER_SECOND };
         Self {
@@ -183,6 +190,7 @@ impl Shared {
             seed: schedule.seed,
             datacenters: schedule.datacenters.len(),
             restricts_dns: !schedule.has(Feature::InitFiles),
+            has_tag_checks: !schedule.has(Feature::PreviousRelease) && !programs.lacks_levels,
             pauses: [READS_PER_SECOND, writes].map(|rate| Duration::from_secs_f64(agents as f64 / rate)),
             mirrored: OnceLock::new(),
             is_paused: AtomicBool::new(true),

@@ -29,7 +29,7 @@ use crate::{
 
 /// A service that changes, one that never does, and one that the token may read only at times.
 const SUBJECTS: [Subject; 3] = [("app", tokens::READER), ("web", tokens::READER), ("private", tokens::PROMOTED)];
-const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
+pub const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// Longer than a run, so that a missed change stays missed.
 const WAIT: Duration = Duration::from_secs(600);
 /// Pause between two blocking reads, as clients limit their rate.
@@ -129,7 +129,7 @@ fn follow_http(address: Ipv4Addr, (service, token): Subject, update: &dyn Fn(Por
     }
 }
 
-fn with_token<T>(message: T, token: &'static str) -> tonic::Request<T> {
+pub fn with_token<T>(message: T, token: &'static str) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("x-consul-token", tonic::metadata::MetadataValue::from_static(token));
     request

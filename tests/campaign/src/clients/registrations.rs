@@ -1,12 +1,14 @@
 //! Durability of registrations: each agent registers, updates and deregisters instances of `app`. In a calm period, the
 //! agent and the catalog must have the same ones, with the last acknowledged change of each.
+//!
+//! The check of some instances has a `Tag`. Its status must then show as that tag, while the instance stays healthy.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
 use rand::Rng;
 use serde_json::{Value, json};
 
-use super::{Workload, caller::Caller, locked, taken};
+use super::{Shared, Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
     oracles::{Oracle, Violation, read_at_leader},
@@ -19,6 +21,8 @@ const SETS_OF_IDS: usize = 5;
 const IDS_PER_SET: usize = 3;
 /// Longer than all days that a schedule skips.
 pub const TTL: &str = "100000h";
+
+const TAG: &str = "primary";
 
 /// An instance's port, which only one registration uses, or `None` if it is not registered.
 type Port = Option<u64>;
@@ -67,7 +71,11 @@ impl Workload for Registrations {
             (2, Some(_)) => (format!("check/fail/service:{id}"), String::new(), known.acknowledged, Some("critical")),
             _ => {
                 let port = 1000 + caller.unique() % 60_000;
-                let body = json!({"ID": id, "Name": "app", "Port": port, "Check": {"TTL": TTL, "Status": "passing"}});
+                let check = match has_tag_check(&caller.shared, &id) {
+                    true => json!({"TTL": TTL, "Tag": TAG}),
+                    false => json!({"TTL": TTL, "Status": "passing"}),
+                };
+                let body = json!({"ID": id, "Name": "app", "Port": port, "Check": check});
                 ("service/register".into(), body.to_string(), Some(port), None)
             }
         };
@@ -137,6 +145,11 @@ impl Workload for Registrations {
     }
 }
 
+/// Whether this is the first ID of its set, in a run that can use checks with `Tag`.
+fn has_tag_check(shared: &Shared, id: &str) -> bool {
+    shared.has_tag_checks && id.ends_with("-0")
+}
+
 /// Whether the manual allows that an agent has lost registrations.
 fn may_be_lost(installation: &Installation, timeline: &Timeline, agent: usize) -> bool {
     let schedule = &installation.schedule;
@@ -150,14 +163,22 @@ fn may_be_lost(installation: &Installation, timeline: &Timeline, agent: usize) -
     timeline.times(Trouble::Replaced(agent)) > 0 || (has_forgotten && (may_have_left || is_rolled_back))
 }
 
-/// The port and the status of each instance of an agent, by ID.
+/// The port and the status of each instance of an agent, by ID. The status of a check with `Tag` is that which the tag shows.
 fn in_catalog(installation: &Installation, agent: usize) -> Result<BTreeMap<String, (Port, String)>, Violation> {
     let node = &installation.nodes[agent];
     let rows = read_at_leader(installation, node.datacenter, "/v1/health/service/app")?;
     let rows = rows.iter().filter(|row| row["Node"]["Node"] == node.name).map(|row| {
         let check = row["Checks"].as_array().into_iter().flatten().find(|check| check["ServiceID"] != "");
-        let status = check.and_then(|check| check["Status"].as_str()).unwrap_or_default().to_owned();
-        (row["Service"]["ID"].as_str().unwrap_or_default().to_owned(), (row["Service"]["Port"].as_u64(), status))
+        let mut status = check.and_then(|check| check["Status"].as_str()).unwrap_or_default();
+        let id = row["Service"]["ID"].as_str().unwrap_or_default();
+        if has_tag_check(&installation.shared, id) {
+            if matches!(status, "warning" | "critical") {
+                return Err(Oracle::Health.violated(format!("a check with a tag makes {id} of {} {status}", node.name)));
+            }
+            let has_tag = row["Service"]["Tags"].as_array().is_some_and(|tags| tags.contains(&TAG.into()));
+            status = if has_tag { "passing" } else { "critical" };
+        }
+        Ok((id.to_owned(), (row["Service"]["Port"].as_u64(), status.to_owned())))
     });
-    Ok(rows.collect())
+    rows.collect()
 }

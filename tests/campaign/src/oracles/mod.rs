@@ -30,6 +30,7 @@ pub enum Oracle {
     Availability,
     Lookups,
     Age,
+    Watches,
     Health,
     Doctor,
     Restarts,
