@@ -20,7 +20,6 @@ use tonic::Status;
 
 use crate::{
     chunks::Part,
-    service::denied,
     subject::{Entry, NamesSubject, NodeSubject, Row, ServiceSubject, Subject},
 };
 
@@ -180,11 +179,12 @@ impl ServiceSelection {
     }
 }
 
-/// The status for a lookup that a token has made fail. `None` if it may succeed later.
+/// The status if a lookup has failed for the token of a query, or for the caller's token in another datacenter. `None` if it may
+/// succeed later.
 pub fn refusal_of(error: &Unresolved) -> Option<Status> {
     match error {
         Unresolved::Denied(Denial::Unknown(_)) => None,
-        Unresolved::Denied(denial) => Some(denied(denial.clone())),
+        Unresolved::Denied(denial) => Some(Status::permission_denied(denial.to_string())),
         Unresolved::Unknown(Unknown::Servers(LookupError::Refused(403, reason))) => {
             Some(Status::permission_denied(reason))
         }

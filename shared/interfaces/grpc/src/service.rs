@@ -26,6 +26,7 @@ use lictor_telemetry::metrics::{ExceededLimit, GRPC_WATCHING_CLIENTS};
 use lictor_usage::{Interface, Watching};
 use prost::Message;
 use rand::seq::SliceRandom;
+use smol_str::SmolStr;
 use tonic::{Request, Response, Status};
 use tracing::debug_span;
 use uuid::Uuid;
@@ -201,7 +202,10 @@ impl Inner {
         resume: Option<v1::Position>,
         caller: Caller,
     ) -> Result<Response<Events<WatchServiceResponse>>, Status> {
-        let stream_permits = self.stream_permits(caller.client, Watching::default())?;
+        let service = self.consumed_service(&selection);
+        let watching = self.reads.usage.watch(&service, Interface::Grpc, caller.accessor);
+        let stream_permits = self.stream_permits(caller.client, watching)?;
+
         let subscription = match (&selection.question.target, &selection.question.datacenter) {
             (Target::Service(service), Some(datacenter)) => {
                 let service = RemoteService { datacenter: datacenter.to_string(), service: service.to_string() };
@@ -221,6 +225,18 @@ impl Inner {
         let lookup = Lookup { reads: self.reads.clone(), selection, authorization, claimant, subscription };
         let watch = move |sender| lookup.watch(Outbox::new(sender, resume));
         Ok(Response::new(spawn_stream(&self.tasks, span, stream_permits, watch)))
+    }
+
+    /// The service whose usage a lookup counts for. Empty if it is none of this datacenter.
+    fn consumed_service(&self, selection: &ServiceSelection) -> SmolStr {
+        match &selection.question.target {
+            _ if selection.question.datacenter.is_some() => SmolStr::default(),
+            Target::Service(name) => name.clone(),
+            Target::Query(name) => match self.reads.reader.load().find_query(name) {
+                Ok(Some(query)) => query.service.service.clone(),
+                Ok(None) | Err(_) => SmolStr::default(),
+            },
+        }
     }
 
     async fn resolve(&self, selection: &ServiceSelection, caller: &Caller) -> Result<Known, Unresolved> {
@@ -261,7 +277,7 @@ impl Inner {
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-pub(crate) fn denied(denial: Denial) -> Status {
+fn denied(denial: Denial) -> Status {
     match denial {
         Denial::NotFound => Status::unauthenticated(denial.to_string()),
         Denial::Unknown(_) => Status::unavailable(denial.to_string()),
@@ -322,18 +338,15 @@ impl Registry for RegistryService {
         let request = InstanceRequest { service, query, datacenter, wanted, tags, filter };
         let selection = caller.selection(request, &inner.reads)?;
 
-        let service = selection.local_service();
-        if let Some(service) = &service {
-            inner.reads.usage.count(service.as_str(), Interface::Grpc, caller.accessor);
-        }
-        let unavailable = |error: &Unresolved| match service {
-            Some(_) => "this agent has no copy of the service, and no server can be reached (try again)".into(),
-            None => format!("the instances are not known: {error} (try again)"),
-        };
+        inner.reads.usage.count(&inner.consumed_service(&selection), Interface::Grpc, caller.accessor);
         match inner.resolve(&selection, &caller).await {
             Ok(known) => Ok(Response::new(inner.response(&selection, &known, limit))),
+            Err(error) if selection.local_service().is_none() => Err(refusal_of(&error)
+                .unwrap_or_else(|| Status::unavailable(format!("the instances are not known: {error} (try again)")))),
             Err(Unresolved::Denied(denial)) => Err(denied(denial)),
-            Err(error) => Err(refusal_of(&error).unwrap_or_else(|| Status::unavailable(unavailable(&error)))),
+            Err(Unresolved::Unknown(_)) => Err(Status::unavailable(
+                "this agent has no copy of the service, and no server can be reached (try again)",
+            )),
         }
     }
 
