@@ -36,10 +36,12 @@ pub enum KeyWatchError {
     Exhausted(#[from] Exhausted),
 }
 
+/// The subject, and the fingerprint of the permissions.
+type SourceName = (KeySubject, Vec<u8>);
+
 /// The sources of a node. The limit on streams limits their number.
 pub(crate) struct KeySources {
-    /// By subject, and by the fingerprint of the permissions.
-    sources: Mutex<HashMap<(KeySubject, Vec<u8>), Weak<Source>>>,
+    sources: Mutex<HashMap<SourceName, Weak<Source>>>,
     /// A copy counts against the client that has caused it.
     memory: Capacity,
 }

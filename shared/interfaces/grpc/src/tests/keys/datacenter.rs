@@ -20,10 +20,14 @@ use lictor_registry::{
     state::{AccessRow, ChangedTopics, StateWithKeys},
     view::{self, Contact, Reader, Writer},
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::RegistryService;
+
+/// The scans of a process take turns. A paused clock would run on while a test waits for the scan of another one.
+static ALONE: Mutex<()> = Mutex::new(());
 
 /// Where the sidecar's requests go. A change breaks the open ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,6 +114,7 @@ pub struct Datacenter {
     /// What the follower lacks. `None` if it needs the whole state.
     unreplicated: Option<ChangedTopics>,
     lineages: u64,
+    _alone: MutexGuard<'static, ()>,
 }
 
 impl Datacenter {
@@ -149,6 +154,7 @@ impl Datacenter {
             view,
             unreplicated: None,
             lineages: 0,
+            _alone: ALONE.lock(),
         };
         datacenter.begin_lineage(StateWithKeys::default());
         // From this level on, a large tree is deleted as a whole.

@@ -154,6 +154,17 @@ async fn a_large_folder_is_the_content_at_one_index_although_it_changes_between_
 }
 
 #[tokio::test(start_paused = true)]
+async fn changes_that_fit_into_no_response_are_a_gap() {
+    let mut datacenter = Datacenter::new();
+    let mut watcher = Watcher::start(&datacenter.sidecar, "a/", "").await;
+    watcher.catch_up().await;
+
+    fill(&mut datacenter, 34, &"v".repeat(512 << 10));
+    assert!(watcher.catch_up().await.last().unwrap().starts_with("whole"));
+    assert!(watcher.keys == watcher.expected(&datacenter.state()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_costs_one_small_response_for_all_watchers_with_equal_permissions() {
     let mut datacenter = Datacenter::denying(false);
     fill(&mut datacenter, 2000, "value");
