@@ -8,7 +8,7 @@
 //!
 //! - [`sections`] contains the benchmarks, one per file; [`load`]
 //!   the load generators; [`registry`] the registered services;
-//! - [`processor`] and [`footprint`] measure processes, [`figure`] is one result with its budget;
+//! - [`processor`], [`footprint`] and [`traffic`] measure processes, [`figure`] is one result with its budget;
 //! - [`floor`] measures this machine's limits for comparison;
 //! - [`supervise`] runs each section in a separate process and cleans up after it; [`report`] writes the tables.
 //!
@@ -24,6 +24,7 @@ mod registry;
 mod report;
 mod sections;
 mod supervise;
+mod traffic;
 
 use std::{
     path::{Path, PathBuf},

@@ -54,6 +54,10 @@ impl Processes {
         Self::all(&[(name, pid)])
     }
 
+    pub fn ids(&self) -> Vec<u32> {
+        self.named.iter().map(|(_, pid)| *pid).collect()
+    }
+
     /// Measures the processes during `work`, which returns the number of operations.
     pub fn during(&self, work: impl FnOnce() -> f64) -> Work {
         let before = self.used();

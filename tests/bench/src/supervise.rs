@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Programs that sections need, and their Debian packages.
-const PACKAGES: [(&str, &str); 11] = [
+const PACKAGES: [(&str, &str); 12] = [
     ("dnsperf", "dnsperf"),
     ("wrk", "wrk"),
     ("unbound", "unbound"),
@@ -37,6 +37,7 @@ const PACKAGES: [(&str, &str); 11] = [
     ("perf", "linux-perf"),
     ("cc", "gcc"),
     ("taskset", "util-linux"),
+    ("ss", "iproute2"),
 ];
 /// Directories for programs that are not in every user's `PATH`.
 const OTHER_DIRECTORIES: [&str; 2] = ["/usr/sbin", "/usr/share/zookeeper/bin"];

@@ -1,4 +1,4 @@
-//! etcd: three servers with their default settings, which store each write on disk, and clients that write to them.
+//! etcd: three servers with their default settings, which store each write on disk, and clients that write and watch.
 //!
 //! The clients use gRPC, because etcd's JSON gateway adds a hop. The messages are the needed parts of `etcdserverpb`.
 
@@ -8,11 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::future::try_join_all;
+use futures_util::{StreamExt, future::try_join_all, stream};
 use hyper::http::uri::PathAndQuery;
 use lictor_tests::{http, ports, process::Process, wait};
 use prost::Message;
-use tonic::{Request, client::Grpc, transport::Channel};
+use tokio::runtime::Runtime;
+use tonic::{Request, Streaming, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
 use super::{
@@ -28,7 +29,7 @@ const CREATORS: usize = 16;
 /// etcd's limit for the operations of a transaction.
 const CREATED_AT_ONCE: usize = 128;
 
-type Outcome<T> = Result<T, Box<dyn Error>>;
+type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 #[derive(Debug)]
 pub struct Etcd {
@@ -59,18 +60,35 @@ impl Etcd {
         Self { ports, servers: (0..SERVERS).map(start).collect() }
     }
 
+    /// The client port of a server that does not lead.
+    pub fn follower(&self) -> u16 {
+        let leader = self.leader();
+        self.ports.into_iter().find(|port| *port != leader).expect("there are several servers")
+    }
+
+    /// A function that writes the key with a number, on one connection to the leader.
+    pub fn writer(&self) -> impl FnMut(usize) + use<> {
+        let runtime = runtime();
+        let mut client =
+            runtime.block_on(Client::connect(self.leader())).unwrap_or_else(|error| panic!("etcd: {error}"));
+        move |number| {
+            let written = runtime.block_on(client.call("/etcdserverpb.KV/Put", put(store::key(number))));
+            written.unwrap_or_else(|error| panic!("etcd: {error}"));
+        }
+    }
+
+    fn leader(&self) -> u16 {
+        wait::until("a leader of etcd", ELECTION_LIMIT, || {
+            self.ports.into_iter().find(|port| is_leader(*port)).ok_or("no server reports that it leads")
+        })
+    }
+
     /// Runs clients of the leader on one thread, and returns their results.
     fn clients<T>(&self, count: usize, work: impl AsyncFn(&mut Client, usize) -> Outcome<T>) -> Vec<T> {
-        let leader = wait::until("a leader of etcd", ELECTION_LIMIT, || {
-            self.ports.into_iter().find(|port| is_leader(*port)).ok_or("no server reports that it leads")
-        });
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let leader = self.leader();
         let work = &work;
-        let clients = (0..count).map(|number| async move {
-            let channel = Channel::from_shared(url(leader))?.connect().await?;
-            work(&mut Client(Grpc::new(channel)), number).await
-        });
-        runtime.block_on(try_join_all(clients)).unwrap_or_else(|error| panic!("etcd: {error}"))
+        let clients = (0..count).map(|number| async move { work(&mut Client::connect(leader).await?, number).await });
+        runtime().block_on(try_join_all(clients)).unwrap_or_else(|error| panic!("etcd: {error}"))
     }
 }
 
@@ -99,6 +117,21 @@ impl Store for Etcd {
     }
 }
 
+/// Opens a watch of all keys of [`store::key`], on its own connection.
+pub async fn watch(port: u16) -> Outcome<Streaming<WatchResponse>> {
+    // The range ends with the character after the slash.
+    let request = WatchRequest { create: Some(WatchCreateRequest { key: "/".into(), range_end: "0".into() }) };
+    let requests = Request::new(stream::iter([request]).chain(stream::pending()));
+    let Client(mut client) = Client::connect(port).await?;
+    client.ready().await?;
+    let method = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
+    Ok(client.streaming(requests, method, ProstCodec::default()).await?.into_inner())
+}
+
+fn runtime() -> Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
+}
+
 fn url(port: u16) -> String {
     format!("http://127.0.0.1:{port}")
 }
@@ -111,6 +144,10 @@ fn is_leader(port: u16) -> bool {
 struct Client(Grpc<Channel>);
 
 impl Client {
+    async fn connect(port: u16) -> Outcome<Self> {
+        Ok(Self(Grpc::new(Channel::from_shared(url(port))?.connect().await?)))
+    }
+
     /// Calls a method, and ignores the fields of its response.
     async fn call<M: Message + 'static>(&mut self, method: &'static str, message: M) -> Outcome<()> {
         self.0.ready().await?;
@@ -141,4 +178,27 @@ struct RequestOp {
 struct TxnRequest {
     #[prost(message, repeated, tag = "2")]
     success: Vec<RequestOp>,
+}
+
+#[derive(Message)]
+struct WatchRequest {
+    #[prost(message, optional, tag = "1")]
+    create: Option<WatchCreateRequest>,
+}
+
+#[derive(Message)]
+struct WatchCreateRequest {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    range_end: String,
+}
+
+#[derive(Message)]
+pub struct WatchResponse {
+    #[prost(bool, tag = "3")]
+    pub created: bool,
+    /// Encoded events, one for each changed key.
+    #[prost(bytes = "vec", repeated, tag = "11")]
+    pub events: Vec<Vec<u8>>,
 }

@@ -1,4 +1,4 @@
-//! The watch streams of many hosts at one server, each on its own connection.
+//! The watch streams of many hosts, proxies or applications at one agent, each on its own connection.
 //!
 //! No other program speaks the protocol between sidecars and servers, and a thousand sidecars do not fit on one
 //! machine. This module reads streams like a sidecar, but discards the data.
@@ -19,10 +19,13 @@ use lictor_proto::{
         Heartbeat, SubscribeEvent, SubscribeRequest, Subscription, WatchRequest, subscription::Topic,
         watch_event::Event,
     },
+    v1::{WatchKeysRequest, registry_client::RegistryClient, watch_keys_request, watch_keys_response},
 };
 use lictor_tests::wait;
 use tokio::runtime::Runtime;
 use tonic::Streaming;
+
+use super::etcd;
 
 /// Longest time until every stream is open, or has received a change.
 const LIMIT: Duration = Duration::from_secs(90);
@@ -81,6 +84,22 @@ impl Streams {
     /// As [`Streams::open`].
     pub fn discover(port: u16, count: usize, services: usize) -> Self {
         Self::start(count, move |number, seen| discover(port, number, services, seen))
+    }
+
+    /// As [`Streams::open`], for applications that watch a prefix with `keys` keys at the agent with this gRPC port.
+    ///
+    /// # Panics
+    /// As [`Streams::open`].
+    pub fn watch_keys(port: u16, count: usize, prefix: &'static str, keys: usize) -> Self {
+        Self::start(count, move |_, seen| watch_keys(port, prefix, keys, seen))
+    }
+
+    /// As [`Streams::open`], for watchers of all keys at the server of etcd with this client port.
+    ///
+    /// # Panics
+    /// As [`Streams::open`].
+    pub fn watch_etcd(port: u16, count: usize) -> Self {
+        Self::start(count, move |_, seen| watch_etcd(port, seen))
     }
 
     fn start<F: Future<Output = ()> + Send + 'static>(count: usize, follow: impl Fn(usize, Arc<Seen>) -> F) -> Self {
@@ -227,6 +246,44 @@ async fn discover(port: u16, number: usize, services: usize, seen: Arc<Seen>) {
             seen.changes.fetch_add(response.resources.len(), Ordering::Relaxed);
             seen.times().push(Instant::now());
         }
+    }
+}
+
+/// Reads the stream of an application that watches keys, until the runtime stops.
+async fn watch_keys(port: u16, prefix: &str, keys: usize, seen: Arc<Seen>) {
+    let subject = Some(watch_keys_request::Subject::Prefix(prefix.into()));
+    let mut client =
+        RegistryClient::connect(format!("http://127.0.0.1:{port}")).await.expect("the agent accepts a watcher");
+    let stream = client.watch_keys(WatchKeysRequest { subject, ..WatchKeysRequest::default() }).await;
+    let mut stream = stream.expect("the agent accepts a watch of keys").into_inner();
+
+    let mut received = 0;
+    loop {
+        let message = stream.message().await.expect("a watch of keys stays open");
+        match message.expect("the agent does not close a watch of keys").event {
+            Some(watch_keys_response::Event::Whole(part)) => {
+                received += part.keys.len();
+                if part.complete {
+                    assert_eq!(received, keys, "the whole folder arrives once");
+                    seen.complete.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+            Some(watch_keys_response::Event::Delta(part)) => {
+                seen.changes.fetch_add(part.upserted.len(), Ordering::Relaxed);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Reads a watch of etcd, until the runtime stops.
+async fn watch_etcd(port: u16, seen: Arc<Seen>) {
+    let mut stream = etcd::watch(port).await.unwrap_or_else(|error| panic!("etcd: {error}"));
+    loop {
+        let response = stream.message().await.expect("a watch of etcd stays open");
+        let response = response.expect("etcd does not close a watch");
+        seen.complete.fetch_add(usize::from(response.created), Ordering::Relaxed);
+        seen.changes.fetch_add(response.events.len(), Ordering::Relaxed);
     }
 }
 

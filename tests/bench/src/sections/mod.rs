@@ -16,7 +16,7 @@ use std::{
 use lictor_tests::{agent::Agent, binary, cluster::Cluster};
 
 use self::{
-    changes::{churn, discovery, fanout, kubernetes, mixed, propagation, streams},
+    changes::{churn, discovery, fanout, key_watches, kubernetes, mixed, propagation, streams},
     hosts::{agentless, bystanders, checks, copies, fleet, memory, outage, overload},
     lookups::{acl, dns, encrypted_dns, health, keys, proxy, usage},
     servers::{failover, million, stalls, stores, ten_million, writes},
@@ -175,6 +175,19 @@ pub const SECTIONS: &[Section] = &[
             "deployments, logins, locks, deletions and watchers, at ten times the usual size",
             &[],
             mixed::run,
+        )
+    },
+    Section {
+        is_slow: true,
+        limit: Duration::from_secs(1800),
+        method: "Each size has its own three servers and a sidecar, at which each watcher has its own connection. The reference \
+                 is etcd's watch at a follower of three servers, by turns. A turn has 500 writes of 100 bytes at the leader, and \
+                 each reaches all watchers before the next. The CPU time of all agents counts, and the TCP payload that they send.",
+        ..section(
+            "key-watches",
+            "one change in a folder to 100 watchers of `WatchKeys`",
+            &["etcd", "ss"],
+            key_watches::run,
         )
     },
     section("writes", "writes through a sidecar, 3 servers, durable", &["wrk"], writes::run),

@@ -3,6 +3,7 @@
 pub mod churn;
 pub mod discovery;
 pub mod fanout;
+pub mod key_watches;
 pub mod kubernetes;
 pub mod mixed;
 pub mod propagation;
