@@ -149,7 +149,7 @@ impl Agent {
             streams_per_client: 1000,
             memory_per_client: 1 << 30,
         };
-        GrpcServer::start(applications).serve(listener, None);
+        GrpcServer::start(applications).serve(listener, None, lictor_grpc::KeyGuard::default());
 
         let mut proxy = Proxy::new(lictor_proxy::Node {
             reads: reads.clone(),

@@ -70,7 +70,7 @@ mod service;
 mod tls;
 mod token;
 
-/// The messages of `lictor.v1`.
+/// The messages of `lictor.v1`. Releases add fields, so end a struct expression with `..Default::default()`.
 pub use lictor_proto::v1;
 
 pub use self::{

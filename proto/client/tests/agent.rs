@@ -107,7 +107,7 @@ impl Registry {
             streams_per_client: usize::MAX,
             memory_per_client: usize::MAX,
         })
-        .serve(listener, None);
+        .serve(listener, None, lictor_grpc::KeyGuard::default());
         tasks
     }
 }

@@ -1,9 +1,10 @@
 //! `lictor-client` watches keys, another datacenter and a prepared query, and says what an older agent lacks.
 
-use std::{fmt::Debug, time::Duration};
+use std::{fmt::Debug, fs, time::Duration};
 
 use lictor_client::{Config, Endpoints, KeyChange, KeySnapshot, Keys, Service, State, WatchedKeys};
 use lictor_tests::{agent::Agent, cluster::Cluster, former, wait};
+use rustix::process::Signal;
 use serde_json::json;
 use tokio::{runtime::Runtime, sync::watch::Receiver};
 
@@ -95,6 +96,36 @@ fn a_copy_of_keys_follows_transactions_restarts_and_restores() {
     let stranger = config(&cluster.sidecars[0]).token("5ca1ab1e-0000-4000-8000-00000000dead");
     let refused = lictor_client::Agent::new(&stranger).unwrap().watch_keys(Keys::named("app/a"));
     assert!(until(&refused, |current| has_trouble(current.trouble.as_ref(), "one with key:read")).snapshot.is_none());
+}
+
+#[test]
+fn keys_are_not_more_open_than_over_http() {
+    let mut cluster = Cluster::init(1, 0);
+    let runtime = Runtime::new().unwrap();
+    let _context = runtime.enter();
+    let folder = cluster.files().directory().join(cluster.servers[0].address(0).ip().to_string());
+    let server = &mut cluster.servers[0];
+    let settings = r#"
+        ports { http = -1, https = 8501 }
+        http_config { block_endpoints = ["/v1/kv/secret/"] }
+    "#;
+    fs::write(folder.join("z-http.hcl"), settings).unwrap();
+    server.kill();
+    server.start();
+
+    let anonymous = lictor_client::Agent::new(&config(server)).unwrap();
+    snapshot_with(&anonymous.watch_keys(Keys::with_prefix("app/")), 0);
+    let blocked = client(server).watch_keys(Keys::named("secret/a"));
+    until(&blocked, |current| has_trouble(current.trouble.as_ref(), "http_config.block_endpoints"));
+
+    fs::write(folder.join("z-tls.hcl"), "tls { https { verify_incoming = true } }").unwrap();
+    server.signal(Signal::HUP);
+    wait::until("a refusal", LIMIT, || {
+        let watch = anonymous.watch_keys(Keys::with_prefix("app/"));
+        let first = until(&watch, |current| current.snapshot.is_some() || current.trouble.is_some());
+        wait::ensure(has_trouble(first.trouble.as_ref(), "more open than the agent's HTTP"), || format!("{first:?}"))
+    });
+    snapshot_with(&client(server).watch_keys(Keys::with_prefix("app/")), 0);
 }
 
 #[test]

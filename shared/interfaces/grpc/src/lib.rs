@@ -20,6 +20,7 @@
 mod chunks;
 mod consul;
 mod feed;
+mod key_guard;
 mod key_watch;
 mod lookup_watch;
 mod memory;
@@ -63,6 +64,7 @@ use self::{
     xds::{DiscoveryService, ServiceLists},
 };
 pub use self::{
+    key_guard::{HttpReach, KeyGuard},
     key_watch::MAX_KEY_BYTES,
     selection::{MAX_NAME_BYTES, MAX_RESOLVED, MAX_TAGS},
     service::{MAX_STREAMS, RegistryService},
@@ -125,8 +127,9 @@ impl GrpcServer {
     }
 
     /// Serves a listener, with TLS if given, until the tasks of the node stop.
-    pub fn serve(&self, listener: TcpListener, tls: Option<Arc<Tls>>) {
-        let serving = listen(listener, tls, self.services.clone(), self.acceptor.clone(), self.tasks.stopping());
+    pub fn serve(&self, listener: TcpListener, tls: Option<Arc<Tls>>, key_guard: KeyGuard) {
+        let services = Services { registry: self.services.registry.guarded_by(key_guard), ..self.services.clone() };
+        let serving = listen(listener, tls, services, self.acceptor.clone(), self.tasks.stopping());
         self.tasks.spawn("gRPC", serving);
     }
 }

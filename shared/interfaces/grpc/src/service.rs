@@ -33,6 +33,7 @@ use uuid::Uuid;
 
 use crate::{
     feed::{Feed, Feeds},
+    key_guard::KeyGuard,
     key_watch::{self, KeyWatch},
     lookup_watch::Lookup,
     outbox::Outbox,
@@ -62,6 +63,7 @@ pub struct StreamPermits {
 #[derive(Clone)]
 pub struct RegistryService {
     inner: Arc<Inner>,
+    key_guard: Arc<KeyGuard>,
 }
 
 struct Inner {
@@ -87,7 +89,12 @@ impl RegistryService {
             nodes: Feeds::default(),
             names: Feeds::default(),
         };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), key_guard: Arc::default() }
+    }
+
+    /// The same service, for one port.
+    pub(crate) fn guarded_by(&self, key_guard: KeyGuard) -> Self {
+        Self { inner: self.inner.clone(), key_guard: Arc::new(key_guard) }
     }
 
     /// Admits a caller to a stream.
@@ -122,6 +129,8 @@ impl RegistryService {
 struct Caller {
     client: Claimant,
     token: Credential,
+    /// Whether it has sent a token, and access control has verified it.
+    has_own_token: bool,
     accessor: Option<Uuid>,
     rights: Arc<Rights>,
 }
@@ -153,12 +162,14 @@ impl Inner {
             let (scheme, token) = text(AUTHORIZATION)?.split_once(' ')?;
             scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
         };
-        let token = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
-        let token = token.or(&self.reads.authority.own().default);
+        let sent = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
+        let has_sent_token = !sent.is_none();
+        let token = sent.or(&self.reads.authority.own().default);
 
         let client = ConnectInfo::claimant(request.extensions());
         let identity = self.reads.authority.identify_for(&token, client).await.map_err(denied)?;
-        Ok(Caller { token, accessor: identity.accessor, rights: identity.rights.clone(), client })
+        let has_own_token = has_sent_token && identity.accessor.is_some() && !identity.is_anonymous();
+        Ok(Caller { token, has_own_token, accessor: identity.accessor, rights: identity.rights.clone(), client })
     }
 
     fn refuse_other_datacenter(&self, requested: &str) -> Result<(), Status> {
@@ -356,6 +367,7 @@ impl Registry for RegistryService {
         let WatchKeysRequest { subject, datacenter, resume } = request.into_inner();
         inner.refuse_other_datacenter(&datacenter)?;
         let subject = key_watch::subject(subject)?;
+        self.key_guard.check(&subject, caller.has_own_token)?;
         subject.require_read(&inner.reads.authority, &caller.rights).map_err(denied)?;
 
         let stream_permits = inner.stream_permits(caller.client, Watching::default())?;

@@ -1,6 +1,7 @@
 //! The sockets of all interfaces. They are bound before the node joins, and served when it is ready. A port that cannot be bound then
 //! is served as soon as it can.
 
+mod http_reach;
 mod ports;
 mod reservation;
 
@@ -10,12 +11,12 @@ use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
 use lictor_config::{Config, service_proxy::ServiceProxy};
 use lictor_dns::{DnsServer, Responder};
-use lictor_grpc::{Applications, GrpcServer};
+use lictor_grpc::{Applications, GrpcServer, KeyGuard};
 use lictor_http::{HttpInterface, LocalReads};
 use lictor_net::{listeners::Listeners, tls::Tls};
 use lictor_proxy::Proxy;
 
-use self::ports::Bound;
+use self::{http_reach::http_reach, ports::Bound};
 pub(crate) use self::{
     ports::{Port, cluster_addresses},
     reservation::Reservation,
@@ -100,6 +101,7 @@ pub(super) struct Serving {
     dns: DnsServer,
     responder: Arc<Responder>,
     grpc: GrpcServer,
+    blocked_paths: Vec<String>,
     proxy: Proxy,
     tasks: Tasks,
 }
@@ -139,6 +141,7 @@ impl Serving {
             dns: DnsServer::new(dns.clone()),
             responder: dns.clone(),
             grpc,
+            blocked_paths: config.http_access.blocked.clone(),
             proxy,
             tasks: tasks.clone(),
         };
@@ -203,7 +206,10 @@ impl Serving {
                 Bound::Http(listener) => {
                     self.tasks.spawn("HTTP", lictor_http::serve(self.http.clone(), listener, self.tasks.clone()));
                 }
-                Bound::Grpc(listener, tls) => self.grpc.serve(listener, tls),
+                Bound::Grpc(listener, tls) => {
+                    let http = http_reach(&port, &self.known, &self.tls);
+                    self.grpc.serve(listener, tls, KeyGuard { blocked_paths: self.blocked_paths.clone(), http });
+                }
                 Bound::Proxy(bound) if service_proxy::IS_BUILT => {
                     if let Err(error) = self.proxy.serve(bound, &mut self.listeners) {
                         self.left_out.push((port.clone(), port.part().fault(&error)));

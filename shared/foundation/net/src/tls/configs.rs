@@ -46,8 +46,10 @@ pub struct TlsConfigs {
     /// For outgoing connections to servers.
     pub rpc_client: Option<Arc<ClientConfig>>,
     pub https: Option<Arc<ServerConfig>>,
+    pub https_verifies: bool,
     /// For gRPC with TLS.
     pub grpc: Option<Arc<ServerConfig>>,
+    pub grpc_verifies: bool,
     pub dns_tls: Option<Arc<ServerConfig>>,
     pub dns_https: Option<Arc<ServerConfig>>,
     pub dns_quic: Option<Arc<ServerConfig>>,
@@ -78,9 +80,11 @@ impl TlsConfigs {
         }
         if let Some(https) = &settings.https {
             configs.https = configs.config_for_clients(Port::Https, https, issued, &[HTTP2, HTTP1]);
+            configs.https_verifies = https.verify_incoming;
         }
         if let Some(grpc) = &settings.grpc {
             configs.grpc = configs.config_for_clients(Port::Grpc, grpc, issued, &[HTTP2]);
+            configs.grpc_verifies = grpc.verify_incoming;
         }
         if let Some(dns) = &settings.dns {
             configs.dns_tls = configs.config_for_clients(Port::DnsTls, dns, issued, &[DNS]);
@@ -131,7 +135,9 @@ impl TlsConfigs {
             file_ca_verifier: if self.rpc.is_some() { self.file_ca_verifier } else { old.file_ca_verifier.clone() },
             rpc: keep_if_enabled(self.rpc, &old.rpc),
             rpc_client: keep_if_enabled(self.rpc_client, &old.rpc_client),
+            https_verifies: if self.https.is_some() { self.https_verifies } else { old.https_verifies },
             https: self.https.or_else(|| old.https.clone()),
+            grpc_verifies: if self.grpc.is_some() { self.grpc_verifies } else { old.grpc_verifies },
             grpc: self.grpc.or_else(|| old.grpc.clone()),
             dns_tls: self.dns_tls.or_else(|| old.dns_tls.clone()),
             dns_https: self.dns_https.or_else(|| old.dns_https.clone()),

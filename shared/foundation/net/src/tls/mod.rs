@@ -280,6 +280,16 @@ impl Tls {
         self.configs.load().rpc_verifies
     }
 
+    /// Whether HTTPS requires a client certificate.
+    pub fn https_verifies(&self) -> bool {
+        self.configs.load().https_verifies
+    }
+
+    /// Whether gRPC with TLS requires a client certificate.
+    pub fn grpc_verifies(&self) -> bool {
+        self.configs.load().grpc_verifies
+    }
+
     /// Whether connections to servers use TLS.
     pub fn connects_with_tls(&self) -> bool {
         self.configs.load().rpc_client.is_some()

@@ -328,7 +328,7 @@ settings! {
         /// network.
         http_write_from: Vec<SmolStr>, "http_config.allow_write_http_from" "-allow-write-http-from", NETWORKS, RESTART,
             words("all networks");
-        /// Requests are refused with status 403 if their path begins with one of these.
+        /// Requests are refused with status 403 if their path begins with one of these. So are watches of such keys by gRPC.
         http_block_endpoints: Vec<String>, "http_config.block_endpoints",
             STRINGS.format_as("list of paths", "[\"/v1/x\"]"), RESTART;
         /// Headers to add to every response. `Access-Control-Allow-Origin` also lets web pages of that origin write.

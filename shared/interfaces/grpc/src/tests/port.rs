@@ -39,7 +39,7 @@ async fn served_with(world: &World, connections: Connections, streams_per_client
         streams_per_client,
         memory_per_client: usize::MAX,
     })
-    .serve(listener, None);
+    .serve(listener, None, crate::KeyGuard::default());
     (address, Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap())
 }
 
