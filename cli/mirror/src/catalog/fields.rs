@@ -181,6 +181,10 @@ pub(super) fn service_item(mut service: Row, release: Release) -> Item {
 }
 
 pub(super) fn check_item(mut check: Row, release: Release) -> Item {
+    if check.contains_key("Tagging") {
+        // consul-esm would run it as a check of the health. The tag is copied with the service.
+        check.remove("Definition");
+    }
     if let Some(Value::Object(definition)) = check.get_mut("Definition") {
         // Consul returns this one duration in nanoseconds.
         if let Some(nanoseconds) = definition.get("TTL").and_then(Value::as_u64) {
@@ -213,6 +217,12 @@ mod tests {
         for name in row(json!(CheckDefinition::default())).keys() {
             assert!(listed.contains(&fold(name)), "{name}");
         }
+    }
+
+    #[test]
+    fn a_check_with_a_tag_is_copied_without_its_definition() {
+        let check = json!({"Status": "passing", "Tagging": {"Tag": "a"}, "Definition": {"TCP": "db:1", "Tag": "a"}});
+        assert_eq!(check_item(row(check), (1, 21)).content, r#"{"Status":"passing"}"#);
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
-    level::{ClusterLevel, Feature},
+    level::Feature,
     model::{Check, CheckDefinition, CheckTag, Key, Node, SERF_HEALTH, SERVER_SERVICE, Service},
     state::State,
 };
@@ -33,7 +33,7 @@ impl LocalTable {
         }
         for check in self.checks.values() {
             let found = state.node_check(&self.node.name, &check.row.id);
-            if found.is_none_or(|found| check_differs(check, found, state.level(), now)) {
+            if found.is_none_or(|found| check_differs(check, found, state, now)) {
                 groups.insert(group_of(&check.row));
             }
         }
@@ -44,10 +44,6 @@ impl LocalTable {
 
     /// The commands that make a group in the view match the local table, in order; empty if it matches.
     pub(super) fn commands(&self, group: &Key, state: &State, now: Instant) -> Vec<Command> {
-        self.commands_at(state.level(), group, state, now)
-    }
-
-    fn commands_at(&self, level: ClusterLevel, group: &Key, state: &State, now: Instant) -> Vec<Command> {
         let mut commands = Vec::new();
         let node = &self.node.name;
         let found = state.node_service(node, group.as_str());
@@ -67,10 +63,10 @@ impl LocalTable {
             Service { tags, ..Service::clone(wanted) }
         });
         let differs = |check: &&LocalCheck| {
-            state.node_check(node, &check.row.id).is_none_or(|found| check_differs(check, found, level, now))
+            state.node_check(node, &check.row.id).is_none_or(|found| check_differs(check, found, state, now))
         };
         let checks: Vec<Check> =
-            self.checks_of(group).filter(differs).map(|check| storable(&check.row, level).into_owned()).collect();
+            self.checks_of(group).filter(differs).map(|check| storable(&check.row, state).into_owned()).collect();
 
         // Groups are written concurrently, so the first write must create a missing node.
         let update_node = state.node(node).is_none() || (is_node_group(group) && self.node_differs(state));
@@ -83,10 +79,10 @@ impl LocalTable {
         commands
     }
 
-    /// The commands that give a group its wanted state in this node's view, whatever state it has. They remove no single check.
+    /// The commands that give a group its wanted state, whatever state it has. They remove no single check.
     pub(super) fn unconditional_commands(&self, group: &Key, now: Instant) -> Vec<Command> {
         if is_node_group(group) || self.services.contains_key(group) {
-            return self.commands_at(ClusterLevel::SUPPORTED, group, &State::default(), now);
+            return self.commands(group, &State::default(), now);
         }
         vec![Command::Deregister(Deregistration::Service(self.node.name.clone(), group.as_str().into()))]
     }
@@ -168,27 +164,27 @@ fn placement_differs<T: Default + PartialEq>(wanted: &T, found: &T, state: &Stat
     wanted != found && (state.level().has(Feature::Placement) || *found != T::default())
 }
 
-/// The row that servers of this level can store. The check has its effect nevertheless, because this agent runs it.
-pub(super) fn storable(check: &Check, level: ClusterLevel) -> Cow<'_, Check> {
-    let extended = check.runs.as_deref().filter(|runs| runs.has_tag_or_expectations());
-    match extended {
-        Some(runs) if !level.has(Feature::TagChecks) => {
-            let reduced = CheckDefinition {
-                expect_status: Vec::new(),
-                expect_body: SmolStr::default(),
-                tag: SmolStr::default(),
-                ..runs.clone()
-            };
-            Cow::Owned(Check { tag: None, runs: Some(Box::new(reduced)), ..check.clone() })
-        }
-        _ => Cow::Borrowed(check),
-    }
+/// The row to write to the servers of this state.
+pub(super) fn storable<'a>(check: &'a Check, state: &State) -> Cow<'a, Check> {
+    if state.is_known_to_lack(Feature::TagChecks) { without_newer_fields(check) } else { Cow::Borrowed(check) }
+}
+
+/// The row as servers below the level of tags store it. The check has its effect nevertheless, because this agent runs it.
+fn without_newer_fields(check: &Check) -> Cow<'_, Check> {
+    let Some(runs) = check.runs.as_deref().filter(|runs| runs.has_tag_or_expectations()) else {
+        return Cow::Borrowed(check);
+    };
+    let [expect_body, tag] = <[SmolStr; 2]>::default();
+    let reduced = CheckDefinition { expect_status: Vec::new(), expect_body, tag, ..runs.clone() };
+    Cow::Owned(Check { tag: None, runs: Some(Box::new(reduced)), ..check.clone() })
 }
 
 /// If only the output differs, the check is written when `output_due` has passed.
-fn check_differs(wanted: &LocalCheck, found: &Check, level: ClusterLevel, now: Instant) -> bool {
+fn check_differs(wanted: &LocalCheck, found: &Check, state: &State, now: Instant) -> bool {
     let output_counts = wanted.output_due.is_some_and(|due| due <= now);
-    let wanted = &*storable(&wanted.row, level);
+    // Older servers drop the newer fields, so writing them again would never end.
+    let has_all_fields = state.level().has(Feature::TagChecks) || found.any_definition().has_tag_or_expectations();
+    let wanted = if has_all_fields { Cow::Borrowed(&*wanted.row) } else { without_newer_fields(&wanted.row) };
     wanted.id != found.id
         || wanted.name != found.name
         || !wanted.decides_as(found)

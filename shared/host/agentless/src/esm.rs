@@ -49,8 +49,8 @@ pub(crate) fn relies_on_pings(state: &State, node: &Node, counts: impl Fn(&str) 
     services.peek().is_none() || services.any(|service| counts(&service.name) && !is_checked(service.id.key()))
 }
 
-/// A UDP check passes without a response.
+/// A UDP check passes without a response, and one with a tag always does.
 fn notices_silence(check: &Check) -> bool {
     let definition = check.any_definition();
-    RemoteCheck::of(definition).is_some() && kind_name(definition) != "udp"
+    RemoteCheck::of(definition).is_some() && kind_name(definition) != "udp" && check.tag.is_none()
 }

@@ -69,6 +69,8 @@ pub struct Versions {
 
 /// How long a request waits for this node's own registration.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(5);
+/// How long a view may lack the cluster's level: a sidecar learns it from a heartbeat, and a new cluster first has to rise.
+const LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 /// The settings of the HTTP interface.
 #[derive(Clone, Debug)]
@@ -311,17 +313,20 @@ impl Context {
 
     /// Whether the leader confirms that the cluster's level is below that of a feature.
     pub(super) async fn lacks(&self, feature: Feature) -> bool {
-        self.reads.require(Mode::Leader).await.is_ok() && !self.reader.load().level().has(feature)
+        if self.reader.load().level().has(feature) || self.reads.require(Mode::Leader).await.is_err() {
+            return false;
+        }
+        let own_node = Topic::Node(Key::new(&self.settings.identity.node_name));
+        self.wait_until(own_node, LEVEL_WAIT, |state| state.level_rise().is_some()).await;
+        !self.reader.load().level().has(feature)
     }
 
     /// Refuses definitions of checks that the servers cannot store. An older leader would drop their fields without an error.
     pub(super) async fn require_level_for(&self, definitions: &[&CheckDefinition]) -> Result<(), Failure> {
-        // A new cluster gets its level before its settings for autopilot.
-        let may_lack = |state: &State| state.autopilot().is_some() && !state.level().has(Feature::TagChecks);
         let needs_level = definitions.iter().any(|definition| definition.has_tag_or_expectations());
-        if needs_level && may_lack(&self.reader.load()) && self.lacks(Feature::TagChecks).await {
+        if needs_level && self.lacks(Feature::TagChecks).await {
             return Err(Failure::BadRequest(format!(
-                "Invalid check: Tag, ExpectStatus and ExpectBody need {} (finish the upgrade: lictor operator upgrade)",
+                "Invalid check: Tag, ExpectStatus and ExpectBody need {} (finish the upgrade: lictor operator upgrade status)",
                 Feature::TagChecks.level()
             )));
         }

@@ -45,7 +45,13 @@ type Content = BTreeMap<String, KeyValue>;
 
 #[derive(Default)]
 pub struct KeyWatches {
-    watchers: Mutex<Vec<(usize, Subject, Arc<Mutex<Watcher>>)>>,
+    attached: Mutex<Vec<Attached>>,
+}
+
+struct Attached {
+    agent: usize,
+    subject: Subject,
+    watcher: Arc<Mutex<Watcher>>,
 }
 
 #[derive(Default)]
@@ -72,7 +78,7 @@ impl Workload for KeyWatches {
         for subject in SUBJECTS {
             let shared = shared.clone();
             let watcher = Arc::<Mutex<Watcher>>::default();
-            locked(&self.watchers).push((agent, subject, watcher.clone()));
+            locked(&self.attached).push(Attached { agent, subject, watcher: watcher.clone() });
             thread::spawn(move || {
                 loop {
                     let address = shared.timeline().members[agent].address;
@@ -102,7 +108,7 @@ impl Workload for KeyWatches {
     }
 
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
-        for (agent, subject, watcher) in locked(&self.watchers).iter() {
+        for Attached { agent, subject, watcher } in locked(&self.attached).iter() {
             let node = &installation.nodes[*agent];
             // The previous release lacks the call, also as a sidecar's server.
             let is_older = node.runs_previous_release || !installation.older_servers(node.datacenter).is_empty();
@@ -129,7 +135,7 @@ impl Workload for KeyWatches {
 
     fn judge(&self, installation: &Installation, _: &Timeline) -> Result<usize, Violation> {
         let mut steps = 0;
-        for (agent, (prefix, _), watcher) in locked(&self.watchers).iter() {
+        for Attached { agent, subject: (prefix, _), watcher } in locked(&self.attached).iter() {
             let mut watcher = locked(watcher);
             steps += mem::take(&mut watcher.steps);
             // A mirror copies lost keys back one by one.

@@ -156,7 +156,7 @@ pub(super) struct LocalCheck {
     ttl_ends: Option<Instant>,
     /// Whether a result has set the status since the registration. After that, the thresholds apply.
     has_result: bool,
-    /// Whether the check has lost its status with the earlier process, and gets a run ahead of its schedule.
+    /// Whether the check gets a run ahead of its schedule: it has a tag, or has lost its status with the earlier process.
     pub(super) runs_immediately: bool,
     streak: check::Streak,
 }
@@ -439,6 +439,8 @@ impl LocalTable {
         let key = row.id.key();
         let is_reported = kind.is_some_and(CheckKind::is_reported);
         let ttl = row.runs.as_ref().filter(|_| is_reported).map(|runs| runs.ttl);
+        // The registry may still have the tag of an earlier process.
+        let runs_immediately = row.tag.is_some() && !row.any_definition().interval.is_zero();
         let check = LocalCheck {
             row: Arc::new(row),
             kind,
@@ -450,7 +452,7 @@ impl LocalTable {
             critical_since: None,
             ttl_ends: ttl.and_then(|ttl| now.checked_add(ttl)),
             has_result: false,
-            runs_immediately: false,
+            runs_immediately,
             streak: check::Streak::default(),
         };
 

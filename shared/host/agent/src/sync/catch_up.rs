@@ -92,8 +92,8 @@ impl EarlyResults {
             let sent = self.0.get(&check.id.key()).map_or(Some(Status::Passing), |result| result.status);
             sent != check.result() && (has_node || !is_node_group(&group_of(check)))
         };
-        let level = agent.inner.reader.base().level();
-        agent.inner.local().own_results().filter(is_changed).map(|check| storable(check, level).into_owned()).collect()
+        let base = agent.inner.reader.base();
+        agent.inner.local().own_results().filter(is_changed).map(|check| storable(check, &base).into_owned()).collect()
     }
 }
 

@@ -135,3 +135,18 @@ async fn the_tag_outlives_a_crash_but_no_reboot() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_view_that_does_not_know_its_level_keeps_the_tag() {
+    let registry = registry_at(ClusterLevel::V5);
+    let (agent, _tasks) = started(&registry).await;
+    register(&agent, &db(json!({"TTL": "1h"}))).await;
+    report(&agent, Status::Passing).await;
+
+    let mut view = State::clone(&registry.reader.base());
+    view.set_level(ClusterLevel::V2);
+    let commands = |agent: &Agent| agent.inner.local().commands(&Key::new("db"), &view, Instant::now());
+    assert_eq!(commands(&agent), []);
+    report(&agent, Status::Critical).await;
+    assert_eq!(commands(&agent)[0].check_definitions()[0].tag, "primary");
+}

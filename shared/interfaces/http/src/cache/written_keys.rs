@@ -2,7 +2,7 @@
 
 use lictor_registry::{
     command::{Command, KeyCommand, Operation, SessionCommand, TimelineCommand},
-    model::{Status, timeline::Scope},
+    model::{Check, timeline::Scope},
 };
 
 #[derive(Debug, Default)]
@@ -18,9 +18,7 @@ impl WrittenKeys {
             Command::Key(command) => Self::of_scope(scope_of(command)),
             Command::Timeline(TimelineCommand::Purge(scope)) => Self::of_scope(scope.clone()),
             Command::Session(SessionCommand::Destroy(_)) | Command::Deregister(_) => Self::of_sessions(true),
-            Command::Register(registration) => {
-                Self::of_sessions(registration.checks.iter().any(|check| check.status == Status::Critical))
-            }
+            Command::Register(registration) => Self::of_sessions(registration.checks.iter().any(Check::ends_sessions)),
             Command::Transaction(operations) => Self::of_operations(operations),
             _ => Self::default(),
         }

@@ -68,6 +68,11 @@ impl Check {
         self.tag.as_ref().map_or(Some(self.status), |tag| tag.result)
     }
 
+    /// Whether no session can be bound to it: it is critical, or gives no tag.
+    pub fn ends_sessions(&self) -> bool {
+        self.tag.as_ref().map_or(self.status == Status::Critical, |tag| tag.result != Some(Status::Passing))
+    }
+
     pub fn set_result(&mut self, result: Status) {
         match &mut self.tag {
             Some(tag) => tag.result = Some(result),

@@ -121,7 +121,7 @@ impl State {
             self.register_node(node, existing.as_deref(), changes);
         }
         if let Some(service) = &registration.service {
-            self.register_service(&node.name, service, changes);
+            self.register_service(&node.name, service, &registration.checks, changes);
         }
         for check in &registration.checks {
             if !self.is_held_by_drain(&node.name, &check.id) {
@@ -176,11 +176,11 @@ impl State {
         self.change(Row::Node(Arc::new(row)), changes);
     }
 
-    fn register_service(&mut self, node: &NodeName, service: &Service, changes: &mut Changes) {
+    fn register_service(&mut self, node: &NodeName, service: &Service, checks: &[Check], changes: &mut Changes) {
         let mut row =
             Service { node: node.clone(), create_index: self.index, modify_index: self.index, ..service.clone() };
+        row.tags = self.tags_with_checks(&row, checks);
         let old = self.node_service(node, &row.id);
-        row.tags = self.tags_with_checks(&row, old);
         // Under the same name, the same drains select it. Copy their weight, because a sidecar that applies its pending
         // commands has no drains.
         let same_name = old.filter(|old| old.name.key() == row.name.key());

@@ -22,15 +22,20 @@ impl State {
             .collect()
     }
 
-    /// The tags of an instance that is registered with those in its row.
-    pub(super) fn tags_with_checks(&self, service: &Service, old: Option<&Arc<Service>>) -> Vec<SmolStr> {
-        let present = old.map_or(&[][..], |old| &old.tags);
-        CheckTag::apply(&service.tags, &self.check_tags(service), present).into_owned()
+    /// The tags of an instance that is registered with those in its row, before the `checks` of that registration.
+    pub(super) fn tags_with_checks(&self, service: &Service, checks: &[Check]) -> Vec<SmolStr> {
+        if let Some(old) = self.node_service(&service.node, &service.id) {
+            return CheckTag::apply(&service.tags, &self.check_tags(service), &old.tags).into_owned();
+        }
+        let own = checks.iter().filter(|check| check.service_id.key() == service.id.key());
+        let decided: Vec<&CheckTag> = own.filter_map(|check| check.tag.as_deref()).collect();
+        CheckTag::others(&service.tags, &decided).into_owned()
     }
 
     /// Lictor runs a definition from the catalog only on an external node. Elsewhere, its tag or expectations would have no effect.
     pub(super) fn refuse_unchecked_node(&self, registration: &Registration, check: &Check) -> Result<(), Refusal> {
-        if !check.definition.has_tag_or_expectations() || check.kind == SESSION {
+        let follows_session = check.kind == SESSION && !check.definition.session_name.is_empty();
+        if !check.definition.has_expectations() && (check.definition.tag.is_empty() || follows_session) {
             return Ok(());
         }
         let kept = self.node(&registration.node.name).filter(|_| registration.skip_node_update);
@@ -62,6 +67,8 @@ impl State {
 pub(super) fn complete_result(row: &mut Check, old: Option<&Check>) {
     if row.result().is_none() {
         row.set_result(Status::Critical);
-        old.into_iter().for_each(|old| row.continue_from(old));
+        if let Some(old) = old {
+            row.continue_from(old);
+        }
     }
 }

@@ -15,6 +15,11 @@ impl State {
         }
     }
 
+    /// Whether the level is certainly below that of a feature. A sidecar that has just received or loaded its state cannot tell.
+    pub fn is_known_to_lack(&self, feature: Feature) -> bool {
+        self.level_rise().is_some_and(|rise| !rise.level.has(feature))
+    }
+
     /// The latest rise of the level.
     pub fn level_rise(&self) -> Option<&LevelRise> {
         self.rise.as_deref()

@@ -117,7 +117,7 @@ impl State {
         let node = self.node(&session.node).ok_or(Refusal::MissingNode)?.name.clone();
         for id in session.checks() {
             let check = self.node_check(&node, id).ok_or_else(|| Refusal::MissingCheck(id.clone()))?;
-            if check.status == Status::Critical && !self.follows_sessions(check) {
+            if check.ends_sessions() && !self.follows_sessions(check) {
                 return Err(Refusal::CriticalCheck(id.clone()));
             }
         }
@@ -168,7 +168,7 @@ impl State {
     /// Ends the sessions that depend on this row, after the row has changed.
     pub(super) fn end_sessions_of(&mut self, row: &Row, changes: &mut Changes) {
         let (node, group) = match row {
-            Row::Check(check) if check.status == Status::Critical => (&check.node, Group::WithCheck(check.id.key())),
+            Row::Check(check) if check.ends_sessions() => (&check.node, Group::WithCheck(check.id.key())),
             Row::CheckGone(node, id) => (node, Group::WithCheck(id.key())),
             Row::NodeGone(node) => (node, Group::All),
             _ => return,

@@ -1,15 +1,23 @@
 //! What an HTTP check expects of a response: `expect_status` and `expect_body`.
 
+use std::time::Duration;
+
 use http::{Method, StatusCode};
 use lictor_base::text::beginning;
 use lictor_filter::{InvalidPattern, MAX_TEXT_BYTES, Pattern};
 use lictor_registry::model::{CheckDefinition, Status};
-use tokio::task::spawn_blocking;
+use smol_str::SmolStr;
+use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
+use super::body::KeptBody;
 use crate::check::kind_name;
 
 /// The part of a body that is searched, in bytes after decompression.
 pub(super) const SEARCHED_BYTES: usize = 256 << 10;
+/// Nearly all pages about health are shorter.
+const SHORT_BYTES: usize = 4 << 10;
+/// The time for a search, with the wait for its turn.
+const SEARCH_LIMIT: Duration = Duration::from_secs(5);
 /// The part of an expression that a message quotes.
 const QUOTED_BYTES: usize = 200;
 
@@ -24,7 +32,7 @@ pub enum InvalidExpectation {
     Head,
     #[error("ExpectBody has {0} bytes (at most {MAX_TEXT_BYTES})")]
     Length(usize),
-    #[error("ExpectBody {0:?} is no valid regular expression: {1} (write \\ before a special character)")]
+    #[error("ExpectBody {0:?} is no valid regular expression: {1}")]
     Expression(String, InvalidPattern),
 }
 
@@ -58,39 +66,66 @@ pub(super) fn expects_redirect(definition: &CheckDefinition) -> bool {
     definition.expect_status.iter().any(|code| (300..400).contains(code))
 }
 
-/// The status for a response with this code and this beginning of its body.
-///
-/// # Errors
-/// What the check has expected instead.
-pub(super) async fn judge(definition: &CheckDefinition, code: StatusCode, body: Vec<u8>) -> Result<Status, String> {
+/// How a response differs from what the check expects.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Mismatch {
+    #[error("expected the status {0}")]
+    Status(String),
+    #[error("expected a body that matches `{0}`")]
+    Body(String),
+    #[error("expected a body that matches `{expression}` in its first {bytes} bytes")]
+    PartOfBody { expression: String, bytes: usize },
+    #[error("the search for ExpectBody has not ended in {SEARCH_LIMIT:?}: simplify it, or shorten the body")]
+    SlowSearch,
+}
+
+/// The status for a response with this code and this body.
+pub(super) async fn judge(definition: &CheckDefinition, code: StatusCode, body: &KeptBody) -> Result<Status, Mismatch> {
     let status = match &definition.expect_status[..] {
         [] if code.is_success() => Status::Passing,
         [] if code == StatusCode::TOO_MANY_REQUESTS => Status::Warning,
-        [] => return Ok(Status::Critical),
+        [] if !definition.has_expectations() => Status::Critical,
+        [] => return Err(Mismatch::Status("2xx".into())),
         codes if codes.contains(&code.as_u16()) => Status::Passing,
-        codes => {
-            let codes: Vec<_> = codes.iter().map(ToString::to_string).collect();
-            return Err(format!("the status {}", codes.join(" or ")));
-        }
+        codes => return Err(Mismatch::Status(Vec::from_iter(codes.iter().map(ToString::to_string)).join(" or "))),
     };
     if definition.expect_body.is_empty() {
         return Ok(status);
     }
 
-    let is_cut = body.len() >= SEARCHED_BYTES;
-    let expression = definition.expect_body.clone();
-    // A search takes time in proportion to the expression times the body.
-    if spawn_blocking(move || matches(&expression, &body)).await.unwrap_or(false) {
-        return Ok(status);
+    let searching = timeout(SEARCH_LIMIT, search(definition.expect_body.clone(), body));
+    let expression = beginning(&definition.expect_body, QUOTED_BYTES).to_owned();
+    match searching.await.ok().flatten() {
+        Some(true) => Ok(status),
+        Some(false) if body.is_head_whole() => Err(Mismatch::Body(expression)),
+        Some(false) => Err(Mismatch::PartOfBody { expression, bytes: body.head.len() }),
+        None => Err(Mismatch::SlowSearch),
     }
-    let part = if is_cut { format!(" in its first {} KiB", SEARCHED_BYTES >> 10) } else { String::new() };
-    Err(format!("a body that matches `{}`{part}", beginning(&definition.expect_body, QUOTED_BYTES)))
+}
+
+/// A search takes time in proportion to the expression times the body, and cannot be interrupted. So searches take turns on
+/// two threads, and short bodies never wait for long ones.
+async fn search(expression: SmolStr, body: &KeptBody) -> Option<bool> {
+    static SHORT_SEARCHES: Semaphore = Semaphore::const_new(1);
+    static LONG_SEARCHES: Semaphore = Semaphore::const_new(1);
+    let searches = if body.head.len() <= SHORT_BYTES { &SHORT_SEARCHES } else { &LONG_SEARCHES };
+    let turn = searches.acquire().await.ok()?;
+
+    let mut text = String::from_utf8_lossy(&body.head).into_owned();
+    if !body.is_head_whole() {
+        // `$` must not match where the body was cut.
+        text.push(char::REPLACEMENT_CHARACTER);
+    }
+    let searched = spawn_blocking(move || {
+        let _turn = turn;
+        matches(&expression, &text)
+    });
+    searched.await.ok()
 }
 
 /// `^OK$` also matches a body with a byte order mark or a final line break, which its author may not know of.
-fn matches(expression: &str, body: &[u8]) -> bool {
+fn matches(expression: &str, text: &str) -> bool {
     let Ok(pattern) = Pattern::new(expression) else { return false };
-    let text = String::from_utf8_lossy(body);
     let text = text.trim_start_matches('\u{feff}');
     let trimmed = text.trim_end_matches(['\r', '\n']);
     pattern.is_match(trimmed) || (trimmed.len() < text.len() && pattern.is_match(text))

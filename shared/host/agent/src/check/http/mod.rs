@@ -157,9 +157,9 @@ async fn evaluate(
     // Of a body that is cut off or too slow, the received part counts.
     let _ = timeout_at(deadline, body::read(response, &mut kept)).await;
 
-    let (status, mismatch) = match expectations::judge(definition, code, kept.head).await {
+    let (status, mismatch) = match expectations::judge(definition, code, &kept).await {
         Ok(status) => (status, String::new()),
-        Err(expected) => (Status::Critical, format!(" (expected {expected})")),
+        Err(mismatch) => (Status::Critical, format!(" ({mismatch})")),
     };
     (status, format!("{request}: {}{mismatch} Output: {}", status_line.trim_end(), kept.tail.text()))
 }

@@ -97,6 +97,7 @@ async fn a_response_must_be_what_the_check_expects() {
     let (address, _) = serve("127.0.0.1", |path| {
         let (status, body) = match path {
             "/moved" => return redirect(302, "/200/UP"),
+            "/cut" => return "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nUP".into(),
             "/early" => ("200", format!("{}UP", ".".repeat(expectations::SEARCHED_BYTES - 2))),
             "/late" => ("200", format!("{}UP", ".".repeat(expectations::SEARCHED_BYTES - 1))),
             "/marked" => ("200", "\u{feff}UP\r\n".into()),
@@ -110,13 +111,15 @@ async fn a_response_must_be_what_the_check_expects() {
         ("/200/UP", &[204, 401], "", Critical, "200 X (expected the status 204 or 401) Output: UP"),
         ("/429/UP", &[200], "", Critical, "429 X (expected the status 200)"),
         ("/429/UP", &[], "UP", Warning, "429 X Output"),
-        ("/500/UP", &[], "UP", Critical, "500 X Output"),
+        ("/500/UP", &[], "UP", Critical, "500 X (expected the status 2xx)"),
         ("/503/UP", &[503], "^UP$", Passing, "503 X Output"),
         ("/200/DOWN", &[], "^UP$", Critical, "200 X (expected a body that matches `^UP$`) Output: DOWN"),
         ("/200/UP", &[], r"UP\n", Passing, ""),
         ("/marked", &[], "^UP$", Passing, ""),
         ("/early", &[], "UP", Passing, ""),
-        ("/late", &[], "UP", Critical, "(expected a body that matches `UP` in its first 256 KiB)"),
+        ("/late", &[], "UP", Critical, "(expected a body that matches `UP` in its first 262144 bytes)"),
+        ("/cut", &[], "^UP", Passing, ""),
+        ("/cut", &[], "^UP$", Critical, "in its first 2 bytes"),
         ("/moved", &[302], "", Passing, "302 Moved"),
         ("/moved", &[200], "UP", Passing, "200 X"),
     ] {

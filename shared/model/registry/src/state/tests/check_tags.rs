@@ -2,8 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use uuid::Uuid;
+
 use super::*;
-use crate::model::{CheckDefinition, CheckTag, EXTERNAL_NODE};
+use crate::{
+    command::SessionCommand,
+    model::{CheckDefinition, CheckTag, EXTERNAL_NODE, Session},
+};
 
 fn tag_check(id: &str, service_id: &str, name: &str, result: Option<Status>) -> Check {
     Check { tag: Some(Box::new(CheckTag { name: name.into(), result })), ..check(id, service_id, Status::Passing) }
@@ -23,6 +28,20 @@ fn a_definition_with_a_tag_needs_an_external_node() {
     );
     assert_eq!(log.apply(&register(external, Some(service("db", "db")), vec![role])).outcome, Outcome::Done);
     assert_eq!(log.state.node_service("n", "db").unwrap().tags, [""; 0]);
+}
+
+#[test]
+fn a_session_that_is_bound_to_the_check_ends_with_the_tag() {
+    let session =
+        Session { id: Uuid::from_u128(1), node: "n".into(), service_checks: vec!["role".into()], ..Session::default() };
+    let create = Command::Session(SessionCommand::Create(session.into()));
+    let mut log = Log::new();
+    for (result, sessions) in [(Status::Warning, 0), (Status::Passing, 1), (Status::Warning, 0)] {
+        let role = tag_check("role", "db", "primary", Some(result));
+        log.apply(&register(node("n"), Some(service("db", "db")), vec![role]));
+        log.apply(&create);
+        assert_eq!(log.state.sessions().count(), sessions);
+    }
 }
 
 #[derive(Clone, Debug)]
