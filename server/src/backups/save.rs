@@ -62,7 +62,10 @@ async fn report_omissions(state: Arc<StateWithKeys>) -> Result<Vec<String>, AskE
             Omission::Tokens(tokens) => {
                 tracing::warn!(tokens = tokens.len(), "snapshot for Consul omits tokens whose secrets are unknown");
             }
-            Omission::Thresholds(_) | Omission::TagsAndExpectations(_) | Omission::Drains(_) | Omission::Definitions(_) => {
+            Omission::Thresholds(_)
+            | Omission::TagsAndExpectations(_)
+            | Omission::Drains(_)
+            | Omission::Definitions(_) => {
                 tracing::warn!(reason = %omission, "snapshot for Consul omits fields");
             }
         }
