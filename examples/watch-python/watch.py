@@ -134,9 +134,11 @@ def watch(agent, arguments):
             try:
                 watcher = watcher or new_watcher(Protocol(channel), arguments)
                 for message in watcher.open(agent.metadata()):
-                    was_accepted = True
                     watcher.take(message)
-                    pause, last_trouble = SHORTEST_PAUSE, None
+                    # A heartbeat may precede a refusal by another datacenter.
+                    if not message.HasField("heartbeat"):
+                        was_accepted = True
+                        pause, last_trouble = SHORTEST_PAUSE, None
             except grpc.RpcError as error:
                 # Any change of the token's permissions ends an accepted stream, so only a refused start is final.
                 if error.code() in TOKEN_REFUSALS and not was_accepted:

@@ -14,7 +14,7 @@ const MAX_BYTES: usize = 256 << 20;
 /// The most keys accepted in one step. An agent reaches [`MAX_BYTES`] earlier.
 const MAX_KEYS: usize = MAX_BYTES / 4;
 
-/// A key or a folder. Names are case-sensitive, and are written as after `/v1/kv/`.
+/// A key or a folder. Names are case-sensitive, and have no leading slash: `app/color`.
 #[derive(Clone, Debug)]
 pub struct Keys {
     subject: watch_keys_request::Subject,

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use lictor_base::query::decode_path;
 use lictor_net::tls::Tls;
 use lictor_reads::keys::KeySubject;
 use tonic::Status;
@@ -57,9 +58,10 @@ impl KeyGuard {
 }
 
 fn covers_a_key(blocked: &str, subject: &KeySubject) -> bool {
+    let blocked = decode_path(blocked);
     let path = format!("/v1/kv/{}", subject.name());
     let is_folder = matches!(subject, KeySubject::Prefix(_));
-    path.starts_with(blocked) || (is_folder && blocked.starts_with(&path))
+    path.starts_with(&blocked) || (is_folder && blocked.starts_with(&path))
 }
 
 #[cfg(test)]
@@ -76,6 +78,7 @@ mod tests {
             ("/v1/agent/monitor", prefix(""), true),
             ("/v1/kv/secret/", key("secret/a"), false),
             ("/v1/kv/secret/", key("secret"), true),
+            ("/v1/kv/my%20app/", key("my app/a"), false),
             ("/v1/kv/secret/", prefix("sec"), false),
             ("/v1/kv/secret/", prefix(""), false),
             ("/v1/kv/secret/", prefix("secrets/"), true),
