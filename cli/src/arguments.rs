@@ -27,6 +27,8 @@ use crate::{
         bootstrap::{EnvoyCommand, GrpcCommand},
         catalog::CatalogCommand,
         completion::CompletionFlags,
+        config::ConfigCommand,
+        connect::ConnectCommand,
         debug::DebugFlags,
         doctor::DoctorFlags,
         drain::{DrainFlags, UndrainFlags},
@@ -36,6 +38,7 @@ use crate::{
         hosts::HostsCommand,
         info::InfoFlags,
         init::InitFlags,
+        intention::{CHECK_FAILED, IntentionCommand},
         invite::InviteFlags,
         keyring::KeyringFlags,
         kv::KvCommand,
@@ -89,13 +92,12 @@ pub enum Command {
     Catalog(CatalogCommand),
     /// Print a completion script for a shell
     Completion(CompletionFlags),
-    /// Not supported: the service mesh
-    #[command(hide = true, alias = "intention", disable_help_flag = true)]
-    Connect {
-        /// Ignored
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        words: Vec<OsString>,
-    },
+    /// Write and read the config entries of the service mesh
+    #[command(subcommand)]
+    Config(Box<ConfigCommand>),
+    /// Run a proxy of the service mesh, or manage its certificate authority
+    #[command(subcommand)]
+    Connect(Box<ConnectCommand>),
     /// Show who looks up a service, and what nobody looks up
     Consumers(ConsumersFlags),
     /// Capture an agent's log, metrics and state over some time in an archive
@@ -123,6 +125,9 @@ pub enum Command {
     Info(InfoFlags),
     /// Write the configuration and the certificates of a new, protected cluster
     Init(InitFlags),
+    /// Decide which services may call which in the service mesh
+    #[command(subcommand)]
+    Intention(Box<IntentionCommand>),
     /// Create an invitation, with which a new host joins
     Invite(InviteFlags),
     /// Make an agent join a cluster
@@ -193,7 +198,7 @@ pub enum Command {
     Version(VersionFlags),
     /// Watch services, nodes, checks, keys or events, and print each change or run a program
     Watch(Box<WatchFlags>),
-    /// Explain why DNS serves each instance of a service, or not
+    /// Explain why DNS serves each instance of a service, or whether one service may call another
     Why(WhyFlags),
     /// Run a demonstration on this machine: three servers, two sidecars and two service instances
     Demo(DemoFlags),
@@ -293,6 +298,10 @@ impl<'a> Invocation<'a> {
                 UsageError::NoCommand { help: error.render().to_string(), code }
             }
             ErrorKind::InvalidSubcommand => UsageError::Invalid { line: self.one_line(error), code },
+            // For this command, 1 means that the call is denied.
+            _ if self.names == ["intention", "check"] => {
+                UsageError::Invalid { line: self.one_line(error), code: CHECK_FAILED }
+            }
             _ => UsageError::Invalid { line: self.one_line(error), code: 1 },
         }
     }

@@ -4,7 +4,7 @@ use clap::Command;
 use lictor_terminal::table;
 
 /// The groups and their commands, in the order of the help. Commands without a group are listed last.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 8] = [
     (
         "Run an agent",
         &["agent", "validate", "reload", "flush-dns", "leave", "maint", "info", "monitor", "debug", "troubleshoot"],
@@ -35,6 +35,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["services", "catalog", "history", "watch", "forward", "envoy", "grpc", "kubernetes"],
     ),
     ("Understand and steer traffic", &["status", "why", "consumers", "top", "drain", "undrain"]),
+    ("Service mesh", &["intention", "config", "connect"]),
     ("Configuration and locks", &["kv", "lock"]),
     ("Access control", &["acl", "login", "logout"]),
     ("Learn", &["demo", "completion", "version"]),

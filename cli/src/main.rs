@@ -42,6 +42,7 @@ async fn command_line() -> ExitCode {
     };
     let failure = match &command {
         Command::Mirror(command) => command.error_code(),
+        Command::Intention(command) => command.error_code(),
         _ => ExitCode::FAILURE,
     };
     match commands::run(command).await {

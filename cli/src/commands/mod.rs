@@ -5,8 +5,11 @@ pub mod agent;
 pub mod bootstrap;
 pub mod catalog;
 pub mod completion;
+pub mod config;
+pub mod connect;
 pub mod debug;
 pub mod doctor;
+mod documents;
 pub mod drain;
 pub mod event;
 mod flush_dns;
@@ -15,6 +18,7 @@ pub mod history;
 pub mod hosts;
 pub mod info;
 pub mod init;
+pub mod intention;
 pub mod invite;
 pub mod keyring;
 pub mod kv;
@@ -23,6 +27,7 @@ pub mod maint;
 pub mod man;
 pub mod members;
 pub mod membership;
+mod mesh;
 pub mod monitor;
 pub mod operator;
 pub mod ready;
@@ -42,9 +47,6 @@ use std::{io, process::ExitCode};
 
 use crate::arguments::Command;
 
-const NO_MESH: &str = "Lictor has no service mesh (Connect): no sidecar proxies, certificates or intentions. In a job of Nomad, \
-    remove the `connect` block. To let Envoy balance requests between instances, see: lictor envoy bootstrap -help";
-
 /// Runs a command, and returns its exit code.
 pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
     let out = &mut io::stdout();
@@ -53,7 +55,8 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Agent(flags) => agent::run(*flags).await,
         Command::Catalog(command) => catalog::run(command, out).await,
         Command::Completion(flags) => completion::run(&flags, out),
-        Command::Connect { .. } => anyhow::bail!(NO_MESH),
+        Command::Config(command) => config::run(*command, out).await,
+        Command::Connect(command) => connect::run(*command, out).await,
         Command::Consumers(flags) => usage::consumers::run(flags, out).await,
         Command::Debug(flags) => debug::run(*flags, out).await,
         Command::Doctor(flags) => doctor::run(flags, out).await,
@@ -66,6 +69,7 @@ pub async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Hosts(command) => hosts::run(command, out).await,
         Command::Info(flags) => info::run(flags, out).await,
         Command::Init(flags) => init::run(&flags, out),
+        Command::Intention(command) => intention::run(*command, out).await,
         Command::Invite(flags) => invite::run(flags, out).await,
         Command::Join(flags) => membership::join(flags, out).await,
         Command::Keygen => keyring::generate(out),

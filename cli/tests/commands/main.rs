@@ -7,6 +7,7 @@ mod acl;
 mod discovery;
 mod kv;
 mod login;
+mod mesh;
 mod mock_agent;
 mod watch;
 

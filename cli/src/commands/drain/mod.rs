@@ -4,6 +4,7 @@
 
 mod host;
 mod instances;
+mod proxies;
 mod share;
 
 use std::{io, process::ExitCode};
@@ -205,10 +206,15 @@ impl DrainFlags {
         match (scope, self.share) {
             (Scope::Host(_), Some(_)) => bail!("-share is a part of one service's traffic: name the service"),
             (Scope::Host(node), None) => host::begin(agent, node, self).await,
-            (Scope::Service(service), Some(share)) => share::begin(agent, service, share, self).await,
+            (Scope::Service(service), Some(share)) => {
+                share::begin(agent, service, share, self).await?;
+                proxies::warn_of_limits(agent, service, self).await;
+                Ok(())
+            }
             (Scope::Service(service), None) => {
                 self.put(agent, self.selectors.query(service), self.weight.as_deref()).await?;
                 share::warn_of_ineffective_weight(agent, service, self).await;
+                proxies::warn_of_limits(agent, service, self).await;
                 Ok(())
             }
         }

@@ -35,11 +35,12 @@ pub struct Datacenter<'a> {
     management_token: String,
     /// The settings of access control, in HCL.
     access: String,
+    has_mesh: bool,
 }
 
 impl<'a> Datacenter<'a> {
     /// The first datacenter, with new keys and secrets.
-    pub fn primary(name: &'a str, servers: &'a [Address]) -> anyhow::Result<Self> {
+    pub fn primary(name: &'a str, servers: &'a [Address], has_mesh: bool) -> anyhow::Result<Self> {
         let management_token = Uuid::new_v4().to_string();
         Ok(Self {
             name,
@@ -53,6 +54,7 @@ impl<'a> Datacenter<'a> {
                 dns_token = Uuid::new_v4()
             ),
             management_token,
+            has_mesh,
         })
     }
 
@@ -89,6 +91,7 @@ impl<'a> Datacenter<'a> {
             gossip_key: template.require("encrypt")?.into(),
             management_token,
             access,
+            has_mesh: false,
         })
     }
 
@@ -108,7 +111,7 @@ impl<'a> Datacenter<'a> {
     }
 
     fn configuration(&self, number: usize, server: &Address) -> String {
-        format!(
+        let settings = format!(
             include_str!("server.hcl.in"),
             number = number,
             count = self.servers.len(),
@@ -119,7 +122,8 @@ impl<'a> Datacenter<'a> {
             version = self.version,
             gossip_key = self.gossip_key,
             access = self.access,
-        )
+        );
+        if self.has_mesh { settings + include_str!("mesh.hcl.in") } else { settings }
     }
 
     fn environment(&self, directory: &Path) -> String {

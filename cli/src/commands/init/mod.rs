@@ -39,6 +39,8 @@ Examples:
     lictor init -servers=10.0.0.1,10.0.0.2,10.0.0.3 -out=cluster
   To try it on one machine:
     lictor init -servers=127.0.0.2,127.0.0.3,127.0.0.4 -out=cluster
+  With the service mesh:
+    lictor init -servers=10.0.0.1,10.0.0.2,10.0.0.3 -mesh -out=cluster
   A further server:
     lictor init -add-server=10.0.0.4 -out=cluster
   A second datacenter:
@@ -60,8 +62,11 @@ pub struct InitFlags {
     /// Directory of the first datacenter; the new one joins it and replicates its tokens
     #[arg(long, value_name = "DIR")]
     primary: Option<PathBuf>,
+    /// Turn the service mesh on; servers that are added later get it too
+    #[arg(long)]
+    mesh: bool,
     /// Add a folder for the server at this address to the existing directory of -out
-    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["servers", "datacenter", "primary"])]
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["servers", "datacenter", "primary", "mesh"])]
     add_server: Option<String>,
 }
 
@@ -88,10 +93,13 @@ fn create_datacenter(flags: &InitFlags, out: &mut impl io::Write) -> anyhow::Res
     );
 
     let contents = match &flags.primary {
+        Some(_) if flags.mesh => {
+            anyhow::bail!("-mesh: only the first datacenter can have the service mesh (omit it with -primary)")
+        }
         Some(primary) => {
             Datacenter::secondary(&datacenter, &servers, &ExistingDatacenter::load(primary).context("-primary")?)?
         }
-        None => Datacenter::primary(&datacenter, &servers)?,
+        None => Datacenter::primary(&datacenter, &servers, flags.mesh)?,
     };
     let directory = std::path::absolute(&flags.out).context("-out")?;
     output::write(&flags.out, &contents.files(&directory)?)?;

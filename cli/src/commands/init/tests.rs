@@ -3,6 +3,8 @@
 use std::fs;
 
 use clap::Parser;
+use lictor_base::hcl;
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
@@ -76,6 +78,8 @@ fn files_that_would_not_work_are_not_written() {
         ("--add-server=x --out=~/keyless", "put it back"),
         ("--add-server=x --out=~/rotated", "differ in encrypt"),
         ("--add-server=x --out=~/replaced", "this CA is not in"),
+        ("--servers=x --datacenter=dc3 --primary=~/one --mesh --out=~/new", "only the first datacenter"),
+        ("--add-server=x --mesh --out=~/one", "cannot be used with"),
         ("--servers=x --primary=~/one --out=~/new", "is the name of the primary"),
         ("--servers=a --datacenter=dc3 --primary=~/one --out=~/new", "is a server of dc1"),
         ("--servers=x --datacenter=dc3 --primary=~/two --out=~/new", "give the directory of dc1"),
@@ -85,6 +89,35 @@ fn files_that_would_not_work_are_not_written() {
         assert!(error.contains(expected), "{flags}: {error}");
     }
     assert!(!path("new").exists() && !path("one/x").exists());
+}
+
+#[test]
+fn the_mesh_is_on_at_all_servers_of_the_first_datacenter_or_at_none() {
+    let home = TempDir::new().unwrap();
+    for flags in [
+        "--servers=a,b --mesh --out=~/mesh",
+        "--add-server=c --out=~/mesh",
+        "--servers=d --datacenter=dc2 --primary=~/mesh --out=~/second",
+        "--servers=a --out=~/plain",
+        "--add-server=b --out=~/plain",
+    ] {
+        init(&home, flags).unwrap();
+    }
+
+    let mesh = json!([{"enabled": true}, {"ca_config": {"leaf_cert_ttl": "96h"}}]);
+    let none = json!([null, null]);
+    for (folder, expected) in [
+        ("mesh/a", &mesh),
+        ("mesh/b", &mesh),
+        ("mesh/c", &mesh),
+        ("second/d", &none),
+        ("plain/a", &none),
+        ("plain/b", &none),
+    ] {
+        let text = fs::read_to_string(home.path().join(folder).join("server.hcl")).unwrap();
+        let settings = hcl::parse(&text).unwrap();
+        assert_eq!(&json!([settings.get("mesh"), settings.get("connect")]), expected, "{folder}");
+    }
 }
 
 #[test]

@@ -24,6 +24,7 @@ pub const SECRET_IN_USE: Phrase = Phrase("SecretID is already in use");
 pub const STALE_INDEX: Phrase = Phrase("index is stale");
 pub const LOCK_HELD: Phrase = Phrase("already held");
 pub const LOCK_DELAY: Phrase = Phrase("lock delay");
+pub const MESH_OFF: Phrase = Phrase("Connect must be enabled in order to use this endpoint");
 /// Followed by the session's ID in quotes.
 pub const INVALID_SESSION: Phrase = Phrase("invalid session");
 

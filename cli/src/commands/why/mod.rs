@@ -1,4 +1,7 @@
-//! `lictor why`: explains why this agent's DNS serves each instance of a service, or not.
+//! `lictor why`: explains why this agent's DNS serves each instance of a service, or not. With `-from`, [`call`] explains a call
+//! in the service mesh instead.
+
+mod call;
 
 use std::{io, process::ExitCode};
 
@@ -16,17 +19,23 @@ use lictor_terminal::{
     text::one_line,
 };
 
+use self::call::Call;
+use crate::consul_syntax::Selector;
+
 const EXAMPLES: &str = "\
 Run it on the host whose lookups fail: every agent answers from its own copy, with its own token for DNS.
 It exits with 0 if the name has an answer, with 2 if it has none, and with 1 if the agent cannot be asked.
+With -from, it exits with 2 if the call is denied, or if the service has no healthy instance in the mesh.
 
 Examples:
   A service:
     lictor why web
   A DNS name with a tag, in another datacenter:
-    lictor why primary.db.service.dc2.consul";
+    lictor why primary.db.service.dc2.consul
+  May web call db in the service mesh?
+    lictor why db -from=web";
 
-/// The exit code for a name without an answer.
+/// The exit code for a name without an answer, and for a call that cannot succeed.
 const NO_ANSWER: u8 = 2;
 /// The most lines of a check's output.
 const OUTPUT_LINES: usize = 5;
@@ -41,6 +50,9 @@ pub struct WhyFlags {
     /// The same as NAME
     #[arg(long, value_name = "NAME", conflicts_with = "name")]
     service: Option<String>,
+    /// Explain whether this service can call the service NAME in the service mesh
+    #[arg(long, value_name = "SERVICE")]
+    from: Option<Selector>,
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
@@ -49,17 +61,34 @@ pub struct WhyFlags {
 
 /// Prints the explanation.
 pub async fn run(flags: WhyFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let name = flags.name.as_deref().or(flags.service.as_deref()).unwrap_or_default();
+    let (text, is_good) = match &flags.from {
+        Some(source) => explain_call(source, name, &flags).await?,
+        None => explain_lookup(name, &flags).await?,
+    };
+    // A closed output must not turn the exit code into success.
+    let _ = write!(out, "{text}");
+    Ok(if is_good { ExitCode::SUCCESS } else { ExitCode::from(NO_ANSWER) })
+}
+
+/// The output, and whether the call can succeed.
+async fn explain_call(source: &str, destination: &str, flags: &WhyFlags) -> anyhow::Result<(String, bool)> {
+    let agent = target::agent(&flags.http)?;
+    let call = Call::read(&agent, source, destination, &flags.http).await?;
+    let text = if flags.format.is_json() { format::json(&call)? } else { call.text(&flags.http) };
+    Ok((text, call.is_possible()))
+}
+
+/// The output, and whether the name has an answer.
+async fn explain_lookup(name: &str, flags: &WhyFlags) -> anyhow::Result<(String, bool)> {
     if let Some(datacenter) = &flags.http.datacenter {
         bail!("-datacenter: name it as DNS clients do, such as NAME.service.{datacenter}.consul");
     }
     let agent = target::agent(&flags.http)?;
-    let name = flags.name.or(flags.service).unwrap_or_default();
-    let query = Query::of("/v1/lictor/why", &behind_proxy(host_of(&name)));
+    let query = Query::of("/v1/lictor/why", &behind_proxy(host_of(name)));
     let why: WhyRow = agent.get(query.as_str()).await.map_err(|error| explain(error, "cannot explain lookups"))?;
     let text = if flags.format.is_json() { format::json(&why)? } else { text(&why) };
-    // A closed output must not turn the exit code into success.
-    let _ = write!(out, "{text}");
-    Ok(if why.has_answer { ExitCode::SUCCESS } else { ExitCode::from(NO_ANSWER) })
+    Ok((text, why.has_answer))
 }
 
 /// The host of a URL, or of a DNS name with a port. The name of a service stays as it is.
