@@ -1,7 +1,8 @@
 """everything.py PART [PIECE ...]: tests the page of real agents in a real browser.
 
 PART is `open` (without access control), `guarded` (with it), `large` (1,000 services), `far` (another datacenter),
-`leader` (three servers), `traffic` (drains and lookups, with access control), `production`, `names` or `outage` (on a cluster from `init`).
+`leader` (three servers), `traffic` (drains and lookups, with access control), `production`, `names` or `outage` (on a cluster from `init`),
+or `mesh` (intentions, with access control).
 
 Environment variables: LICTOR_SERVER and LICTOR_SIDECAR are the agents' addresses (host:port),
 LICTOR_NODE is the sidecar's name, and LICTOR_TOKEN a management token. For `far`, LICTOR_SERVER is in the other
@@ -19,6 +20,7 @@ import datacenters
 import edits
 import history
 import hostile
+import intentions
 import kept_fields
 import large
 import leader
@@ -86,6 +88,7 @@ def small(is_guarded, wanted):
             "readable": lambda: readable.views(page, fixture) if is_guarded else readable.view(page, "access: it is off", "access", "Access", "Access control is disabled"),
             "keyboard": lambda: is_guarded or readable.keyboard(page),
             "weight": lambda: is_guarded or large.weight(page),
+            "intentions": lambda: intentions.absent(page),
             "live": lambda: live.all_views(page, server, fixture, is_guarded),
             "edits": lambda: edits.all_edits(page, sidecar, fixture, is_guarded),
             "kept": lambda: is_guarded and kept_fields.all_editors(page, sidecar),
@@ -131,5 +134,5 @@ def steering():
 
 if __name__ == "__main__":
     {"open": lambda: small(False, sys.argv[2:]), "guarded": lambda: small(True, sys.argv[2:]), "large": big, "far": far, "leader": leading, "traffic": steering,
-     "production": production.everything, "names": odd_names.everything, "outage": outage.everything}[sys.argv[1]]()
+     "production": production.everything, "names": odd_names.everything, "outage": outage.everything, "mesh": intentions.everything}[sys.argv[1]]()
     sys.exit(verdict())

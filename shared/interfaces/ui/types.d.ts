@@ -115,6 +115,14 @@ interface Drain {
   Author: Author;
 }
 
+interface Intention {
+  SourceName: string;
+  DestinationName: string;
+  Action?: string;
+  Precedence: number;
+  Description?: string;
+}
+
 interface TimelineEvent {
   key: string;
   Time: string;

@@ -105,6 +105,21 @@ fn instances_are_drained_and_the_lookups_of_a_thousand_services_are_mapped() {
     run("traffic", &cluster.servers[0], &cluster.sidecars[0], &[("LICTOR_FORWARDED", address)]);
 }
 
+#[tier(programs)]
+#[test]
+fn intentions_are_listed_while_the_mesh_is_on() {
+    if !is_possible() {
+        return;
+    }
+    let cluster = Cluster::start_with(1, 1, |agent| {
+        let agent = with_access_control(agent).argument("-ui");
+        if agent.name.starts_with("server") { agent.argument("-hcl=mesh { enabled = true }") } else { agent }
+    });
+    let sidecar = &cluster.sidecars[0];
+    wait::until("the sidecar has a root", LIMIT, || sidecar.http().json("/v1/agent/connect/ca/roots"));
+    run("mesh", &cluster.servers[0], sidecar, &[]);
+}
+
 /// Runs one part of the scripts against a cluster from `lictor init`.
 fn run_after_init(part: &str) {
     if !is_possible() {

@@ -16,6 +16,7 @@ const VIEWS = {
   map: ["Map", "map", "p"],
   nodes: ["Nodes", "nodes", "n"],
   drains: ["Drains", "drains", "d"],
+  intentions: ["Intentions", "intentions", "i"],
   timeline: ["Timeline", "timeline", "t"],
   kv: ["Key/value", "kv", "k"],
   sessions: ["Sessions", "sessions", "l"],
@@ -24,6 +25,10 @@ const VIEWS = {
   top: ["Top", "top", "c"],
   metrics: ["Metrics", "numbers", "m"],
 };
+
+/// The view of a path segment, if the agent offers it. Intentions exist only while the service mesh is on.
+const viewAt = (path) => (path === "intentions" && !agent.value?.Mesh ? undefined : VIEWS[path]);
+const offeredViews = () => Object.entries(VIEWS).filter(([path]) => viewAt(path));
 
 class Page extends Part {
   #loaded = new Set();
@@ -35,6 +40,7 @@ class Page extends Part {
   start(signal) {
     for (const cell of [place, freshness, token, tokenProblem, permissions, agent, datacenters]) cell.listen(() => this.update(), signal);
     place.listen(() => this.#load(), signal);
+    agent.listen(() => place.value.names[0] === "intentions" && this.#load(), signal);
     for (const cell of [place, agent]) cell.listen(dropOwnDatacenter, signal);
     token.listen(loadAgent, signal);
     freshness.listen(() => {
@@ -55,7 +61,7 @@ class Page extends Part {
 
   /// Loads the view's module before its first use.
   async #load() {
-    const view = VIEWS[place.value.names[0]];
+    const view = viewAt(place.value.names[0]);
     document.title = `${[...place.value.names.slice(1).reverse(), view?.[0] ?? "Page not found"].join(" · ")} · Lictor`;
     if (!view || this.#loaded.has(view[1])) return;
     await import(`./views/${view[1]}.js`);
@@ -65,19 +71,21 @@ class Page extends Part {
 
   show() {
     const [name] = place.value.names;
-    const view = VIEWS[name];
+    const view = viewAt(name);
+    // Until the agent has answered, it is not known whether it offers the view.
+    const isMissing = !view && !(name in VIEWS && agent.value === undefined);
     return [
       h("header", { class: "top" },
         h("a", { class: "brand", href: to("") }, h("img", { src: "icon.svg", alt: "", width: "28", height: "28" }), "Lictor"),
         this.#where(), this.#freshness(),
         tokenButton(),
         h("button", { type: "button", "aria-label": "Switch theme", title: "Switch theme", onClick: turnTheme }, "◐")),
-      h("nav", { "aria-label": "Views" }, Object.entries(VIEWS).map(([path, [text]]) =>
+      h("nav", { "aria-label": "Views" }, offeredViews().map(([path, [text]]) =>
         h("a", { key: path, href: to(path), "aria-current": path === name ? "page" : null }, text))),
       h("main", { id: "main", tabindex: "-1" },
         needsToken() && tokenNotice(),
-        !view ? h("div", { key: "nothing" }, h("h1", null, "Page not found"), h("p", { class: "empty" }, "This address does not exist. ", h("a", { href: to("") }, "Go to the overview")))
-          : this.#loaded.has(view[1]) && h(`view-${view[1]}`, { key: `${view[1]} ${datacenter()}` })),
+        isMissing ? h("div", { key: "nothing" }, h("h1", null, "Page not found"), h("p", { class: "empty" }, "This address does not exist. ", h("a", { href: to("") }, "Go to the overview")))
+          : view && this.#loaded.has(view[1]) && h(`view-${view[1]}`, { key: `${view[1]} ${datacenter()}` })),
       // A custom element renders its own children, so messages in it are preserved.
       h("told-lines", { id: "told", role: "status", "aria-live": "polite", key: "told" }),
     ];
@@ -135,7 +143,7 @@ function keys(event) {
     const box = document.querySelector("main .search");
     if (box) { event.preventDefault(); box.focus(); }
   } else if (isAfterG) {
-    const found = Object.entries(VIEWS).find(([, [, , key]]) => key === event.key);
+    const found = offeredViews().find(([, [, , key]]) => key === event.key);
     if (found) go(to(found[0]));
   }
   isAfterG = event.key === "g" && !isAfterG;

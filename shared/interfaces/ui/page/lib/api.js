@@ -56,7 +56,7 @@ export function learn(news) {
 /// The address of the leader in the selected datacenter. Empty: there is no leader. `undefined`: not known yet.
 export const leader = new Cell(undefined);
 
-/// The agent's own settings: `NodeName Datacenter Server Version Access`.
+/// The agent's own settings: `NodeName Datacenter Server Version Access Mesh`.
 /// `undefined`: not loaded yet. `null`: the agent refuses to return them.
 export const agent = new Cell(undefined);
 
