@@ -157,6 +157,7 @@ impl Agent {
             http: Box::new(HttpInterface::new(context.clone(), tasks.stopping())),
             tasks: tasks.clone(),
             memory_per_client: 1 << 30,
+            max_connections: lictor_proxy::max_connections(false),
         });
         let port = ReservedPort::free();
         let mut settings = ServiceProxy::default();

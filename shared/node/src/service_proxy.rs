@@ -1,4 +1,4 @@
-//! Keeps the service proxy out of a program without the feature `proxy`.
+//! Keeps the service proxy and the proxies of the mesh out of a program without the feature `proxy`.
 
 use lictor_config::Config;
 
@@ -6,9 +6,15 @@ use lictor_config::Config;
 pub(crate) const IS_BUILT: bool = cfg!(feature = "proxy");
 
 #[derive(Debug, thiserror::Error)]
-#[error("service_proxy: this program was built without the feature `proxy` (remove the setting)")]
-pub(crate) struct WithoutProxy;
+#[error("{0}: this program was built without the feature `proxy` (remove the setting)")]
+pub(crate) struct WithoutProxy(&'static str);
 
 pub(crate) fn check_feature(config: &Config) -> Result<(), WithoutProxy> {
-    if IS_BUILT || config.service_proxy.ports.is_empty() { Ok(()) } else { Err(WithoutProxy) }
+    if !IS_BUILT && !config.service_proxy.ports.is_empty() {
+        return Err(WithoutProxy("service_proxy"));
+    }
+    if !IS_BUILT && !config.mesh.proxy_for.is_empty() {
+        return Err(WithoutProxy("mesh.proxy_for"));
+    }
+    Ok(())
 }

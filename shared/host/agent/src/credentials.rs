@@ -8,7 +8,25 @@
 use lictor_acl::{Authority, Credential, Level, OwnTokens, Resource, Rights, Rules, affects_whole_node};
 use lictor_registry::{command::Command, model::Key, state::State};
 
-use crate::local_table::{LocalTable, is_node_group};
+use crate::{
+    Agent,
+    local_table::{LocalTable, is_node_group},
+};
+
+impl Agent {
+    /// The present token of a service, with which this agent may act for it: that of its client, its file or its heartbeats, or else the
+    /// one that any client here has. It is never the node's token or the servers' secret. `None` if the service is not registered here.
+    pub fn registration_token(&self, id: &str) -> Option<Credential> {
+        let group = Key::new(id);
+        let own = self.inner.authority.own();
+        let local = self.inner.local();
+        local.services.get(&group)?;
+
+        let token = local.token(&group);
+        let token = if local.is_from_file(&group) { token.or(&own.registration) } else { token };
+        Some(token.or(&own.default))
+    }
+}
 
 impl LocalTable {
     /// The tokens to try, in order, for these commands of a group.

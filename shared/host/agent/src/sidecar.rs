@@ -116,7 +116,11 @@ impl ServiceDefinition {
 fn default_checks(proxy: &Service) -> Vec<CheckRegistration> {
     let parent = proxy.id.strip_suffix(SIDECAR_SUFFIX).unwrap_or_default();
     let settings = mesh::settings(&proxy.mesh);
-    let host = settings.get("LocalServiceAddress").and_then(Value::as_str).unwrap_or(LOCALHOST);
+    // A proxy with an address listens only there.
+    let host = match proxy.address.as_str() {
+        "" => settings.get("LocalServiceAddress").and_then(Value::as_str).unwrap_or(LOCALHOST),
+        address => address,
+    };
     let address = if host.contains(':') {
         format_smolstr!("[{host}]:{}", proxy.port)
     } else {

@@ -50,6 +50,12 @@ impl HttpInterface {
             .await
     }
 
+    /// Executes a request of another part of this node, such as a proxy of the mesh, with the credential in `fetch` alone.
+    pub async fn call(&self, fetch: Fetch) -> Option<Fetched> {
+        let method = fetch.method.parse().ok()?;
+        self.execute(Origin::Client, method, fetch).await.into_fetched()
+    }
+
     /// Executes a request of another node.
     pub(super) async fn answer(&self, method: Method, fetch: Fetch) -> Answer {
         self.execute(if fetch.crossed { Origin::OtherDatacenter } else { Origin::OtherNode }, method, fetch).await

@@ -76,8 +76,8 @@ impl Endpoints {
 
 #[derive(Default)]
 pub(crate) struct Endpoint {
-    host: SmolStr,
-    port: u16,
+    pub host: SmolStr,
+    pub port: u16,
     pub pool: Pool,
     /// The open requests and tunnels.
     load: AtomicU64,
@@ -142,7 +142,11 @@ impl Endpoint {
         let address = (self.host.clone(), self.port);
         let mut plans = routes.iter().filter_map(|route| route.follow(shared));
         let is_missing = plans.any(|plan| plan.destination.running.as_ref().is_some_and(|all| !all.contains(&address)));
-        self.has_failed.store(is_missing, Relaxed);
+        self.set_failed(is_missing);
+    }
+
+    pub fn set_failed(&self, has_failed: bool) {
+        self.has_failed.store(has_failed, Relaxed);
     }
 
     /// Avoids it as after this many failed connections in a row.
@@ -158,7 +162,20 @@ impl Endpoint {
     /// Opens a connection, which counts against the limit until the lease is dropped.
     pub async fn connect(self: &Arc<Self>, dialer: Dialer<'_>) -> Result<(Socket, Lease), ConnectError> {
         let lease = self.lease(dialer.shared).await?;
-        let deadline = Instant::now() + dialer.timeout;
+        let too_slow = || ConnectError::Timeout(self.to_string());
+        let socket = self.attempt(dialer.timeout, self.dial(dialer), too_slow).await?;
+        dialer.shared.watchdog.watch(&socket, Arc::downgrade(self));
+        Ok((socket, lease))
+    }
+
+    /// Waits for a new connection, whose result decides whether this endpoint is avoided.
+    pub async fn attempt<T, E>(
+        &self,
+        limit: Duration,
+        connecting: impl Future<Output = Result<T, E>>,
+        too_slow: impl FnOnce() -> E,
+    ) -> Result<T, E> {
+        let deadline = Instant::now() + limit;
 
         // Other requests keep avoiding it during this trial.
         let failures = self.outage.lock().as_mut().map_or(0, |outage| {
@@ -166,12 +183,10 @@ impl Endpoint {
             outage.failures
         });
 
-        let dialed = timeout_at(deadline, self.dial(dialer)).await;
-        let dialed = dialed.unwrap_or_else(|_| Err(ConnectError::Timeout(self.to_string())));
-        let socket = dialed.inspect_err(|_| self.avoid(failures.saturating_add(1)))?;
+        let connected = timeout_at(deadline, connecting).await.unwrap_or_else(|_| Err(too_slow()));
+        let connection = connected.inspect_err(|_| self.avoid(failures.saturating_add(1)))?;
         *self.outage.lock() = None;
-        dialer.shared.watchdog.watch(&socket, Arc::downgrade(self));
-        Ok((socket, lease))
+        Ok(connection)
     }
 
     /// At the limit, all idle connections give way.

@@ -10,6 +10,7 @@
 //! - `endpoint` connects to an instance, `pool` keeps these connections, and `early_response` reads them to their end.
 //! - Each connection is a `socket`, which the `watchdog` ends when its peer has vanished.
 //! - `failure` has the proxy's own responses, with the reasons from `why`.
+//! - [`mesh`] is the proxy of the service mesh, which shares the sockets, the relay and the balancer.
 //!
 //! Traffic runs on separate threads, at most half of the processors, so that lookups and checks never queue behind it.
 //! Only the resolution of names runs on the node's threads, about once a second for each name in use.
@@ -29,6 +30,7 @@ mod failure;
 mod framing;
 mod headers;
 mod last_route;
+pub mod mesh;
 mod pool;
 mod ports;
 pub mod relay;
@@ -79,6 +81,14 @@ pub struct Node {
     pub tasks: Tasks,
     /// For open requests, in bytes.
     pub memory_per_client: usize,
+    /// See [`max_connections`].
+    pub max_connections: usize,
+}
+
+/// The most connections of clients that a node gives to this proxy. If it also has proxies of the mesh, those get as many.
+pub fn max_connections(has_mesh_proxies: bool) -> usize {
+    let all = share(Port::Proxy, usize::MAX);
+    MAX_CONNECTIONS.min(if has_mesh_proxies { all / 2 } else { all })
 }
 
 /// The state that all connections share.
@@ -97,14 +107,14 @@ struct Shared {
 
 impl Shared {
     fn new(node: Node) -> Self {
-        let connections = share(Port::Proxy, MAX_CONNECTIONS);
+        let connections = node.max_connections;
         Self {
             node_threads: Handle::current(),
             settings: ArcSwap::default(),
             routes: Routes::default(),
             endpoints: Endpoints::default(),
             watchdog: Watchdog::default(),
-            acceptor: Acceptor::new(Port::Proxy, MAX_CONNECTIONS, Connections::default()),
+            acceptor: Acceptor::new(Port::Proxy, connections, Connections::default()),
             connections_to_instances: Capacity::new(ExceededLimit::ProxyConnections, connections, connections),
             memory: Capacity::memory(ExceededLimit::ProxyMemory, node.memory_per_client),
             node,

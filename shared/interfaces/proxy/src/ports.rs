@@ -45,7 +45,7 @@ pub async fn bind(address: SocketAddr, listeners: &mut Listeners) -> Result<Boun
     Ok(Bound { address, socket: socket.map_err(|error| PortError::Bind(address, error))? })
 }
 
-fn listen(socket: net::TcpListener) -> io::Result<TcpListener> {
+pub(crate) fn listen(socket: net::TcpListener) -> io::Result<TcpListener> {
     // The longest queue that the system allows.
     SockRef::from(&socket).listen(i32::MAX)?;
     TcpListener::from_std(socket)

@@ -42,16 +42,22 @@ impl Watchdog {
         let socket = socket.downgrade();
         self.0.lock().push(Watched { socket, endpoint, probes: Probes::Rare, unanswered: Unanswered::default() });
     }
+
+    /// Never returns.
+    pub async fn run(&self, before_round: impl Fn()) {
+        let mut watched = Vec::new();
+        for round in 0_u64.. {
+            sleep(INTERVAL).await;
+            before_round();
+            watched.append(&mut self.0.lock());
+            watched.retain_mut(|connection| connection.examine(round % QUIET_ROUNDS == 0));
+        }
+    }
 }
 
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let mut watched = Vec::new();
-    for round in 0_u64.. {
-        sleep(INTERVAL).await;
-        shared.endpoints.all().iter().for_each(|endpoint| endpoint.consult_registry(&shared));
-        watched.append(&mut shared.watchdog.0.lock());
-        watched.retain_mut(|connection| connection.examine(round % QUIET_ROUNDS == 0));
-    }
+    let consult_registry = || shared.endpoints.all().iter().for_each(|endpoint| endpoint.consult_registry(&shared));
+    shared.watchdog.run(consult_registry).await;
 }
 
 impl Watched {

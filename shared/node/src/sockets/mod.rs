@@ -129,6 +129,7 @@ impl Serving {
             http: Box::new(LocalReads(HttpInterface::new(http.clone(), tasks.stopping()))),
             tasks: tasks.clone(),
             memory_per_client: config.http_limits.memory_per_client,
+            max_connections: lictor_proxy::max_connections(!config.mesh.proxy_for.is_empty()),
         });
 
         let mut serving = Self {

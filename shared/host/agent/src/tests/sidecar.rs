@@ -105,3 +105,15 @@ async fn ports_can_run_out() {
         agent.register_service(service(&chosen), false, &Credential::none()).await.unwrap();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_proxy_with_an_address_is_checked_there() {
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    let web = service(&json!({"Name": "web", "Address": "127.0.0.2", "Connect": {"SidecarService": {}}}));
+    agent.register_service(web, false, &Credential::none()).await.unwrap();
+
+    let state = registry.reader.base();
+    let check = state.node_check("here", "service:web-sidecar-proxy:1").unwrap();
+    assert_eq!(check.runs.as_ref().unwrap().tcp, "127.0.0.2:21000");
+}

@@ -152,13 +152,17 @@ struct Path<'a> {
     listener: &'a TcpListener,
 }
 
-async fn compare(client: Protocol, instances: &[Protocol]) {
+/// Returns the seed, its generator, and the content of the bodies.
+fn random_input() -> (u64, StdRng, Bytes) {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(77, |seed| seed.parse().unwrap());
     let mut random = StdRng::seed_from_u64(seed);
     let mut content = vec![0; 800_000];
     random.fill(&mut content[..]);
-    let content = Bytes::from(content);
+    (seed, random, content.into())
+}
 
+async fn compare(client: Protocol, instances: &[Protocol]) {
+    let (seed, mut random, content) = random_input();
     let setup = Setup::start().await;
     let cases = instances.iter().flat_map(|instance| Case::all([client, *instance], &mut random));
     for (number, case) in cases.enumerate() {
@@ -204,6 +208,22 @@ async fn clients_of_http_2() {
 #[tokio::test]
 async fn clients_of_grpc() {
     compare(Protocol::Grpc, &[Protocol::Grpc]).await;
+}
+
+/// They know no protocol, so nothing differs.
+#[tokio::test]
+async fn a_pair_of_mesh_proxies() {
+    let (seed, mut random, content) = random_input();
+    let pair = mesh::Pair::start().await;
+    let listener = &pair.application;
+    for case in HTTP.into_iter().flat_map(|protocol| Case::all([protocol; 2], &mut random)) {
+        let proxied = Path { protocols: case.protocols, address: pair.address(), name: "db", listener };
+        let direct = Path { address: listener.local_addr().unwrap(), ..proxied };
+
+        let expected = soon(case.run(direct, &content)).await;
+        let found = timeout(LIMIT / 2, case.run(proxied, &content)).await;
+        assert_eq!(found, Ok(expected), "seed {seed}: {case:?}");
+    }
 }
 
 #[test]

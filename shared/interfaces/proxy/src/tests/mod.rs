@@ -2,6 +2,7 @@
 
 mod differential;
 mod logins;
+mod mesh;
 mod messages;
 mod peers;
 mod streams;
@@ -84,8 +85,14 @@ impl Setup {
         let own = lictor_reads::Settings::new("host", "dc1");
         let reads = Reads::start(own, servers.reader(), servers.clone(), servers.authority(), None, usage, &tasks);
         let registry = Arc::<Registry>::default();
-        let node =
-            Node { reads, resolver: registry.clone(), http: Box::new(NoReasons), tasks, memory_per_client: 1 << 30 };
+        let node = Node {
+            reads,
+            resolver: registry.clone(),
+            http: Box::new(NoReasons),
+            tasks,
+            memory_per_client: 1 << 30,
+            max_connections: crate::max_connections(false),
+        };
 
         let port = ReservedPort::free();
         let mut setup = Self {

@@ -1,0 +1,157 @@
+//! Keeps the ports of a plan open. A port that cannot be bound is tried again, and open connections outlast their port.
+
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use lictor_base::{backoff::Backoff, reason::system_reason};
+use lictor_net::limits::Claimant;
+use lictor_sys::sockets::listen_tcp;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::sleep,
+};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{
+    inbound::Inbound,
+    plan::{PublicPort, Role},
+    problems::{ProblemKind, Reporter},
+    service::Service,
+    spawn,
+    upstream::Upstream,
+};
+use crate::{Socket, ports::listen};
+
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The pause after accepting has failed for lack of system resources.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+pub(super) struct Ports {
+    service: Arc<Service>,
+    open: BTreeMap<SocketAddr, OpenPort>,
+}
+
+struct OpenPort {
+    /// A change keeps the socket, so that no caller is refused meanwhile.
+    handler: Arc<ArcSwap<Handler>>,
+    task: AbortOnDropHandle<()>,
+}
+
+enum Handler {
+    Public(Arc<PublicPort>),
+    Upstream { followed: Arc<FollowedUpstream>, connect_timeout: Duration },
+}
+
+/// Open connections keep it, so that the watchdog learns of their failed instances.
+struct FollowedUpstream {
+    upstream: Arc<Upstream>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Ports {
+    pub fn new(service: Arc<Service>) -> Self {
+        Self { service, open: BTreeMap::new() }
+    }
+
+    pub async fn apply(&mut self, wanted: BTreeMap<SocketAddr, Role>) {
+        // These close first, because a new port may overlap with one of them.
+        let removed: Vec<_> = self.open.keys().filter(|address| !wanted.contains_key(address)).copied().collect();
+        for address in removed {
+            if let Some(port) = self.open.remove(&address) {
+                port.task.abort();
+                drop(port.task.await);
+            }
+        }
+
+        for (address, role) in wanted {
+            let handler = Arc::new(self.handler(address, role));
+            if let Some(port) = self.open.get(&address) {
+                port.handler.store(handler);
+                continue;
+            }
+            let handler = Arc::new(ArcSwap::new(handler));
+            let task = spawn(serve(self.service.clone(), address, handler.clone()));
+            self.open.insert(address, OpenPort { handler, task });
+        }
+    }
+
+    fn handler(&self, address: SocketAddr, role: Role) -> Handler {
+        let port = match role {
+            Role::Public(port) => return Handler::Public(Arc::new(port)),
+            Role::Upstream(port) => port,
+        };
+        let former = self.open.get(&address).map(|open| open.handler.load_full());
+        let followed = match former.as_deref() {
+            Some(Handler::Upstream { followed, .. }) if followed.upstream.name == port.name => followed.clone(),
+            _ => {
+                let upstream = Arc::new(Upstream::new(self.service.clone(), port.name));
+                Arc::new(FollowedUpstream { _task: spawn(upstream.clone().follow()), upstream })
+            }
+        };
+        Handler::Upstream { followed, connect_timeout: port.connect_timeout }
+    }
+}
+
+async fn serve(service: Arc<Service>, address: SocketAddr, handler: Arc<ArcSwap<Handler>>) {
+    let reporter = service.reporter(format!("cannot listen on {address}"));
+    let listener = bind(address, &reporter).await;
+    tracing::info!(mesh = service.name, %address, "listening");
+    loop {
+        match listener.accept().await {
+            Ok((stream, from)) => dispatch(&service, &handler.load(), stream, from),
+            Err(error) => {
+                tracing::warn!(%error, %address, "cannot accept connection");
+                sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+}
+
+async fn bind(address: SocketAddr, reporter: &Reporter) -> TcpListener {
+    let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+    loop {
+        match listen_tcp(address).and_then(listen) {
+            Ok(listener) => {
+                reporter.clear();
+                return listener;
+            }
+            Err(error) => reporter.set(ProblemKind::Port, system_reason(&error)),
+        }
+        sleep(backoff.pause()).await;
+    }
+}
+
+/// Starts the task of a connection, or resets it if there is no room.
+fn dispatch(service: &Arc<Service>, handler: &Handler, stream: TcpStream, from: SocketAddr) {
+    let engine = &service.engine;
+    let lease = match handler {
+        Handler::Public(_) => engine.handshakes.take(Claimant::client(from.ip()), 1),
+        Handler::Upstream { followed, .. } => {
+            engine.outbound.take(Claimant::client(None).part((&service.name, &followed.upstream.name)), 1)
+        }
+    };
+    let Ok(socket) = Socket::new(stream) else { return };
+    let Ok(lease) = lease else { return socket.reset_unless_shut_down() };
+
+    match handler {
+        Handler::Public(port) => {
+            let inbound = Inbound { service: service.clone(), port: port.clone(), from };
+            service.spawn_connection(inbound.serve(socket, lease));
+        }
+        Handler::Upstream { followed, connect_timeout } => {
+            engine.watchdog.watch(&socket, Weak::new());
+            let followed = followed.clone();
+            let connect_timeout = *connect_timeout;
+            service.spawn_connection(async move {
+                followed.upstream.serve(socket, connect_timeout).await;
+                drop((lease, followed));
+            });
+        }
+    }
+}
