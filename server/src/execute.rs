@@ -28,6 +28,7 @@ use crate::{
     backups::ArchiveService,
     consensus::Consensus,
     leader::{sessions::SessionTimers, upgrade::Upgrades},
+    mesh,
     raft::{AwaitedAt, Initiator},
     request_limits::RequestLimiter,
     screening,
@@ -221,6 +222,7 @@ impl Executor {
         }
 
         screening::check_drains(&self.reader.load(), command)?;
+        mesh::screening::check(&self.reader.load(), command)?;
         if self.limiter.sheds_write(command) {
             return Err(AskError::Shed);
         }

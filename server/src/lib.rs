@@ -10,6 +10,7 @@ pub mod fanout;
 pub mod grpc;
 mod last_seen;
 pub mod leader;
+mod mesh;
 pub mod raft;
 pub mod remote_client;
 mod remote_lookups;

@@ -85,6 +85,7 @@ fn may_shed(command: &Command) -> bool {
         | Command::Timeline(_)
         | Command::Drain(_)
         | Command::Host(_)
+        | Command::Mesh(_)
         | Command::Identify(_)
         | Command::RaiseLevel(_) => false,
     }

@@ -9,6 +9,7 @@ use lictor_base::{cluster::OwnCluster, tasks::Tasks, threads::Threads, time::Tim
 use lictor_config::{Config, RoleConfig};
 use lictor_doctor::Notices;
 use lictor_gossip::Pool;
+use lictor_mesh::ca::CertificateAuthority;
 use lictor_net::tls::Tls;
 use lictor_node::{ConnectionProbe, DataDirLock, JoinTargets, NodeContext, Role, RoleError, StartCheck};
 use lictor_proto::{client::Client, metering::Metered, origin::Origin, trace_spans::TracedService};
@@ -33,6 +34,7 @@ use crate::{
         timeline,
         watch_streams::WatchStreamMonitor,
     },
+    mesh::{self, BuiltInCa},
     raft::{
         RaftNode, RaftSettings, ServerAddress,
         data_dir::{DataDir, Owner, new_raft_id},
@@ -100,6 +102,7 @@ impl ServerRole {
 }
 
 fn check_data(config: &Config) -> Result<(), RoleError> {
+    mesh::duties::check_key(config.mesh.switch.as_ref())?;
     let Some(path) = &config.data_dir else { return Ok(()) };
     DataDir::check(path, &owner(config))?;
     Ok(crate::raft::check_peers_file(path)?)
@@ -123,12 +126,17 @@ impl Role for ServerRole {
         StartCheck { load_config: |flags| Ok(Config::load(&flags)?), check_data }
     }
 
+    fn mesh_ca(&self) -> Option<&'static dyn CertificateAuthority> {
+        Some(&BuiltInCa)
+    }
+
     fn lock(&mut self, data_dir: &Path) -> Result<(), RoleError> {
         self.lock = Some(DataDir::lock(data_dir)?);
         Ok(())
     }
 
     async fn prepare(&mut self, config: &Config, cluster: &OwnCluster) -> Result<Uuid, RoleError> {
+        mesh::duties::check_key(config.mesh.switch.as_ref())?;
         let address = SocketAddr::new(config.listen.bind, config.listen.server);
         let listener = grpc::listen(address).map_err(|reason| BindError { address, reason })?;
 
@@ -279,6 +287,7 @@ impl ServerContext {
             data_dir: config.data_dir.clone(),
             kept_access: KeptAccess::new(&config.acl),
             expected_cluster: config.expected_cluster,
+            has_mesh_switch: config.mesh.switch.is_some(),
         };
         let archives = ArchiveService::new(consensus.clone(), reader.clone(), settings);
         scheduled::start(config, archives.clone(), raft.clone(), notices.clone(), tasks)?;
@@ -354,7 +363,7 @@ impl ServerContext {
         issues_certificates: bool,
     ) -> io::Result<()> {
         let client = self.new_client();
-        let Self { config, address, cluster, pool, raft, reader, authority, tasks, .. } = self;
+        let Self { config, address, cluster, pool, raft, reader, authority, notices, tasks, .. } = self;
         let duties = Duties {
             raft_id: raft.id(),
             address,
@@ -375,6 +384,8 @@ impl ServerContext {
             forget_after: config.gossip.reconnect_timeout,
             acl: config.acl.clone(),
             issues_certificates,
+            mesh: config.mesh.switch.clone(),
+            notices,
             exclusions: timeline::exclusions(&config),
         };
         duties.start(&tasks)

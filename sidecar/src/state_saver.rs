@@ -1,7 +1,7 @@
 //! Writes the last good state to disk, infrequently and off the async threads, so that it never delays the stream.
 //!
 //! The whole file is written when the catalog has changed, coordinates aside, but at most every [`SPACING`]. Other changes are
-//! appended at that pace. A revoked permission is appended immediately, and another lineage is written immediately, unless the
+//! appended at that pace. A revoked permission or a change of the mesh is appended immediately, and another lineage is written immediately, unless the
 //! file was just written. Without changes the file is written every [`REFRESH`], because it contains the time at which the view
 //! was last current. It is also written at a clean shutdown. A write error is logged once and the write is retried.
 
@@ -12,7 +12,7 @@ use lictor_base::{ticks::aligned, time::Time};
 use lictor_registry::{
     lineage::Position,
     model::Index,
-    state::State,
+    state::{State, Topic},
     view::{Age, Reader},
 };
 use parking_lot::Mutex;
@@ -254,16 +254,23 @@ impl StateSaver {
     /// take that for a sign that the servers have lost its registrations, and overwrite them with those in the file.
     async fn invalidation(&self) {
         let changes = self.sources.authority.changes();
+        let mesh_changes = self.sources.reader.wait_for(&Topic::Mesh);
         loop {
             let next = changes.next();
+            let next_of_mesh = mesh_changes.next();
             let is_invalid = |written: &FileSummary| {
                 let state = self.sources.reader.base();
-                !written.is_continued_by(&state, &self.sources.authority) || state.revokes_access_since(&written.common)
+                !written.is_continued_by(&state, &self.sources.authority)
+                    || state.revokes_access_since(&written.common)
+                    || state.indexes().mesh > written.common.indexes().mesh
             };
             if !self.sources.reader.is_withheld() && self.written.as_ref().is_some_and(is_invalid) {
                 return;
             }
-            next.await;
+            tokio::select! {
+                () = next => {}
+                () = next_of_mesh => {}
+            }
         }
     }
 

@@ -13,6 +13,7 @@ mod integrations;
 mod interfaces;
 mod main_job;
 mod manual;
+mod mesh;
 mod observability;
 mod operating;
 mod packaging;

@@ -57,6 +57,7 @@ impl From<&Row> for internal::Row {
             Row::Query(query) => row::Row::Query((&**query).into()),
             Row::QueryGone(query) => row::Row::QueryGone(encode_id(*query)),
             Row::Access(what) => row::Row::Access(what.into()),
+            Row::Mesh(what) => row::Row::Mesh(what.into()),
         };
         Self { row: Some(row) }
     }
@@ -79,6 +80,7 @@ impl TryFrom<internal::Row> for Row {
             row::Row::Query(query) => Self::Query(Arc::new(query.try_into()?)),
             row::Row::QueryGone(query) => Self::QueryGone(decode_id(&query, "Row.query_gone")?),
             row::Row::Access(what) => Self::Access(what.try_into()?),
+            row::Row::Mesh(what) => Self::Mesh(what.try_into()?),
         })
     }
 }
@@ -104,6 +106,8 @@ impl From<&Record> for internal::Record {
             Record::Autopilot(autopilot) => record::Record::Autopilot((&**autopilot).into()),
             Record::Query(query) => record::Record::Query((&**query).into()),
             Record::Access(what) => record::Record::Access(what.into()),
+            Record::Mesh(what) => record::Record::Mesh(what.into()),
+            Record::CaKey(key) => record::Record::CaKey((&**key).into()),
             Record::Indexes(indexes) => record::Record::Indexes((*indexes).into()),
             Record::Key(row) => record::Record::Key((&**row).into()),
             Record::KeyGone(key, index, due) => coordination::key_gone(key, *index, *due),
@@ -168,6 +172,8 @@ impl TryFrom<internal::Record> for Record {
             record::Record::Autopilot(autopilot) => Self::Autopilot(Arc::new(autopilot.into())),
             record::Record::Query(query) => Self::Query(Arc::new(query.try_into()?)),
             record::Record::Access(what) => Self::Access(what.try_into()?),
+            record::Record::Mesh(what) => Self::Mesh(what.try_into()?),
+            record::Record::CaKey(key) => Self::CaKey(Arc::new(key.into())),
             record::Record::Indexes(indexes) => Self::Indexes(indexes.into()),
             record::Record::Key(row) => row.try_into()?,
             record::Record::KeyGone(gone) => gone.into(),
@@ -225,6 +231,7 @@ impl From<Indexes> for internal::Indexes {
             queries_gone: indexes.queries_gone.0,
             restored: indexes.restored.0,
             access: indexes.access.0,
+            mesh: indexes.mesh.0,
         }
     }
 }
@@ -243,6 +250,7 @@ impl From<internal::Indexes> for Indexes {
             queries_gone: Index(indexes.queries_gone),
             restored: Index(indexes.restored),
             access: Index(indexes.access),
+            mesh: Index(indexes.mesh),
         }
     }
 }

@@ -42,6 +42,7 @@ impl internal::Command {
             }
             Command::Timeline(what) => command::Command::Timeline(what.into()),
             Command::Drain(what) => command::Command::Drain(what.into()),
+            Command::Mesh(what) => command::Command::Mesh(what.into()),
             Command::Host(what) => command::Command::Host(what.into()),
             Command::RaiseLevel(rise) => command::Command::RaiseLevel((&**rise).into()),
             Command::Identify(cluster) => {
@@ -101,6 +102,7 @@ impl TryFrom<command::Command> for Command {
         Ok(match command {
             command::Command::Timeline(what) => Self::Timeline(what.try_into()?),
             command::Command::RaiseLevel(rise) => Self::RaiseLevel(supported_rise(rise)?),
+            command::Command::Mesh(what) => Self::Mesh(what.try_into()?),
             command::Command::Host(what) => Self::Host(what.try_into()?),
             command::Command::Drain(what) => Self::Drain(what.try_into()?),
             command::Command::Register(registration) => Self::Register(Box::new(registration.try_into()?)),

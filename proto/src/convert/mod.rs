@@ -5,7 +5,7 @@
 //! `transaction` those for keys and sessions, `query` prepared queries, `access` tokens and policies,
 //! `fetch` forwarded HTTP requests, `change` the data for watchers and snapshots, `restore` the parts of
 //! a restore, `lineage` positions, `ids` UUIDs and addresses, `timeline` past changes, `drain` drains, `host` hosts,
-//! `copy` the parts of partial
+//! `mesh` the mesh's tables, `copy` the parts of partial
 //! copies, `servers` the leader's report on the servers, and `public` the messages for applications.
 
 mod access;
@@ -20,6 +20,7 @@ mod host;
 mod ids;
 mod level;
 mod lineage;
+mod mesh;
 mod model;
 mod premise;
 mod public;

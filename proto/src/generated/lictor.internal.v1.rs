@@ -1376,6 +1376,197 @@ pub struct HostClaim {
     #[prost(message, optional, tag = "7")]
     pub dns_token: ::core::option::Option<AccessToken>,
 }
+/// Identifies a config entry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntryId {
+    #[prost(enumeration = "EntryKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// A config entry.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfigEntry {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<EntryId>,
+    /// A JSON object.
+    #[prost(string, tag = "2")]
+    pub content: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub create_index: u64,
+    #[prost(uint64, tag = "4")]
+    pub modify_index: u64,
+}
+/// The roots, the lives of certificates and the default policy.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeshCa {
+    /// The first part of the trust domain, 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub active: ::core::option::Option<MeshRoot>,
+    #[prost(message, repeated, tag = "3")]
+    pub retired: ::prost::alloc::vec::Vec<RetiredRoot>,
+    #[prost(uint64, tag = "4")]
+    pub leaf_life_ns: u64,
+    #[prost(uint64, tag = "5")]
+    pub intermediate_life_ns: u64,
+    #[prost(uint64, tag = "6")]
+    pub root_life_ns: u64,
+    #[prost(bool, tag = "7")]
+    pub allows_by_default: bool,
+    #[prost(bool, tag = "8")]
+    pub is_default_explicit: bool,
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub provider_state: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    #[prost(uint64, tag = "10")]
+    pub create_index: u64,
+    #[prost(uint64, tag = "11")]
+    pub modify_index: u64,
+    /// The ID of the first root.
+    #[prost(string, tag = "12")]
+    pub origin: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "13")]
+    pub longer_leaves_end_ms: u64,
+}
+/// A root certificate.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeshRoot {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub serial_number: u64,
+    #[prost(string, tag = "4")]
+    pub key_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub key_type: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "6")]
+    pub key_bits: u32,
+    #[prost(uint64, tag = "7")]
+    pub not_before_ms: u64,
+    #[prost(uint64, tag = "8")]
+    pub not_after_ms: u64,
+    /// PEM.
+    #[prost(string, tag = "9")]
+    pub certificate: ::prost::alloc::string::String,
+    /// PEM, or empty.
+    #[prost(string, tag = "10")]
+    pub cross_signed: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "11")]
+    pub cross_signed_until_ms: u64,
+}
+/// A former root that is still trusted.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RetiredRoot {
+    #[prost(message, optional, tag = "1")]
+    pub root: ::core::option::Option<MeshRoot>,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+}
+/// The private key of a root. It is in the log and in the servers' state only.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CaKey {
+    #[prost(string, tag = "1")]
+    pub root_id: ::prost::alloc::string::String,
+    /// PEM.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+}
+/// A row that every node gets.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeshRow {
+    #[prost(oneof = "mesh_row::Row", tags = "1, 2, 3")]
+    pub row: ::core::option::Option<mesh_row::Row>,
+}
+/// Nested message and enum types in `MeshRow`.
+pub mod mesh_row {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Row {
+        #[prost(message, tag = "1")]
+        Entry(super::ConfigEntry),
+        #[prost(message, tag = "2")]
+        EntryGone(super::EntryId),
+        #[prost(message, tag = "3")]
+        Ca(super::MeshCa),
+    }
+}
+/// A write of these tables.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MeshCommand {
+    #[prost(oneof = "mesh_command::Command", tags = "1, 2")]
+    pub command: ::core::option::Option<mesh_command::Command>,
+}
+/// Nested message and enum types in `MeshCommand`.
+pub mod mesh_command {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Command {
+        #[prost(message, tag = "1")]
+        SetEntry(super::SetEntry),
+        #[prost(message, tag = "2")]
+        SetCa(super::SetCa),
+    }
+}
+/// Writes a config entry or, without `content`, deletes it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetEntry {
+    #[prost(message, optional, tag = "1")]
+    pub id: ::core::option::Option<EntryId>,
+    #[prost(string, optional, tag = "2")]
+    pub content: ::core::option::Option<::prost::alloc::string::String>,
+    /// The modify index that the entry must have, or 0 if it must not exist.
+    #[prost(uint64, optional, tag = "3")]
+    pub expected: ::core::option::Option<u64>,
+}
+/// Replaces the CA.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetCa {
+    #[prost(message, optional, tag = "1")]
+    pub ca: ::core::option::Option<MeshCa>,
+    /// If absent, the stored key stays.
+    #[prost(message, optional, tag = "2")]
+    pub key: ::core::option::Option<CaKey>,
+    /// The modify index that the CA must have, or 0 if there must be none.
+    #[prost(uint64, tag = "3")]
+    pub expected: u64,
+}
+/// The kind of a config entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EntryKind {
+    ServiceIntentions = 0,
+    ServiceDefaults = 1,
+    ProxyDefaults = 2,
+    Mesh = 3,
+}
+impl EntryKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::ServiceIntentions => "ENTRY_KIND_SERVICE_INTENTIONS",
+            Self::ServiceDefaults => "ENTRY_KIND_SERVICE_DEFAULTS",
+            Self::ProxyDefaults => "ENTRY_KIND_PROXY_DEFAULTS",
+            Self::Mesh => "ENTRY_KIND_MESH",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ENTRY_KIND_SERVICE_INTENTIONS" => Some(Self::ServiceIntentions),
+            "ENTRY_KIND_SERVICE_DEFAULTS" => Some(Self::ServiceDefaults),
+            "ENTRY_KIND_PROXY_DEFAULTS" => Some(Self::ProxyDefaults),
+            "ENTRY_KIND_MESH" => Some(Self::Mesh),
+            _ => None,
+        }
+    }
+}
 /// A stored query for a service, executed by name.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PreparedQuery {
@@ -1491,7 +1682,7 @@ pub struct Command {
     pub premises: ::prost::alloc::vec::Vec<Premise>,
     #[prost(
         oneof = "command::Command",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 14, 15, 16, 17, 19"
     )]
     pub command: ::core::option::Option<command::Command>,
 }
@@ -1527,6 +1718,8 @@ pub mod command {
         RaiseLevel(super::LevelRise),
         #[prost(message, tag = "17")]
         Host(super::HostCommand),
+        #[prost(message, tag = "19")]
+        Mesh(super::MeshCommand),
     }
 }
 /// A fact on which the authorization of a command depends.
@@ -1929,7 +2122,7 @@ pub struct Change {
 /// The new value of a row, or its removal.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Row {
-    #[prost(oneof = "row::Row", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    #[prost(oneof = "row::Row", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
     pub row: ::core::option::Option<row::Row>,
 }
 /// Nested message and enum types in `Row`.
@@ -1961,6 +2154,8 @@ pub mod row {
         QueryGone(::prost::bytes::Bytes),
         #[prost(message, tag = "12")]
         Access(super::AccessRow),
+        #[prost(message, tag = "13")]
+        Mesh(super::MeshRow),
     }
 }
 /// A part of a whole state. A node precedes its services, and a service precedes its checks.
@@ -1974,7 +2169,7 @@ pub struct Record {
     pub host: ::core::option::Option<Host>,
     #[prost(
         oneof = "record::Record",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45, 46, 47"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45, 46, 47, 50, 49"
     )]
     pub record: ::core::option::Option<record::Record>,
 }
@@ -2038,6 +2233,11 @@ pub mod record {
         Drain(super::Drain),
         #[prost(message, tag = "47")]
         Level(super::LevelRise),
+        #[prost(message, tag = "50")]
+        CaKey(super::CaKey),
+        /// In snapshots and on watch streams.
+        #[prost(message, tag = "49")]
+        Mesh(super::MeshRow),
     }
 }
 /// The last write of a writer (see WriteId).
@@ -2107,6 +2307,8 @@ pub struct Indexes {
     pub restored: u64,
     #[prost(uint64, tag = "13")]
     pub access: u64,
+    #[prost(uint64, tag = "14")]
+    pub mesh: u64,
 }
 /// A restore in progress. The parts received so far follow.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

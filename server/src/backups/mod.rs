@@ -46,6 +46,7 @@ pub struct ArchiveService {
     before_upgrade: Option<Arc<PreviousArchives>>,
     kept_access: KeptAccess,
     expected_cluster: Option<ClusterId>,
+    has_mesh_switch: bool,
     saves: Arc<Semaphore>,
     restores: Semaphore,
 }
@@ -58,12 +59,15 @@ pub struct ArchiveSettings {
     pub kept_access: KeptAccess,
     /// Any other cluster saves nothing before a restore.
     pub expected_cluster: Option<ClusterId>,
+    /// Without the setting `mesh.enabled`, no restore turns the mesh on.
+    pub has_mesh_switch: bool,
 }
 
 impl ArchiveService {
     /// `reader` reads the view of this server.
     pub fn new(consensus: Arc<dyn Consensus>, reader: Reader, settings: ArchiveSettings) -> Arc<Self> {
-        let ArchiveSettings { node_name, datacenter, data_dir: dir, kept_access, expected_cluster } = settings;
+        let ArchiveSettings { node_name, datacenter, data_dir: dir, kept_access, expected_cluster, has_mesh_switch } =
+            settings;
         let archives = |name| dir.as_ref().map(|dir| Arc::new(PreviousArchives::new(dir.join(name))));
         Arc::new(Self {
             consensus,
@@ -75,6 +79,7 @@ impl ArchiveService {
             dir,
             kept_access,
             expected_cluster,
+            has_mesh_switch,
             saves: Arc::new(Semaphore::new(MAX_SAVES)),
             restores: Semaphore::new(1),
         })

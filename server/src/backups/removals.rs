@@ -1,11 +1,12 @@
-//! Names what a restore removes and no agent brings back: drains, and instances without an agent.
+//! Names what a restore removes and no agent brings back: drains, instances without an agent, and the denials of the mesh.
 
 use std::collections::{HashMap, HashSet};
 
 use lictor_base::time::Time;
+use lictor_mesh::{Action, Intention, intentions};
 use lictor_registry::{
-    model::{Drain, Key, Node, SERF_HEALTH, Selector, Service},
-    state::{Record, State},
+    model::{Drain, EntryKind, Key, Node, SERF_HEALTH, Selector, Service},
+    state::{MeshRow, Record, State},
 };
 
 /// The most bytes of names in a warning. It has to fit into an HTTP header.
@@ -17,6 +18,8 @@ pub struct ArchivedRows {
     /// The weight and the end of each drain.
     drains: HashMap<(Key, Key, Key), (Option<u32>, Time)>,
     instances: HashSet<(Key, Key, Key)>,
+    /// By source and destination.
+    denials: HashSet<(Key, Key)>,
 }
 
 impl ArchivedRows {
@@ -24,6 +27,9 @@ impl ArchivedRows {
         match record {
             Record::Drain(drain) => _ = self.drains.insert(drain.selector.key(), (drain.weight, drain.until)),
             Record::Service(service) => _ = self.instances.insert(selector(service).key()),
+            Record::Mesh(MeshRow::Entry(entry)) if entry.id.kind == EntryKind::ServiceIntentions => {
+                self.denials.extend(Intention::all_of(entry).filter_map(|intention| denial(&intention)));
+            }
             _ => {}
         }
     }
@@ -46,7 +52,21 @@ impl ArchivedRows {
             }
         }
 
+        let mut denials = Vec::new();
+        for intention in intentions(present) {
+            if denial(&intention).is_some_and(|pair| !self.denials.contains(&pair)) {
+                let intention = format!("{} => {}", intention.source.name, intention.destination());
+                tracing::warn!(%intention, "restore removes a denial of the mesh");
+                denials.push(intention);
+            }
+        }
+
         let warnings = [
+            warning(
+                "denials of the mesh",
+                &denials,
+                "Repeat `lictor intention create -deny` for those that you still need",
+            ),
             warning("drains", &drains, "Repeat `lictor drain` for those that you still need"),
             warning("agentless instances", &instances, "Register them again"),
         ];
@@ -58,6 +78,11 @@ impl ArchivedRows {
         let archived = self.drains.get(&drain.selector.key());
         archived.is_some_and(|(weight, until)| *weight == drain.weight && *until >= drain.until)
     }
+}
+
+fn denial(intention: &Intention) -> Option<(Key, Key)> {
+    (intention.source.action == Action::Deny)
+        .then(|| (Key::new(&intention.source.name), Key::new(intention.destination())))
 }
 
 fn selector(service: &Service) -> Selector {

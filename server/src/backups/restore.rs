@@ -57,6 +57,12 @@ impl ArchiveService {
         // The upload may have taken long, and the state to keep must have all writes until now.
         let index = self.consensus.read_index().await?;
         self.reader.reach(index).await;
+        if summary.has_mesh && !self.has_mesh_switch && self.reader.base().mesh_ca().is_none() {
+            let remedy = "give the servers `mesh { enabled = true }`, and restart them";
+            return Err(AskError::Rejected(format!(
+                "the snapshot has a service mesh, and nothing was changed: {remedy}"
+            )));
+        }
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
         let mut warnings = self.log_warnings(&manifest, &summary, location.as_ref());

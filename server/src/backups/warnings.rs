@@ -30,6 +30,7 @@ pub struct ArchiveSummary {
     pub tokens: Vec<Arc<AccessToken>>,
     pub nodes: HashSet<Key>,
     pub rows: ArchivedRows,
+    pub has_mesh: bool,
     /// The names of the policies that cannot be parsed, with the reasons.
     pub unparsable_policies: Vec<(SmolStr, RulesError)>,
     /// Has the tables of access control, and the hosts.
@@ -58,6 +59,7 @@ impl ArchiveSummary {
                     let error = Rules::of_stored(&policy.rules).err();
                     self.unparsable_policies.extend(error.map(|error| (policy.name.clone(), error)));
                 }
+                Record::Mesh(_) => self.has_mesh = true,
                 Record::Node(node, ..) => _ = self.nodes.insert(node.name.key()),
                 Record::Access(AccessRow::Bootstrapped(_)) => self.is_bootstrapped = true,
                 Record::Service(service) => self.release = self.release.max(server_release(service)),

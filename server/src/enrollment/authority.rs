@@ -148,9 +148,7 @@ impl CertificateAuthority {
 
     pub fn validate(&self, request: &CertificateRequest) -> Result<(), IssueError> {
         let CertificateRequest { public_key, dns_names, ip_addresses, .. } = request;
-        if public_key.len() != POINT_BYTES || public_key.first() != Some(&POINT_PREFIX) {
-            return Err(IssueError::InvalidKey);
-        }
+        PublicKey::new(public_key.clone())?;
         if dns_names.len().max(ip_addresses.len()) > MAX_NAMES {
             return Err(IssueError::TooManyNames);
         }
@@ -172,8 +170,17 @@ fn is_label(name: &str) -> bool {
     (1..=63).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-/// A node's public key.
-struct PublicKey(Vec<u8>);
+/// The public key of a node or of a service.
+pub struct PublicKey(Vec<u8>);
+
+impl PublicKey {
+    pub fn new(point: Vec<u8>) -> Result<Self, IssueError> {
+        if point.len() != POINT_BYTES || point.first() != Some(&POINT_PREFIX) {
+            return Err(IssueError::InvalidKey);
+        }
+        Ok(Self(point))
+    }
+}
 
 impl PublicKeyData for PublicKey {
     fn der_bytes(&self) -> &[u8] {

@@ -14,7 +14,7 @@
 
 mod absence;
 mod admission;
-mod authority;
+pub(crate) mod authority;
 mod server_names;
 mod settings;
 mod trusted;

@@ -9,7 +9,7 @@
 //!
 //! The leader then
 //!
-//! 3. proposes the first commands of a cluster and of a term (`setup`);
+//! 3. proposes the first commands of a cluster and of a term (`setup`), and those of the mesh (`mesh`);
 //! 4. confirms the failures that gossip reports (`watch_streams`);
 //! 5. updates the catalog and the tokens (`reconcile`, `reaper`, `access`);
 //! 6. adds, updates and removes members of Raft (`identity`, `servers`).
@@ -25,6 +25,7 @@ pub mod formation;
 pub mod hanging_disk;
 mod identity;
 pub mod leaving;
+mod mesh;
 mod proofs;
 pub mod reachability;
 pub mod reaper;
@@ -55,7 +56,8 @@ use lictor_base::{
     tasks::Tasks,
     time::Time,
 };
-use lictor_config::Acl;
+use lictor_config::{Acl, MeshSwitch};
+use lictor_doctor::{Notices, SymptomKind};
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_http::json::operator::HealthRow;
 use lictor_node::JoinTargets;
@@ -135,6 +137,9 @@ pub struct Duties {
     pub acl: Acl,
     /// Whether this server issues certificates to sidecars.
     pub issues_certificates: bool,
+    /// `None` without the setting `mesh.enabled`.
+    pub mesh: Option<MeshSwitch>,
+    pub notices: Notices,
     /// The keys that the timeline does not record. `None` disables the timeline.
     pub exclusions: Option<Arc<Exclusions>>,
 }
@@ -152,6 +157,7 @@ impl Duties {
             failure_limiter: FailureLimiter::default(),
             has_deferred_failures: false,
             has_founded: false,
+            entries_written_after: None,
             pending_server_changes: HashSet::new(),
         };
 
@@ -190,6 +196,8 @@ struct DutyLoop {
     has_deferred_failures: bool,
     /// Whether this process was the first leader of its cluster.
     has_founded: bool,
+    /// The last restore before this process has written the config entries of its files. It writes them once for each.
+    entries_written_after: Option<Index>,
     /// The Raft IDs of servers whose addition or removal has outlasted a pass. Raft may complete it before the next
     /// pass, which then only logs it.
     pending_server_changes: HashSet<u64>,
@@ -245,6 +253,7 @@ impl DutyLoop {
         self.missing_members.clear();
         self.pending_server_changes.clear();
         self.has_deferred_failures = false;
+        self.duties.notices.set(SymptomKind::Mesh, None);
         watch_streams::reset_metrics();
     }
 
@@ -257,6 +266,7 @@ impl DutyLoop {
         // Includes members that the pool has pruned: they must leave the catalog, too.
         let members = self.proofs.demote_unproven(self.duties.pool.known());
         self.duties.set_up(&members, &mut self.has_founded).await;
+        self.duties.update_mesh(&mut self.entries_written_after).await;
 
         let missing = self.missing_members.update(&members, &self.duties.reader.base(), Instant::now());
         let confirmed_failures = self.confirm_failures(&members, &missing).await;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use lictor_registry::state::{AccessRow, Record};
+use lictor_registry::state::{AccessRow, MeshRow, Record};
 
 use super::consul::kinds;
 
@@ -30,6 +30,8 @@ pub fn of(record: &Record) -> Cow<'static, str> {
             AccessRow::BindingRule(_) | AccessRow::BindingRuleGone(_) => "ACLBindingRule",
             AccessRow::Bootstrapped(_) => "ACLBootstrap",
         },
+        Record::Mesh(MeshRow::Ca(_)) => "ConnectCA",
+        Record::Mesh(_) => "ConfigEntry",
         Record::Drain(_) => "Drain",
         Record::Host(_) => "Host",
         Record::Consul(foreign) => return kinds::name(foreign.kind),

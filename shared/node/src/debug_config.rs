@@ -26,7 +26,6 @@ pub fn debug_config(config: &Config) -> Map<String, Value> {
         "BindAddr": listen.bind,
         "Bootstrap": expect == 1,
         "BootstrapExpect": expect,
-        "ConnectEnabled": false,
         "DNSAddrs": urls(&["tcp", "udp"], &listen.dns),
         "DNSDomain": config.dns.domain.to_string(),
         "DNSPort": port(&listen.dns),

@@ -15,6 +15,7 @@ mod leader_link;
 mod leaderless;
 mod logging;
 mod membership;
+mod mesh_proxies;
 mod metric_sinks;
 pub mod node_id;
 mod note_file;
@@ -47,7 +48,7 @@ pub use self::{
     checkups::ConnectionProbe,
     data_dir_lock::{DataDirLock, LockError},
     handover::inherit_sockets,
-    logging::file::LogFileError,
+    logging::{Logger, file::LogFileError},
     membership::{
         duplicates::{DuplicateError, check_before_enrollment as check_duplicate},
         join_targets::JoinTargets,
@@ -116,6 +117,11 @@ pub trait Role: Send {
 
     /// Tries the next start, for `lictor doctor`.
     fn start_check(&self) -> StartCheck;
+
+    /// The code that makes the certificates of the mesh. A sidecar has none.
+    fn mesh_ca(&self) -> Option<&'static dyn lictor_mesh::ca::CertificateAuthority> {
+        None
+    }
 
     /// Takes the data directory for the life of the role. It is the first step of a start.
     ///

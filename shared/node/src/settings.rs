@@ -6,7 +6,7 @@ use lictor_agent::AgentSettings;
 use lictor_base::{cluster::OwnCluster, consul_version::Change};
 use lictor_config::Config;
 use lictor_gossip::{KeyringError, PoolConfig, Timing, tags};
-use lictor_registry::model::Node;
+use lictor_registry::model::{Key, Node};
 use uuid::Uuid;
 
 use super::{
@@ -88,6 +88,7 @@ pub(super) fn agent_settings(config: &Config, id: Uuid) -> AgentSettings {
         sync_interval: SYNC_INTERVAL,
         without_servers: config.without_servers,
         sidecar_ports: config.sidecar_ports.clone(),
+        proxy_for: config.mesh.proxy_for.iter().map(|name| Key::new(name)).collect(),
     }
 }
 

@@ -46,6 +46,14 @@ impl Cluster {
         Self::of_files(InitFiles::write(program, servers, &[]), sidecars, configure)
     }
 
+    /// Like [`Cluster::init_with`], with the files of `lictor init -mesh`. It does not wait for the first root.
+    ///
+    /// # Panics
+    /// As [`Cluster::init`].
+    pub fn init_mesh(servers: usize, sidecars: usize, configure: impl Fn(Agent) -> Agent) -> Self {
+        Self::of_files(InitFiles::write(&binary::path("lictor"), servers, &["-mesh".into()]), sidecars, configure)
+    }
+
     /// Starts a further datacenter with `lictor init -primary`, and waits until it has settled.
     ///
     /// # Panics

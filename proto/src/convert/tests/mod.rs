@@ -2,6 +2,7 @@
 
 mod drain;
 mod host;
+mod mesh;
 mod premise;
 mod timeline;
 
@@ -269,7 +270,7 @@ fn command() -> BoxedStrategy<Command> {
         identify,
         authored,
         timeline,
-        prop_oneof![drain::command(), host::command(), premise::command()]
+        prop_oneof![drain::command(), mesh::command(), host::command(), premise::command()]
     ]
     .boxed()
 }
@@ -460,7 +461,7 @@ fn restore_command() -> BoxedStrategy<RestoreCommand> {
 }
 
 fn record() -> BoxedStrategy<Record> {
-    let indexes = prop::array::uniform13(index()).prop_map(|indexes| {
+    let indexes = prop::array::uniform14(index()).prop_map(|indexes| {
         let [
             nodes,
             nodes_gone,
@@ -473,6 +474,7 @@ fn record() -> BoxedStrategy<Record> {
             queries_gone,
             restored,
             access,
+            mesh,
         ] = indexes;
         Record::Indexes(Indexes {
             nodes,
@@ -486,6 +488,7 @@ fn record() -> BoxedStrategy<Record> {
             queries_gone,
             restored,
             access,
+            mesh,
         })
     });
     prop_oneof![
@@ -501,7 +504,7 @@ fn record() -> BoxedStrategy<Record> {
         vec(coordination_record(), 0..4).prop_map(|records| Record::Staged(records.into())),
         indexes,
         lineage().prop_map(Record::Lineage),
-        prop_oneof![timeline::record(), drain::record(), host::record()],
+        prop_oneof![timeline::record(), drain::record(), mesh::record(), host::record()],
     ]
     .boxed()
 }

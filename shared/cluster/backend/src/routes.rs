@@ -99,6 +99,7 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/operator/rotate-secret", within_datacenter: &["POST"], ..OPERATOR },
     Route { prefix: "/v1/operator/usage", within_datacenter: GET, ..OPERATOR },
     Route { prefix: "/v1/operator/", ..OPERATOR },
+    Route { prefix: "/v1/connect/ca/", within_datacenter: &["PUT", "POST"], ..LOCAL },
     Route { prefix: "/v1/snapshot", crosses_datacenters: true, time: Time::Snapshot, ..LOCAL },
     Route { prefix: "/v1/event/fire/", crosses_datacenters: true, ..LOCAL },
     Route { prefix: "/v1/coordinate/datacenters", within_datacenter: GET, ..LOCAL },

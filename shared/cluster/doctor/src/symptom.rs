@@ -57,6 +57,8 @@ pub enum SymptomKind {
     Reload,
     Token,
     Proxy,
+    Mesh,
+    MeshProxy,
     Kubernetes,
     Log,
     Gossip,

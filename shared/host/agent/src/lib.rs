@@ -129,6 +129,8 @@ pub struct AgentSettings {
     pub without_servers: OfflineRegistrations,
     /// The ports for proxies that are registered with a service and specify none. Empty: they must specify one.
     pub sidecar_ports: RangeInclusive<u16>,
+    /// The services whose `sidecar_service` this process serves itself.
+    pub proxy_for: Vec<Key>,
 }
 
 /// Why the agent rejects a request. `Display` is the message for the client.
@@ -279,6 +281,7 @@ impl Agent {
             Prover::new(authority.clone()),
         );
         local.sidecar_ports = settings.sidecar_ports;
+        local.proxy_for = settings.proxy_for;
         Self {
             caller: None,
             inner: Arc::new(Inner {

@@ -2,7 +2,7 @@
 //!
 //! The agent does not start a proxy. The registration tells the operator's proxy how to run.
 
-use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive, time::Duration};
 
 use lictor_registry::{
     fields::{DefinitionError, mesh},
@@ -116,11 +116,10 @@ impl ServiceDefinition {
 fn default_checks(proxy: &Service) -> Vec<CheckRegistration> {
     let parent = proxy.id.strip_suffix(SIDECAR_SUFFIX).unwrap_or_default();
     let settings = mesh::settings(&proxy.mesh);
-    // A proxy with an address listens only there.
-    let host = match proxy.address.as_str() {
-        "" => settings.get("LocalServiceAddress").and_then(Value::as_str).unwrap_or(LOCALHOST),
-        address => address,
-    };
+    // A proxy at another address of loopback listens only there, because its neighbors may have the same port.
+    let is_on_loopback = proxy.address.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    let local_address = settings.get("LocalServiceAddress").and_then(Value::as_str).unwrap_or(LOCALHOST);
+    let host = if is_on_loopback { proxy.address.as_str() } else { local_address };
     let address = if host.contains(':') {
         format_smolstr!("[{host}]:{}", proxy.port)
     } else {

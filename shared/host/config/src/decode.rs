@@ -8,7 +8,7 @@ use lictor_registry::fields::{DefinitionError, Fields, Strictness};
 use serde_json::Value;
 
 use super::{keys, layer::Partial, stanzas::Stanzas};
-use crate::sections::{acl, audit, definitions, tls};
+use crate::sections::{acl, audit, definitions, mesh, tls};
 
 /// The default threshold of `discovery_protection`, as a share of a service's instances.
 const PROTECTION_THRESHOLD: f64 = 0.5;
@@ -33,6 +33,7 @@ fn decode_with(value: &Value, strictness: Strictness) -> Result<Partial, Definit
     let mut file = Stanzas::new(Fields::of(value, strictness)?);
     let mut partial = Partial::default();
     keys::refuse(file.top(), &mut partial)?;
+    mesh::keep(value, &mut partial);
 
     // Setting this key has always enabled ACLs.
     let enables_acl = file.top().has("acldatacenter");

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::layer::Partial;
 
-/// Top-level keys that are accepted and ignored: service mesh, enterprise edition, internals and removed features of
-/// Consul. One warning lists those that are set.
+/// Top-level keys that are accepted and ignored: enterprise edition, internals and removed features of
+/// Consul, and its keys for the mesh unless `sections/mesh.rs` reads them. One warning lists those that are set.
 pub const IGNORED: &[&str] = &[
     "acl_disabled_ttl",
     "acl_enforce_version_8",

@@ -73,6 +73,7 @@ pub use self::{
         enrollment::{Enrollment, EnrollmentRequest, IntroToken, Introduction, Proof, SidecarOutline},
         gossip::Gossip,
         limits::RequestLimits,
+        mesh::{MeshSettings, MeshSwitch},
         service_proxy,
         telemetry::Telemetry,
         traces::Traces,
@@ -171,6 +172,7 @@ pub struct Config {
     /// The registration of containers.
     pub docker: Docker,
     pub service_proxy: service_proxy::ServiceProxy,
+    pub mesh: MeshSettings,
     pub agentless: AgentlessAccess,
     pub log: Log,
     /// The file for the process ID.

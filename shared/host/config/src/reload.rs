@@ -47,6 +47,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         grpc_streams_per_client: "limits",
         remote_copies: "cache.remote",
         catalog_copy: "catalog_copy",
+        mesh: "mesh, connect, config_entries or default_intention_policy",
         http_access: "http_config or translate_wan_addrs",
         page: "ui_config",
         pid_file: "pid_file",

@@ -25,7 +25,7 @@ use crate::sections::{
     dns::dns_settings,
     docker, enrollment, gossip, http, limits,
     listen::{advertise, bind_address, listen, sidecar_ports, tagged_addresses},
-    providers, service_proxy, syslog, telemetry, tls, traces,
+    mesh, providers, service_proxy, syslog, telemetry, tls, traces,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,9 +56,13 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
     let dns = dns_settings(&given, &datacenter, &node_name, &listen, host)?;
 
     let in_wan_pool = is_server && listen.serf_wan > 0;
-    let ignored = warnings::ignored(&given, in_wan_pool);
+    let acl = acl::acl(&given, &datacenter, &node_name, is_server)?;
+    let mesh = mesh::mesh(&given, &acl.settings, is_server)?;
+    let mut ignored = warnings::ignored(&given, in_wan_pool);
+    ignored.retain(|key| mesh.switch.is_none() || !mesh::is_consul_key(key));
     let mut warnings = warnings::warnings(&given, &listen, &node_name, host);
     warnings.extend(platform::warning(is_server && !dev));
+    warnings.extend(mesh::warning(&given, is_server));
     let request_limits = limits::requests(&given)?;
     let http_limits = limits::http(&given)?;
     let rpc_rate = limits::rpc_rate(&given)?;
@@ -81,7 +85,8 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         enrollment: enrollment::enrollment(&given, is_server, host)?,
         dns,
         gossip: gossip::gossip(&given)?,
-        acl: acl::acl(&given, &datacenter, &node_name, is_server)?,
+        acl,
+        mesh,
         audit: audit::audit(&given)?,
         backup: if is_server { backup::backup(&given, dev, host)? } else { None },
         telemetry: telemetry::telemetry(&given),

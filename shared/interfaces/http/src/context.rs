@@ -10,6 +10,7 @@ use lictor_base::{consul_version::ConsulVersion, query::Query, tasks::Tasks};
 use lictor_config::http::{Access, Limits, Page};
 use lictor_doctor::Records;
 use lictor_gossip::Pool;
+use lictor_local_mesh::Leaves;
 use lictor_net::tls::Tls;
 use lictor_reads::{Mode, Reads, explanation::Explainer};
 use lictor_registry::{
@@ -114,6 +115,8 @@ pub struct Context {
     pub agent: Agent,
     /// The checks and registrations of hosts without an agent.
     pub agentless: Arc<Agentless>,
+    /// The certificates of this host's services in the mesh.
+    pub leaves: Arc<Leaves>,
     /// The LAN pool.
     pub members: Pool,
     /// The WAN pool; `None` if this node is not in it.
@@ -162,6 +165,8 @@ pub struct Host {
     pub agent: Agent,
     /// The checks and registrations of hosts without an agent.
     pub agentless: Arc<Agentless>,
+    /// The certificates of this host's services in the mesh.
+    pub leaves: Arc<Leaves>,
     /// The LAN pool.
     pub members: Pool,
     /// Sends requests to the process's main loop.
@@ -186,6 +191,7 @@ impl Context {
         let Host {
             agent,
             agentless,
+            leaves,
             members,
             control,
             monitor,
@@ -212,6 +218,7 @@ impl Context {
             reads,
             agent,
             agentless,
+            leaves,
             members,
             control,
             monitor,

@@ -53,6 +53,10 @@ use super::{
         agent::{AgentHealthRow, AgentServiceRow, MemberRow},
         event::EventRow,
         history::{Changes, DifferenceRow, HealthHistory, KeyChangeRow, Keys, RestoredRow, TimelineRow},
+        mesh::{
+            AuthorizedRow, CaConfigurationRow, IntentionCheckRow, IntentionIdRow, IntentionRow, LeafRow, RootsRow,
+            RotatedRow,
+        },
         operator::{AutopilotRow, HealthRow, RaftConfigurationRow, StateRow},
         outage::OutageRow,
         txn::{ReadTransactionRow, TransactionRow},
@@ -631,41 +635,90 @@ endpoints! {
     GET "/debug/pprof/" "{go-profile}" => profile::other, Open,
         Plain "Not supported: profiles of the Go runtime, such as `heap`, `goroutine` and `trace`." => [501];
 
-    // The service mesh, which Lictor does not have
-    GET "/v1/agent/connect/" "{mesh}" => mesh::off, Open,
-        Local "Not supported: certificates for the service mesh." => [500];
-    POST "/v1/agent/connect/" "{mesh}" => mesh::off, Open,
-        Local "Not supported: certificates for the service mesh." => [500];
-    GET "/v1/connect/" "{mesh}" => mesh::off, Open,
-        Local "Not supported: certificates and intentions of the service mesh." => [500];
-    POST "/v1/connect/" "{mesh}" => mesh::off, Open,
-        Local "Not supported: certificates and intentions of the service mesh." => [500];
-    PUT "/v1/connect/" "{mesh}" => mesh::off, Open,
-        Local "Not supported: certificates and intentions of the service mesh." => [500];
-    DELETE "/v1/connect/" "{mesh}" => mesh::off, Open,
-        Local "Not supported: certificates and intentions of the service mesh." => [500];
-    GET "/v1/discovery-chain/" "{service}" => mesh::off, Open,
+    // The service mesh. While it is off, everything below `connect/` answers 500.
+    GET "/v1/agent/connect/ca/roots" => mesh::ca::roots, Open,
+        View "The roots that the mesh trusts." => [200: RootsRow];
+    GET "/v1/agent/connect/ca/leaf/" "{service}" => mesh::leaf::get, Parameter(Service, Write),
+        Local "The certificate and the key of a service, which need not exist. The agent renews them for its readers."
+        query "index wait" => [200: LeafRow, 500];
+    POST "/v1/agent/connect/authorize" => mesh::decisions::authorize, CheckedByHandler,
+        Local "Whether the service of a client's certificate may call the target." right "service:write"
+        body(objects::ClientCertificate) => [200: AuthorizedRow, 500];
+    GET "/v1/connect/ca/roots" => mesh::ca::roots, Open,
+        View "The roots that the mesh trusts." query "pem" => [200: RootsRow, 200: Text];
+    GET "/v1/connect/ca/configuration" => mesh::ca::configuration, Needs(Operator, Write),
+        View "The configuration of the mesh's CA, without its key." => [200: CaConfigurationRow];
+    PUT "/v1/connect/ca/configuration" => mesh::ca::set_configuration, Needs(Operator, Write),
+        Server "Changes the lives of certificates. Another private key rotates the root."
+        body(objects::CADefinition) => [200, 409];
+    POST "/v1/connect/ca/rotate" => mesh::ca::rotate, Needs(Operator, Write),
+        Server "Makes a new root with a new key." query "distrust" => [200: RotatedRow, 409];
+    GET "/v1/connect/intentions" => mesh::intentions::list, CheckedByHandler,
+        View "All intentions, by precedence." right "intention:read" query "filter" => [200: Vec<IntentionRow>];
+    GET "/v1/connect/intentions/match" => mesh::intentions::matching, CheckedByHandler,
+        View "The intentions that match the calls to or by each service, by precedence." right "intention:read"
+        query "by match.name" => [200: Map<Vec<IntentionRow>>];
+    GET "/v1/connect/intentions/check" => mesh::decisions::check, CheckedByHandler,
+        View "Whether a source may call a destination." right "service:read" query "source destination explain"
+        => [200: IntentionCheckRow];
+    GET "/v1/connect/intentions/exact" => mesh::intentions::exact, CheckedByHandler,
+        View "The intention with these two names." right "intention:read" query "source destination"
+        => [200: IntentionRow, 404];
+    PUT "/v1/connect/intentions/exact" => mesh::intention_writes::put, CheckedByHandler,
+        Server "Creates or replaces the intention with these two names." right "intention:write"
+        query "source destination" body(objects::IntentionDefinition) => [200: True, 409];
+    DELETE "/v1/connect/intentions/exact" => mesh::intention_writes::delete, CheckedByHandler,
+        Server "Deletes the intention with these two names." right "intention:write" query "source destination"
+        => [200: True, 409];
+    POST "/v1/connect/intentions" => mesh::intention_writes::create, CheckedByHandler,
+        Server "Creates an intention with an ID, unless there is one with its two names." right "intention:write"
+        body(objects::IntentionDefinition) => [200: IntentionIdRow, 409];
+    GET "/v1/connect/intentions/" "{intention}" => mesh::intentions::by_id, CheckedByHandler,
+        View "The intention with this ID." right "intention:read" => [200: IntentionRow, 404];
+    PUT "/v1/connect/intentions/" "{intention}" => mesh::intention_writes::update_by_id, CheckedByHandler,
+        Server "Replaces the intention with this ID. Its destination stays." right "intention:write"
+        body(objects::IntentionDefinition) => [200: IntentionIdRow, 404, 409];
+    DELETE "/v1/connect/intentions/" "{intention}" => mesh::intention_writes::delete_by_id, CheckedByHandler,
+        Server "Deletes the intention with this ID." right "intention:write" => [200: True, 404, 409];
+    PUT "/v1/config" => mesh::entries::put, Open,
+        Server "Writes a config entry. Needs `intention:write`, `service:write` or `mesh:write`, by its kind. \
+        Returns false if the condition (`cas`) is not met."
+        query "cas" body(Object) => [200: bool, 403];
+    GET "/v1/config/" "{config-entry}" => mesh::entries::get, CheckedByHandler,
+        View "The config entries of a kind, or one of them." right "intention:read service:read" query "filter"
+        => [200: Value, 404];
+    DELETE "/v1/config/" "{config-entry}" => mesh::entries::delete, Open,
+        Server "Deletes a config entry, with the permission to write it. With `cas`, returns whether that condition is met."
+        query "cas" => [200: Value, 403];
+
+    // The parts of Consul's mesh that Lictor does not have
+    GET "/v1/agent/connect/" "{mesh}" => mesh::unknown, Open,
+        Local "Not supported: other endpoints of the service mesh." => [404, 500];
+    POST "/v1/agent/connect/" "{mesh}" => mesh::unknown, Open,
+        Local "Not supported: other endpoints of the service mesh." => [404, 500];
+    GET "/v1/connect/" "{mesh}" => mesh::unknown, Open,
+        Local "Not supported: other endpoints of the service mesh." => [404, 500];
+    POST "/v1/connect/" "{mesh}" => mesh::unknown, Open,
+        Local "Not supported: other endpoints of the service mesh." => [404, 500];
+    PUT "/v1/connect/" "{mesh}" => mesh::unknown, Open,
+        Local "Not supported: other endpoints of the service mesh." => [404, 500];
+    DELETE "/v1/connect/" "{mesh}" => mesh::unknown, Open,
+        Local "Not supported: other endpoints of the service mesh." => [404, 500];
+    GET "/v1/discovery-chain/" "{service}" => mesh::discovery_chain, Open,
         Local "Not supported: the discovery chain of a service in the service mesh." => [500];
-    POST "/v1/discovery-chain/" "{service}" => mesh::off, Open,
+    POST "/v1/discovery-chain/" "{service}" => mesh::discovery_chain, Open,
         Local "Not supported: the discovery chain of a service in the service mesh." => [500];
-    GET "/v1/health/ingress/" "{service}" => mesh::ingress, Filtered,
+    GET "/v1/health/ingress/" "{service}" => mesh::absent::ingress, Filtered,
         View "The ingress gateways of a service. Always empty." right "node:read service:read"
         => [200: Vec<InstanceRow>];
-    GET "/v1/catalog/gateway-services/" "{service}" => mesh::gateway_services, Filtered,
+    GET "/v1/catalog/gateway-services/" "{service}" => mesh::absent::gateway_services, Filtered,
         View "The services of a gateway. Always null." right "service:read" => [200: Option<Vec<Value>>];
-    GET "/v1/internal/ui/gateway-services-nodes/" "{service}" => mesh::gateway_nodes, Filtered,
+    GET "/v1/internal/ui/gateway-services-nodes/" "{service}" => mesh::absent::gateway_nodes, Filtered,
         View "The services of a gateway, for a web page. Always empty." right "service:read" => [200: Vec<Value>];
-    GET "/v1/peerings" => mesh::peerings, Filtered,
+    GET "/v1/peerings" => mesh::absent::peerings, Filtered,
         View "The peerings with other clusters. Always empty." right "service:read" => [200: Vec<Value>];
-    GET "/v1/exported-services" => mesh::peerings, Filtered,
+    GET "/v1/exported-services" => mesh::absent::peerings, Filtered,
         View "The services that are exported to peers. Always empty." right "service:read" => [200: Vec<Value>];
-    PUT "/v1/config" => mesh::put_config_entry, Open,
-        Local "Not supported: config entries of the service mesh." => [500];
-    GET "/v1/config/" "{config-entry}" => mesh::config_entries, Filtered,
-        View "The config entries of the service mesh. There are never any." right "service:read"
-        => [200: Vec<Value>, 404];
-    DELETE "/v1/config/" "{config-entry}" => mesh::delete_config_entry, Open,
-        Local "Has no effect, because there are no config entries." => [200: Object, 500];
 
     // Status
     GET "/v1/status/cluster" => status::cluster, Member,

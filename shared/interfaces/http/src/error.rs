@@ -8,6 +8,7 @@ use lictor_backend::BackendError;
 use lictor_base::error_phrases::{ACL_DISABLED, NO_PATH};
 use lictor_consul_json::BodyError;
 use lictor_filter::FilterError;
+use lictor_local_mesh::LeafError;
 use lictor_net::limits::Exhausted;
 use lictor_reads::{LookupError, Unknown, Unresolved};
 use lictor_registry::{
@@ -210,6 +211,16 @@ impl From<BodyError> for Failure {
             BodyError::Invalid(reason) => Self::BadRequest(reason),
             BodyError::Rejected(reason) => Self::Rejected(reason),
             BodyError::TooLarge(limit) => Self::TooLarge(limit),
+        }
+    }
+}
+
+impl From<LeafError> for Failure {
+    fn from(error: LeafError) -> Self {
+        match error {
+            LeafError::Denied(reason) => Self::NotAllowed(reason),
+            LeafError::Invalid(reason) => Self::BadRequest(reason),
+            LeafError::Unavailable(reason) => Self::Rejected(reason),
         }
     }
 }

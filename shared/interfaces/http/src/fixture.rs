@@ -99,6 +99,11 @@ impl Fixture {
         let host = Host {
             agent,
             agentless: lictor_agentless::Agentless::start(node, lictor_agentless::Settings::default(), tasks),
+            leaves: lictor_local_mesh::Leaves::start(
+                lictor_local_mesh::Signer { reads: reads.clone(), ca: None },
+                None,
+                tasks,
+            ),
             members,
             control,
             monitor: Monitor::default(),
@@ -126,6 +131,7 @@ fn agent_settings() -> AgentSettings {
         sync_interval: Duration::from_secs(60),
         without_servers: OfflineRegistrations::Queue,
         sidecar_ports: SIDECAR_PORTS,
+        proxy_for: Vec::new(),
     }
 }
 

@@ -43,7 +43,7 @@ use super::{
 };
 use crate::{
     cache::remote_copies,
-    handlers::{acl::foreign_tokens, kv, prepared::execution, reports::silent_agents},
+    handlers::{acl::foreign_tokens, kv, mesh, prepared::execution, reports::silent_agents},
 };
 
 /// Timeout of a response, in addition to the duration of a blocking query.
@@ -270,6 +270,9 @@ impl FetchHandler for HttpInterface {
         }
         if fetch.datacenter.is_empty() && context.is_server() && fetch.path_and_query.starts_with(KEY_CHANGES_PATH) {
             return kv::answer_changes(context, &fetch).await.into_fetched();
+        }
+        if fetch.datacenter.is_empty() && fetch.path_and_query == lictor_local_mesh::SIGN_PATH {
+            return mesh::leaf::answer_signing(context, &fetch).await.unwrap_or_else(Answer::from).into_fetched();
         }
 
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {

@@ -5,7 +5,10 @@ use std::sync::LazyLock;
 use lictor_base::tasks::background_threads;
 use lictor_net::limits::Turns;
 pub(super) use lictor_reads::scans::{run, run_if};
-use lictor_registry::state::{StateWithKeys, Topic};
+use lictor_registry::{
+    model::EntryKind,
+    state::{StateWithKeys, Topic},
+};
 use tokio::task::yield_now;
 
 use crate::route::Request;
@@ -24,9 +27,19 @@ pub(super) fn is_large(state: &StateWithKeys, topic: &Topic) -> bool {
         Topic::Services | Topic::Checks | Topic::Status(_) => state.instance_count(),
         Topic::Prefix(prefix) => return is_large_tree(state, prefix),
         Topic::Timeline => return true,
+        Topic::Mesh => return are_entries_large(state),
         _ => 0,
     };
     rows > LARGE_ROWS
+}
+
+/// Each read of a config entry parses it.
+fn are_entries_large(state: &StateWithKeys) -> bool {
+    let mut bytes = 0;
+    EntryKind::ALL.into_iter().flat_map(|kind| state.config_entries(kind)).any(|entry| {
+        bytes += KEY_ROW_BYTES + entry.content.len();
+        bytes > LARGE_KEY_BYTES
+    })
 }
 
 /// Whether reading the keys with this prefix is a scan. Reads only as many of them as a small read would.

@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use lictor_registry::{
-    model::timeline::Scope,
+    model::{EntryId, EntryKind, timeline::Scope},
     state::{Topic, common_prefix},
 };
 use ring::digest;
@@ -111,6 +111,11 @@ impl Rights {
         }
         single.extend(levels);
 
+        // These two follow other rules, unless they have their own.
+        let operator = single[&Resource::Operator];
+        single.entry(Resource::Mesh).or_insert(operator);
+        derive_intentions(&mut names);
+
         names.iter_mut().for_each(NameRules::finish);
         let fingerprint = fingerprint(&names, &single);
         Self { names, single, fingerprint }
@@ -183,6 +188,27 @@ impl Rights {
         if self.allow(resource, level, name) { Ok(()) } else { Err(Denial::missing(resource, level, name)) }
     }
 
+    /// Whether this level is allowed for the intentions of a service. For `*`, reading needs it for any service, and writing for all.
+    pub fn allow_intentions(&self, level: Level, service: &str) -> bool {
+        match (service, level) {
+            ("*", Level::Write) => self.allow_all_below(Resource::Intention, level, ""),
+            ("*", _) => self.allow_any_below(Resource::Intention, level, ""),
+            _ => self.allow(Resource::Intention, level, service),
+        }
+    }
+
+    /// Checks the permission to read or to write a config entry.
+    pub fn require_entry(&self, level: Level, id: &EntryId) -> Result<(), Denial> {
+        match id.kind {
+            EntryKind::ServiceIntentions if self.allow_intentions(level, &id.name) => Ok(()),
+            EntryKind::ServiceIntentions => Err(Denial::missing(Resource::Intention, level, &id.name)),
+            EntryKind::ServiceDefaults => self.require(Resource::Service, level, &id.name),
+            // Every proxy needs these.
+            EntryKind::ProxyDefaults | EntryKind::Mesh if level == Level::Read => Ok(()),
+            EntryKind::ProxyDefaults | EntryKind::Mesh => self.require(Resource::Mesh, level, ""),
+        }
+    }
+
     /// Whether the caller may see a service on a node.
     pub fn sees_instance(&self, node: &str, service: &str) -> bool {
         self.allow(Resource::Node, Level::Read, node) && self.allow(Resource::Service, Level::Read, service)
@@ -218,6 +244,17 @@ impl Rights {
     pub fn sees_all_instances(&self) -> bool {
         let sees = |resource| self.names[resource_index(resource)].uniform.is_some_and(|level| level >= Level::Read);
         sees(Resource::Node) && sees(Resource::Service)
+    }
+}
+
+/// A rule for services that says nothing about intentions allows reading them, unless it is a denial.
+fn derive_intentions(names: &mut [NameRules]) {
+    let indexes = [Resource::Service, Resource::Intention].map(resource_index);
+    let Ok([services, intentions]) = names.get_disjoint_mut(indexes) else { return };
+    for (given, derived) in [(&services.exact, &mut intentions.exact), (&services.prefix, &mut intentions.prefix)] {
+        for (name, level) in given {
+            derived.entry(name.clone()).or_insert((*level).min(Level::Read));
+        }
     }
 }
 

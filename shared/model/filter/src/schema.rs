@@ -70,6 +70,31 @@ pub static NODE_DUMP: Schema = Schema {
 pub static AGENT_SERVICE: Schema = Schema { fields: SERVICE };
 /// `/agent/checks`: each of the agent's checks.
 pub static AGENT_CHECK: Schema = Schema { fields: CHECK };
+/// `/connect/intentions`.
+pub static INTENTION: Schema = Schema {
+    fields: &[
+        field("ID", FieldType::Text),
+        field("Description", FieldType::Text),
+        field("SourceNS", FieldType::Text),
+        field("SourceName", FieldType::Text),
+        field("DestinationNS", FieldType::Text),
+        field("DestinationName", FieldType::Text),
+        field("SourceType", FieldType::Text),
+        field("Action", FieldType::Text),
+        field("Meta", FieldType::TextMap),
+        field("Precedence", FieldType::Number),
+    ],
+};
+/// `/config/:kind`.
+pub static CONFIG_ENTRY: Schema = Schema {
+    fields: &[
+        field("Kind", FieldType::Text),
+        field("Name", FieldType::Text),
+        field("Protocol", FieldType::Text),
+        field("Meta", FieldType::TextMap),
+        field("Sources", FieldType::StructList(&[field("Name", FieldType::Text), field("Action", FieldType::Text)])),
+    ],
+};
 /// `/agent/members`: a member of a pool.
 pub static MEMBER: Schema = Schema {
     fields: &[

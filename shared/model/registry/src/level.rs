@@ -100,6 +100,8 @@ pub enum Feature {
     FolderTombstones,
     /// Checks may decide about a tag, and expect a status code or a body.
     TagChecks,
+    /// The service mesh can be turned on.
+    Mesh,
 }
 
 impl Feature {
@@ -117,7 +119,9 @@ impl Feature {
                 ClusterLevel::V3
             }
             Self::Hosts | Self::SparseViews | Self::CallSeries | Self::FailoverErrors => ClusterLevel::V4,
-            Self::Premises | Self::ExplicitClaims | Self::FolderTombstones | Self::TagChecks => ClusterLevel::V5,
+            Self::Premises | Self::ExplicitClaims | Self::FolderTombstones | Self::TagChecks | Self::Mesh => {
+                ClusterLevel::V5
+            }
         }
     }
 }

@@ -3,6 +3,7 @@
 mod clock;
 mod duplicates;
 mod host;
+mod leaves;
 mod next_start;
 mod other_clusters;
 mod ports;
@@ -143,6 +144,7 @@ impl Examiner {
             let remedy = r#"Add backup { interval = "1h" } to their files, and restart them"#;
             symptoms.push(Symptom::warning(SymptomKind::Backup, "Servers take no backups", remedy));
         }
+        symptoms.extend(leaves::symptoms(&context.leaves));
         symptoms.extend(recursors(&self.dns));
         symptoms.extend(dns_files(&self.dns));
         symptoms.extend(stalled_logs(&self.logger));

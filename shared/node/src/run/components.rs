@@ -12,6 +12,8 @@ use lictor_containers::Containers;
 use lictor_dns::{DnsInterface, Responder};
 use lictor_doctor::Notices;
 use lictor_http::{Context, Host, HttpInterface, audit::Audit, control::Control};
+use lictor_local_mesh::{Leaves, Signer};
+use lictor_mesh::ca::CertificateAuthority;
 use lictor_net::tls::Tls;
 use lictor_reads::Reads;
 use lictor_registry::view::{Reader, Writer};
@@ -52,6 +54,8 @@ pub(super) struct Components<'a> {
     /// The HTTP interface without a socket. It answers after [`Self::open_http`].
     pub interface: LocalInterface,
     pub reader: Reader,
+    /// `None` on a sidecar.
+    pub mesh_ca: Option<&'static dyn CertificateAuthority>,
 }
 
 /// The node's two ways to the servers.
@@ -193,9 +197,11 @@ impl Components<'_> {
         process: ProcessHandles,
     ) -> Arc<Context> {
         let ProcessHandles { control, monitor, profiler, audit } = process;
+        let signer = Signer { reads: reads.clone(), ca: self.mesh_ca };
         let host = Host {
             agent: agent.clone(),
             agentless,
+            leaves: Leaves::start(signer, self.config.data_dir.as_deref(), self.tasks),
             members: self.pools.lan.clone(),
             control,
             monitor,

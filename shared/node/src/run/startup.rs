@@ -29,7 +29,7 @@ use crate::{
         duplicates,
         pools::{Identity, Pools},
     },
-    metric_sinks,
+    mesh_proxies, metric_sinks,
     pid_file::PidFile,
     settings::{check_supported, own_tags},
     sockets::{Reservation, Serving, Sockets},
@@ -77,7 +77,6 @@ pub(super) async fn start(startup: Startup, control: Control, listeners: &mut Li
 
     // Create the view and the other components that all later phases share.
     let (writer, reader) = view::new();
-    let interface = LocalInterface::default();
     let notices = Notices::default();
     let authority = new_authority(&config, membership, &reader)?;
     let node = Components {
@@ -88,8 +87,9 @@ pub(super) async fn start(startup: Startup, control: Control, listeners: &mut Li
         authority: &authority,
         tasks,
         notices: notices.clone(),
-        interface,
+        interface: LocalInterface::default(),
         reader,
+        mesh_ca: role.mesh_ca(),
     };
 
     // Start the role, which writes the view and connects to the servers.
@@ -118,6 +118,7 @@ pub(super) async fn start(startup: Startup, control: Control, listeners: &mut Li
     let watches = node.start_watches(&http);
     let serving =
         Serving::start(sockets, node.interfaces(&http, &responder), std::mem::take(listeners), &groups.requests);
+    mesh_proxies::start(&config.mesh.proxy_for, &http, &notices, &groups.requests)?;
 
     // Examine this process, and what the next one will find.
     let current = watch::Sender::new(config.clone());
@@ -138,9 +139,8 @@ pub(super) async fn start(startup: Startup, control: Control, listeners: &mut Li
     };
     next_start.start(notices.clone(), tasks);
 
-    let configs = Configs { flags, started: config, current };
     Ok(Running {
-        configs,
+        configs: Configs { flags, started: config, current },
         logger,
         role,
         tls,

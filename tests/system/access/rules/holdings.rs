@@ -111,6 +111,7 @@ impl Seen {
             | Row::CheckGone(..)
             | Row::CoordinateGone(_)
             | Row::QueryGone(_) => {}
+            Row::Mesh(row) => self.add("mesh", json!(row)),
             Row::Access(other) => panic!("a sidecar must not get {other:?}"),
         }
     }
@@ -124,6 +125,7 @@ impl Seen {
             Record::Autopilot(autopilot) => self.add_row(Row::Autopilot(autopilot)),
             Record::Query(query) => self.add_row(Row::Query(query)),
             Record::Access(row) => self.add_row(Row::Access(row)),
+            Record::Mesh(row) => self.add_row(Row::Mesh(row)),
             Record::Lineage(lineage) => self.add("history", json!(lineage)),
             Record::Indexes(indexes) => self.add("indexes", json!(indexes)),
             Record::ServiceIndex(..) => {}

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::secured;
+use super::secured_with;
 
 /// Maps whose keys are the user's, or are checked elsewhere.
 const FREE: [&str; 6] = ["Meta", "NodeMeta", "ServiceMeta", "TaggedAddresses", "Header", "Config"];
@@ -19,7 +19,7 @@ const BETWEEN_AGENTS: [&str; 2] = ["/v1/lictor/usage/report", "/v1/lictor/doctor
 struct Row {
     /// The method, and the path as in the description.
     endpoint: String,
-    /// What replaces the path's parameter. `$ID` is the ID in the last response that had one.
+    /// What replaces the path's parameter, or follows the path. `$ID` is the ID in the last response that had one.
     #[serde(default)]
     parameter: String,
     body: Value,
@@ -83,13 +83,13 @@ fn check_completeness(rows: &[Row], description: &Value) {
 #[test]
 fn known_fields_come_back_and_unknown_ones_are_refused() {
     let rows: Vec<Row> = serde_json::from_str(include_str!("fields.json")).unwrap();
-    let agent = secured("1.21");
+    let agent = secured_with("1.21", "mesh { enabled = true }");
     check_completeness(&rows, &agent.http().json("/v1/openapi.json").unwrap());
     let mut id = String::new();
     let mut wrong = Vec::new();
     for row in &rows {
         let (method, path) = row.endpoint.split_once(' ').unwrap();
-        let path = path.split_once('{').map_or(path.to_owned(), |(stem, _)| format!("{stem}{}", row.parameter));
+        let path = format!("{}{}", path.split('{').next().unwrap(), row.parameter);
         let body: Value = serde_json::from_str(&row.body.to_string().replace("$ID", &id)).unwrap();
         let send = |body: &Value| {
             agent.http().send(method, &path.replace("$ID", &id), &[], body.to_string().as_bytes()).unwrap()

@@ -17,11 +17,17 @@ const ROOT: &str = "5ca1ab1e-0000-4000-8000-000000000001";
 
 /// A server with access control that behaves like this version of Consul.
 fn secured(version: &str) -> Agent {
+    secured_with(version, "")
+}
+
+fn secured_with(version: &str, settings: &str) -> Agent {
     let acl = format!(
         r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" agent = "{ROOT}" }} }}"#
     );
-    let agent =
-        Agent::dev("server").argument(format!(r#"-hcl=consul_version = "{version}" {acl}"#)).with_token(ROOT).started();
+    let agent = Agent::dev("server")
+        .argument(format!(r#"-hcl=consul_version = "{version}" {acl} {settings}"#))
+        .with_token(ROOT)
+        .started();
     wait::until("the token is valid", LIMIT, || agent.http().require("PUT", "/v1/kv/ready", b""));
     agent
 }

@@ -19,6 +19,9 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum interval between two runs.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// The time in which this process opens the port of a proxy, also at a start without servers. An earlier run would fail the proxy at
+/// each restart, and other hosts would keep that result if the servers were then lost.
+const OWN_PROXY_DELAY: Duration = Duration::from_secs(4);
 
 /// Starts a runner for every check that needs one. A runner ends when its check is replaced or deregistered.
 pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut LocalTable) {
@@ -28,19 +31,29 @@ pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut LocalTable) {
             continue;
         };
 
+        let service = local.services.get(&check.row.service_id.key()).filter(|service| service.mesh.is_sidecar);
+        let proxied = service.and_then(|service| service.proxied());
+        let is_of_own_port = !definition.tcp.is_empty() && proxied.is_some_and(|name| local.proxy_for.contains(&name));
+
         let cancelled = tasks.stopping().child_token();
         check.runner = Some(cancelled.clone().drop_guard());
         let runner = Runner {
             agent: agent.without_caller(),
             key,
             run: check.run,
-            runs_immediately: check.runs_immediately,
+            runs_immediately: check.runs_immediately || is_of_own_port,
             definition,
         };
         tasks.spawn_short(async move {
+            let run = async {
+                if is_of_own_port {
+                    tokio::time::sleep(OWN_PROXY_DELAY).await;
+                }
+                kind.run(&runner).await;
+            };
             tokio::select! {
                 () = cancelled.cancelled() => {}
-                () = kind.run(&runner) => {}
+                () = run => {}
             }
         });
     }

@@ -134,6 +134,8 @@ pub(super) struct LocalTable {
     script_checks: ScriptChecks,
     pub(super) prover: Prover,
     pub(super) sidecar_ports: RangeInclusive<u16>,
+    /// The services whose proxy is this process.
+    pub(super) proxy_for: Vec<Key>,
 }
 
 /// A check as this agent wants it in the registry, and its local state.
@@ -247,6 +249,7 @@ impl LocalTable {
             script_checks,
             prover,
             sidecar_ports: SIDECAR_PORTS,
+            proxy_for: Vec::new(),
         }
     }
 

@@ -173,6 +173,7 @@ fn settings(is_server: bool) -> AgentSettings {
         sync_interval: Duration::from_secs(60),
         without_servers: OfflineRegistrations::Queue,
         sidecar_ports: crate::sidecar::SIDECAR_PORTS,
+        proxy_for: Vec::new(),
     }
 }
 

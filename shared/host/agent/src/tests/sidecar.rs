@@ -107,7 +107,7 @@ async fn ports_can_run_out() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_proxy_with_an_address_is_checked_there() {
+async fn a_proxy_on_loopback_is_checked_at_its_address() {
     let registry = Registry::new();
     let (agent, _tasks) = started(&registry).await;
     let web = service(&json!({"Name": "web", "Address": "127.0.0.2", "Connect": {"SidecarService": {}}}));
@@ -116,4 +116,20 @@ async fn a_proxy_with_an_address_is_checked_there() {
     let state = registry.reader.base();
     let check = state.node_check("here", "service:web-sidecar-proxy:1").unwrap();
     assert_eq!(check.runs.as_ref().unwrap().tcp, "127.0.0.2:21000");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_port_of_an_own_proxy_has_time_to_open() {
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    agent.inner.local().proxy_for = vec![Key::new("web")];
+    let check = json!({"CheckID": "port", "TCP": "127.0.0.1:1", "Interval": "100ms", "Status": "passing"});
+    let web = service(&json!({"Name": "web", "Connect": {"SidecarService": {"Check": check}}}));
+    agent.register_service(web, false, &Credential::none()).await.unwrap();
+
+    let status = || registry.reader.base().node_check("here", "port").unwrap().status;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(status(), Status::Passing);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    assert_eq!(status(), Status::Critical);
 }

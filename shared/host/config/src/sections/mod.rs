@@ -13,6 +13,7 @@ pub mod gossip;
 pub mod http;
 pub mod limits;
 pub mod listen;
+pub mod mesh;
 pub mod providers;
 mod recursors;
 pub mod service_proxy;

@@ -629,6 +629,13 @@ settings! {
         proxy_allow_cross_site: Option<bool>, "service_proxy.allow_cross_site", SWITCH, RELOAD, words("they get 403");
     }
 
+    section MESH {
+        /// Turns the mesh on, for good. Only a server with this setting reads `connect`, `config_entries` and `default_intention_policy`.
+        mesh_enabled: Option<bool>, "mesh.enabled", SWITCH, RESTART, OFF;
+        /// The services whose `sidecar_service` this agent serves itself, in place of `lictor connect proxy`.
+        mesh_proxy_for: Vec<SmolStr>, "mesh.proxy_for", TEXTS, RESTART;
+    }
+
     section AGENTLESS {
         /// Whether this agent runs a share of the checks of external nodes and of the cluster's registrations.
         agentless_checks: Option<bool> = false, "agentless.checks", SWITCH, RELOAD;
@@ -750,6 +757,7 @@ settings! {
         services: Vec<ServiceDefinition>,
         checks: Vec<CheckRegistration>,
         watches: Vec<lictor_watch::Definition>,
+        mesh_keys: Vec<serde_json::Map<String, serde_json::Value>>,
         ignored: Vec<String>,
         warnings: Vec<String>,
     }

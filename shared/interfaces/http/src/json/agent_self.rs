@@ -56,6 +56,7 @@ pub struct AgentSelf<'a> {
     pub wan: Option<PoolStats>,
     /// The number of tasks in the process.
     pub tasks: usize,
+    pub has_mesh: bool,
 }
 
 /// Statistics of a pool.
@@ -89,6 +90,7 @@ impl AgentSelf<'_> {
             "NodeID": identity.node_id,
             "NodeMeta": self.node.meta,
             "ServerMode": is_server,
+            "ConnectEnabled": self.has_mesh,
             "EnableDebug": self.settings.debug,
             "Version": versions.consul.number(),
             "DiscoveryMaxStale": duration::show(self.max_stale),

@@ -237,7 +237,8 @@ pub fn subject_of(kind: EventKind) -> Resource {
         EventKind::Token | EventKind::Policy | EventKind::Role | EventKind::AuthMethod | EventKind::BindingRule => {
             Resource::Acl
         }
-        EventKind::Restore => Resource::Operator,
+        EventKind::Restore | EventKind::Mesh => Resource::Operator,
+        EventKind::Intentions => Resource::Intention,
     }
 }
 
@@ -249,6 +250,7 @@ pub fn allows(rights: &Rights, level: Level, event: &Event) -> bool {
             rights.allow(Resource::Node, Level::Read, &event.node)
                 && rights.allow(Resource::Service, level, &event.service)
         }
+        Resource::Intention => rights.allow_intentions(level, &event.name),
         resource => rights.allow(resource, level, ""),
     }
 }
@@ -306,6 +308,8 @@ fn summary(event: &Event, cause: Cause) -> String {
         (EventKind::Policy | EventKind::Role | EventKind::AuthMethod, action, _) => {
             format!("{} {name} {}", event.kind.as_str(), action.as_str())
         }
+        (EventKind::Intentions, action, _) => format!("intentions of {name} {}", action.as_str()),
+        (EventKind::Mesh, action, _) => format!("{name} {}", action.as_str()),
         (EventKind::Leader, ..) => format!("{node} became the leader"),
         (EventKind::Restore, ..) => "a snapshot was restored".into(),
     }

@@ -12,6 +12,7 @@ pub mod event;
 pub mod health;
 pub mod history;
 pub mod host;
+pub mod mesh;
 pub mod metrics;
 pub mod operator;
 pub mod outage;

@@ -174,6 +174,14 @@ objects! {
     QueryFailoverDefinition optional { NearestN: u16, Datacenters: Vec<String>, Targets: Vec<TargetRow> };
     /// The network coordinate of a node.
     CoordinateUpdate required { Node: Filled, Coord: CoordinateRow } optional { Datacenter: String, Segment: String };
+    /// The question about a client of the mesh.
+    ClientCertificate required { Target: Filled, ClientCertURI: Filled } optional { ClientCertSerial: String };
+    /// A change of the mesh's CA. `Config` takes `PrivateKey`, `LeafCertTTL`, `IntermediateCertTTL` and `RootCertTTL`.
+    CADefinition optional { Provider: String, Config: Object };
+    /// An intention. `Action` is `allow` or `deny`. A write by names takes them from the query.
+    IntentionDefinition required { Action: Filled } optional {
+        SourceName: String, DestinationName: String, Description: String, Meta: Texts
+    };
     /// The autopilot configuration. Missing fields get their defaults.
     AutopilotDefinition optional {
         CleanupDeadServers: bool, LastContactThreshold: Span, MaxTrailingLogs: u64, MinQuorum: u64,
@@ -251,7 +259,7 @@ objects! {
     PageAgent required {
         NodeName: String, Datacenter: String, Server: bool, Version: String, Access: bool, Domain: String, DNSPort: u16,
         DashboardURL: String
-    };
+    } optional { Mesh: True };
     /// Confirms a successful request.
     Success required { Success: True };
     /// The cluster, the registry's index, that of its last restore, and its latest epochs.

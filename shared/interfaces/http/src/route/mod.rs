@@ -25,7 +25,7 @@ use super::{
     endpoints::{ENDPOINTS, Endpoint, READS_ACL},
     read, remote, scans,
 };
-use crate::cache::response_cache::ResponseCache;
+use crate::{cache::response_cache::ResponseCache, handlers::mesh};
 
 /// The origin of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,8 +135,9 @@ fn adapt_to_version(context: &Context, request: &Request, failure: Failure) -> F
 }
 
 async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Failure> {
-    let Endpoint { guard, handler, .. } = &ENDPOINTS[request.endpoint];
+    let Endpoint { path, guard, handler, .. } = &ENDPOINTS[request.endpoint];
     context.refuse_tenants(&request.query)?;
+    mesh::require_on(context, request, path)?;
     if let Some(name) = forwarding_datacenter(context, *guard, request) {
         return remote::forward_to_datacenter(context, request, name).await;
     }
@@ -192,6 +193,16 @@ impl Router {
         let mut endpoints: HashMap<&str, PathMethods> = HashMap::new();
         for (endpoint, Endpoint { method, path, .. }) in ENDPOINTS.iter().enumerate() {
             endpoints.entry(path).or_default().methods.push((method.clone(), endpoint));
+        }
+
+        // Below these paths, the endpoint for all others also takes the methods that a path lacks. They answer alike while the mesh is off.
+        for stem in mesh::STEMS {
+            let others = endpoints[format!("{stem}*").as_str()].methods.clone();
+            for (_, own) in endpoints.iter_mut().filter(|(path, _)| path.starts_with(stem)) {
+                let own_or =
+                    |other: &(Method, usize)| own.methods.iter().find(|own| own.0 == other.0).unwrap_or(other).clone();
+                own.methods = others.iter().map(own_or).collect();
+            }
         }
 
         let mut paths = matchit::Router::new();

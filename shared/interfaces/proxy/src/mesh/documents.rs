@@ -26,6 +26,9 @@ pub struct Registration {
 pub struct ProxySettings {
     /// The service whose identity the proxy has.
     pub destination_service_name: String,
+    /// The instance behind it. Every `sidecar_service` has it.
+    #[serde(rename = "DestinationServiceID")]
+    pub destination_service_id: String,
     pub local_service_address: String,
     pub local_service_port: i64,
     pub local_service_socket_path: String,

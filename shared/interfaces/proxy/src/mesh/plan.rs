@@ -67,7 +67,9 @@ impl Settings<'_> {
         let upstreams = self.registration.proxy.upstreams.iter().map(|upstream| {
             self.upstream(upstream).map_err(|reason| format!("the upstream {}: {reason}", upstream.destination_name))
         });
-        for port in self.public().transpose().into_iter().chain(upstreams) {
+        let public = self.public().transpose();
+        let for_check = public.as_ref().and_then(|public| self.for_check(public.as_ref().ok()?));
+        for port in public.into_iter().chain(for_check.map(Ok)).chain(upstreams) {
             match port {
                 Ok((address, _)) if plan.ports.contains_key(&address) => {
                     plan.refusals.push(format!("two ports are at {address}"));
@@ -102,6 +104,15 @@ impl Settings<'_> {
                 .unwrap_or(u64::MAX),
         });
         Ok(Some((SocketAddr::new(ip, port), role)))
+    }
+
+    /// The default check of a `sidecar_service` connects to 127.0.0.1, also if the proxy is registered with the host's address.
+    fn for_check(&self, (address, role): &(SocketAddr, Role)) -> Option<(SocketAddr, Role)> {
+        let proxy = &self.registration.proxy;
+        let is_checked_locally = !proxy.destination_service_id.is_empty() && proxy.local_service_address == "127.0.0.1";
+        let is_elsewhere = !address.ip().is_loopback() && !address.ip().is_unspecified();
+        let is_needed = is_checked_locally && is_elsewhere && self.text("bind_address").is_none();
+        is_needed.then(|| ((Ipv4Addr::LOCALHOST, address.port()).into(), role.clone()))
     }
 
     fn application(&self) -> Result<Option<(String, u16)>, String> {
@@ -243,6 +254,10 @@ mod tests {
                 "{[::]:8: Public(PublicPort { application: None",
             ),
             (json!({"LocalServicePort": 80, "Config": {"local_service_address": "app:81"}}), r#"("app", 81)"#),
+            (
+                json!({"DestinationServiceID": "web", "LocalServiceAddress": "127.0.0.1"}),
+                "}), 127.0.0.1:21000: Public(",
+            ),
             (json!({"Config": {"handshake_timeout_ms": 1e30}}), "handshake_timeout: 3600s"),
             (json!({"Config": {"bind_port": 70000}}), r#"{}, refusals: ["bind_port 70000 is not a port"]"#),
             (json!({"LocalServiceSocketPath": "/run/app"}), r#"{}, refusals: ["the service has a unix socket"#),

@@ -13,8 +13,8 @@ mod tests;
 
 use lictor_registry::{
     command::{
-        CatalogName, CatalogRow, Command, Deregistration, DrainCommand, KeyCommand, Operation, OwnedRow, Premise,
-        QueryCommand, SessionCommand, TimelineCommand,
+        CatalogName, CatalogRow, Command, Deregistration, DrainCommand, KeyCommand, MeshCommand, Operation, OwnedRow,
+        Premise, QueryCommand, SessionCommand, TimelineCommand,
     },
     state::State,
 };
@@ -52,7 +52,10 @@ impl<'a> Authorizer<'a> {
             Command::Deregister(Deregistration::Service(node, id)) => self.change_service(node, id),
             Command::Deregister(Deregistration::Check(node, id)) => self.change_check(node, id),
             Command::UpdateCoordinates(updates) => updates.iter().try_for_each(|update| self.node(&update.node)),
-            Command::SetAutopilot { .. } => self.write(Resource::Operator, ""),
+            Command::SetAutopilot { .. } | Command::Mesh(MeshCommand::SetCa { .. }) => {
+                self.write(Resource::Operator, "")
+            }
+            Command::Mesh(MeshCommand::SetEntry { id, .. }) => self.rights.require_entry(Level::Write, id),
             Command::Once(_, command) | Command::By(_, command) | Command::Assuming(_, command) => {
                 self.command(command)
             }

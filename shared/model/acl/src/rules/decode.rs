@@ -52,9 +52,8 @@ impl Dialect {
             }
             return Ok(());
         }
-        // These resources belong to the service mesh, which does not exist here. Validate
-        // them nevertheless, to report mistakes.
-        if matches!(folded.as_str(), "mesh" | "peering") {
+        // There is no peering. Validate its rule nevertheless, to report mistakes.
+        if folded == "peering" {
             return self.single(key, value).map(drop);
         }
 
@@ -62,14 +61,17 @@ impl Dialect {
             Some(name) => (name, &mut rules.prefix),
             None => (folded.as_str(), &mut rules.exact),
         };
-        let Some(resource) = Resource::NAMED.into_iter().find(|resource| resource.as_str() == name) else {
-            return Ok(());
-        };
+        let resource = Resource::NAMED.into_iter().find(|resource| resource.as_str() == name);
+        let Some(resource) = resource.filter(|resource| *resource != Resource::Intention) else { return Ok(()) };
         for (label, block) in self.blocks(key, value)? {
             if label.len() > MAX_LABEL_BYTES {
                 return Err(RulesError(format!("{key}: a name exceeds {MAX_LABEL_BYTES} bytes")));
             }
-            add(rules, (resource, label.into()), self.block_level(key, resource, label, &block)?);
+            let (level, intentions) = self.block_levels(key, resource, label, &block)?;
+            add(rules, (resource, label.into()), level);
+            if let Some(level) = intentions {
+                add(rules, (Resource::Intention, label.into()), level);
+            }
         }
         Ok(())
     }
@@ -119,8 +121,16 @@ impl Dialect {
         Ok(found)
     }
 
-    fn block_level(self, key: &str, resource: Resource, label: &str, block: &Block) -> Result<Level, RulesError> {
+    /// The levels of `policy` and of `intentions`.
+    fn block_levels(
+        self,
+        key: &str,
+        resource: Resource,
+        label: &str,
+        block: &Block,
+    ) -> Result<(Level, Option<Level>), RulesError> {
         let mut levels = Vec::new();
+        let mut intentions = Vec::new();
         for (field, value) in block.iter().flat_map(|(field, all)| values(all).iter().map(move |value| (field, value)))
         {
             match (fold(field).as_str(), value.as_str()) {
@@ -135,7 +145,7 @@ impl Dialect {
                     if self.is_unset(value) || (self == Self::Consul && resource != Resource::Service) => {}
                 ("intentions", Some(text)) if resource == Resource::Service => {
                     let wrong = || RulesError(format!("Invalid {key} intentions policy: {label:?} has {text:?}"));
-                    self.level(text).ok_or_else(wrong)?;
+                    intentions.push(self.level(text).ok_or_else(wrong)?);
                 }
                 ("policy" | "intentions", None) => {
                     return Err(RulesError(format!("{key} {label:?}: {field} must be a string such as \"read\"")));
@@ -143,7 +153,8 @@ impl Dialect {
                 _ => {}
             }
         }
-        levels.into_iter().min().ok_or_else(|| RulesError(format!("{key} {label:?}: missing policy")))
+        let level = levels.into_iter().min().ok_or_else(|| RulesError(format!("{key} {label:?}: missing policy")))?;
+        Ok((level, intentions.into_iter().min()))
     }
 
     fn level(self, text: &str) -> Option<Level> {

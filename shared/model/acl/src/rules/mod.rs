@@ -7,8 +7,8 @@
 //! ```
 //!
 //! `..._prefix` applies to all names that start with its label, the others to one name. `acl`, `agentless`, `keyring`,
-//! `operator` and the service mesh's resources have no label. `intentions` in a service's block, `mesh` and `peering`
-//! are parsed but have no effect, because Lictor has no service mesh.
+//! `mesh` and `operator` have no label. Rules for intentions are a field of a service's block: `intentions = "write"`. `peering`
+//! is parsed but has no effect.
 //!
 //! A repeated key never replaces a rule. Several blocks for one name are combined by [`Level::merge`], also in JSON. If
 //! one field has several values, the lowest level counts.
@@ -80,9 +80,13 @@ pub enum Resource {
     Agentless,
     /// User events, by name.
     Event,
+    /// The intentions of the service mesh, by their destination.
+    Intention,
     Key,
     /// The encryption keys of the gossip pools.
     Keyring,
+    /// The config entries of the whole service mesh.
+    Mesh,
     /// Nodes of the catalog, by name.
     Node,
     /// The servers and their configuration.
@@ -97,10 +101,10 @@ pub enum Resource {
 
 impl Resource {
     /// The resources whose rules apply to names.
-    pub const NAMED: [Self; 7] =
-        [Self::Agent, Self::Event, Self::Key, Self::Node, Self::Query, Self::Service, Self::Session];
+    pub const NAMED: [Self; 8] =
+        [Self::Agent, Self::Event, Self::Intention, Self::Key, Self::Node, Self::Query, Self::Service, Self::Session];
     /// The resources without names.
-    pub const SINGLE: [Self; 4] = [Self::Acl, Self::Agentless, Self::Keyring, Self::Operator];
+    pub const SINGLE: [Self; 5] = [Self::Acl, Self::Agentless, Self::Keyring, Self::Mesh, Self::Operator];
 
     /// The name in rules.
     #[must_use]
@@ -110,8 +114,10 @@ impl Resource {
             Self::Agent => "agent",
             Self::Agentless => "agentless",
             Self::Event => "event",
+            Self::Intention => "intention",
             Self::Key => "key",
             Self::Keyring => "keyring",
+            Self::Mesh => "mesh",
             Self::Node => "node",
             Self::Operator => "operator",
             Self::Query => "query",
@@ -150,12 +156,15 @@ impl fmt::Display for Rules {
             writeln!(formatter, "{resource} = \"{level}\"")?;
         }
         for (ending, rules) in [("", &self.exact), ("_prefix", &self.prefix)] {
-            for ((resource, name), level) in rules {
-                writeln!(
-                    formatter,
-                    "{resource}{ending} {} {{\n  policy = \"{level}\"\n}}",
-                    Value::from(name.as_str())
-                )?;
+            for ((resource, name), level) in rules.iter().filter(|((resource, _), _)| *resource != Resource::Intention)
+            {
+                writeln!(formatter, "{resource}{ending} {} {{\n  policy = \"{level}\"", Value::from(name.as_str()))?;
+                if *resource == Resource::Service
+                    && let Some(level) = rules.get(&(Resource::Intention, name.clone()))
+                {
+                    writeln!(formatter, "  intentions = \"{level}\"")?;
+                }
+                writeln!(formatter, "}}")?;
             }
         }
         Ok(())

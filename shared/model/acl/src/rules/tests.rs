@@ -74,7 +74,11 @@ fn spellings_of_consul_have_its_meaning() {
         (r#"key "a" { policy = "READ" }"#, READ, false),
         (r#"key_prefix "A" { policy = "List" }"#, r#"key_prefix "A" { policy = "list" }"#, false),
         (r#"node "a" { policy = "Deny" }"#, r#"node "a" { policy = "deny" }"#, false),
-        (r#"service "a" { policy = "read" intentions = "Write" }"#, r#"service "a" { policy = "read" }"#, false),
+        (
+            r#"service "a" { policy = "read" intentions = "Write" }"#,
+            r#"service "a" { policy = "read" intentions = "write" }"#,
+            false,
+        ),
         (r#"service "a" { policy = "read" intentions = "" }"#, r#"service "a" { policy = "read" }"#, false),
         (r#"key "a" { policy = "read" intentions = true }"#, READ, false),
         (r#"acl = "Write" operator = "READ""#, "", false),
@@ -118,4 +122,34 @@ fn no_denial_is_lost() {
 #[test]
 fn a_stored_comment_may_continue_after_a_carriage_return() {
     assert_eq!(Rules::of_stored(&format!("# a\rb: c\n{READ}")).unwrap(), Rules::parse(READ).unwrap());
+}
+
+#[test]
+fn intentions_and_the_mesh_follow_other_rules_unless_they_have_their_own() {
+    use Level::{Deny, Read, Write};
+    use lictor_registry::model::{EntryId, EntryKind};
+
+    let owner = r#"service "db" { policy = "read" intentions = "write" }"#;
+    let all = r#"service_prefix "" { policy = "read" intentions = "write" }"#;
+    for (policies, [of_db, of_wildcard, of_mesh]) in [
+        (vec![r#"service "db" { policy = "write" }"#], [Read, Read, Read]),
+        (vec![r#"service "db" { policy = "write" intentions = "deny" }"#], [Deny, Deny, Read]),
+        (vec![r#"service "db" { policy = "read" intentions = "list" }"#], [Read, Read, Read]),
+        (vec![r#"intention "db" { policy = "write" }"#], [Deny, Deny, Read]),
+        (vec![owner, r#"service "DB" { policy = "write" }"#], [Write, Read, Read]),
+        (vec![all], [Write, Write, Read]),
+        (vec![all, r#"service "db" { policy = "deny" }"#], [Deny, Read, Read]),
+        (vec![r#"operator = "write""#], [Deny, Deny, Write]),
+        (vec![r#"operator = "write" mesh = "read""#], [Deny, Deny, Read]),
+    ] {
+        let rules = Vec::from_iter(policies.iter().map(|text| Rules::parse(text).unwrap()));
+        let rights = crate::Rights::new(&rules, false);
+        let level = |kind, name| {
+            let allows = |level: &Level| rights.require_entry(*level, &EntryId::new(kind, name)).is_ok();
+            [Write, Read].into_iter().find(allows).unwrap_or(Deny)
+        };
+        let intentions = EntryKind::ServiceIntentions;
+        let found = [level(intentions, "db"), level(intentions, "*"), level(EntryKind::Mesh, "mesh")];
+        assert_eq!(found, [of_db, of_wildcard, of_mesh], "{policies:?}");
+    }
 }

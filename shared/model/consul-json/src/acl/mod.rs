@@ -372,7 +372,7 @@ pub struct AuthorizationRow<'a> {
 }
 
 impl<'a> AuthorizationRow<'a> {
-    /// Creates the row for a client with these permissions. Unknown resources, such as the mesh's, are not allowed.
+    /// Creates the row for a client with these permissions. Unknown resources, such as `peering`, are not allowed.
     pub fn new(question: &'a Authorization, rights: &Rights) -> Self {
         let Authorization { resource, access, segment } = question;
         let allow = question.right().is_some_and(|(resource, level)| rights.allow(resource, level, segment));

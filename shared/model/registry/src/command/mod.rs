@@ -8,6 +8,7 @@ mod coordination;
 mod drains;
 mod hosts;
 mod level_one;
+mod mesh;
 mod premises;
 mod queries;
 mod restore;
@@ -32,6 +33,7 @@ pub use self::{
     },
     drains::{DrainCommand, NewDrain},
     hosts::{Applicant, HostClaim, HostCommand},
+    mesh::MeshCommand,
     premises::{OwnedRow, Premise},
     queries::QueryCommand,
     restore::RestoreCommand,
@@ -90,6 +92,8 @@ pub enum Command {
     Drain(DrainCommand),
     /// Admit or end a host.
     Host(HostCommand),
+    /// Write a config entry, or the mesh's CA.
+    Mesh(MeshCommand),
 }
 
 /// Identifies a write in all of its attempts.
@@ -214,7 +218,7 @@ impl Command {
             // IDs are never reused for another session or query.
             Self::Session(_) | Self::Query(QueryCommand::Create(_)) => true,
             // As with keys. Also, a second delete finds nothing and reports that.
-            Self::Query(_) | Self::Drain(_) => false,
+            Self::Query(_) | Self::Drain(_) | Self::Mesh(_) => false,
         }
     }
 }

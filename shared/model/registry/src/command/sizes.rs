@@ -182,7 +182,7 @@ impl Command {
     pub fn check_sizes(&self) -> Result<(), TooLarge> {
         match self {
             // The endpoints for these commands limit their bodies and each text in them.
-            Self::Access(_) | Self::Host(_) => Ok(()),
+            Self::Access(_) | Self::Host(_) | Self::Mesh(_) => Ok(()),
             Self::Register(row) => registration(row),
             Self::Key(command) => key(command),
             Self::Session(SessionCommand::Create(row)) => session(row),

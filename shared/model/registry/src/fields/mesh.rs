@@ -8,21 +8,11 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 use smol_str::{SmolStr, ToSmolStr};
 
-use super::{DefinitionError, Fields, fold, is_unset};
+use super::{
+    DefinitionError, Fields,
+    members::{Member, MemberType, object},
+};
 use crate::model::{MeshFields, mesh::CONNECT_PROXY};
-
-/// The type of a member.
-enum MemberType {
-    Text,
-    Number,
-    Flag,
-    /// Any JSON; empty objects and lists are omitted.
-    Free,
-    Object(&'static [Member]),
-    List(&'static [Member]),
-}
-
-type Member = (&'static str, MemberType);
 
 /// Members of `Connect` that only other versions of Consul have.
 const CONNECT_IGNORED: [&str; 2] = ["proxy", "peermeta"];
@@ -96,44 +86,6 @@ pub fn read<'a>(fields: &mut Fields<'a>) -> Result<(MeshFields, Option<&'a Value
 /// The stored form of a proxy's settings.
 pub fn written(members: &Map<String, Value>) -> SmolStr {
     if members.is_empty() { SmolStr::default() } else { Value::Object(members.clone()).to_smolstr() }
-}
-
-/// The members of an object that are set, in Consul's spelling.
-fn object(mut fields: Fields<'_>, members: &[Member]) -> Result<Map<String, Value>, DefinitionError> {
-    let mut object = Map::new();
-    for (name, member_type) in members {
-        let key = &fold(name);
-        let value = match member_type {
-            MemberType::Text => json!(fields.text(key)?),
-            MemberType::Number => json!(fields.number::<i64>(key)?.unwrap_or_default()),
-            MemberType::Flag => json!(fields.flag(key)?),
-            MemberType::Free => fields.take(key).map_or(Value::Null, |(_, value)| value.clone()),
-            MemberType::Object(members) => match fields.fields(key)? {
-                Some(fields) => Value::Object(self::object(fields, members).map_err(|error| error.within(name))?),
-                None => Value::Null,
-            },
-            MemberType::List(members) => list(&mut fields, name, members)?,
-        };
-        if !is_unset(&value) {
-            object.insert((*name).into(), value);
-        }
-    }
-    fields.finish().map(|()| object)
-}
-
-fn list(fields: &mut Fields<'_>, name: &str, members: &[Member]) -> Result<Value, DefinitionError> {
-    let strictness = fields.strictness();
-    let items = match fields.take(&fold(name)) {
-        None => &[],
-        Some((_, Value::Array(list))) => list.as_slice(),
-        // In HCL, a single block is an object.
-        Some((_, item)) => std::slice::from_ref(item),
-    };
-    let read = |(number, item)| {
-        let read = Fields::of(item, strictness).and_then(|fields| object(fields, members));
-        read.map(Value::Object).map_err(|error| error.within(format!("{name}[{number}]")))
-    };
-    items.iter().enumerate().map(read).collect()
 }
 
 /// The stored settings of a proxy.

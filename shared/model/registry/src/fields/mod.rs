@@ -4,6 +4,7 @@
 //! `enabletagoverride`. Keys that remain after all known fields were taken are unknown, and [`Fields::finish`]
 //! rejects them. The keys inside `meta` and other free-form maps are data and are not folded.
 
+pub mod members;
 pub mod mesh;
 pub mod placement;
 

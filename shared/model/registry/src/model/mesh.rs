@@ -1,5 +1,4 @@
-//! The service mesh fields of a registration. Lictor has no mesh: it stores these fields, returns
-//! them and filters by them, so that programs that manage proxies find their registrations.
+//! The service mesh fields of a registration. They are stored, returned and filtered by, also while the mesh is off.
 
 use std::{ops::Deref, sync::LazyLock};
 

@@ -7,11 +7,13 @@
 mod access;
 mod capitals;
 mod check_tags;
+mod config_entry;
 mod consul;
 mod coordination;
 mod drain;
 mod host;
 pub mod mesh;
+mod mesh_ca;
 pub mod mirror_report;
 mod placement;
 mod prepared;
@@ -32,11 +34,13 @@ pub use self::{
     },
     capitals::Capitals,
     check_tags::CheckTag,
+    config_entry::{ConfigEntry, EntryId, EntryKind},
     consul::ConsulRecord,
     coordination::{Behavior, KeyValue, Session},
     drain::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector},
     host::{Host, HostId, HostStatus, HostToken, Invitee, TokenPurpose},
     mesh::{Mesh, MeshFields},
+    mesh_ca::{CaKey, DefaultPolicy, Lives, MeshCa, Root},
     placement::{Locality, NamedPort},
     prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template, Token},
 };

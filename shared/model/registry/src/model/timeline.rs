@@ -96,6 +96,10 @@ numbered! {
         Leader = 9 "leader",
         /// The restore of an archive.
         Restore = 10 "restore",
+        /// The intentions of a destination.
+        Intentions = 11 "intentions",
+        /// The mesh's CA, or another config entry.
+        Mesh = 12 "mesh",
     }
 
     /// What happened to the subject of an [`Event`].

@@ -66,6 +66,7 @@ impl State {
             Command::Register(registration) => outcome(self.register(registration, changes)),
             Command::Drain(command) => outcome(self.write_drain(command, changes)),
             Command::Host(command) => outcome(self.write_host(command, changes)),
+            Command::Mesh(command) => self.write_mesh(command, changes),
             Command::Deregister(target) => {
                 self.deregister(target, changes);
                 Outcome::Done

@@ -2,7 +2,7 @@
 //!
 //! [`State::part`] computes the changes of a service or a node since an earlier state, and [`State::absorb_parts`]
 //! applies them to a copy. For every copied topic, the copy has the same rows, order and index as the whole state.
-//! Prepared queries, access control and the autopilot configuration are always copied ([`State::common_part`]).
+//! Prepared queries, access control, the mesh and the autopilot configuration are always copied ([`State::common_part`]).
 //!
 //! A copied service has rows in `names`, `instances` and `addressed` only, because an instance contains its node and
 //! checks. A copied node has rows in `nodes`, `services` and `checks` only.
@@ -16,7 +16,7 @@ use imbl::OrdMap;
 
 use super::{
     ChangedTopics, CommonPart, Indexes, NodeEntry, NodePart, Part, Queries, ServiceEntry, ServicePart, State, Topic,
-    UseMarks, access::AccessTables, tables::CommonTables,
+    UseMarks, access::AccessTables, mesh::MeshTables, tables::CommonTables,
 };
 use crate::{
     lineage::Position,
@@ -126,6 +126,10 @@ impl State {
                 CommonTables::Access => {
                     touched.insert(Topic::AnyToken);
                     self.access = AccessTables::default();
+                }
+                CommonTables::Mesh => {
+                    touched.insert(Topic::Roots);
+                    self.mesh = MeshTables::default();
                 }
                 CommonTables::Autopilot => self.autopilot = None,
             }
@@ -237,7 +241,13 @@ impl State {
             return true;
         }
         match topic {
-            Topic::Queries | Topic::Query(_) | Topic::Access | Topic::Token(_) | Topic::AnyToken => true,
+            Topic::Queries
+            | Topic::Query(_)
+            | Topic::Access
+            | Topic::Token(_)
+            | Topic::AnyToken
+            | Topic::Mesh
+            | Topic::Roots => true,
             Topic::Service(_) => self.has_own_only(topic),
             Topic::Nodes
             | Topic::Timeline

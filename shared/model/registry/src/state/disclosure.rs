@@ -64,6 +64,7 @@ impl State {
             | Record::ServiceIndex(..)
             | Record::Coordinate(_)
             | Record::Autopilot(_)
+            | Record::Mesh(_)
             | Record::Indexes(_)
             | Record::Lineage(_) => Some(record),
             Record::Key(_)
@@ -82,6 +83,7 @@ impl State {
             | Record::Purge(..)
             | Record::Drain(_)
             | Record::Host(_)
+            | Record::CaKey(_)
             | Record::Series(..) => None,
         })
     }

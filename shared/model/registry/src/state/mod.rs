@@ -21,7 +21,7 @@
 //! | `addressed` | address, node, service ID | the service of such an instance, if it has its own address |
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
-//! (`queries`), tokens and policies (`access`), keys (`keys`), sessions (`sessions`), drains (`drains`), admitted hosts
+//! (`queries`), tokens and policies (`access`), the mesh (`mesh`), keys (`keys`), sessions (`sessions`), drains (`drains`), admitted hosts
 //! (`hosts`) and past changes (`timeline`); sidecars do not have the last five. `transaction` covers all tables, `restore` replaces the
 //! whole state, and `lineage` identifies the state and its registry.
 //!
@@ -50,6 +50,7 @@ mod hosts;
 mod keys;
 mod level;
 mod lineage;
+mod mesh;
 mod minimum_index;
 mod parts;
 mod premises;
@@ -86,6 +87,7 @@ pub use self::{
     hosts::{HostError, check_host_name, describes_membership},
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},
+    mesh::MeshRow,
     parts::{CommonPart, NodePart, Part, ServicePart},
     protection::{Protected, Protection},
     queries::template::{PlaceholderError, TemplateError, check as check_template},
@@ -140,6 +142,7 @@ lictor_sys::thread_safe! {
         autopilot: Option<Arc<Autopilot>>,
         queries: Queries,
         access: AccessTables,
+        mesh: mesh::MeshTables,
         keys: Keys,
         sessions: Sessions,
         /// Empty on sidecars.
@@ -382,6 +385,8 @@ impl State {
             Topic::SessionsOf(node) => self.sessions.index_on(node),
             Topic::Queries => self.indexes.queries,
             Topic::Access | Topic::Token(_) | Topic::AnyToken => self.indexes.access,
+            Topic::Mesh => self.indexes.mesh,
+            Topic::Roots => self.mesh_ca().map_or(Index(0), |ca| ca.modify_index),
             Topic::Timeline => self.timeline.head.last_event,
             Topic::Query(id) => self.query(*id).map_or(self.indexes.queries_gone, |query| query.modify_index),
         };

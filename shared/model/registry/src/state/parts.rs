@@ -153,6 +153,7 @@ impl State {
                         self.access.changes(&before.access).filter_map(|row| row.for_sidecars().map(Row::Access)),
                     );
                 }
+                CommonTables::Mesh => rows.extend(self.mesh.changes(&before.mesh).map(Row::Mesh)),
                 CommonTables::Autopilot => rows
                     .extend(self.autopilot.clone().filter(|_| self.autopilot != before.autopilot).map(Row::Autopilot)),
             }
@@ -166,6 +167,7 @@ impl State {
         Self {
             queries: self.queries.clone(),
             access: self.access.clone(),
+            mesh: self.mesh.clone(),
             autopilot: self.autopilot.clone(),
             indexes: self.indexes,
             ..Self::default()
@@ -177,6 +179,7 @@ impl State {
         let index = |group| match group {
             CommonTables::Queries => self.indexes.queries.max(self.indexes.queries_gone),
             CommonTables::Access => self.indexes.access,
+            CommonTables::Mesh => self.indexes.mesh,
             CommonTables::Autopilot => {
                 self.autopilot.as_ref().map(|autopilot| autopilot.modify_index).unwrap_or_default()
             }

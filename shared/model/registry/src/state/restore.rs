@@ -118,6 +118,8 @@ impl State {
             state.restore_hosts(self, time);
         }
 
+        state.mesh.restore_over(&self.mesh);
+
         // These belong to the cluster, not to the saved data.
         state.lineage = self.lineage.clone();
         state.writers = self.writers.clone();

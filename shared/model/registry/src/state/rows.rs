@@ -12,15 +12,15 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::{
-    AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, NodeEntry, ServiceEntry, State, StateWithKeys,
-    Topic,
+    AccessRow, ChangedTopics, CoordinationIndexes, Indexes, Instance, MeshRow, NodeEntry, ServiceEntry, State,
+    StateWithKeys, Topic,
 };
 use crate::{
     level::LevelRise,
     lineage::{Lineage, Position},
     model::{
-        Autopilot, Check, CheckId, ConsulRecord, Drain, Host, Index, Key, KeyValue, Node, NodeCoordinate, NodeName,
-        PreparedQuery, SESSION, Service, ServiceId, ServiceName, Session, Status,
+        Autopilot, CaKey, Check, CheckId, ConsulRecord, Drain, Host, Index, Key, KeyValue, Node, NodeCoordinate,
+        NodeName, PreparedQuery, SESSION, Service, ServiceId, ServiceName, Session, Status,
         timeline::{Block, Head, Mark, Scope, Series},
     },
 };
@@ -44,6 +44,7 @@ pub enum Row {
     QueryGone(Uuid),
     /// A row of the access control tables. In a change, it has no secrets.
     Access(AccessRow),
+    Mesh(MeshRow),
 }
 
 /// The effects of one command, sufficient to repeat them on another node.
@@ -103,6 +104,9 @@ pub enum Record {
     Series(SmolStr, Series, Time),
     Drain(Arc<Drain>),
     Host(Arc<Host>),
+    /// A config entry or the mesh's CA, never a removal.
+    Mesh(MeshRow),
+    CaKey(Arc<CaKey>),
 }
 
 impl StateWithKeys {
@@ -155,6 +159,7 @@ impl State {
             Row::Query(query) => self.put_query(query, touched),
             Row::QueryGone(id) => self.remove_query(*id, touched),
             Row::Access(row) => self.put_access(row, touched),
+            Row::Mesh(row) => self.put_mesh(row, touched),
         }
     }
 
@@ -408,6 +413,8 @@ impl Loader {
             Record::Autopilot(autopilot) => self.state.put(&Row::Autopilot(autopilot), &mut self.touched),
             Record::Query(query) => self.state.put(&Row::Query(query), &mut self.touched),
             Record::Access(row) => self.state.put(&Row::Access(row), &mut self.touched),
+            Record::Mesh(row) => self.state.put(&Row::Mesh(row), &mut self.touched),
+            Record::CaKey(key) => self.state.mesh.key = Some(key),
             Record::ServiceIndex(name, index) => self.service_indexes.push_back((name, index)),
             Record::Indexes(indexes) => self.indexes = indexes,
             Record::Lineage(lineage) => self.lineage = lineage,

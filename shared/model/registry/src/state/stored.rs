@@ -19,7 +19,7 @@ use super::{
     keys::rows::KeyRows,
     row_set::{ByNode, Order, RowSet},
 };
-use crate::model::{Key, timeline::Scope};
+use crate::model::{EntryKind, Key, timeline::Scope};
 
 /// An edit of a table of stored records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -163,6 +163,12 @@ impl StoredKey for (Key, Key) {
     fn stored(&self) -> Vec<u8> {
         let first = self.0.as_str().bytes().flat_map(|byte| std::iter::once(byte).chain((byte == 0).then_some(1)));
         first.chain([0, 0]).chain(self.1.as_str().bytes()).collect()
+    }
+}
+
+impl StoredKey for (EntryKind, Key) {
+    fn stored(&self) -> Vec<u8> {
+        [vec![self.0 as u8], self.1.stored()].concat()
     }
 }
 

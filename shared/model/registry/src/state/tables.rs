@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use super::{
-    AccessRow, Edit, Record, State, Topic,
+    AccessRow, Edit, MeshRow, Record, State, Topic,
     stored::{Edits, edits, key_edits, list_edits, row_edits},
 };
 use crate::model::{Index, Status, timeline::Log};
@@ -98,6 +98,8 @@ tables! {
     Roles: Rows("roles"), All(Access), Yes;
     /// Tokens, by accessor.
     Tokens: Rows("tokens"), All(Access), Yes;
+    /// Config entries, by kind and folded name.
+    ConfigEntries: Rows("config-entries"), All(Mesh), Yes;
     /// Auth methods, by name.
     AuthMethods: Rows("auth-methods"), None, Yes;
     /// Binding rules, by ID.
@@ -126,6 +128,10 @@ tables! {
     Series: Rows("series"), None, No;
     /// The autopilot configuration.
     Autopilot: Single("autopilot"), All(Autopilot), Yes;
+    /// The roots, the lives of certificates and the default policy of the mesh.
+    MeshCa: Single("mesh-ca"), All(Mesh), Yes;
+    /// The key of its active root.
+    CaKey: Single("mesh-key"), None, No;
     /// The index at which the first token was created.
     Bootstrapped: Single("bootstrapped"), All(Access), Yes;
     /// The indexes of keys and sessions that do not belong to a row.
@@ -188,6 +194,8 @@ impl Table {
 pub(super) enum CommonTables {
     Queries,
     Access,
+    /// One group, so that no copy has a root without its intentions.
+    Mesh,
     Autopilot,
 }
 
@@ -204,6 +212,7 @@ impl CommonTables {
         match self {
             Self::Queries => Some(Topic::Queries),
             Self::Access => Some(Topic::Access),
+            Self::Mesh => Some(Topic::Mesh),
             Self::Autopilot => None,
         }
     }
@@ -266,6 +275,9 @@ impl State {
                 timeline.series.iter().map(|(check, (end, series))| Record::Series(check.clone(), *series, *end)),
             ),
             Table::TimelineHead => single(timeline.head_record()),
+            Table::ConfigEntries => records_from(self.mesh.entries.values(), |row| Record::Mesh(MeshRow::Entry(row))),
+            Table::MeshCa => records_from(self.mesh.ca.iter(), |row| Record::Mesh(MeshRow::Ca(row))),
+            Table::CaKey => records_from(self.mesh.key.iter(), Record::CaKey),
             Table::Autopilot => records_from(self.autopilot.iter(), Record::Autopilot),
             Table::Bootstrapped => single(
                 (access.bootstrapped > Index(0))
@@ -331,7 +343,12 @@ impl State {
             Table::Events => self.timeline.log_edits(Log::Events),
             Table::Purges => self.timeline.purge_edits(&old.timeline),
             Table::Series => self.timeline.series_edits(&old.timeline),
+            Table::ConfigEntries => {
+                edits(table, &old.mesh.entries, &self.mesh.entries, |_, new| Record::Mesh(MeshRow::Entry(new)))
+            }
             Table::Autopilot
+            | Table::MeshCa
+            | Table::CaKey
             | Table::TimelineHead
             | Table::Bootstrapped
             | Table::CoordinationIndexes
@@ -379,7 +396,7 @@ mod tests {
 
     #[test]
     fn each_common_group_is_listed_once() {
-        use CommonTables::{Access, Autopilot, Queries};
-        assert_eq!(CommonTables::all().collect::<Vec<_>>(), [Queries, Access, Autopilot]);
+        use CommonTables::{Access, Autopilot, Mesh, Queries};
+        assert_eq!(CommonTables::all().collect::<Vec<_>>(), [Queries, Access, Mesh, Autopilot]);
     }
 }

@@ -50,6 +50,10 @@ pub enum Topic {
     AnyToken,
     /// The events of the timeline.
     Timeline,
+    /// The config entries and the mesh's CA.
+    Mesh,
+    /// The mesh's CA.
+    Roots,
 }
 
 /// The topics that a change has touched.
@@ -78,6 +82,8 @@ pub struct Indexes {
     pub queries_gone: Index,
     /// The last change of access control data.
     pub access: Index,
+    /// The last change of a config entry or of the mesh's CA.
+    pub mesh: Index,
     /// The last restore; a minimum for all indexes.
     pub restored: Index,
 }

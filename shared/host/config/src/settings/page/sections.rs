@@ -119,6 +119,11 @@ pub const SECTIONS: &[Section] = &[
         intro: "[Calling services by name](service-proxy.md) describes it.",
         rows: SERVICE_PROXY,
     },
+    Section {
+        title: "Service mesh",
+        intro: "[The service mesh](reference/mesh.md) describes it. Give all servers the same settings.",
+        rows: MESH,
+    },
     Section { title: "Agentless", intro: "[Services without an agent](agentless.md) describes it.", rows: AGENTLESS },
     Section { title: "Containers", intro: "[Containers](containers.md) describes the labels.", rows: DOCKER },
     Section {
@@ -255,8 +260,8 @@ const SERVICE: &[Row] = rows! {
     "token" "", TEXT, words("`acl.tokens.default`"), RELOAD;
     "The secret for registering the instance."
     "kind" "", format("`connect-proxy` or a gateway's", "\"mesh-gateway\""), NOTHING, RELOAD;
-    "The role of the instance in a service mesh. Lictor has no mesh: it stores and returns this field and the \
-     following ones, and finds proxies by them."
+    "The role of the instance in the service mesh. This field and the following ones are also stored while the \
+     mesh is off."
     "proxy" "", format("map", "{\"destination_service_name\": \"web\"}"), NOTHING, RELOAD;
     "The settings of a proxy, as in Consul. A `connect-proxy` requires `destination_service_name`."
     "connect.native" "", FLAG, OFF, RELOAD;

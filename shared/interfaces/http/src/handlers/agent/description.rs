@@ -30,6 +30,7 @@ pub(crate) async fn describe_self(context: &Context, request: &Request) -> Resul
     let last_event = context.events.recent().last().map_or(0, |event| event.time);
 
     let answer = AgentSelf {
+        has_mesh: context.reader.load().mesh_ca().is_some(),
         settings: &context.settings,
         max_stale: context.reads.settings.max_stale,
         access: &context.authority.settings(),

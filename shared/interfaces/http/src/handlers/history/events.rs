@@ -56,6 +56,7 @@ impl Selection {
         let kinds = if self.kinds.is_empty() { EventKind::ALL } else { &self.kinds };
         kinds.iter().all(|kind| match subject_of(*kind) {
             Resource::Node => reads(Resource::Node, &self.node) && reads(Resource::Service, &self.service),
+            Resource::Intention => is_about_catalog || rights.allow_all_below(Resource::Intention, Level::Read, ""),
             resource => is_about_catalog || rights.allow(resource, Level::Read, ""),
         })
     }
@@ -91,6 +92,7 @@ pub(crate) async fn events(context: &Context, request: &Request) -> Result<Answe
 fn sees_any_event(rights: &Rights) -> bool {
     EventKind::ALL.iter().any(|kind| match subject_of(*kind) {
         Resource::Node => rights.sees_any_node(),
+        Resource::Intention => rights.allow_any_below(Resource::Intention, Level::Read, ""),
         resource => rights.allow(resource, Level::Read, ""),
     })
 }

@@ -1,6 +1,6 @@
 //! Excludes a host, and reports what has ended and what the operator still has to do.
 
-use lictor_base::time::Time;
+use lictor_base::time::{Time, moment};
 use lictor_reads::Mode;
 use lictor_registry::{
     command::HostCommand,
@@ -85,6 +85,12 @@ fn remaining_steps(host: &Host, state: &State, has_gossip_key: bool, now: Time) 
         }
     }
     steps.push("Replace the tokens that its programs have used".into());
+    if let Some(ca) = state.mesh_ca() {
+        let latest = moment(ca.leaves_end(now));
+        steps.push(format!(
+            "Then end its services' leaves, which are otherwise valid until {latest}: lictor connect ca rotate -distrust"
+        ));
+    }
     if has_gossip_key {
         steps.push("Rotate the gossip key once the host is stopped or cut off: lictor keyring -help".into());
     }

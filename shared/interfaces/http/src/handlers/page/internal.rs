@@ -19,7 +19,7 @@ use crate::{
 pub(crate) async fn agent(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let settings = &context.settings;
     let (domain, dns_port) = &context.settings.dns;
-    let answer = json!({
+    let mut answer = json!({
         "NodeName": settings.identity.node_name,
         "Datacenter": settings.identity.datacenter,
         "Server": settings.identity.server_address.is_some(),
@@ -29,6 +29,9 @@ pub(crate) async fn agent(context: &Context, request: &Request) -> Result<Answer
         "DNSPort": dns_port,
         "DashboardURL": settings.page.dashboard,
     });
+    if context.reader.load().mesh_ca().is_some() {
+        answer["Mesh"] = true.into();
+    }
     Ok(request.json_answer(&answer))
 }
 

@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 
 use lictor_acl::{Authority, OwnTokens};
 use lictor_base::time::Time;
+use lictor_mesh::{Action, Legacy, Source, Sources};
 use lictor_registry::{
-    command::{AccessCommand, KeyCommand, KeyEntry, Named, Presence, QueryCommand, SessionCommand},
+    command::{AccessCommand, KeyCommand, KeyEntry, MeshCommand, Named, Presence, QueryCommand, SessionCommand},
     model::{
-        AccessToken, BindingRule, Capitals, Grants, Index, NodeCoordinate, Policy, PreparedQuery, Role, Secret,
-        ServiceQuery, Session, SubMillisecondNanos,
+        AccessToken, BindingRule, Capitals, EntryId, EntryKind, Grants, Index, NodeCoordinate, Policy, PreparedQuery,
+        Role, Secret, ServiceQuery, Session, SubMillisecondNanos,
     },
     state::AccessRow,
 };
@@ -57,6 +58,7 @@ const WRITES_ACL: &str = r#"acl = "write""#;
 const KEYRING: &str = r#"keyring = "write""#;
 
 const SESSION: &str = "00000000-0000-0000-0000-0000000000a1";
+const INTENTION: &str = "00000000-0000-0000-0000-0000000000a2";
 const QUERY: &str = "00000000-0000-0000-0000-0000000000b1";
 const POLICY: &str = "00000000-0000-0000-0000-0000000000c1";
 const ROLE: &str = "00000000-0000-0000-0000-0000000000d1";
@@ -74,6 +76,7 @@ fn rows() -> Vec<Row> {
     rows.extend(history());
     rows.extend(traffic());
     rows.extend(writing());
+    rows.extend(of_mesh());
     rows.extend(removing());
     rows
 }
@@ -153,20 +156,11 @@ fn reading() -> Vec<Row> {
         Row(GET, "/debug/pprof/*", "heap", "", "", Open(501)),
         Row(GET, "/v1/peerings", "", "", "", Open(200)),
         Row(GET, "/v1/exported-services", "", "", "", Open(200)),
-        Row(GET, "/v1/agent/connect/*", "ca/roots", "", "", Open(500)),
-        Row(POST, "/v1/agent/connect/*", "authorize", "{}", "", Open(500)),
-        Row(GET, "/v1/connect/*", "intentions", "", "", Open(500)),
-        Row(POST, "/v1/connect/*", "intentions", "{}", "", Open(500)),
-        Row(PUT, "/v1/connect/*", "ca/configuration", "{}", "", Open(500)),
-        Row(DELETE, "/v1/connect/*", "intentions/exact", "", "", Open(500)),
         Row(GET, "/v1/discovery-chain/*", "web", "", "", Open(500)),
         Row(POST, "/v1/discovery-chain/*", "web", "{}", "", Open(500)),
         Row(GET, "/v1/health/ingress/*", "web", "", WEB, Open(200)),
         Row(GET, "/v1/catalog/gateway-services/*", "web", "", WEB, Open(200)),
         Row(GET, "/v1/internal/ui/gateway-services-nodes/*", "web", "", WEB, Open(200)),
-        Row(PUT, "/v1/config", "", "{}", "", Open(500)),
-        Row(GET, "/v1/config/*", "service-defaults", "", WEB, Open(200)),
-        Row(DELETE, "/v1/config/*", "service-defaults/web", "", "", Open(200)),
         Row(GET, "/v1/status/leader", "", "", "", Open(200)),
         Row(GET, "/v1/status/cluster", "", "", "", Member(200)),
         Row(GET, "/v1/lictor/process", "", "", "", Open(200)),
@@ -303,6 +297,53 @@ fn writing() -> Vec<Row> {
     ]
 }
 
+/// The server of this test cannot make certificates, so a request for one ends with 500.
+fn of_mesh() -> Vec<Row> {
+    let owns_db = r#"service "db" { policy = "read" intentions = "write" }"#;
+    let reads_db = r#"service "db" { policy = "read" }"#;
+    let pair = "?source=cron&destination=db";
+    let client = r#"{"Target": "web", "ClientCertURI": "spiffe://x.consul/ns/default/dc/dc1/svc/a"}"#;
+    let by_id = |source| format!(r#"{{"SourceName": "{source}", "DestinationName": "db", "Action": "deny"}}"#).leak();
+    vec![
+        Row(GET, "/v1/agent/connect/ca/roots", "", "", "", Open(200)),
+        Row(GET, "/v1/connect/ca/roots", "", "", "", Open(200)),
+        Row(GET, "/v1/agent/connect/ca/leaf/*", "web", "", WRITES_WEB, Denied(500)),
+        Row(POST, "/v1/agent/connect/authorize", "", client, WRITES_WEB, Denied(200)),
+        Row(GET, "/v1/connect/ca/configuration", "", "", OPERATES, Denied(200)),
+        Row(PUT, "/v1/connect/ca/configuration", "", "{}", OPERATES, Denied(500)),
+        Row(POST, "/v1/connect/ca/rotate", "", "", OPERATES, Denied(500)),
+        Row(PUT, "/v1/connect/intentions/exact", pair, r#"{"Action": "allow"}"#, owns_db, Denied(200)),
+        Row(POST, "/v1/connect/intentions", "", by_id("mail"), owns_db, Denied(200)),
+        Row(PUT, "/v1/connect/intentions/*", INTENTION, by_id("shop"), owns_db, Denied(200)),
+        Row(GET, "/v1/connect/intentions", "", "", reads_db, Hidden("cron")),
+        Row(GET, "/v1/connect/intentions/match", "?by=destination&name=db", "", reads_db, Denied(200)),
+        Row(GET, "/v1/connect/intentions/check", pair, "", reads_db, Denied(200)),
+        Row(GET, "/v1/connect/intentions/exact", pair, "", reads_db, Denied(200)),
+        Row(GET, "/v1/connect/intentions/*", INTENTION, "", reads_db, Denied(200)),
+        Row(GET, "/v1/config/*", "service-intentions", "", reads_db, Hidden("cron")),
+        Row(PUT, "/v1/config", "", r#"{"Kind": "mesh"}"#, r#"mesh = "write""#, Denied(200)),
+        Row(DELETE, "/v1/config/*", "mesh/mesh", "", OPERATES, Denied(200)),
+        Row(DELETE, "/v1/connect/intentions/exact", pair, "", owns_db, Denied(200)),
+        Row(DELETE, "/v1/connect/intentions/*", INTENTION, "", owns_db, Denied(200)),
+        Row(GET, "/v1/agent/connect/*", "other", "", "", Open(404)),
+        Row(POST, "/v1/agent/connect/*", "other", "", "", Open(404)),
+        Row(GET, "/v1/connect/*", "other", "", "", Open(404)),
+        Row(POST, "/v1/connect/*", "other", "", "", Open(404)),
+        Row(PUT, "/v1/connect/*", "other", "", "", Open(404)),
+        Row(DELETE, "/v1/connect/*", "other", "", "", Open(404)),
+    ]
+}
+
+/// A CA, and an intention with an ID.
+fn mesh() -> [Command; 2] {
+    let legacy =
+        Legacy { id: INTENTION.parse().unwrap(), meta: [].into(), created_at: "".into(), updated_at: "".into() };
+    let source = Source { name: "shop".into(), action: Action::Allow, description: "".into(), legacy: Some(legacy) };
+    let content = Sources { sources: vec![source], ..Sources::default() }.into_content().ok();
+    let entry = MeshCommand::SetEntry { id: EntryId::new(EntryKind::ServiceIntentions, "db"), content, expected: None };
+    [entry, MeshCommand::SetCa { ca: Box::default(), key: None, expected: Index(0) }].map(Command::Mesh)
+}
+
 fn removing() -> Vec<Row> {
     let local = r#"service "local" { policy = "write" }"#;
     vec![
@@ -413,7 +454,10 @@ async fn server() -> TestServer {
         Command::Key(KeyCommand::Set(KeyEntry { key: "a".into(), ..KeyEntry::default() })),
         Command::Session(SessionCommand::Create(Box::new(session))),
         Command::Query(QueryCommand::Create(Box::new(query))),
-    ] {
+    ]
+    .into_iter()
+    .chain(mesh())
+    {
         let written = backend.apply(&command);
         assert!(written.outcome.is_done(), "{written:?}");
     }

@@ -5,12 +5,12 @@ use std::{sync::Arc, time::Duration};
 use lictor_base::coordinate::Coordinate;
 use lictor_registry::{
     command::{
-        AccessCommand, CatalogName, CatalogRow, Command, Deregistration, DrainCommand, KeyCommand, KeyEntry, NewDrain,
-        Operation, QueryCommand, Registration, SessionCommand, TimelineCommand,
+        AccessCommand, CatalogName, CatalogRow, Command, Deregistration, DrainCommand, KeyCommand, KeyEntry,
+        MeshCommand, NewDrain, Operation, QueryCommand, Registration, SessionCommand, TimelineCommand,
     },
     model::{
-        Check, MeshFields, Node, NodeCoordinate, NodeName, PreparedQuery, Selector, Service, Session, Status,
-        mesh::CONNECT_PROXY, timeline::Scope,
+        Check, EntryId, EntryKind, MeshFields, Node, NodeCoordinate, NodeName, PreparedQuery, Selector, Service,
+        Session, Status, mesh::CONNECT_PROXY, timeline::Scope,
     },
     state::AccessRow,
 };
@@ -18,7 +18,7 @@ use rand::{Rng, rngs::StdRng};
 use uuid::Uuid;
 
 /// The number of values that [`kind`] returns.
-pub(super) const KINDS: usize = 11;
+pub(super) const KINDS: usize = 12;
 
 /// A new command does not compile before it has a kind here, and [`Generator::command`] must then create it.
 pub(super) fn kind(command: &Command) -> Option<usize> {
@@ -33,6 +33,7 @@ pub(super) fn kind(command: &Command) -> Option<usize> {
         Command::UpdateCoordinates(_) => 7,
         Command::SetAutopilot { .. } => 8,
         Command::Timeline(_) => 9,
+        Command::Mesh(_) => 11,
         // These share one rule.
         Command::Access(_) | Command::Host(_) | Command::Restore(_) | Command::Identify(_) | Command::RaiseLevel(_) => {
             10
@@ -77,6 +78,14 @@ impl Generator {
             }]),
             8 => Command::SetAutopilot { autopilot: Box::default(), expected: None },
             9 => Command::Timeline(TimelineCommand::Purge(Scope { key: self.service_name().into(), is_prefix: false })),
+            11 => {
+                let id = EntryId::new(self.pick(&EntryKind::ALL), self.service_name());
+                Command::Mesh(MeshCommand::SetEntry {
+                    id,
+                    content: self.pick(&[None, Some("{}")]).map(Into::into),
+                    expected: None,
+                })
+            }
             _ => Command::Access(AccessCommand::Replicate(vec![AccessRow::Role(Arc::default())])),
         }
     }

@@ -2,6 +2,7 @@ mod check_tags;
 mod coordination;
 mod copies;
 mod drains;
+mod mesh;
 mod queries;
 mod tombstones;
 

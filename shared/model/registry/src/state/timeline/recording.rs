@@ -9,13 +9,13 @@ use smol_str::{SmolStr, format_smolstr};
 use super::logs::TreeSnapshot;
 use crate::{
     model::{
-        Check, Grants, Index, KeyValue, MAINTENANCE, Node, SERF_HEALTH, Service, Status,
+        Check, EntryKind, Grants, Index, KeyValue, MAINTENANCE, Node, SERF_HEALTH, Service, Status,
         timeline::{
             Action, Cause, Content, Entry, Event, EventKind, KeyOperation, Log, Mark, Past, Scope, Series, Stamp,
             Version,
         },
     },
-    state::{AccessRow, Row, State, Topic, apply::Changes},
+    state::{AccessRow, MeshRow, Row, State, Topic, apply::Changes},
 };
 
 /// A change of a check's status continues a series if it follows the previous one within this many milliseconds.
@@ -117,6 +117,7 @@ impl State {
             Row::CheckGone(node, id) => {
                 self.node_check(node, id).cloned().and_then(|check| self.check_event(&check, None, changes.time))
             }
+            Row::Mesh(row) => Some(self.mesh_event(row)),
             Row::ServiceGone(..)
             | Row::Coordinate(_)
             | Row::CoordinateGone(_)
@@ -126,6 +127,33 @@ impl State {
             | Row::Access(_) => None,
         };
         event.into_iter().for_each(|event| self.record(event, changes));
+    }
+
+    /// The event has the former content of an entry, or the active root.
+    fn mesh_event(&self, row: &MeshRow) -> Event {
+        let (id, exists) = match row {
+            MeshRow::Entry(entry) => (&entry.id, true),
+            MeshRow::EntryGone(id) => (id, false),
+            MeshRow::Ca(ca) => {
+                let action = action(self.mesh_ca().is_some(), true);
+                let detail = format_smolstr!("active root {}", ca.active.id);
+                return Event {
+                    kind: EventKind::Mesh,
+                    action,
+                    name: "the mesh's CA".into(),
+                    detail,
+                    ..Event::default()
+                };
+            }
+        };
+
+        let old = self.config_entry(id.kind, &id.name);
+        let detail = old.map(|old| shortened(&old.content)).unwrap_or_default();
+        let event = Event { action: action(old.is_some(), exists), detail, ..Event::default() };
+        match id.kind {
+            EntryKind::ServiceIntentions => Event { kind: EventKind::Intentions, name: id.name.0.clone(), ..event },
+            kind => Event { kind: EventKind::Mesh, name: format_smolstr!("{}/{}", kind.as_str(), id.name), ..event },
+        }
     }
 
     /// Records the removal of a service, while it still has its checks.

@@ -1,0 +1,145 @@
+//! Makes the certificates of the mesh. They have only a URI as their name, so they are worth nothing at the ports between agents.
+
+use std::time::Duration;
+
+use lictor_base::{
+    text::hex,
+    time::{Time, moment},
+};
+use lictor_mesh::{
+    ServiceUri,
+    ca::{CaError, SignRequest, SignedLeaf},
+    check_service_name,
+};
+use lictor_registry::model::{MeshCa, Root};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyUsagePurpose, SanType, SerialNumber,
+};
+use ring::digest;
+use time::OffsetDateTime;
+
+use super::key::SigningKey;
+use crate::enrollment::authority::PublicKey;
+
+/// Tolerates clocks that are behind that of the server, in milliseconds.
+const CLOCK_SKEW_MS: u64 = 60_000;
+/// How long peers that know only the former root accept new leaves.
+const CROSS_SIGNATURE_LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
+/// A peer that has missed more rotations refuses new leaves. TLS libraries limit the length of a chain.
+const MAX_CROSS_SIGNATURES: usize = 3;
+
+/// A new root for `ca`. With the key of the active root, that one signs it too.
+pub(super) fn root(ca: &MeshCa, key: &SigningKey, former_key: Option<&SigningKey>, now: Time) -> Result<Root, CaError> {
+    // JSON has it as a number, which stays exact below 2^53.
+    let serial_number = rand::random_range(1 << 48..1 << 53);
+    let name = format!("Lictor Mesh CA {serial_number:x}");
+    let (not_before, not_after) = validity(now, ca.lives.root);
+
+    let mut parameters = parameters(&format!("spiffe://{}", ca.trust_domain()), not_before, not_after)?;
+    parameters.distinguished_name.push(DnType::CommonName, &name);
+    parameters.serial_number = Some(serial_number.into());
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.key_usages =
+        vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let certificate = parameters.self_signed(key).map_err(failed)?;
+
+    let mut cross_signed = None;
+    if let Some(former_key) = former_key {
+        let (_, until) = validity(now, CROSS_SIGNATURE_LIFE);
+        parameters.not_after = date(until);
+        let signed = parameters.signed_by(key, &issuer(&ca.active, former_key)?).map_err(failed)?;
+        cross_signed = Some((signed.pem().into(), until));
+    }
+
+    Ok(Root {
+        id: with_colons(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, certificate.der()).as_ref()).into(),
+        name: name.into(),
+        serial_number,
+        key_id: with_colons(&parameters.key_identifier(key)).into(),
+        key_type: key.kind.into(),
+        key_bits: key.bits,
+        not_before,
+        not_after,
+        certificate: certificate.pem().into(),
+        cross_signed,
+    })
+}
+
+/// Whether a root certifies this key.
+pub(super) fn has_key(root: &Root, key: &SigningKey) -> bool {
+    root.key_id == with_colons(&CertificateParams::default().key_identifier(key))
+}
+
+/// The server builds the one name itself, and takes only the key from the request.
+pub(super) fn leaf(
+    ca: &MeshCa,
+    key: &SigningKey,
+    datacenter: &str,
+    request: &SignRequest,
+    now: Time,
+) -> Result<SignedLeaf, CaError> {
+    check_service_name(&request.service)?;
+    let public_key = PublicKey::new(request.public_key.clone()).map_err(|error| CaError::Invalid(error.to_string()))?;
+    let root = &ca.active;
+    if root.not_after <= now {
+        let end = moment(root.not_after);
+        return Err(CaError::Unavailable(format!("the mesh's root has expired at {end} (lictor connect ca rotate)")));
+    }
+
+    let service = request.service.to_string();
+    let uri = ServiceUri { trust_domain: ca.trust_domain(), datacenter: datacenter.into(), service }.to_string();
+    let (valid_after, valid_before) = validity(now, ca.lives.leaf);
+    let valid_before = valid_before.min(root.not_after);
+    // It is random, so that signing needs no write. The first byte keeps it positive, and its length fixed.
+    let mut serial_number: [u8; 16] = rand::random();
+    serial_number[0] = 0x40;
+
+    let mut parameters = parameters(&uri, valid_after, valid_before)?;
+    parameters.serial_number = Some(SerialNumber::from_slice(&serial_number));
+    parameters.is_ca = IsCa::ExplicitNoCa;
+    parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    let mut chain = parameters.signed_by(&public_key, &issuer(root, key)?).map_err(failed)?.pem();
+    let newest_first = [root].into_iter().chain(ca.retired.iter().rev().map(|(root, _)| root));
+    for root in newest_first.take(MAX_CROSS_SIGNATURES) {
+        let Some((cross_signed, _)) = root.cross_signed.as_ref().filter(|(_, until)| now < *until) else { break };
+        chain.push_str(cross_signed);
+    }
+
+    let serial_number = with_colons(&serial_number);
+    Ok(SignedLeaf { uri, serial_number, chain, valid_after, valid_before, root_id: root.id.clone() })
+}
+
+fn parameters(uri: &str, not_before: Time, not_after: Time) -> Result<CertificateParams, CaError> {
+    let mut parameters = CertificateParams::default();
+    parameters.distinguished_name = DistinguishedName::new();
+    parameters.subject_alt_names = vec![SanType::URI(uri.try_into().map_err(failed)?)];
+    parameters.use_authority_key_identifier_extension = true;
+    parameters.not_before = date(not_before);
+    parameters.not_after = date(not_after);
+    Ok(parameters)
+}
+
+fn issuer<'a>(root: &Root, key: &'a SigningKey) -> Result<Issuer<'a, &'a SigningKey>, CaError> {
+    Issuer::from_ca_cert_pem(&root.certificate, key).map_err(failed)
+}
+
+/// In whole seconds, as a certificate has them.
+fn validity(now: Time, life: Duration) -> (Time, Time) {
+    let now_ms = now.0 / 1000 * 1000;
+    (Time(now_ms.saturating_sub(CLOCK_SKEW_MS)), Time(now_ms.saturating_add(life.as_secs().saturating_mul(1000))))
+}
+
+fn date(time: Time) -> OffsetDateTime {
+    OffsetDateTime::from_unix_timestamp(time.seconds()).unwrap_or(OffsetDateTime::UNIX_EPOCH)
+}
+
+fn with_colons(bytes: &[u8]) -> String {
+    Vec::from_iter(bytes.iter().map(|byte| hex([*byte]))).join(":")
+}
+
+#[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
+fn failed(error: rcgen::Error) -> CaError {
+    CaError::Unavailable(format!("cannot make a certificate: {error}"))
+}

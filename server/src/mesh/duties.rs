@@ -1,0 +1,65 @@
+//! What the leader does for the mesh in each of its passes. Without the switch and without a root, that is nothing.
+
+use lictor_base::time::{Time, moment};
+use lictor_config::MeshSwitch;
+use lictor_doctor::{Symptom, SymptomKind};
+use lictor_mesh::ca::CaError;
+use lictor_registry::{command::MeshCommand, level::Feature, model::Index, state::State};
+
+use super::{active_key, roots};
+
+/// The commands that a state needs, in order. `switch` is `None` at a server without the setting.
+///
+/// Each applies only if its row is still as in `state`, so the next pass can repeat it.
+pub fn commands(state: &State, switch: Option<&MeshSwitch>, now: Time) -> Result<Vec<MeshCommand>, CaError> {
+    let Some(present) = state.mesh_ca() else {
+        let Some(switch) = switch.filter(|_| state.level().has(Feature::Mesh)) else { return Ok(Vec::new()) };
+        // The root comes last, so that no call is decided without these entries.
+        let root = roots::first(&switch.ca, switch.default_policy, now)?;
+        return Ok(missing_entries(state, switch).chain([root]).collect());
+    };
+
+    let mut ca = present.as_ref().clone();
+    ca.default_policy = switch.map_or(ca.default_policy, |switch| switch.default_policy);
+    if active_key(state).is_none() {
+        return Ok(vec![roots::after_restore(&ca, switch.map(|switch| &switch.ca), now)?]);
+    }
+    ca.retired.retain(|(_, until)| now < *until);
+    Ok(Vec::from_iter((ca != **present).then(|| roots::command(ca, None))))
+}
+
+/// The entries of the servers' files that the registry lacks. They never replace one.
+pub fn missing_entries<'a>(state: &'a State, switch: &'a MeshSwitch) -> impl Iterator<Item = MeshCommand> + 'a {
+    let missing = switch.entries.iter().filter(|entry| state.config_entry(entry.id.kind, &entry.id.name).is_none());
+    missing.map(|entry| MeshCommand::SetEntry {
+        id: entry.id.clone(),
+        content: Some(entry.content.clone()),
+        expected: Some(Index(0)),
+    })
+}
+
+/// Fails if the settings have a key that cannot be used.
+pub fn check_key(switch: Option<&MeshSwitch>) -> Result<(), String> {
+    let Some(switch) = switch else { return Ok(()) };
+    roots::given_key(&switch.ca).map(drop).map_err(|error| format!("connect.ca_config.private_key: {error}"))
+}
+
+/// What the leader finds about the mesh.
+pub fn symptom(state: &State, switch: Option<&MeshSwitch>, now: Time) -> Option<Symptom> {
+    let Some(ca) = state.mesh_ca() else {
+        let remedy = "Upgrade all servers, and end a hold with `lictor operator upgrade finish`";
+        let waits = switch.is_some() && !state.level().has(Feature::Mesh);
+        return waits.then(|| Symptom::warning(SymptomKind::Mesh, "The mesh waits for the cluster's level", remedy));
+    };
+
+    // A tenth of the default life is a year.
+    let root = &ca.active;
+    let last_tenth = root.not_after.0 - root.not_after.0.saturating_sub(root.not_before.0) / 10;
+    let remedy = "Run `lictor connect ca rotate`";
+    let symptom = match now.0 {
+        now if now >= root.not_after.0 => Symptom::error(SymptomKind::Mesh, "The mesh's root has expired", remedy),
+        now if now >= last_tenth => Symptom::warning(SymptomKind::Mesh, "The mesh's root expires soon", remedy),
+        _ => return None,
+    };
+    Some(symptom.with(moment(root.not_after)))
+}

@@ -1,0 +1,19 @@
+//! The certificates of this host's services in the mesh: its *leaves*.
+//!
+//! An agent has one leaf for each name. It renews that for whoever reads or follows it, with that caller's token, and keeps no token. So
+//! it needs no task for renewals, and a host gains no right of its own. While a renewal fails, it serves the former leaf.
+//!
+//! - `leaves` has the table, and decides when to ask for a new leaf. `leaf` says what one is still good for.
+//! - `key` makes a key, `signing` has both ends of the call that gets it signed, and `store` keeps leaves through a restart.
+
+mod key;
+mod leaf;
+mod leaves;
+mod signing;
+mod store;
+
+pub use self::{
+    leaf::Leaf,
+    leaves::{FailingRenewal, Leaves, MAX_LEAVES, Patience},
+    signing::{LeafError, SIGN_PATH, Signer},
+};

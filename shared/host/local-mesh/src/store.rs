@@ -1,0 +1,109 @@
+//! Keeps leaves in the data directory, one private file for each, so that a host that restarts without servers still has them.
+//!
+//! This is an optional part. A damaged leaf is requested again, and one that cannot be written stays in memory. All functions block, for a
+//! limited time.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use lictor_base::text::hex;
+use lictor_sys::{durable_files, timed_files};
+use ring::digest;
+
+use crate::Leaf;
+
+const DIRECTORY: &str = "leaves";
+
+#[derive(Clone)]
+pub(crate) struct Store(PathBuf);
+
+impl Store {
+    pub fn new(data_dir: &Path) -> Self {
+        Self(data_dir.join(DIRECTORY))
+    }
+
+    /// Names differ in their letter case, and may have any character.
+    fn path(&self, service: &str) -> PathBuf {
+        let name = digest::digest(&digest::SHA256, service.as_bytes());
+        self.0.join(format!("{}.json", hex(&name.as_ref()[..16])))
+    }
+
+    /// Removes every file that is no leaf, because it may have a part of a key.
+    pub fn load(&self) -> Vec<Leaf> {
+        let list = |path: &Path| fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
+        let paths = timed_files::access(&self.0, list).unwrap_or_else(|error| {
+            if error.kind() != io::ErrorKind::NotFound {
+                report(&self.0, &error);
+            }
+            Vec::new()
+        });
+
+        let mut leaves = Vec::new();
+        for path in paths {
+            match timed_files::read(&path).map(|content| serde_json::from_slice::<Leaf>(&content)) {
+                Ok(Ok(leaf)) if self.path(&leaf.service) == path => leaves.push(leaf),
+                Ok(_) => remove(&path),
+                Err(error) => {
+                    report(&path, &error);
+                    // The other files would hang too.
+                    if error.kind() == io::ErrorKind::TimedOut {
+                        break;
+                    }
+                }
+            }
+        }
+        leaves
+    }
+
+    pub fn save(&self, leaf: &Leaf) -> io::Result<()> {
+        let content = serde_json::to_vec(leaf)?;
+        let directory = self.0.clone();
+        let path = self.path(&leaf.service);
+        let write = move |path: &Path| {
+            durable_files::create_directory(&directory)?;
+            durable_files::replace(path, content)
+        };
+        timed_files::access(&path, write).inspect_err(|error| report(&path, error))
+    }
+
+    pub fn remove(&self, service: &str) {
+        remove(&self.path(service));
+    }
+}
+
+fn remove(path: &Path) {
+    match timed_files::access(path, durable_files::remove) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => report(path, &error),
+        _ => {}
+    }
+}
+
+fn report(path: &Path, error: &io::Error) {
+    tracing::warn!(path = %path.display(), %error, "cannot use a file of the mesh's leaves");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::leaf::tests::leaf;
+
+    #[test]
+    fn leaves_outlast_a_restart_and_damaged_ones_are_removed() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let store = Store::new(data_dir.path());
+        assert!(store.load().is_empty() && !store.0.exists());
+
+        for service in ["web", "Web", "../a", "damaged", "removed"] {
+            store.save(&leaf(service)).unwrap();
+        }
+        fs::write(store.path("damaged"), "{").unwrap();
+        store.remove("removed");
+
+        let mut services = Vec::from_iter(store.load().into_iter().map(|leaf| leaf.service));
+        services.sort();
+        assert_eq!(services, ["../a", "Web", "web"]);
+        assert_eq!(fs::read_dir(&store.0).unwrap().count(), 3);
+    }
+}

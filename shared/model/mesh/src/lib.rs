@@ -1,0 +1,18 @@
+//! The rules of the service mesh, as pure functions.
+//!
+//! - `identity` has the URI by which a certificate names a service.
+//! - `entries` validates config entries, and `sources` reads and writes those with intentions.
+//! - `intentions` has [`decide`], the only code that decides whether a service may call another.
+//! - `ca` has the settings of the CA, and the interface of the code that signs. Only servers link that code.
+
+pub mod ca;
+pub mod entries;
+mod identity;
+mod intentions;
+mod sources;
+
+pub use self::{
+    identity::{InvalidUri, ServiceUri, check_service_name},
+    intentions::{Decision, Intention, WILDCARD, decide, intentions, intentions_from, intentions_to},
+    sources::{Action, Legacy, Source, Sources},
+};

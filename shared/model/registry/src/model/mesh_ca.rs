@@ -1,0 +1,100 @@
+//! The CA of the service mesh. The mesh is on in a registry that has one.
+
+use std::time::Duration;
+
+use lictor_base::time::Time;
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+use uuid::Uuid;
+
+use super::{Index, Meta, Secret};
+
+/// What all hosts need in order to decide alike. It has no secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MeshCa {
+    /// The first part of the trust domain.
+    pub id: Uuid,
+    /// The ID of the first root. It tells a rebuilt mesh from its predecessor with the same trust domain.
+    pub origin: SmolStr,
+    /// The root that signs.
+    pub active: Root,
+    /// Former roots that are still trusted, each with the end of that.
+    pub retired: Vec<(Root, Time)>,
+    pub lives: Lives,
+    /// The latest end of a leaf that was signed with a longer life than the present one.
+    pub longer_leaves_end: Time,
+    pub default_policy: DefaultPolicy,
+    /// Consul's `State` of the provider. It has no effect.
+    pub provider_state: Meta,
+    pub create_index: Index,
+    pub modify_index: Index,
+}
+
+impl MeshCa {
+    /// It does not depend on the DNS domain.
+    pub fn trust_domain(&self) -> String {
+        format!("{}.consul", self.id)
+    }
+
+    /// The latest end of a leaf that was signed until `now`.
+    pub fn leaves_end(&self, now: Time) -> Time {
+        let life_ms = u64::try_from(self.lives.leaf.as_millis()).unwrap_or(u64::MAX);
+        Time(now.0.saturating_add(life_ms)).max(self.longer_leaves_end)
+    }
+
+    /// All trusted roots, the active one last.
+    pub fn roots(&self) -> impl Iterator<Item = &Root> {
+        self.retired.iter().map(|(root, _)| root).chain([&self.active])
+    }
+}
+
+/// A root certificate, with the facts that a node would otherwise have to parse from it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Root {
+    /// The SHA-1 digest of the certificate, in hex with colons.
+    pub id: SmolStr,
+    pub name: SmolStr,
+    pub serial_number: u64,
+    /// The subject key identifier, in hex with colons.
+    pub key_id: SmolStr,
+    /// `ec` or `rsa`.
+    pub key_type: SmolStr,
+    pub key_bits: u32,
+    pub not_before: Time,
+    pub not_after: Time,
+    /// PEM.
+    pub certificate: SmolStr,
+    /// The same subject and key in PEM, signed by the former root, and the end of its validity.
+    pub cross_signed: Option<(SmolStr, Time)>,
+}
+
+/// How long new certificates are valid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lives {
+    pub leaf: Duration,
+    pub intermediate: Duration,
+    pub root: Duration,
+}
+
+impl Default for Lives {
+    fn default() -> Self {
+        let hours = |count: u64| Duration::from_secs(count * 3600);
+        Self { leaf: hours(72), intermediate: hours(8760), root: hours(87_600) }
+    }
+}
+
+/// The decision about a call that no intention matches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DefaultPolicy {
+    pub allows: bool,
+    /// Whether `default_intention_policy` has set it. Otherwise it follows access control.
+    pub is_explicit: bool,
+}
+
+/// The private key of a root. Only servers have it, and no archive does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CaKey {
+    pub root_id: SmolStr,
+    /// PEM.
+    pub key: Secret,
+}

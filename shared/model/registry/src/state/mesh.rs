@@ -1,0 +1,140 @@
+//! The tables of the service mesh: config entries, the CA, and its key. `lictor_mesh` has everything that interprets them.
+
+use std::sync::Arc;
+
+use imbl::{OrdMap, ordmap::DiffItem};
+use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
+
+use super::{ChangedTopics, Row, State, Topic, apply::Changes};
+use crate::{
+    command::{MeshCommand, Outcome},
+    model::{CaKey, ConfigEntry, EntryId, EntryKind, Index, Key, MeshCa},
+};
+
+/// A row that every node gets.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MeshRow {
+    Entry(Arc<ConfigEntry>),
+    EntryGone(EntryId),
+    Ca(Arc<MeshCa>),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct MeshTables {
+    pub entries: OrdMap<(EntryKind, Key), Arc<ConfigEntry>>,
+    pub ca: Option<Arc<MeshCa>>,
+    /// `None` on sidecars.
+    pub key: Option<Arc<CaKey>>,
+}
+
+impl MeshTables {
+    /// The rows that turn `before` into these tables.
+    pub fn changes<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = MeshRow> + 'a {
+        let entries = before.entries.diff(&self.entries).map(|item| match item {
+            DiffItem::Add(_, entry) | DiffItem::Update { new: (_, entry), .. } => MeshRow::Entry(entry.clone()),
+            DiffItem::Remove(_, entry) => MeshRow::EntryGone(entry.id.clone()),
+        });
+        entries.chain(self.ca.clone().filter(|_| self.ca != before.ca).map(MeshRow::Ca))
+    }
+
+    /// Completes the tables of an archive, which are about to replace the `present` ones.
+    pub fn restore_over(&mut self, present: &Self) {
+        self.key.clone_from(&present.key);
+        let Some(present) = &present.ca else { return };
+        match &mut self.ca {
+            // The leaves of that other mesh stay valid. The default policy belongs to the settings of these servers.
+            Some(archived) if (archived.id, &archived.origin) != (present.id, &present.origin) => {
+                Arc::make_mut(archived).default_policy = present.default_policy;
+            }
+            // A retired root must not return.
+            _ => self.ca = Some(present.clone()),
+        }
+    }
+}
+
+impl State {
+    /// `None` while the mesh is off.
+    pub fn mesh_ca(&self) -> Option<&Arc<MeshCa>> {
+        self.mesh.ca.as_ref()
+    }
+
+    /// The key of the active root. A server lacks it after it has restored the archive of another mesh.
+    pub fn mesh_key(&self) -> Option<&Arc<CaKey>> {
+        let active = &self.mesh_ca()?.active;
+        self.mesh.key.as_ref().filter(|key| key.root_id == active.id)
+    }
+
+    /// The entry with this name, in any letter case.
+    pub fn config_entry(&self, kind: EntryKind, name: &str) -> Option<&Arc<ConfigEntry>> {
+        self.mesh.entries.get(&(kind, Key::new(name)))
+    }
+
+    /// The entries of a kind, by name.
+    pub fn config_entries(&self, kind: EntryKind) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+        let rest = self.mesh.entries.range((kind, Key::default())..);
+        rest.map(|(_, entry)| entry).take_while(move |entry| entry.id.kind == kind)
+    }
+
+    pub(super) fn put_mesh(&mut self, row: &MeshRow, touched: &mut ChangedTopics) {
+        match row {
+            MeshRow::Entry(entry) => _ = self.mesh.entries.insert(entry.id.key(), entry.clone()),
+            MeshRow::EntryGone(id) => _ = self.mesh.entries.remove(&id.key()),
+            MeshRow::Ca(ca) => {
+                self.mesh.ca = Some(ca.clone());
+                touched.insert(Topic::Roots);
+            }
+        }
+        self.indexes.mesh = self.index;
+        touched.insert(Topic::Mesh);
+    }
+
+    pub(super) fn write_mesh(&mut self, command: &MeshCommand, changes: &mut Changes) -> Outcome {
+        match command {
+            MeshCommand::SetEntry { id, content, expected } => self.set_entry(id, content.as_ref(), *expected, changes),
+            MeshCommand::SetCa { ca, key, expected } => self.set_ca(ca, key.as_ref(), *expected, changes),
+        }
+    }
+
+    fn set_entry(
+        &mut self,
+        id: &EntryId,
+        content: Option<&SmolStr>,
+        expected: Option<Index>,
+        changes: &mut Changes,
+    ) -> Outcome {
+        let old = self.config_entry(id.kind, &id.name);
+        if expected.is_some_and(|expected| expected != old.map_or(Index(0), |old| old.modify_index)) {
+            return Outcome::Mismatch;
+        }
+
+        let row = match (old, content) {
+            (None, None) => return Outcome::Done,
+            (Some(old), Some(content)) if old.id == *id && old.content == *content => return Outcome::Done,
+            (Some(old), None) => MeshRow::EntryGone(old.id.clone()),
+            (old, Some(content)) => MeshRow::Entry(Arc::new(ConfigEntry {
+                id: id.clone(),
+                content: content.clone(),
+                create_index: old.map_or(self.index, |old| old.create_index),
+                modify_index: self.index,
+            })),
+        };
+        self.change(Row::Mesh(row), changes);
+        Outcome::Done
+    }
+
+    fn set_ca(&mut self, ca: &MeshCa, key: Option<&Arc<CaKey>>, expected: Index, changes: &mut Changes) -> Outcome {
+        let old = self.mesh_ca();
+        if expected != old.map_or(Index(0), |old| old.modify_index) {
+            return Outcome::Mismatch;
+        }
+
+        let create_index = old.map_or(self.index, |old| old.create_index);
+        let row = MeshCa { create_index, modify_index: self.index, ..ca.clone() };
+        self.change(Row::Mesh(MeshRow::Ca(Arc::new(row))), changes);
+        if let Some(key) = key {
+            self.mesh.key = Some(key.clone());
+        }
+        Outcome::Done
+    }
+}
