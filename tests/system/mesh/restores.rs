@@ -1,0 +1,114 @@
+//! A restore brings the archive's intentions back. What happens to the roots depends on the archive's trust domain.
+
+use std::fs;
+
+use lictor_tests::{agent::Agent, cluster::Cluster, wait};
+use serde_json::json;
+
+use super::{
+    LIMIT, active_root, admin, assert_has, cluster, cluster_with, intend, root_ids, set_ca,
+    tls::{Leaf, Roots},
+    trust_domain, wait_for_decision, wait_for_root,
+};
+
+fn save(agent: &Agent) -> Vec<u8> {
+    agent.http().require("GET", "/v1/snapshot", b"").unwrap().body
+}
+
+/// Returns the warnings.
+fn restore(cluster: &Cluster, archive: &[u8]) -> String {
+    let headers = cluster.servers[0].http().require("PUT", "/v1/snapshot", archive).unwrap().headers;
+    headers.into_iter().filter(|(name, _)| name == "x-lictor-warning").map(|(_, text)| text + "\n").collect()
+}
+
+/// Starts the only server again with an empty data directory, and waits for its first root.
+fn rebuild(cluster: &mut Cluster) {
+    let server = &mut cluster.servers[0];
+    server.kill();
+    fs::remove_dir_all(server.data_directory()).unwrap();
+    server.start();
+    wait::until("the new cluster takes a write", LIMIT, || server.http().put("/v1/kv/new", &json!(1)));
+    wait::until("it has a root", LIMIT, || active_root(server));
+}
+
+/// A leaf that the agent has not had before.
+fn new_leaf(agent: &Agent, name: &str) -> Leaf {
+    wait::until("the servers sign", LIMIT, || Leaf::read(&agent.http(), name))
+}
+
+#[test]
+fn the_present_roots_stay_and_removed_denials_are_named() {
+    let cluster = cluster(1, 1);
+    let server = &cluster.servers[0];
+    let host = &cluster.sidecars[0];
+    intend(host, "*", "db", "allow");
+    intend(host, "earlier", "db", "deny");
+    let archive = save(server);
+
+    intend(host, "cron", "db", "deny");
+    intend(host, "shop", "pay", "allow");
+    admin(&cluster, &["connect", "ca", "rotate", "-distrust"]);
+    let root = wait_for_root(&cluster);
+    let roots = Roots::read(host).unwrap();
+    let warnings = restore(&cluster, &archive);
+    assert_has(&warnings, &["cron => db"]);
+    assert!(!warnings.contains("earlier") && !warnings.contains("shop"), "{warnings}");
+
+    for agent in cluster.agents() {
+        wait_for_decision(agent, "cron", "db", true);
+        wait_for_decision(agent, "shop", "pay", false);
+        assert_eq!(root_ids(agent), [root.as_str()], "a retired root does not return");
+        roots.verify(&new_leaf(agent, "first")).unwrap();
+    }
+
+    let other = Agent::dev("other").started();
+    let refused = other.http().require("PUT", "/v1/snapshot", &archive).err().unwrap();
+    assert_has(&refused, &["mesh { enabled = true }"]);
+
+    let without_mesh = save(&other);
+    assert_has(&restore(&cluster, &without_mesh), &["earlier => db"]);
+    wait_for_decision(server, "cron", "db", false);
+    assert_eq!(root_ids(server), [root]);
+    roots.verify(&new_leaf(server, "second")).unwrap();
+}
+
+#[test]
+fn a_rebuilt_cluster_continues_the_trust_domain_with_and_without_the_key() {
+    let mut cluster = cluster_with(1, 1, Agent::with_config_directory);
+    let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    set_ca(&cluster.servers[0], &json!({"PrivateKey": key, "LeafCertTTL": "80h"})).unwrap();
+    intend(&cluster.servers[0], "web", "db", "allow");
+    let root = wait_for_root(&cluster);
+    let archived_ids = root_ids(&cluster.servers[0]);
+    let archived_roots = Roots::read(&cluster.servers[0]).unwrap();
+    let domain = trust_domain(&cluster.servers[0]);
+    let former_leaf = new_leaf(&cluster.sidecars[0], "web");
+    let archive = save(&cluster.servers[0]);
+
+    rebuild(&mut cluster);
+    assert_ne!(trust_domain(&cluster.servers[0]), domain);
+    restore(&cluster, &archive);
+    wait::until("a new root", LIMIT, || wait::ensure(wait_for_root(&cluster) != root, String::new));
+    for agent in cluster.agents() {
+        wait_for_decision(agent, "web", "db", true);
+        assert_eq!(trust_domain(agent), domain);
+        assert!(root_ids(agent).contains(&root));
+        let leaf = new_leaf(agent, "first");
+        let roots = Roots::read(agent).unwrap();
+        assert_eq!((roots.verify(&former_leaf), roots.verify(&leaf)), (Ok(()), Ok(())));
+        assert_eq!(leaf.uris(), [format!("spiffe://{domain}/ns/default/dc/dc1/svc/first")]);
+    }
+    assert_eq!(new_leaf(&cluster.sidecars[0], "web"), former_leaf, "peers may not know the new root yet");
+
+    cluster.servers[0].write_file("key.json", &json!({"connect": {"ca_config": {"private_key": key}}}).to_string());
+    rebuild(&mut cluster);
+    assert_ne!(trust_domain(&cluster.servers[0]), domain);
+    restore(&cluster, &archive);
+    assert_eq!(wait_for_root(&cluster), root);
+    for agent in cluster.agents() {
+        assert_eq!((trust_domain(agent), root_ids(agent)), (domain.clone(), archived_ids.clone()));
+        archived_roots.verify(&new_leaf(agent, "second")).unwrap();
+    }
+    let lives = cluster.servers[0].http().json("/v1/connect/ca/configuration").unwrap();
+    assert!(lives["Config"]["LeafCertTTL"].as_str().unwrap().starts_with("80h"), "{lives}");
+}
