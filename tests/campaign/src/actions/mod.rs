@@ -107,6 +107,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::DeleteToken => secrets::delete_token(installation),
         Action::RotateToken => applications::rotate_token(installation, step),
         Action::RotateGossipKey => secrets::rotate_gossip_key(installation),
+        Action::RotateMeshRoot | Action::DistrustMeshRoots => secrets::rotate_mesh_root(installation, action),
         Action::RotateSecret => secrets::rotate_secret(installation, datacenter),
     }?;
     if matches!(outcome, Outcome::Done) {

@@ -10,6 +10,8 @@ use super::{Outcome, Performed, gather, heal, settle};
 use crate::{
     installation::{Fault, Installation, tokens},
     oracles::health,
+    schedule::Action,
+    timeline::{Trouble, now},
 };
 
 /// Changes of tokens are tried during faults, too. Whether they succeed does not matter: oracles compare with the leader.
@@ -46,6 +48,17 @@ pub fn rotate_secret(installation: &mut Installation, datacenter: usize) -> Perf
     let server = installation.operator(datacenter);
     installation.retry(|_| Ok(server.require("POST", "/v1/operator/rotate-secret", b"")?))?;
     Ok(Outcome::Done)
+}
+
+pub fn rotate_mesh_root(installation: &Installation, action: Action) -> Performed {
+    let mut path = "/v1/connect/ca/rotate".to_owned();
+    if action == Action::DistrustMeshRoots {
+        // Calls fail until each agent has new leaves.
+        installation.timeline().record(Trouble::Procedure(0), now());
+        path += "?distrust";
+    }
+    let rotate = |leader: http::Client| leader.require("POST", &path, b"").ok();
+    Ok(primary(installation).and_then(rotate).map_or(NO_LEADER, |_| Outcome::Done))
 }
 
 pub fn rotate_gossip_key(installation: &mut Installation) -> Performed {

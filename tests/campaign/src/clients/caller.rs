@@ -75,9 +75,7 @@ impl Caller {
 
     /// The address at which the agents reach this process.
     pub fn own_ip(&self) -> Option<IpAddr> {
-        let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
-        socket.connect((self.address, HTTP_PORT)).ok()?;
-        Some(socket.local_addr().ok()?.ip())
+        own_ip(self.address)
     }
 
     /// A number that no other caller gets.
@@ -103,6 +101,13 @@ impl Caller {
         locked(&self.shared.demands.0).push(Demand { agent: self.agent, span: reply.span, failure });
         reply
     }
+}
+
+/// The address at which this host reaches this process.
+pub fn own_ip(host: Ipv4Addr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind("0.0.0.0:0").ok()?;
+    socket.connect((host, HTTP_PORT)).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }
 
 struct Demand {

@@ -16,6 +16,7 @@ mod key_watches;
 mod keys;
 mod locks;
 mod lookups;
+pub mod mesh;
 mod mirrored;
 mod observers;
 mod registrations;
@@ -91,6 +92,8 @@ pub enum Kind {
     Ages,
     /// Transactions and deletions in a folder, and its watchers with `lictor.v1`
     KeyWatches,
+    /// Denials, `authorize` and leaves at every agent, and calls with the sidecars as proxies (needs mesh)
+    Mesh,
 }
 
 impl Kind {
@@ -98,6 +101,7 @@ impl Kind {
         match self {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
+            Self::Mesh => schedule.has(Feature::Mesh),
             // 0.4.0 states the time since a heartbeat.
             Self::Ages => !schedule.has(Feature::PreviousRelease),
             _ => true,
@@ -125,6 +129,7 @@ impl Kind {
             Self::Hints => Box::<hints::Hints>::default(),
             Self::Ages => Box::<ages::Ages>::default(),
             Self::KeyWatches => Box::<key_watches::KeyWatches>::default(),
+            Self::Mesh => Box::new(mesh::Mesh::start()),
         }
     }
 }

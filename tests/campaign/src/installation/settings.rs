@@ -8,7 +8,10 @@ use super::{
     node::{HOSTS, ZONE},
     tokens,
 };
-use crate::{clients::Kind, schedule::Feature};
+use crate::{
+    clients::{Kind, mesh},
+    schedule::Feature,
+};
 
 /// The start of the credential that each agent's check sends. The agent's name follows.
 pub const CHECK_CREDENTIAL: &str = "check-credential-of-";
@@ -140,6 +143,9 @@ impl Installation {
             Feature::ShortHistory if node.is_server => {
                 json!({"history": {"max_age": "10s"}})
             }
+            Feature::Mesh if is_sidecar => json!({"mesh": {"proxy_for": mesh::SERVICES}}),
+            // Without access control, a rebuilt cluster would let everybody in until its restore.
+            Feature::Mesh => json!({"mesh": {"enabled": true}, "default_intention_policy": "deny"}),
             Feature::UsedCopies
             | Feature::RemoteCopies
             | Feature::FrequentSnapshots

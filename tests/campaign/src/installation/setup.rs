@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::{Installation, datacenter_name, mirror::Mirror, tokens};
 use crate::{
-    clients::Shared,
+    clients::{Shared, mesh},
     oracles::Violation,
     programs::Programs,
     schedule::{Action, Feature, Schedule},
@@ -91,6 +91,11 @@ impl Installation {
             if are_invited { self.start_invited(at)? } else { self.start(at)? }
         }
         self.datacenters().try_for_each(|datacenter| self.create_data(datacenter))?;
+        if self.schedule.has(Feature::Mesh) {
+            for (source, action) in mesh::INTENTIONS {
+                self.put(0, &mesh::intention_path(source), &json!({"Action": action}))?;
+            }
+        }
         if self.schedule.has(Feature::Mirror) {
             self.mirror = Some(Mirror::start(self)?);
         }

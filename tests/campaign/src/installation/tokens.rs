@@ -6,7 +6,7 @@ pub const MANAGEMENT: &str = "5ec2e700-0000-4000-8000-000000000001";
 pub const AGENT: &str = "5ec2e700-0000-4000-8000-000000000002";
 /// Answers DNS. It never sees private data.
 pub const DNS: &str = "5ec2e700-0000-4000-8000-000000000003";
-/// Writes keys, sessions and services, and runs agentless checks.
+/// Writes keys, sessions, services and intentions, and runs agentless checks.
 pub const WRITER: &str = "5ec2e700-0000-4000-8000-000000000004";
 /// Reads public data, and private data while it has that policy.
 pub const PROMOTED: &str = "5ec2e700-0000-4000-8000-000000000005";
@@ -29,7 +29,7 @@ pub const POLICIES: [(&str, &str); 5] = [
     ("host", r#"service "host" { policy = "write" }"#),
     (
         "writer",
-        r#"key_prefix "" { policy = "write" } service_prefix "" { policy = "write" }
+        r#"key_prefix "" { policy = "write" } service_prefix "" { policy = "write" intentions = "write" }
            node_prefix "" { policy = "write" } session_prefix "" { policy = "write" } agentless = "write""#,
     ),
     (

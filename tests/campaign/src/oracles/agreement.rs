@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Reads that agents answer from their own copies, and one that they ask the leader about.
-const READS: [&str; 10] = [
+const READS: [&str; 12] = [
     "/v1/health/service/app?stale",
     "/v1/health/service/app",
     "/v1/health/service/web?stale",
@@ -26,6 +26,8 @@ const READS: [&str; 10] = [
     "/v1/health/state/any?stale",
     "/v1/kv/shared/?recurse&stale",
     "/v1/session/list?stale",
+    "/v1/connect/intentions?stale",
+    "/v1/connect/ca/roots?stale",
 ];
 /// What servers must have alike besides that.
 const ALL_KEYS: &str = "/v1/kv/?recurse&stale";

@@ -39,6 +39,7 @@ pub enum Oracle {
     Containers,
     Agentless,
     Calls,
+    Mesh,
     Resources,
     Processes,
     Procedures,

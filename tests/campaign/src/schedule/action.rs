@@ -119,6 +119,10 @@ pub enum Action {
     RotateGossipKey,
     /// Replace the servers' secret (needs access-control)
     RotateSecret,
+    /// Give the mesh a new root (needs mesh)
+    RotateMeshRoot,
+    /// The same, and drop the former roots (needs mesh)
+    DistrustMeshRoots,
     /// Write 10,000 keys, and delete them at once
     DeleteTree,
     /// Overwrite 4 MB of keys twenty times (needs frequent-snapshots)
@@ -146,6 +150,7 @@ impl Action {
                 schedule.has(Feature::AccessControl)
             }
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),
+            Self::RotateMeshRoot | Self::DistrustMeshRoots => schedule.has(Feature::Mesh),
             Self::Overwrite => schedule.has(Feature::FrequentSnapshots),
             _ => true,
         }

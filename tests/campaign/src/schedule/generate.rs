@@ -60,7 +60,8 @@ impl Schedule {
         let loses_power = actions.contains(&Action::PowerOn);
         actions.retain(|action| *action != Action::PowerOn);
         // These actions belong to features that few schedules have.
-        let rare = [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock];
+        let rare =
+            [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock, Action::RotateMeshRoot];
         actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
         if schedule.has(Feature::InitFiles) {
             actions.extend(LIFECYCLE.choose_multiple(random, ACTIONS / 2).filter(|action| action.fits(&schedule)));
@@ -120,7 +121,7 @@ impl Schedule {
 fn probability(feature: Feature) -> f64 {
     match feature {
         Feature::AccessControl | Feature::TokenReplication | Feature::Invitations | Feature::HeldUpgrade => 0.65,
-        Feature::CalmRestarts => 0.85,
+        Feature::CalmRestarts | Feature::Mesh => 0.85,
         Feature::Mirror | Feature::FakeClocks | Feature::PreviousRelease => 0.3,
         // Every second seed has it.
         Feature::InitFiles => 0.0,
