@@ -48,7 +48,7 @@ struct Arguments {
     /// Fewer and shorter runs, which show only large changes
     #[arg(long)]
     quick: bool,
-    /// Also measure this Consul program, as the reference of the sections `consul` and `fleet`
+    /// Also measure this Consul program, as the reference of the sections `consul`, `fleet` and `mesh`
     #[arg(long, value_name = "PROGRAM", value_parser = existing_program)]
     consul: Option<&'static Path>,
     /// Run this `lictor` in the section `counts`, instead of building the release

@@ -18,7 +18,7 @@ use lictor_tests::{agent::Agent, binary, cluster::Cluster};
 use self::{
     changes::{churn, discovery, fanout, key_watches, kubernetes, mixed, propagation, streams},
     hosts::{agentless, bystanders, checks, copies, fleet, memory, outage, overload},
-    lookups::{acl, dns, encrypted_dns, health, keys, proxy, usage},
+    lookups::{acl, dns, encrypted_dns, health, keys, mesh, proxy, usage},
     servers::{failover, million, stalls, stores, ten_million, writes},
 };
 use crate::{
@@ -115,6 +115,18 @@ pub const SECTIONS: &[Section] = &[
             "requests through the service proxy, HAProxy and Traefik (`traefik` in PATH)",
             &["wrk", "haproxy"],
             proxy::run,
+        )
+    },
+    Section {
+        is_slow: true,
+        method: "Runs by turns. The CPU time of both proxies and of their agent counts. Connections have 16 callers and one small \
+                 response each; bytes have 4 callers and responses of 1 MiB. Lictor and HAProxy may resume TLS sessions. \
+                 HAProxy checks no intention.",
+        ..section(
+            "mesh",
+            "calls through two proxies with mutual TLS: `connect proxy`, HAProxy, and Consul's proxy with `--consul`",
+            &["wrk", "haproxy"],
+            mesh::run,
         )
     },
     section("propagation", "PUT at a server until another host's DNS shows it", &[], propagation::run),

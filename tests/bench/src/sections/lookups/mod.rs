@@ -5,5 +5,6 @@ pub mod dns;
 pub mod encrypted_dns;
 pub mod health;
 pub mod keys;
+pub mod mesh;
 pub mod proxy;
 pub mod usage;
