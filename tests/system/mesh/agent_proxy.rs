@@ -47,13 +47,32 @@ fn the_identity_follows_the_token_of_the_registration_and_ends_with_it() {
     intend(scene.server(), "cron", "db", "allow");
     wait_for_call(scene.from_cron);
 
+    // No intention could end this connection any more.
+    let open = connect(scene.from_web).unwrap();
+    assert_eq!(greet(&open).unwrap(), "db hello");
     delete_token(&scene, second);
+    wait::until("the connection ends", LIMIT, || greet(&open).err().ok_or("it is open"));
     wait::until("the port is closed", 2 * LIMIT, || connect(scene.public_port).err().ok_or("it is open"));
     doctor::wait_for(scene.server(), &[("error mesh-proxy", "service:write")]);
 
     heartbeat(token(&scene.cluster, "db"));
     wait_for_call(scene.from_web);
     doctor::wait_for_none(scene.server(), "mesh-proxy");
+}
+
+#[test]
+fn a_removed_host_can_neither_call_nor_keep_its_callers() {
+    for removed in ["sidecar-1", "sidecar-2"] {
+        let scene = Scene::start(Runner::Agent);
+        let open = connect(scene.from_web).unwrap();
+        assert_eq!(greet(&open).unwrap(), "db hello");
+
+        admin(&scene.cluster, &["hosts", "remove", removed]);
+        wait::until("new calls fail", 2 * LIMIT, || call(scene.from_web).err().ok_or("it works"));
+        if removed == "sidecar-2" {
+            wait::until("the connection ends", 2 * LIMIT, || greet(&open).err().ok_or("it is open"));
+        }
+    }
 }
 
 #[test]
