@@ -143,6 +143,16 @@ fn default_checks(proxy: &Service) -> Vec<CheckRegistration> {
 }
 
 impl LocalTable {
+    /// Whether this is the TCP check of a proxy that runs in this process.
+    pub(super) fn checks_own_port(&self, check: &Key) -> bool {
+        let is_tcp = |definition: &CheckDefinition| !definition.tcp.is_empty();
+        let Some(check) = self.checks.get(check).filter(|check| check.definition().is_some_and(is_tcp)) else {
+            return false;
+        };
+        let proxy = self.services.get(&check.row.service_id.key()).filter(|service| service.mesh.is_sidecar);
+        proxy.and_then(|proxy| proxy.proxied()).is_some_and(|name| self.proxy_for.contains(&name))
+    }
+
     /// These services, each followed by its proxy with a port.
     pub(super) fn with_sidecars(&self, services: &[ServiceDefinition]) -> Result<Vec<ServiceDefinition>, AgentError> {
         let given = services.iter().flat_map(ServiceDefinition::with_sidecar);

@@ -229,7 +229,16 @@ impl Leaves {
 
         if let Some(store) = self.store.clone() {
             let stored = leaf.clone();
-            let saved = spawn_blocking(move || store.save(&stored)).await;
+            let authority = self.signer.reads.authority.clone();
+            let save = move || {
+                let saved = store.save(&stored);
+                // The sweeper may have run since the leaf was signed.
+                if authority.membership().has_ended() {
+                    store.remove(&stored.service);
+                }
+                saved
+            };
+            let saved = spawn_blocking(save).await;
             *self.store_error.lock() = saved.ok().and_then(Result::err).map(|error| error.to_string());
         }
         leaf

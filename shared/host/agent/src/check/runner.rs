@@ -26,14 +26,11 @@ const OWN_PROXY_DELAY: Duration = Duration::from_secs(4);
 /// Starts a runner for every check that needs one. A runner ends when its check is replaced or deregistered.
 pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut LocalTable) {
     for key in local.take_to_start() {
+        let is_of_own_port = local.checks_own_port(&key);
         let Some(check) = local.checks.get_mut(&key) else { continue };
         let (Some(kind), Some(definition)) = (check.kind, check.definition().map(proof::without_proof)) else {
             continue;
         };
-
-        let service = local.services.get(&check.row.service_id.key()).filter(|service| service.mesh.is_sidecar);
-        let proxied = service.and_then(|service| service.proxied());
-        let is_of_own_port = !definition.tcp.is_empty() && proxied.is_some_and(|name| local.proxy_for.contains(&name));
 
         let cancelled = tasks.stopping().child_token();
         check.runner = Some(cancelled.clone().drop_guard());

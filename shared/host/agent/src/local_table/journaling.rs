@@ -2,7 +2,8 @@
 //!
 //! Checks keep their status only through a restart in place. After any other end of the process, the host's programs may be
 //! gone: a TTL ends when it would have ended anyway, and other checks are critical until a run, which starts
-//! immediately. A tag stays as the registry has it until that run, except after a reboot.
+//! immediately. A tag stays as the registry has it until that run, except after a reboot. The check of a proxy in this process keeps
+//! its status, because that proxy starts with the agent.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -101,7 +102,7 @@ impl LocalTable {
                 let is_restored = self.restore_check(&group, check, now.instant);
                 if is_restored && wanted.has_outdated_health {
                     self.forget_health(&key);
-                } else if is_restored && !keeps_health {
+                } else if is_restored && !keeps_health && !self.checks_own_port(&key) {
                     self.expire_health(&key, wanted.ttl_ends.get(&key).copied(), now);
                 }
             }

@@ -30,10 +30,21 @@ pub(super) enum Role {
     Upstream(UpstreamPort),
 }
 
+impl Role {
+    pub fn check_address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Public(port) => port.check_address,
+            Self::Upstream(_) => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PublicPort {
     /// `None` for a service that only calls others. Its port still answers the proxy's check.
     pub application: Option<(String, u16)>,
+    /// A second address, for the proxy's check. It opens only after the first.
+    pub check_address: Option<SocketAddr>,
     pub connect_timeout: Duration,
     pub handshake_timeout: Duration,
     pub max_connections: u64,
@@ -67,9 +78,7 @@ impl Settings<'_> {
         let upstreams = self.registration.proxy.upstreams.iter().map(|upstream| {
             self.upstream(upstream).map_err(|reason| format!("the upstream {}: {reason}", upstream.destination_name))
         });
-        let public = self.public().transpose();
-        let for_check = public.as_ref().and_then(|public| self.for_check(public.as_ref().ok()?));
-        for port in public.into_iter().chain(for_check.map(Ok)).chain(upstreams) {
+        for port in self.public().transpose().into_iter().chain(upstreams) {
             match port {
                 Ok((address, _)) if plan.ports.contains_key(&address) => {
                     plan.refusals.push(format!("two ports are at {address}"));
@@ -93,26 +102,32 @@ impl Settings<'_> {
             None => literal_ip(&self.registration.address).unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         };
 
+        let address = SocketAddr::new(ip, port);
         let defaults = self.service_defaults;
         let connect_ms = self.number("local_connect_timeout_ms", defaults.local_connect_timeout_ms);
         let role = Role::Public(PublicPort {
             application: self.application()?,
+            check_address: self.check_address(address),
             connect_timeout: connect_ms.map_or(CONNECT_TIMEOUT, milliseconds),
             handshake_timeout: self.number("handshake_timeout_ms", 0).map_or(HANDSHAKE_TIMEOUT, milliseconds),
             max_connections: self
                 .number("max_inbound_connections", defaults.max_inbound_connections)
                 .unwrap_or(u64::MAX),
         });
-        Ok(Some((SocketAddr::new(ip, port), role)))
+        Ok(Some((address, role)))
     }
 
-    /// The default check of a `sidecar_service` connects to 127.0.0.1, also if the proxy is registered with the host's address.
-    fn for_check(&self, (address, role): &(SocketAddr, Role)) -> Option<(SocketAddr, Role)> {
+    /// The default check of a `sidecar_service` connects to the service's local address, also if the proxy is registered with another.
+    fn check_address(&self, public: SocketAddr) -> Option<SocketAddr> {
         let proxy = &self.registration.proxy;
-        let is_checked_locally = !proxy.destination_service_id.is_empty() && proxy.local_service_address == "127.0.0.1";
-        let is_elsewhere = !address.ip().is_loopback() && !address.ip().is_unspecified();
-        let is_needed = is_checked_locally && is_elsewhere && self.text("bind_address").is_none();
-        is_needed.then(|| ((Ipv4Addr::LOCALHOST, address.port()).into(), role.clone()))
+        let local = ip_address("LocalServiceAddress", &proxy.local_service_address).ok().filter(IpAddr::is_loopback)?;
+        let is_elsewhere = !public.ip().is_loopback() && !public.ip().is_unspecified();
+        let is_checked = !proxy.destination_service_id.is_empty() && self.text("bind_address").is_none();
+
+        let is_public_port = |port| u16::try_from(port) == Ok(public.port());
+        let is_taken = is_public_port(proxy.local_service_port)
+            || proxy.upstreams.iter().any(|upstream| is_public_port(upstream.local_bind_port));
+        (is_elsewhere && is_checked && !is_taken).then(|| SocketAddr::new(local, public.port()))
     }
 
     fn application(&self) -> Result<Option<(String, u16)>, String> {
@@ -255,8 +270,12 @@ mod tests {
             ),
             (json!({"LocalServicePort": 80, "Config": {"local_service_address": "app:81"}}), r#"("app", 81)"#),
             (
-                json!({"DestinationServiceID": "web", "LocalServiceAddress": "127.0.0.1"}),
-                "}), 127.0.0.1:21000: Public(",
+                json!({"DestinationServiceID": "web", "LocalServiceAddress": "localhost"}),
+                "check_address: Some(127.0.0.1:21000)",
+            ),
+            (
+                json!({"DestinationServiceID": "web", "LocalServiceAddress": "127.0.0.1", "LocalServicePort": 21000}),
+                "check_address: None",
             ),
             (json!({"Config": {"handshake_timeout_ms": 1e30}}), "handshake_timeout: 3600s"),
             (json!({"Config": {"bind_port": 70000}}), r#"{}, refusals: ["bind_port 70000 is not a port"]"#),

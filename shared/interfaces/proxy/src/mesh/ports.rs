@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    mem,
     net::SocketAddr,
     sync::{Arc, Weak},
     time::Duration,
@@ -20,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     inbound::Inbound,
     plan::{PublicPort, Role},
-    problems::{ProblemKind, Reporter},
+    problems::ProblemKind,
     service::Service,
     spawn,
     upstream::Upstream,
@@ -40,6 +41,7 @@ pub(super) struct Ports {
 struct OpenPort {
     /// A change keeps the socket, so that no caller is refused meanwhile.
     handler: Arc<ArcSwap<Handler>>,
+    check_address: Option<SocketAddr>,
     task: AbortOnDropHandle<()>,
 }
 
@@ -61,23 +63,25 @@ impl Ports {
 
     pub async fn apply(&mut self, wanted: BTreeMap<SocketAddr, Role>) {
         // These close first, because a new port may overlap with one of them.
-        let removed: Vec<_> = self.open.keys().filter(|address| !wanted.contains_key(address)).copied().collect();
-        for address in removed {
-            if let Some(port) = self.open.remove(&address) {
-                port.task.abort();
-                drop(port.task.await);
+        for (address, port) in mem::take(&mut self.open) {
+            if wanted.get(&address).is_some_and(|role| role.check_address() == port.check_address) {
+                self.open.insert(address, port);
+                continue;
             }
+            port.task.abort();
+            drop(port.task.await);
         }
 
         for (address, role) in wanted {
+            let check_address = role.check_address();
             let handler = Arc::new(self.handler(address, role));
             if let Some(port) = self.open.get(&address) {
                 port.handler.store(handler);
                 continue;
             }
             let handler = Arc::new(ArcSwap::new(handler));
-            let task = spawn(serve(self.service.clone(), address, handler.clone()));
-            self.open.insert(address, OpenPort { handler, task });
+            let task = spawn(serve(self.service.clone(), address, check_address, handler.clone()));
+            self.open.insert(address, OpenPort { handler, check_address, task });
         }
     }
 
@@ -98,13 +102,26 @@ impl Ports {
     }
 }
 
-async fn serve(service: Arc<Service>, address: SocketAddr, handler: Arc<ArcSwap<Handler>>) {
-    let reporter = service.reporter(format!("cannot listen on {address}"));
-    let listener = bind(address, &reporter).await;
+async fn serve(
+    service: Arc<Service>,
+    address: SocketAddr,
+    check_address: Option<SocketAddr>,
+    handler: Arc<ArcSwap<Handler>>,
+) {
+    let listener = bind(&service, address).await;
+    let serve_check = async {
+        if let Some(address) = check_address {
+            accept(&service, address, bind(&service, address).await, &handler).await;
+        }
+    };
+    tokio::join!(accept(&service, address, listener, &handler), serve_check);
+}
+
+async fn accept(service: &Arc<Service>, address: SocketAddr, listener: TcpListener, handler: &ArcSwap<Handler>) {
     tracing::info!(mesh = service.name, %address, "listening");
     loop {
         match listener.accept().await {
-            Ok((stream, from)) => dispatch(&service, &handler.load(), stream, from),
+            Ok((stream, from)) => dispatch(service, &handler.load(), stream, from),
             Err(error) => {
                 tracing::warn!(%error, %address, "cannot accept connection");
                 sleep(ACCEPT_PAUSE).await;
@@ -113,7 +130,8 @@ async fn serve(service: Arc<Service>, address: SocketAddr, handler: Arc<ArcSwap<
     }
 }
 
-async fn bind(address: SocketAddr, reporter: &Reporter) -> TcpListener {
+async fn bind(service: &Service, address: SocketAddr) -> TcpListener {
+    let reporter = service.reporter(format!("cannot listen on {address}"));
     let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
     loop {
         match listen_tcp(address).and_then(listen) {
