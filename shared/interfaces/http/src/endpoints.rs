@@ -686,10 +686,10 @@ endpoints! {
         query "cas" body(Object) => [200: bool, 403];
     GET "/v1/config/" "{config-entry}" => mesh::entries::get, CheckedByHandler,
         View "The config entries of a kind, or one of them." right "intention:read service:read" query "filter"
-        => [200: Value, 404];
+        => [200: Vec<Object>, 200: Object, 404];
     DELETE "/v1/config/" "{config-entry}" => mesh::entries::delete, Open,
         Server "Deletes a config entry, with the permission to write it. With `cas`, returns whether that condition is met."
-        query "cas" => [200: Value, 403];
+        query "cas" => [200: Object, 200: bool, 403];
 
     // The parts of Consul's mesh that Lictor does not have
     GET "/v1/agent/connect/" "{mesh}" => mesh::unknown, Open,
