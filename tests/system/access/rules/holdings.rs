@@ -38,7 +38,8 @@ const SHARED: [(&str, &str); 11] = [
     ("history", "ClusterID Epochs Index Restored"),
     (
         "indexes",
-        "access by_status checks coordinates nodes nodes_gone queries queries_gone restored services services_gone",
+        "access by_status checks coordinates mesh nodes nodes_gone queries queries_gone restored services \
+         services_gone",
     ),
     ("node", "address create_index id meta modify_index name sent_empty tagged_addresses"),
     ("policy", "create_index datacenters description id modify_index name rules"),
