@@ -17,7 +17,7 @@ use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_http::{Context, HttpInterface};
 use lictor_proxy::mesh::{Api, ApiError, Engine, ProblemKind, Reply, RunningProxy, Source};
 use lictor_registry::{
-    model::{Key, Service, mesh::CONNECT_PROXY},
+    model::{Key, Service},
     state::Topic,
 };
 use smol_str::SmolStr;
@@ -69,7 +69,7 @@ struct Access {
 
 impl Access {
     fn serves(&self, proxy: &Service) -> bool {
-        proxy.mesh.is_sidecar && proxy.mesh.kind == CONNECT_PROXY && self.names.contains(&proxy.mesh.destination.key())
+        proxy.mesh.is_sidecar && proxy.proxied().is_some_and(|name| self.names.contains(&name))
     }
 }
 
