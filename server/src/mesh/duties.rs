@@ -39,9 +39,10 @@ pub fn missing_entries<'a>(state: &'a State, switch: &'a MeshSwitch) -> impl Ite
 }
 
 /// Fails if the settings have a key that cannot be used.
-pub fn check_key(switch: Option<&MeshSwitch>) -> Result<(), String> {
+pub fn check_key(switch: Option<&MeshSwitch>) -> Result<(), CaError> {
     let Some(switch) = switch else { return Ok(()) };
-    roots::given_key(&switch.ca).map(drop).map_err(|error| format!("connect.ca_config.private_key: {error}"))
+    let within_setting = |error| CaError::Invalid(format!("connect.ca_config.private_key: {error}"));
+    roots::given_key(&switch.ca).map(drop).map_err(within_setting)
 }
 
 /// What the leader finds about the mesh.

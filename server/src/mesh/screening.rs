@@ -2,7 +2,7 @@
 
 use lictor_backend::forward::AskError;
 use lictor_mesh::{
-    ca::check_lives,
+    ca::{CaError, check_lives},
     entries::{self, MAX_KIND_BYTES},
 };
 use lictor_registry::{
@@ -20,39 +20,45 @@ const ROW_BYTES: usize = 64;
 
 pub fn check(state: &State, command: &Command) -> Result<(), AskError> {
     let Command::Mesh(command) = command.plain() else { return Ok(()) };
-    let present = ca_of(state).map_err(|error| AskError::Rejected(error.to_string()))?;
-    let checked = match command {
+    check_command(state, command).map_err(|error| AskError::Rejected(error.to_string()))
+}
+
+fn check_command(state: &State, command: &MeshCommand) -> Result<(), CaError> {
+    let present = ca_of(state)?;
+    match command {
         MeshCommand::SetEntry { content: None, .. } => Ok(()),
         MeshCommand::SetEntry { id, content: Some(content), .. } => check_entry(state, id, content),
         MeshCommand::SetCa { ca, key, .. } => check_ca(present, ca, key.as_deref()),
-    };
-    checked.map_err(AskError::Rejected)
+    }
 }
 
 /// Each kind has its own room, so that the owner of a service cannot block a denial.
-fn check_entry(state: &State, id: &EntryId, content: &str) -> Result<(), String> {
-    entries::check(id, content).map_err(|error| error.explain())?;
+fn check_entry(state: &State, id: &EntryId, content: &str) -> Result<(), CaError> {
+    entries::check(id, content)?;
 
     let bytes = |name: &str, content: &str| ROW_BYTES + name.len() + content.len();
     let old = state.config_entry(id.kind, &id.name).map_or(0, |old| bytes(&old.id.name, &old.content));
     let new = bytes(&id.name, content);
     let used = || state.config_entries(id.kind).map(|entry| bytes(&entry.id.name, &entry.content)).sum::<usize>();
     if new > old && used() - old + new > MAX_KIND_BYTES {
-        return Err(format!("the {} entries would exceed {MAX_KIND_BYTES} bytes (delete some)", id.kind.as_str()));
+        let kind = id.kind.as_str();
+        return Err(CaError::Invalid(format!("the {kind} entries would exceed {MAX_KIND_BYTES} bytes (delete some)")));
     }
     Ok(())
 }
 
-fn check_ca(present: &MeshCa, ca: &MeshCa, key: Option<&CaKey>) -> Result<(), String> {
-    check_lives(ca.lives).map_err(|error| error.explain())?;
+fn check_ca(present: &MeshCa, ca: &MeshCa, key: Option<&CaKey>) -> Result<(), CaError> {
+    check_lives(ca.lives)?;
     if ca.id != present.id || ca.origin != present.origin || ca.default_policy != present.default_policy {
-        return Err("the trust domain or the default policy has changed (try again)".into());
+        return Err(CaError::Unavailable("the trust domain or the default policy has changed (try again)".into()));
     }
     if serde_json::to_vec(ca).map_or(true, |written| written.len() > MAX_CA_BYTES) {
-        return Err(format!("the CA's configuration exceeds {MAX_CA_BYTES} bytes"));
+        return Err(CaError::Invalid(format!("the CA's configuration exceeds {MAX_CA_BYTES} bytes")));
     }
 
     let Some(CaKey { key, .. }) = key else { return Ok(()) };
-    let key = SigningKey::parse(key).map_err(|error| error.to_string())?;
-    if certificates::has_key(&ca.active, &key) { Ok(()) } else { Err("the key is not that of the root".into()) }
+    if !certificates::has_key(&ca.active, &SigningKey::parse(key)?) {
+        return Err(CaError::Invalid("the key is not that of the root".into()));
+    }
+    Ok(())
 }

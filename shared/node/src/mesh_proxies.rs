@@ -39,12 +39,9 @@ pub(crate) fn start(names: &[SmolStr], http: &Arc<Context>, notices: &Notices, t
     }
 
     let stopping = tasks.stopping();
-    let access = Access {
-        names: names.iter().map(|name| Key::new(name)).collect(),
-        context: http.clone(),
-        interface: HttpInterface::new(http.clone(), stopping.clone()),
-    };
+    let access = Access { context: http.clone(), interface: HttpInterface::new(http.clone(), stopping.clone()) };
     let mut proxies = Proxies {
+        names: names.iter().map(|name| Key::new(name)).collect(),
         access: Arc::new(access),
         engine: Engine::new(lictor_proxy::max_connections(true)),
         running: BTreeMap::new(),
@@ -62,18 +59,12 @@ pub(crate) fn start(names: &[SmolStr], http: &Arc<Context>, notices: &Notices, t
 }
 
 struct Access {
-    names: Vec<Key>,
     context: Arc<Context>,
     interface: HttpInterface,
 }
 
-impl Access {
-    fn serves(&self, proxy: &Service) -> bool {
-        proxy.mesh.is_sidecar && proxy.proxied().is_some_and(|name| self.names.contains(&name))
-    }
-}
-
 struct Proxies {
+    names: Vec<Key>,
     access: Arc<Access>,
     engine: Arc<Engine>,
     /// By the ID of their registration.
@@ -93,9 +84,9 @@ impl Proxies {
         let changes = context.reader.wait_for(&Topic::Node(context.agent.node().name.key()));
         loop {
             let change = changes.next();
-            let services = context.agent.services();
-            self.follow(&services);
-            self.report(&services);
+            let proxies = context.agent.own_proxies();
+            self.follow(&proxies);
+            self.report(&proxies);
             tokio::select! {
                 () = change => {}
                 () = sleep_about(REPORT_INTERVAL) => {}
@@ -103,9 +94,8 @@ impl Proxies {
         }
     }
 
-    fn follow(&mut self, services: &[Arc<Service>]) {
-        let wanted: Vec<Key> =
-            services.iter().filter(|proxy| self.access.serves(proxy)).map(|proxy| proxy.id.key()).collect();
+    fn follow(&mut self, proxies: &[Arc<Service>]) {
+        let wanted: Vec<Key> = proxies.iter().map(|proxy| proxy.id.key()).collect();
         self.running.retain(|id, _| wanted.contains(id));
 
         let _entered = self.threads.enter();
@@ -117,7 +107,7 @@ impl Proxies {
         }
     }
 
-    fn report(&self, services: &[Arc<Service>]) {
+    fn report(&self, proxies: &[Arc<Service>]) {
         let mut symptoms = Vec::new();
         let problems = self.engine.problems(REPORT_INTERVAL);
         for kind in ProblemKind::ALL {
@@ -130,10 +120,9 @@ impl Proxies {
             symptoms.push(symptom(kind).with(detail));
         }
 
-        let has_proxy = |name: &Key| {
-            services.iter().any(|proxy| self.access.serves(proxy) && proxy.mesh.destination.key() == *name)
-        };
-        let mut listed = services.iter().filter(|service| self.access.names.contains(&service.name.key()));
+        let has_proxy = |name: &Key| proxies.iter().any(|proxy| proxy.mesh.destination.key() == *name);
+        let services = self.access.context.agent.services();
+        let mut listed = services.iter().filter(|service| self.names.contains(&service.name.key()));
         if let Some(service) = listed.find(|service| !has_proxy(&service.name.key())) {
             let summary = "Services in mesh.proxy_for are registered without a proxy";
             let remedy = "Add connect { sidecar_service {} } to their registrations";
@@ -175,10 +164,7 @@ struct LocalApi {
 impl Api for LocalApi {
     async fn send(&self, path: &str, body: Option<Bytes>) -> Result<Reply, ApiError> {
         let agent = &self.access.context.agent;
-        let token = match agent.service(self.id.as_str()) {
-            Some(proxy) if self.access.serves(&proxy) => agent.registration_token(self.id.as_str()),
-            _ => None,
-        };
+        let token = agent.registration_token(self.id.as_str()).filter(|_| agent.is_own_proxy(&self.id));
         let fetch = Fetch {
             method: if body.is_some() { "POST" } else { "GET" }.into(),
             path_and_query: path.into(),

@@ -1,8 +1,8 @@
 //! The proxy that is registered together with a service by `connect.sidecar_service`: its defaults, port and checks.
 //!
-//! The agent does not start a proxy. The registration tells the operator's proxy how to run.
+//! The registration tells a proxy how to run: the operator's, or the agent's own.
 
-use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive, time::Duration};
+use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive, sync::Arc, time::Duration};
 
 use lictor_registry::{
     fields::{DefinitionError, mesh},
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use smol_str::{SmolStr, format_smolstr};
 
 use super::{
-    AgentError,
+    Agent, AgentError,
     definition::{CheckRegistration, ServiceDefinition},
     local_table::LocalTable,
 };
@@ -142,15 +142,32 @@ fn default_checks(proxy: &Service) -> Vec<CheckRegistration> {
     ]
 }
 
+impl Agent {
+    /// The proxies that run in this process, because `mesh.proxy_for` names their services.
+    pub fn own_proxies(&self) -> Vec<Arc<Service>> {
+        let local = self.inner.local();
+        local.services.values().filter(|service| local.is_own_proxy(service)).cloned().collect()
+    }
+
+    /// Whether the service with this ID is one of [`Self::own_proxies`].
+    pub fn is_own_proxy(&self, id: &Key) -> bool {
+        let local = self.inner.local();
+        local.services.get(id).is_some_and(|service| local.is_own_proxy(service))
+    }
+}
+
 impl LocalTable {
+    fn is_own_proxy(&self, service: &Service) -> bool {
+        service.mesh.is_sidecar && service.proxied().is_some_and(|name| self.proxy_for.contains(&name))
+    }
+
     /// Whether this is the TCP check of a proxy that runs in this process.
     pub(super) fn checks_own_port(&self, check: &Key) -> bool {
         let is_tcp = |definition: &CheckDefinition| !definition.tcp.is_empty();
         let Some(check) = self.checks.get(check).filter(|check| check.definition().is_some_and(is_tcp)) else {
             return false;
         };
-        let proxy = self.services.get(&check.row.service_id.key()).filter(|service| service.mesh.is_sidecar);
-        proxy.and_then(|proxy| proxy.proxied()).is_some_and(|name| self.proxy_for.contains(&name))
+        self.services.get(&check.row.service_id.key()).is_some_and(|service| self.is_own_proxy(service))
     }
 
     /// These services, each followed by its proxy with a port.
