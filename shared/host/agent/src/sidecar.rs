@@ -163,11 +163,10 @@ impl LocalTable {
 
     /// Whether this is the TCP check of a proxy that runs in this process.
     pub(super) fn checks_own_port(&self, check: &Key) -> bool {
-        let is_tcp = |definition: &CheckDefinition| !definition.tcp.is_empty();
-        let Some(check) = self.checks.get(check).filter(|check| check.definition().is_some_and(is_tcp)) else {
-            return false;
-        };
-        self.services.get(&check.row.service_id.key()).is_some_and(|service| self.is_own_proxy(service))
+        let Some(check) = self.checks.get(check) else { return false };
+        let Some(service) = self.services.get(&check.row.service_id.key()) else { return false };
+        let dials_its_port = |definition: &CheckDefinition| definition.tcp.ends_with(&format!(":{}", service.port));
+        self.is_own_proxy(service) && check.definition().is_some_and(dials_its_port)
     }
 
     /// These services, each followed by its proxy with a port.

@@ -188,7 +188,9 @@ impl Leaves {
                 let state = slot.state.lock();
                 (state.leaf.is_some(), state.last_read)
             };
-            let least = slots.iter().min_by_key(|(_, slot)| value(slot)).map(|(name, _)| name.clone());
+            // A slot in use stays: its new leaf would have a file that nothing removes.
+            let idle = slots.iter().filter(|(_, slot)| !slot.is_in_use());
+            let least = idle.min_by_key(|(_, slot)| value(slot)).map(|(name, _)| name.clone());
             self.remove(&mut slots, Vec::from_iter(least));
         }
         let slot = slots.entry(service.into()).or_default();
@@ -265,8 +267,8 @@ impl Leaves {
     fn remove_ended(&self, has_host_ended: bool) {
         let now = Time::now();
         let has_ended = |slot: &Arc<Slot>| {
-            let is_in_use = Arc::strong_count(slot) > 1;
-            has_host_ended || (!is_in_use && slot.state.lock().leaf.as_ref().is_none_or(|leaf| leaf.has_expired(now)))
+            has_host_ended
+                || (!slot.is_in_use() && slot.state.lock().leaf.as_ref().is_none_or(|leaf| leaf.has_expired(now)))
         };
         let mut slots = self.slots.lock();
         let ended = slots.iter().filter(|(_, slot)| has_ended(slot)).map(|(name, _)| name.clone()).collect();
@@ -282,6 +284,10 @@ impl Leaves {
 }
 
 impl Slot {
+    fn is_in_use(self: &Arc<Self>) -> bool {
+        Arc::strong_count(self) > 1
+    }
+
     fn has_just_failed(&self) -> bool {
         self.state.lock().failure.as_ref().is_some_and(|failure| failure.last.elapsed() < RETRY_PAUSE)
     }

@@ -59,17 +59,19 @@ async fn health_outlives_only_a_restart_in_place_or_a_part_of_the_ttl() {
 #[tokio::test(start_paused = true)]
 async fn the_check_of_an_own_proxy_keeps_its_status_over_a_crash() {
     let check = json!({"CheckID": "port", "TCP": "127.0.0.1:9", "Interval": "1h", "Status": "passing"});
-    let web = service(&json!({"Name": "web", "Connect": {"SidecarService": {"Check": check}}}));
-    for (proxy_for, expected) in [("web", Status::Passing), ("db", Status::Critical)] {
+    for (proxy_for, port, expected) in
+        [("web", 9, Status::Passing), ("web", 19, Status::Critical), ("db", 9, Status::Critical)]
+    {
+        let web = service(&json!({"Name": "web", "Connect": {"SidecarService": {"Port": port, "Check": check}}}));
         let registry = Registry::new();
         let [first, next] = [(); 2].map(|()| idle(&registry, false));
-        first.register_service(web.clone(), false, &Credential::none()).await.unwrap();
+        first.register_service(web, false, &Credential::none()).await.unwrap();
         let entries = first.inner.local().take_unjournaled(Moment::now());
         let saved = entries.into_iter().map(|entry| (entry.group, entry.wanted.unwrap())).collect();
 
         next.inner.local().proxy_for = vec![Key::new(proxy_for)];
         next.inner.local().restore(Some(Header { is_whole: true, restart: None, boot: None }), saved, Moment::now());
-        assert_eq!(next.check("port").unwrap().status, expected, "{proxy_for}");
+        assert_eq!(next.check("port").unwrap().status, expected, "{proxy_for} at {port}");
     }
 }
 

@@ -124,7 +124,7 @@ async fn the_port_of_an_own_proxy_has_time_to_open() {
     let (agent, _tasks) = started(&registry).await;
     agent.inner.local().proxy_for = vec![Key::new("web")];
     let check = json!({"CheckID": "port", "TCP": "127.0.0.1:1", "Interval": "100ms", "Status": "passing"});
-    let web = service(&json!({"Name": "web", "Connect": {"SidecarService": {"Check": check}}}));
+    let web = service(&json!({"Name": "web", "Connect": {"SidecarService": {"Port": 1, "Check": check}}}));
     agent.register_service(web, false, &Credential::none()).await.unwrap();
 
     let status = || registry.reader.base().node_check("here", "port").unwrap().status;
