@@ -218,7 +218,7 @@ impl Role for ServerRole {
         // Background tasks.
         last_seen::start(server.config.data_dir.clone(), server.config.rejoin_age_max, &server.tasks);
         server.start_leader_tasks(timers, backend.clone());
-        server.start_duties(expect, tags, stream_monitor, issues_certificates)?;
+        server.start_duties(backend.clone(), expect, tags, stream_monitor, issues_certificates)?;
         Ok(backend)
     }
 
@@ -357,6 +357,7 @@ impl ServerContext {
     /// Starts the loop that forms the cluster, and keeps it consistent with the pool.
     fn start_duties(
         self,
+        backend: Arc<dyn Backend>,
         expect: usize,
         tags: BTreeMap<String, String>,
         stream_monitor: WatchStreamMonitor,
@@ -385,10 +386,12 @@ impl ServerContext {
             acl: config.acl.clone(),
             issues_certificates,
             mesh: config.mesh.switch.clone(),
+            backend,
             notices,
+            tasks,
             exclusions: timeline::exclusions(&config),
         };
-        duties.start(&tasks)
+        duties.start()
     }
 }
 

@@ -44,11 +44,12 @@ impl Default for CopyLimits {
 #[derive(Clone, Debug, Default)]
 pub struct LastUses(Arc<Mutex<BTreeMap<Topic, Time>>>);
 
-/// A service or a node with the time of its last use, as stored.
+/// A topic with the time of its last use, as stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LastUse {
     Service(Key, Time),
     Node(Key, Time),
+    Proxies(Key, Time),
 }
 
 impl LastUses {
@@ -57,6 +58,7 @@ impl LastUses {
         let stored = |(topic, time): (&Topic, &Time)| match topic {
             Topic::Service(key) => Some(LastUse::Service(key.clone(), *time)),
             Topic::Node(key) => Some(LastUse::Node(key.clone(), *time)),
+            Topic::Proxies(key) => Some(LastUse::Proxies(key.clone(), *time)),
             _ => None,
         };
         self.lock().iter().filter_map(stored).collect()
@@ -67,6 +69,7 @@ impl LastUses {
         let use_of = |stored| match stored {
             LastUse::Service(key, time) => (Topic::Service(key), time),
             LastUse::Node(key, time) => (Topic::Node(key), time),
+            LastUse::Proxies(key, time) => (Topic::Proxies(key), time),
         };
         self.lock().extend(stored.into_iter().map(use_of));
     }
@@ -230,6 +233,7 @@ fn instance_count(state: &State, topic: &Topic) -> usize {
 fn exists(state: &State, topic: &Topic) -> bool {
     match topic {
         Topic::Node(key) => state.node(key.as_str()).is_some(),
+        Topic::Proxies(_) => state.further_topics(topic).next().is_some(),
         topic => instance_count(state, topic) > 0,
     }
 }

@@ -13,7 +13,7 @@ use lictor_proto::{
 use lictor_registry::{
     lineage::Position,
     model::Index,
-    state::{State, Topic},
+    state::{Part, State, Topic},
     view::Demand,
 };
 use tokio::{
@@ -196,14 +196,25 @@ impl StreamTask {
         // An index marks the collected parts as complete.
         if event.index > 0 {
             let position = Position { epoch: decode_epoch(event.epoch), index: Index(event.index) };
-            self.apply_parts(subscriptions, position, event.indexes.unwrap_or_default());
+            let parts = subscriptions.take_parts();
+            self.apply_parts(&parts, subscriptions, position, event.indexes.unwrap_or_default());
+            self.add_demand(&self.further_demand(&parts), subscriptions);
             self.record_origin(server);
         }
         Ok(())
     }
 
-    fn apply_parts(&mut self, subscriptions: &mut SubscriptionState, position: Position, indexes: Indexes) {
-        let parts = &subscriptions.take_parts();
+    /// The services without which these parts answer no question.
+    fn further_demand(&self, parts: &[Part]) -> Demand {
+        let state = self.decoder.writer.state();
+        let mut demand = Demand::default();
+        for topic in parts.iter().filter_map(Part::topic) {
+            demand.topics.extend(state.further_topics(&topic));
+        }
+        demand
+    }
+
+    fn apply_parts(&mut self, parts: &[Part], subscriptions: &SubscriptionState, position: Position, indexes: Indexes) {
         if self.decoder.replacement.is_some() {
             let mut state = State::default().restricted_to([]);
             state.absorb_parts(parts, position, indexes.into());

@@ -144,6 +144,7 @@ impl Agent {
             domain: "consul".into(),
             reads: reads.clone(),
             interface: None,
+            mesh: None,
             tasks: tasks.clone(),
             connections: Default::default(),
             streams_per_client: 1000,

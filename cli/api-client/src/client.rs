@@ -154,7 +154,7 @@ impl Agent {
     }
 
     /// The address as `-http-addr` takes it.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         match &self.endpoint {
             Endpoint::Tcp(address) => address.to_string(),
             Endpoint::Tls(address, _) => format!("https://{address}"),

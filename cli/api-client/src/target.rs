@@ -189,6 +189,14 @@ fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -
     }
 }
 
+/// The token that `flags` and the environment select, for another program.
+///
+/// # Errors
+/// Its file cannot be read.
+pub fn selected_token(flags: &HttpFlags) -> Result<Option<String>, TargetError> {
+    Ok(token(flags, &|variable| env::var(variable).ok())?.map(|(token, _)| token))
+}
+
 /// The token and its origin, in Consul's order: flags before variables, and a file before a token. An empty token counts as absent.
 fn token(
     flags: &HttpFlags,

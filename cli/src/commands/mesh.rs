@@ -25,13 +25,16 @@ fn is_off(error: &ClientError) -> bool {
 
 /// Fails if the agent says that the mesh is off. Other errors are left to the command's own request.
 pub async fn require_enabled(agent: &Agent, http: &HttpFlags) -> anyhow::Result<()> {
+    anyhow::ensure!(is_enabled(agent, http).await, SWITCH);
+    Ok(())
+}
+
+/// False only if the agent says that the mesh is off.
+pub async fn is_enabled(agent: &Agent, http: &HttpFlags) -> bool {
     // This request needs no permission and no leader, and selects no row. One for the roots would cause a warning in the
     // agent's log.
     let query = Query::new(INTENTIONS).pair("filter", "Action == none").pair("stale", "").in_datacenter(http);
-    match agent.get_response(query.as_str()).await {
-        Err(error) if is_off(&error) => Err(explain(error)),
-        _ => Ok(()),
-    }
+    !agent.get_response(query.as_str()).await.is_err_and(|error| is_off(&error))
 }
 
 /// The path of a service's proxies and native instances. The request does not count as a lookup.

@@ -101,6 +101,7 @@ impl Registry {
         lictor_grpc::GrpcServer::start(Applications {
             domain: "consul".into(),
             interface: None,
+            mesh: None,
             reads,
             tasks: tasks.clone(),
             connections: Connections::default(),

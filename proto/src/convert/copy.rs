@@ -5,7 +5,7 @@ use std::{mem, sync::Arc};
 use bytes::Bytes;
 use lictor_registry::{
     model::{Index, Key},
-    state::{CommonPart, Instance, NodePart, Part, ServiceEntry, ServicePart, Topic},
+    state::{CommonPart, Instance, NodePart, Part, ProxiesPart, ServiceEntry, ServicePart, Topic},
 };
 use prost::Message;
 
@@ -27,6 +27,9 @@ pub fn encode_part(part: &Part) -> Vec<Bytes> {
     match part {
         Part::Service(part) => service_pieces(part).encode(part::Part::Service),
         Part::Node(part) => node_pieces(part).encode(part::Part::Node),
+        Part::Proxies(part) => {
+            vec![internal::Part { part: Some(part::Part::Proxies(part.into())) }.encode_to_vec().into()]
+        }
         Part::Common(part) => common_pieces(part).encode(part::Part::Common),
     }
 }
@@ -39,6 +42,7 @@ pub fn decode_part(bytes: &[u8]) -> Result<Part, DecodeError> {
     Ok(match required(decode::<internal::Part>("Part", bytes)?.part, "Part.part")? {
         part::Part::Service(part) => Part::Service(part.try_into()?),
         part::Part::Node(part) => Part::Node(part.try_into()?),
+        part::Part::Proxies(part) => Part::Proxies(part.into()),
         part::Part::Common(part) => Part::Common(part.try_into()?),
     })
 }
@@ -132,6 +136,21 @@ impl TryFrom<internal::ServicePart> for ServicePart {
     }
 }
 
+impl From<&ProxiesPart> for internal::ProxiesPart {
+    fn from(part: &ProxiesPart) -> Self {
+        let names =
+            part.names.iter().map(|(name, count)| (name.to_string(), u32::try_from(*count).unwrap_or(u32::MAX)));
+        Self { key: part.key.to_string(), whole: part.is_whole, names: names.collect() }
+    }
+}
+
+impl From<internal::ProxiesPart> for ProxiesPart {
+    fn from(part: internal::ProxiesPart) -> Self {
+        let names = part.names.iter().map(|(name, count)| (Key::new(name), (*count).max(1) as usize));
+        Self { key: Key::new(&part.key), is_whole: part.whole, names: names.collect() }
+    }
+}
+
 impl From<&ServiceEntry> for internal::ServiceEntry {
     fn from(entry: &ServiceEntry) -> Self {
         Self { name: entry.name.to_string(), index: entry.index.0, instances: entry.instances as u64 }
@@ -207,6 +226,7 @@ impl internal::Subscription {
         let topic = match topic {
             Topic::Service(key) => subscription::Topic::Service(key.to_string()),
             Topic::Node(key) => subscription::Topic::Node(key.to_string()),
+            Topic::Proxies(key) => subscription::Topic::Proxies(key.to_string()),
             _ => return None,
         };
         Some(Self { topic: Some(topic), index: index.0 })
@@ -220,6 +240,7 @@ impl internal::Subscription {
         Ok(match required(self.topic.as_ref(), "Subscription.topic")? {
             subscription::Topic::Service(name) => Topic::Service(Key::new(name)),
             subscription::Topic::Node(name) => Topic::Node(Key::new(name)),
+            subscription::Topic::Proxies(name) => Topic::Proxies(Key::new(name)),
         })
     }
 }

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use lictor_base::time::Time;
 use lictor_registry::{
     command::MeshCommand,
-    model::{CaKey, ConfigEntry, DefaultPolicy, EntryId, EntryKind, Index, Lives, MeshCa, Root, Secret},
+    model::{CaKey, ConfigEntry, DefaultPolicy, EntryId, EntryKind, Index, Intermediate, Lives, MeshCa, Root, Secret},
     state::MeshRow,
 };
 
@@ -69,6 +69,30 @@ impl From<internal::MeshRoot> for Root {
     }
 }
 
+impl From<&Intermediate> for internal::MeshIntermediate {
+    fn from(intermediate: &Intermediate) -> Self {
+        Self {
+            id: intermediate.id.to_string(),
+            root_id: intermediate.root_id.to_string(),
+            certificate: intermediate.certificate.to_string(),
+            not_before_ms: intermediate.not_before.0,
+            not_after_ms: intermediate.not_after.0,
+        }
+    }
+}
+
+impl From<internal::MeshIntermediate> for Intermediate {
+    fn from(intermediate: internal::MeshIntermediate) -> Self {
+        Self {
+            id: intermediate.id.into(),
+            root_id: intermediate.root_id.into(),
+            certificate: intermediate.certificate.into(),
+            not_before: Time(intermediate.not_before_ms),
+            not_after: Time(intermediate.not_after_ms),
+        }
+    }
+}
+
 impl From<&MeshCa> for internal::MeshCa {
     fn from(ca: &MeshCa) -> Self {
         let retired =
@@ -76,6 +100,8 @@ impl From<&MeshCa> for internal::MeshCa {
         Self {
             id: encode_id(ca.id),
             origin: ca.origin.to_string(),
+            primary: ca.primary.to_string(),
+            intermediate: ca.intermediate.as_ref().map(Into::into),
             longer_leaves_end_ms: ca.longer_leaves_end.0,
             active: Some((&ca.active).into()),
             retired: ca.retired.iter().map(retired).collect(),
@@ -101,6 +127,8 @@ impl TryFrom<internal::MeshCa> for MeshCa {
         Ok(Self {
             id: decode_id(&ca.id, "MeshCa.id")?,
             origin: ca.origin.into(),
+            primary: ca.primary.into(),
+            intermediate: ca.intermediate.map(Into::into),
             longer_leaves_end: Time(ca.longer_leaves_end_ms),
             active: required(ca.active, "MeshCa.active")?.into(),
             retired: ca.retired.into_iter().map(retired).collect::<Result<_, DecodeError>>()?,
@@ -175,6 +203,11 @@ impl From<&MeshCommand> for internal::MeshCommand {
                 key: key.as_deref().map(Into::into),
                 expected: expected.0,
             }),
+            MeshCommand::Copy { rows, key, restored } => mesh_command::Command::Copy(internal::CopyMesh {
+                rows: rows.iter().map(Into::into).collect(),
+                key: key.as_deref().map(Into::into),
+                restored: restored.0,
+            }),
         };
         Self { command: Some(command) }
     }
@@ -194,6 +227,11 @@ impl TryFrom<internal::MeshCommand> for MeshCommand {
                 ca: Box::new(required(set.ca, "SetCa.ca")?.try_into()?),
                 key: set.key.map(|key| Arc::new(key.into())),
                 expected: Index(set.expected),
+            },
+            mesh_command::Command::Copy(copy) => Self::Copy {
+                rows: copy.rows.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+                key: copy.key.map(|key| Arc::new(key.into())),
+                restored: Index(copy.restored),
             },
         })
     }

@@ -111,6 +111,16 @@ pub struct UInt32Value {
     #[prost(uint32, tag = "1")]
     pub value: u32,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UInt64Value {
+    #[prost(uint64, tag = "1")]
+    pub value: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BoolValue {
+    #[prost(bool, tag = "1")]
+    pub value: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Struct {
     #[prost(btree_map = "string, message", tag = "1")]
@@ -152,6 +162,13 @@ pub struct Listener {
     pub filter_chains: ::prost::alloc::vec::Vec<FilterChain>,
     #[prost(message, optional, tag = "19")]
     pub api_listener: ::core::option::Option<ApiListener>,
+    #[prost(message, repeated, tag = "33")]
+    pub additional_addresses: ::prost::alloc::vec::Vec<AdditionalAddress>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdditionalAddress {
+    #[prost(message, optional, tag = "1")]
+    pub address: ::core::option::Option<Address>,
 }
 /// For clients that are no proxies.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -163,6 +180,17 @@ pub struct ApiListener {
 pub struct FilterChain {
     #[prost(message, repeated, tag = "3")]
     pub filters: ::prost::alloc::vec::Vec<Filter>,
+    #[prost(message, optional, tag = "6")]
+    pub transport_socket: ::core::option::Option<TransportSocket>,
+    #[prost(message, optional, tag = "9")]
+    pub transport_socket_connect_timeout: ::core::option::Option<Duration>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransportSocket {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub typed_config: ::core::option::Option<Any>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Filter {
@@ -248,7 +276,7 @@ pub struct Route {
 pub struct RouteMatch {
     #[prost(message, repeated, tag = "6")]
     pub headers: ::prost::alloc::vec::Vec<HeaderMatcher>,
-    #[prost(oneof = "route_match::PathSpecifier", tags = "1")]
+    #[prost(oneof = "route_match::PathSpecifier", tags = "1, 2")]
     pub path_specifier: ::core::option::Option<route_match::PathSpecifier>,
 }
 /// Nested message and enum types in `RouteMatch`.
@@ -257,6 +285,8 @@ pub mod route_match {
     pub enum PathSpecifier {
         #[prost(string, tag = "1")]
         Prefix(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Path(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -268,8 +298,25 @@ pub struct HeaderMatcher {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StringMatcher {
-    #[prost(message, optional, tag = "5")]
-    pub safe_regex: ::core::option::Option<RegexMatcher>,
+    /// Only for ASCII, and not for an expression.
+    #[prost(bool, tag = "6")]
+    pub ignore_case: bool,
+    #[prost(oneof = "string_matcher::MatchPattern", tags = "1, 2, 3, 5")]
+    pub match_pattern: ::core::option::Option<string_matcher::MatchPattern>,
+}
+/// Nested message and enum types in `StringMatcher`.
+pub mod string_matcher {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum MatchPattern {
+        #[prost(string, tag = "1")]
+        Exact(::prost::alloc::string::String),
+        #[prost(string, tag = "2")]
+        Prefix(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        Suffix(::prost::alloc::string::String),
+        #[prost(message, tag = "5")]
+        SafeRegex(super::RegexMatcher),
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegexMatcher {
@@ -308,7 +355,7 @@ pub struct RetryHostPredicate {
 pub struct Cluster {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// 3: the endpoints are a resource, too.
+    /// 0: the cluster has its endpoints; 1: it has their names; 3: they are a resource, too.
     #[prost(int32, tag = "2")]
     pub r#type: i32,
     #[prost(message, optional, tag = "3")]
@@ -319,10 +366,17 @@ pub struct Cluster {
     pub lb_policy: i32,
     #[prost(message, optional, tag = "10")]
     pub circuit_breakers: ::core::option::Option<CircuitBreakers>,
+    /// 1: only IPv4.
+    #[prost(int32, tag = "17")]
+    pub dns_lookup_family: i32,
     #[prost(message, optional, tag = "19")]
     pub outlier_detection: ::core::option::Option<OutlierDetection>,
+    #[prost(message, optional, tag = "24")]
+    pub transport_socket: ::core::option::Option<TransportSocket>,
     #[prost(message, optional, tag = "27")]
     pub common_lb_config: ::core::option::Option<CommonLbConfig>,
+    #[prost(message, optional, tag = "33")]
+    pub load_assignment: ::core::option::Option<ClusterLoadAssignment>,
     #[prost(btree_map = "string, message", tag = "36")]
     pub typed_extension_protocol_options: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -434,6 +488,16 @@ pub struct Endpoint {
 pub struct Address {
     #[prost(message, optional, tag = "1")]
     pub socket_address: ::core::option::Option<SocketAddress>,
+    /// A unix socket, in place of that.
+    #[prost(message, optional, tag = "2")]
+    pub pipe: ::core::option::Option<Pipe>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pipe {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub mode: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SocketAddress {
@@ -441,6 +505,177 @@ pub struct SocketAddress {
     pub address: ::prost::alloc::string::String,
     #[prost(uint32, tag = "3")]
     pub port_value: u32,
+    /// Whether a listener at `::` also takes IPv4.
+    #[prost(bool, tag = "6")]
+    pub ipv4_compat: bool,
+}
+/// envoy.extensions.filters.network.tcp_proxy.v3
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TcpProxy {
+    #[prost(string, tag = "1")]
+    pub stat_prefix: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "7")]
+    pub max_connect_attempts: ::core::option::Option<UInt32Value>,
+}
+/// envoy.extensions.filters.network.connection_limit.v3
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConnectionLimit {
+    #[prost(string, tag = "1")]
+    pub stat_prefix: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub max_connections: ::core::option::Option<UInt64Value>,
+}
+/// RBAC in envoy.extensions.filters.network.rbac.v3
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RbacFilter {
+    /// If absent, everybody is allowed.
+    #[prost(message, optional, tag = "1")]
+    pub rules: ::core::option::Option<RbacRules>,
+    #[prost(string, tag = "3")]
+    pub stat_prefix: ::prost::alloc::string::String,
+}
+/// RBAC in envoy.config.rbac.v3, with the action ALLOW. Without a policy, nobody is allowed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RbacRules {
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub policies: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        Policy,
+    >,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Policy {
+    #[prost(message, repeated, tag = "1")]
+    pub permissions: ::prost::alloc::vec::Vec<Permission>,
+    /// Any of them suffices.
+    #[prost(message, repeated, tag = "2")]
+    pub principals: ::prost::alloc::vec::Vec<Principal>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Permission {
+    #[prost(bool, tag = "3")]
+    pub any: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Principal {
+    #[prost(oneof = "principal::Identifier", tags = "1, 2, 4, 8")]
+    pub identifier: ::core::option::Option<principal::Identifier>,
+}
+/// Nested message and enum types in `Principal`.
+pub mod principal {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Identifier {
+        #[prost(message, tag = "1")]
+        AndIds(super::PrincipalSet),
+        #[prost(message, tag = "2")]
+        OrIds(super::PrincipalSet),
+        #[prost(message, tag = "4")]
+        Authenticated(super::Authenticated),
+        #[prost(message, tag = "8")]
+        NotId(::prost::alloc::boxed::Box<super::Principal>),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PrincipalSet {
+    #[prost(message, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<Principal>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Authenticated {
+    /// For the URI in the caller's certificate.
+    #[prost(message, optional, tag = "2")]
+    pub principal_name: ::core::option::Option<StringMatcher>,
+}
+/// envoy.extensions.transport_sockets.tls.v3
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DownstreamTlsContext {
+    #[prost(message, optional, tag = "1")]
+    pub common_tls_context: ::core::option::Option<CommonTlsContext>,
+    #[prost(message, optional, tag = "2")]
+    pub require_client_certificate: ::core::option::Option<BoolValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct UpstreamTlsContext {
+    #[prost(message, optional, tag = "1")]
+    pub common_tls_context: ::core::option::Option<CommonTlsContext>,
+    #[prost(string, tag = "2")]
+    pub sni: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommonTlsContext {
+    #[prost(message, optional, tag = "1")]
+    pub tls_params: ::core::option::Option<TlsParameters>,
+    #[prost(message, repeated, tag = "6")]
+    pub tls_certificate_sds_secret_configs: ::prost::alloc::vec::Vec<SdsSecretConfig>,
+    #[prost(message, optional, tag = "8")]
+    pub combined_validation_context: ::core::option::Option<CombinedValidationContext>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TlsParameters {
+    /// 4: TLS 1.3.
+    #[prost(int32, tag = "2")]
+    pub tls_maximum_protocol_version: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CombinedValidationContext {
+    #[prost(message, optional, tag = "1")]
+    pub default_validation_context: ::core::option::Option<ValidationContext>,
+    #[prost(message, optional, tag = "2")]
+    pub validation_context_sds_secret_config: ::core::option::Option<SdsSecretConfig>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SdsSecretConfig {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub sds_config: ::core::option::Option<ConfigSource>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Secret {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(oneof = "secret::Type", tags = "2, 4")]
+    pub r#type: ::core::option::Option<secret::Type>,
+}
+/// Nested message and enum types in `Secret`.
+pub mod secret {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Type {
+        #[prost(message, tag = "2")]
+        TlsCertificate(super::TlsCertificate),
+        #[prost(message, tag = "4")]
+        ValidationContext(super::ValidationContext),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TlsCertificate {
+    #[prost(message, optional, tag = "1")]
+    pub certificate_chain: ::core::option::Option<DataSource>,
+    #[prost(message, optional, tag = "2")]
+    pub private_key: ::core::option::Option<DataSource>,
+}
+/// CertificateValidationContext in Envoy.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ValidationContext {
+    #[prost(message, optional, tag = "1")]
+    pub trusted_ca: ::core::option::Option<DataSource>,
+    #[prost(message, repeated, tag = "15")]
+    pub match_typed_subject_alt_names: ::prost::alloc::vec::Vec<SubjectAltNameMatcher>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SubjectAltNameMatcher {
+    /// 3: a URI.
+    #[prost(int32, tag = "1")]
+    pub san_type: i32,
+    #[prost(message, optional, tag = "2")]
+    pub matcher: ::core::option::Option<StringMatcher>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DataSource {
+    #[prost(string, tag = "3")]
+    pub inline_string: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -1431,6 +1431,26 @@ pub struct MeshCa {
     pub origin: ::prost::alloc::string::String,
     #[prost(uint64, tag = "13")]
     pub longer_leaves_end_ms: u64,
+    /// The datacenter from which the mesh is copied; empty in that one.
+    #[prost(string, tag = "14")]
+    pub primary: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "15")]
+    pub intermediate: ::core::option::Option<MeshIntermediate>,
+}
+/// The certificate with which a further datacenter signs leaves.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeshIntermediate {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub root_id: ::prost::alloc::string::String,
+    /// PEM.
+    #[prost(string, tag = "3")]
+    pub certificate: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub not_before_ms: u64,
+    #[prost(uint64, tag = "5")]
+    pub not_after_ms: u64,
 }
 /// A root certificate.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1468,7 +1488,7 @@ pub struct RetiredRoot {
     #[prost(uint64, tag = "2")]
     pub until_ms: u64,
 }
-/// The private key of a root. It is in the log and in the servers' state only.
+/// The private key of a root or an intermediate. It is in the log and in the servers' state only.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CaKey {
     #[prost(string, tag = "1")]
@@ -1498,7 +1518,7 @@ pub mod mesh_row {
 /// A write of these tables.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MeshCommand {
-    #[prost(oneof = "mesh_command::Command", tags = "1, 2")]
+    #[prost(oneof = "mesh_command::Command", tags = "1, 2, 3")]
     pub command: ::core::option::Option<mesh_command::Command>,
 }
 /// Nested message and enum types in `MeshCommand`.
@@ -1509,6 +1529,8 @@ pub mod mesh_command {
         SetEntry(super::SetEntry),
         #[prost(message, tag = "2")]
         SetCa(super::SetCa),
+        #[prost(message, tag = "3")]
+        Copy(super::CopyMesh),
     }
 }
 /// Writes a config entry or, without `content`, deletes it.
@@ -1521,6 +1543,18 @@ pub struct SetEntry {
     /// The modify index that the entry must have, or 0 if it must not exist.
     #[prost(uint64, optional, tag = "3")]
     pub expected: ::core::option::Option<u64>,
+}
+/// Applies changes of the primary datacenter.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CopyMesh {
+    #[prost(message, repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<MeshRow>,
+    /// If absent, the stored key stays.
+    #[prost(message, optional, tag = "2")]
+    pub key: ::core::option::Option<CaKey>,
+    /// The index that the last restore must have.
+    #[prost(uint64, tag = "3")]
+    pub restored: u64,
 }
 /// Replaces the CA.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2323,7 +2357,7 @@ pub struct Restoring {
 /// The changes of a service, a node, or the tables that every node has.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Part {
-    #[prost(oneof = "part::Part", tags = "1, 2, 3")]
+    #[prost(oneof = "part::Part", tags = "1, 2, 3, 4")]
     pub part: ::core::option::Option<part::Part>,
 }
 /// Nested message and enum types in `Part`.
@@ -2336,7 +2370,25 @@ pub mod part {
         Node(super::NodePart),
         #[prost(message, tag = "3")]
         Common(super::CommonPart),
+        #[prost(message, tag = "4")]
+        Proxies(super::ProxiesPart),
     }
+}
+/// The names of the services whose instances are the proxies of a service.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProxiesPart {
+    /// The name of that service in lower case.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// Whether it starts a copy. The names are always complete.
+    #[prost(bool, tag = "2")]
+    pub whole: bool,
+    /// In lower case, each with the number of its instances that are such proxies.
+    #[prost(btree_map = "string, uint32", tag = "3")]
+    pub names: ::prost::alloc::collections::BTreeMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
 }
 /// Changes of a service. A long list is split into several messages, which are applied in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3213,7 +3265,7 @@ pub struct Subscription {
     #[prost(uint64, tag = "3")]
     pub index: u64,
     /// The name in lower case.
-    #[prost(oneof = "subscription::Topic", tags = "1, 2")]
+    #[prost(oneof = "subscription::Topic", tags = "1, 2, 4")]
     pub topic: ::core::option::Option<subscription::Topic>,
 }
 /// Nested message and enum types in `Subscription`.
@@ -3225,6 +3277,9 @@ pub mod subscription {
         Service(::prost::alloc::string::String),
         #[prost(string, tag = "2")]
         Node(::prost::alloc::string::String),
+        /// Only in a cluster with a mesh.
+        #[prost(string, tag = "4")]
+        Proxies(::prost::alloc::string::String),
     }
 }
 /// A message for a subscriber.

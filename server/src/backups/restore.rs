@@ -3,7 +3,8 @@
 //! The leader stores the upload in an unnamed file, verifies the complete file, and saves the current state in its data
 //! directory before it proposes anything. The state then goes through the log in parts of [`PART_BYTES`], which have no
 //! effect before the last step (see `lictor_registry::state`, `restore`). If a server, the leader or this process fails
-//! before that, the registry is unchanged. An archive of Consul is converted to the same records.
+//! before that, the registry is unchanged. An archive of Consul is converted to the same records. Its mesh is
+//! converted only if that of this cluster is on.
 
 use std::{
     fs::File,
@@ -13,7 +14,14 @@ use std::{
 };
 
 use futures_util::StreamExt;
-use lictor_archive::{ArchiveError, Manifest, UnusedRecords, consul, read};
+use lictor_archive::{
+    ArchiveError, Manifest, UnusedRecords,
+    consul::{
+        self,
+        mesh::{Import, Imported},
+    },
+    read,
+};
 use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
 use lictor_registry::{
     command::{Command, Outcome, RestoreCommand},
@@ -26,12 +34,13 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{
-    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts,
-    kept_access::KeptPolicies,
-    save_failed,
+    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts, save_failed,
     warnings::{self, ArchiveSummary},
 };
-use crate::raft::fail_point::FailPoint;
+use crate::{
+    mesh::{copy::batches, duties},
+    raft::fail_point::FailPoint,
+};
 
 /// Maximum size of an uploaded archive, in bytes.
 const MAX_ARCHIVE_BYTES: u64 = 8 << 30;
@@ -52,7 +61,8 @@ impl ArchiveService {
         // Refuse early, before a client uploads gigabytes to a server that cannot restore them.
         self.consensus.read_index().await?;
         let file = self.receive(pieces).await?;
-        let VerifiedArchive { file, manifest, unused, summary } = blocking(move || verify(file)).await?;
+        let has_mesh = duties::is_on(&self.reader.base(), self.has_mesh_switch);
+        let VerifiedArchive { file, manifest, unused, summary } = blocking(move || verify(file, has_mesh)).await?;
 
         // The upload may have taken long, and the state to keep must have all writes until now.
         let index = self.consensus.read_index().await?;
@@ -139,6 +149,10 @@ impl ArchiveService {
         }
 
         found.extend(summary.rows.report_removals(&present));
+        for loss in summary.consul_mesh.iter().flat_map(|mesh| &mesh.losses) {
+            tracing::warn!(snapshot = %manifest.id, reason = %loss, "restore changes the mesh of Consul");
+            found.push(warnings::shortened(loss));
+        }
 
         for (policy, error) in &summary.unparsable_policies {
             tracing::warn!(%policy, %error, "snapshot has a policy that cannot be parsed");
@@ -174,7 +188,7 @@ impl ArchiveService {
         &self,
         file: File,
         manifest: &Manifest,
-        summary: ArchiveSummary,
+        mut summary: ArchiveSummary,
         author: Author,
     ) -> Result<Index, AskError> {
         let (sender, parts) = mpsc::channel(READ_AHEAD);
@@ -185,9 +199,22 @@ impl ArchiveService {
         let reader = self.reader.clone();
         let level = reader.base().level();
         let reading = tokio::task::spawn_blocking(move || {
+            let mesh = summary.consul_mesh.take();
             let archived = summary.memberships();
             let kept = kept_access.policies(&reader.base(), &archived);
-            read_parts(file, &archived, &kept, present.as_deref(), level, &sender);
+            let is_withheld = |record: &Record| match record {
+                Record::Access(AccessRow::Token(token)) if archived.is_membership(token.accessor) => true,
+                Record::Access(row) => kept.replaces(row),
+                Record::Host(_) => !level.has(Feature::Hosts),
+                record => mesh.is_some() && consul::mesh::replaces(record),
+            };
+            read_parts(file, is_withheld, present.as_deref(), level, &sender);
+
+            let Imported { rows, key, .. } = mesh.unwrap_or_default();
+            for part in batches(rows, PART_BYTES) {
+                drop(sender.blocking_send(Ok(part.into_iter().map(Record::Mesh).collect())));
+            }
+            carried_over.extend(key);
             carried_over.extend(kept.records());
             // Last, because hosts join while a large archive is restored.
             carried_over.extend(reader.base_with_keys().restored_memberships(&archived));
@@ -284,27 +311,33 @@ struct VerifiedArchive {
     summary: ArchiveSummary,
 }
 
-fn verify(mut file: File) -> Result<VerifiedArchive, AskError> {
+/// `has_mesh` tells whether the mesh of this cluster is on.
+fn verify(mut file: File, has_mesh: bool) -> Result<VerifiedArchive, AskError> {
     let rewind = |file: &mut File| file.rewind().map_err(|error| refused(&error.into()));
     rewind(&mut file)?;
     let mut unused = UnusedRecords::default();
     let mut summary = ArchiveSummary::default();
+    let mut import = Import::default();
     let checked = read(&file, |entry| {
         unused.add(&entry);
         summary.add(&entry);
+        entry.records.iter().filter(|_| has_mesh).for_each(|record| import.add(record));
         Ok(())
     });
     let manifest = checked.map_err(|error| refused(&error))?;
+    if has_mesh && manifest.is_consul() {
+        summary.add_consul_mesh(import.finish().map_err(|error| refused(&error))?);
+        unused = unused.beside_a_mesh();
+    }
     rewind(&mut file)?;
     Ok(VerifiedArchive { file, manifest, unused, summary })
 }
 
-/// Reads a verified archive again and sends it in parts, without the `archived` memberships and what is `kept`. Returns early if the receiver is closed.
+/// Reads a verified archive again and sends it in parts, without the withheld records. Returns early if the receiver is closed.
 /// For an archive of Consul, `present` is the current state of the registry.
 fn read_parts(
     file: impl Read,
-    archived: &State,
-    kept: &KeptPolicies,
+    is_withheld: impl Fn(&Record) -> bool,
     present: Option<&State>,
     level: ClusterLevel,
     sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
@@ -312,12 +345,6 @@ fn read_parts(
     let mut part = Vec::new();
     let mut part_bytes = 0;
     let gone = || ArchiveError::Io(io::ErrorKind::BrokenPipe.into());
-    let is_withheld = |record: &Record| match record {
-        Record::Access(AccessRow::Token(token)) if archived.is_membership(token.accessor) => true,
-        Record::Access(row) => kept.replaces(row),
-        Record::Host(_) => !level.has(Feature::Hosts),
-        _ => false,
-    };
 
     let all = read(file, |entry| {
         let records = entry.records.into_iter().filter(|record| !is_withheld(record));

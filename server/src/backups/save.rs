@@ -65,7 +65,6 @@ async fn report_omissions(state: Arc<StateWithKeys>) -> Result<Vec<String>, AskE
             Omission::Thresholds(_)
             | Omission::TagsAndExpectations(_)
             | Omission::Drains(_)
-            | Omission::Mesh(_)
             | Omission::Definitions(_) => {
                 tracing::warn!(reason = %omission, "snapshot for Consul omits fields");
             }

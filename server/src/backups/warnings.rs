@@ -8,7 +8,10 @@ use lictor_acl::{
     Rules, RulesError,
     login::{Method, MethodError},
 };
-use lictor_archive::{Entry, Manifest};
+use lictor_archive::{
+    Entry, Manifest,
+    consul::mesh::{Imported, Loss},
+};
 use lictor_backend::PreviousArchive;
 use lictor_base::{consul_version, text::beginning};
 use lictor_registry::{
@@ -21,6 +24,8 @@ use super::removals::ArchivedRows;
 
 /// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
 const MAX_NAME_CHARACTERS: usize = 128;
+/// The most characters of a warning about the mesh of Consul, for the same reason.
+const MAX_LOSS_CHARACTERS: usize = 1024;
 /// The most policies that a warning names, for the same reason.
 const MAX_NAMED_POLICIES: usize = 32;
 
@@ -31,6 +36,8 @@ pub struct ArchiveSummary {
     pub nodes: HashSet<Key>,
     pub rows: ArchivedRows,
     pub has_mesh: bool,
+    /// The mesh of an archive of Consul, if the restore converts it.
+    pub consul_mesh: Option<Imported>,
     /// The names of the policies that cannot be parsed, with the reasons.
     pub unparsable_policies: Vec<(SmolStr, RulesError)>,
     /// Has the tables of access control, and the hosts.
@@ -43,6 +50,11 @@ impl ArchiveSummary {
     /// A state with the archive's tokens, hosts and invitations.
     pub fn memberships(self) -> State {
         self.access.finish(Index(1)).with_hosts().into_owned()
+    }
+
+    pub fn add_consul_mesh(&mut self, mesh: Imported) {
+        mesh.rows.iter().for_each(|row| self.rows.add(&Record::Mesh(row.clone())));
+        self.consul_mesh = Some(mesh);
     }
 
     pub fn add(&mut self, entry: &Entry) {
@@ -67,6 +79,14 @@ impl ArchiveSummary {
             }
         }
     }
+}
+
+pub fn shortened(loss: &Loss) -> String {
+    let whole = loss.to_string();
+    if whole.chars().count() <= MAX_LOSS_CHARACTERS {
+        return whole;
+    }
+    format!("{whole:.MAX_LOSS_CHARACTERS$}... (`lictor snapshot inspect` lists all)")
 }
 
 fn server_release(service: &Service) -> Option<(u32, u32)> {

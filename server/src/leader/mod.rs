@@ -51,6 +51,7 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 use lictor_acl::{Authority, Credential, Level, Resource};
+use lictor_backend::Backend;
 use lictor_base::{
     cluster::{ClusterId, OwnCluster},
     tasks::Tasks,
@@ -83,6 +84,7 @@ use uuid::Uuid;
 
 use self::{
     bootstrap::Bootstrap,
+    mesh::MeshProgress,
     proofs::Proofs,
     reconcile::MissingMembers,
     watch_streams::{FailureLimiter, WatchStreamMonitor},
@@ -139,7 +141,10 @@ pub struct Duties {
     pub issues_certificates: bool,
     /// `None` without the setting `mesh.enabled`.
     pub mesh: Option<MeshSwitch>,
+    /// Forwards requests to the primary datacenter.
+    pub backend: Arc<dyn Backend>,
     pub notices: Notices,
+    pub tasks: Tasks,
     /// The keys that the timeline does not record. `None` disables the timeline.
     pub exclusions: Option<Arc<Exclusions>>,
 }
@@ -148,7 +153,8 @@ impl Duties {
     /// Starts the loop.
     ///
     /// # Errors If the data directory contains an `agreed.json` that cannot be read.
-    pub fn start(self, tasks: &Tasks) -> io::Result<()> {
+    pub fn start(self) -> io::Result<()> {
+        let tasks = self.tasks.clone();
         let duty_loop = DutyLoop {
             bootstrap: Bootstrap::load(self.data_dir.as_deref())?,
             proofs: Proofs::new(self.raft.clone(), self.address.clone(), self.datacenter.clone()),
@@ -157,7 +163,7 @@ impl Duties {
             failure_limiter: FailureLimiter::default(),
             has_deferred_failures: false,
             has_founded: false,
-            entries_written_after: None,
+            mesh: MeshProgress::default(),
             pending_server_changes: HashSet::new(),
         };
 
@@ -196,8 +202,7 @@ struct DutyLoop {
     has_deferred_failures: bool,
     /// Whether this process was the first leader of its cluster.
     has_founded: bool,
-    /// The last restore before this process has written the config entries of its files. It writes them once for each.
-    entries_written_after: Option<Index>,
+    mesh: MeshProgress,
     /// The Raft IDs of servers whose addition or removal has outlasted a pass. Raft may complete it before the next
     /// pass, which then only logs it.
     pending_server_changes: HashSet<u64>,
@@ -253,6 +258,7 @@ impl DutyLoop {
         self.missing_members.clear();
         self.pending_server_changes.clear();
         self.has_deferred_failures = false;
+        self.mesh.stop_leading();
         self.duties.notices.set(SymptomKind::Mesh, None);
         watch_streams::reset_metrics();
     }
@@ -266,7 +272,7 @@ impl DutyLoop {
         // Includes members that the pool has pruned: they must leave the catalog, too.
         let members = self.proofs.demote_unproven(self.duties.pool.known());
         self.duties.set_up(&members, &mut self.has_founded).await;
-        self.duties.update_mesh(&mut self.entries_written_after).await;
+        self.duties.update_mesh(&mut self.mesh).await;
 
         let missing = self.missing_members.update(&members, &self.duties.reader.base(), Instant::now());
         let confirmed_failures = self.confirm_failures(&members, &missing).await;

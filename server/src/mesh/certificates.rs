@@ -11,12 +11,14 @@ use lictor_mesh::{
     ca::{CaError, SignRequest, SignedLeaf},
     check_service_name,
 };
-use lictor_registry::model::{MeshCa, Root};
+use lictor_registry::model::{Intermediate, MeshCa, Root};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyUsagePurpose, SanType, SerialNumber,
+    KeyUsagePurpose, PublicKeyData, SanType, SerialNumber,
 };
 use ring::digest;
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use smol_str::SmolStr;
 use time::OffsetDateTime;
 
 use super::key::SigningKey;
@@ -36,24 +38,20 @@ pub(super) fn root(ca: &MeshCa, key: &SigningKey, former_key: Option<&SigningKey
     let name = format!("Lictor Mesh CA {serial_number:x}");
     let (not_before, not_after) = validity(now, ca.lives.root);
 
-    let mut parameters = parameters(&format!("spiffe://{}", ca.trust_domain()), not_before, not_after)?;
-    parameters.distinguished_name.push(DnType::CommonName, &name);
+    let mut parameters = signer_parameters(ca, &name, not_before, not_after)?;
     parameters.serial_number = Some(serial_number.into());
-    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    parameters.key_usages =
-        vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = parameters.self_signed(key).map_err(failed)?;
 
     let mut cross_signed = None;
     if let Some(former_key) = former_key {
         let (_, until) = validity(now, CROSS_SIGNATURE_LIFE);
         parameters.not_after = date(until);
-        let signed = parameters.signed_by(key, &issuer(&ca.active, former_key)?).map_err(failed)?;
+        let signed = parameters.signed_by(key, &issuer(&ca.active.certificate, former_key)?).map_err(failed)?;
         cross_signed = Some((signed.pem().into(), until));
     }
 
     Ok(Root {
-        id: with_colons(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, certificate.der()).as_ref()).into(),
+        id: fingerprint(certificate.der()),
         name: name.into(),
         serial_number,
         key_id: with_colons(&parameters.key_identifier(key)).into(),
@@ -66,9 +64,34 @@ pub(super) fn root(ca: &MeshCa, key: &SigningKey, former_key: Option<&SigningKey
     })
 }
 
-/// Whether a root certifies this key.
+/// Signs the key of another datacenter with that of the active root. It can sign only leaves.
+pub(super) fn intermediate(
+    ca: &MeshCa,
+    root_key: &SigningKey,
+    datacenter: &str,
+    public_key: &[u8],
+    now: Time,
+) -> Result<Intermediate, CaError> {
+    let (not_before, not_after) = validity(now, ca.lives.intermediate);
+    let not_after = not_after.min(root_end(ca, now)?);
+    let serial_number = random_serial_number();
+    // A name has at most 64 characters, and that of a renewed intermediate must differ.
+    let name = format!("Lictor Mesh {datacenter:.32} {}", hex(&serial_number[8..]));
+
+    let mut parameters = signer_parameters(ca, &name, not_before, not_after)?;
+    parameters.serial_number = Some(SerialNumber::from_slice(&serial_number));
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    let issuer = issuer(&ca.active.certificate, root_key)?;
+    let signed = parameters.signed_by(&requested_key(public_key)?, &issuer).map_err(failed)?;
+    let id = fingerprint(signed.der());
+    Ok(Intermediate { id, root_id: ca.active.id.clone(), certificate: signed.pem().into(), not_before, not_after })
+}
+
+/// Whether a root certifies this key. Consul's roots have other key identifiers, so it compares the keys themselves.
 pub(super) fn has_key(root: &Root, key: &SigningKey) -> bool {
-    root.key_id == with_colons(&CertificateParams::default().key_identifier(key))
+    let Ok(certificate) = CertificateDer::from_pem_slice(root.certificate.as_bytes()) else { return false };
+    let anchor = webpki::anchor_from_trusted_cert(&certificate);
+    anchor.is_ok_and(|anchor| anchor.subject_public_key_info.ends_with(key.der_bytes()))
 }
 
 /// The server builds the one name itself, and takes only the key from the request.
@@ -80,35 +103,79 @@ pub(super) fn leaf(
     now: Time,
 ) -> Result<SignedLeaf, CaError> {
     check_service_name(&request.service)?;
-    let public_key = PublicKey::new(request.public_key.clone()).map_err(|error| CaError::Invalid(error.to_string()))?;
-    let root = &ca.active;
-    if root.not_after <= now {
-        let end = moment(root.not_after);
-        return Err(CaError::Unavailable(format!("the mesh's root has expired at {end} (lictor connect ca rotate)")));
-    }
+    let public_key = requested_key(&request.public_key)?;
+    let (signer, root_id, signer_end) = match &ca.intermediate {
+        Some(own) if ca.is_copy() => (&own.certificate, &own.root_id, intermediate_end(ca, own, now)?),
+        _ => (&ca.active.certificate, &ca.active.id, root_end(ca, now)?),
+    };
 
     let service = request.service.to_string();
     let uri = ServiceUri { trust_domain: ca.trust_domain(), datacenter: datacenter.into(), service }.to_string();
     let (valid_after, valid_before) = validity(now, ca.lives.leaf);
-    let valid_before = valid_before.min(root.not_after);
-    // It is random, so that signing needs no write. The first byte keeps it positive, and its length fixed.
-    let mut serial_number: [u8; 16] = rand::random();
-    serial_number[0] = 0x40;
+    let valid_before = valid_before.min(signer_end);
+    let serial_number = random_serial_number();
 
     let mut parameters = parameters(&uri, valid_after, valid_before)?;
     parameters.serial_number = Some(SerialNumber::from_slice(&serial_number));
     parameters.is_ca = IsCa::ExplicitNoCa;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let mut chain = parameters.signed_by(&public_key, &issuer(root, key)?).map_err(failed)?.pem();
-    let newest_first = [root].into_iter().chain(ca.retired.iter().rev().map(|(root, _)| root));
-    for root in newest_first.take(MAX_CROSS_SIGNATURES) {
+    let mut chain = parameters.signed_by(&public_key, &issuer(signer, key)?).map_err(failed)?.pem();
+    if ca.is_copy() {
+        chain.push_str(signer);
+    }
+    let newest_first = [&ca.active].into_iter().chain(ca.retired.iter().rev().map(|(root, _)| root));
+    for root in newest_first.skip_while(|root| root.id != *root_id).take(MAX_CROSS_SIGNATURES) {
         let Some((cross_signed, _)) = root.cross_signed.as_ref().filter(|(_, until)| now < *until) else { break };
         chain.push_str(cross_signed);
     }
 
     let serial_number = with_colons(&serial_number);
-    Ok(SignedLeaf { uri, serial_number, chain, valid_after, valid_before, root_id: root.id.clone() })
+    Ok(SignedLeaf { uri, serial_number, chain, valid_after, valid_before, root_id: root_id.clone() })
+}
+
+fn root_end(ca: &MeshCa, now: Time) -> Result<Time, CaError> {
+    if ca.active.not_after <= now {
+        let end = moment(ca.active.not_after);
+        return Err(CaError::Unavailable(format!("the mesh's root has expired at {end} (lictor connect ca rotate)")));
+    }
+    Ok(ca.active.not_after)
+}
+
+fn intermediate_end(ca: &MeshCa, intermediate: &Intermediate, now: Time) -> Result<Time, CaError> {
+    if intermediate.not_after <= now || ca.roots().all(|root| root.id != intermediate.root_id) {
+        return Err(no_intermediate(ca));
+    }
+    Ok(intermediate.not_after)
+}
+
+pub(super) fn no_intermediate(ca: &MeshCa) -> CaError {
+    CaError::Unavailable(format!("this datacenter needs a new intermediate from {} (see: lictor doctor)", ca.primary))
+}
+
+fn requested_key(point: &[u8]) -> Result<PublicKey, CaError> {
+    PublicKey::new(point.to_vec()).map_err(|error| CaError::Invalid(error.to_string()))
+}
+
+/// It is random, so that signing needs no write. The first byte keeps it positive, and its length fixed.
+fn random_serial_number() -> [u8; 16] {
+    let mut serial_number: [u8; 16] = rand::random();
+    serial_number[0] = 0x40;
+    serial_number
+}
+
+fn fingerprint(certificate: &[u8]) -> SmolStr {
+    with_colons(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, certificate).as_ref()).into()
+}
+
+/// Those of a certificate that signs others.
+fn signer_parameters(ca: &MeshCa, name: &str, not_before: Time, not_after: Time) -> Result<CertificateParams, CaError> {
+    let mut parameters = parameters(&format!("spiffe://{}", ca.trust_domain()), not_before, not_after)?;
+    parameters.distinguished_name.push(DnType::CommonName, name);
+    parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    parameters.key_usages =
+        vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    Ok(parameters)
 }
 
 fn parameters(uri: &str, not_before: Time, not_after: Time) -> Result<CertificateParams, CaError> {
@@ -121,8 +188,8 @@ fn parameters(uri: &str, not_before: Time, not_after: Time) -> Result<Certificat
     Ok(parameters)
 }
 
-fn issuer<'a>(root: &Root, key: &'a SigningKey) -> Result<Issuer<'a, &'a SigningKey>, CaError> {
-    Issuer::from_ca_cert_pem(&root.certificate, key).map_err(failed)
+fn issuer<'a>(certificate: &str, key: &'a SigningKey) -> Result<Issuer<'a, &'a SigningKey>, CaError> {
+    Issuer::from_ca_cert_pem(certificate, key).map_err(failed)
 }
 
 /// In whole seconds, as a certificate has them.

@@ -4,28 +4,51 @@ use lictor_base::time::{Time, moment};
 use lictor_config::MeshSwitch;
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_mesh::ca::CaError;
-use lictor_registry::{command::MeshCommand, level::Feature, model::Index, state::State};
+use lictor_registry::{
+    command::MeshCommand,
+    level::Feature,
+    model::{Index, MeshCa},
+    state::State,
+};
 
-use super::{active_key, roots};
+use super::{active_key, copy, roots};
 
-/// The commands that a state needs, in order. `switch` is `None` at a server without the setting.
+/// The commands that a state needs, in order. `switch` is `None` at a server without the setting, and `primary` is empty in the primary
+/// datacenter.
 ///
 /// Each applies only if its row is still as in `state`, so the next pass can repeat it.
-pub fn commands(state: &State, switch: Option<&MeshSwitch>, now: Time) -> Result<Vec<MeshCommand>, CaError> {
+pub fn commands(
+    state: &State,
+    switch: Option<&MeshSwitch>,
+    primary: &str,
+    now: Time,
+) -> Result<Vec<MeshCommand>, CaError> {
     let Some(present) = state.mesh_ca() else {
-        let Some(switch) = switch.filter(|_| state.level().has(Feature::Mesh)) else { return Ok(Vec::new()) };
+        let Some(switch) = switch.filter(|_| is_on(state, true) && primary.is_empty()) else { return Ok(Vec::new()) };
         // The root comes last, so that no call is decided without these entries.
         let root = roots::first(&switch.ca, switch.default_policy, now)?;
         return Ok(missing_entries(state, switch).chain([root]).collect());
     };
 
-    let mut ca = present.as_ref().clone();
+    let mut ca = MeshCa { primary: primary.into(), ..MeshCa::clone(present) };
+    if ca.is_copy() {
+        ca.default_policy = copy::default_policy(switch.map(|switch| switch.default_policy), ca.default_policy);
+        return Ok(Vec::from_iter((ca != **present).then(|| roots::command(ca, None))));
+    }
+
     ca.default_policy = switch.map_or(ca.default_policy, |switch| switch.default_policy);
-    if active_key(state).is_none() {
+    ca.intermediate = None;
+    // A datacenter that has become the primary one has no key of a root either.
+    if present.is_copy() || active_key(state).is_none() {
         return Ok(vec![roots::after_restore(&ca, switch.map(|switch| &switch.ca), now)?]);
     }
     ca.retired.retain(|(_, until)| now < *until);
     Ok(Vec::from_iter((ca != **present).then(|| roots::command(ca, None))))
+}
+
+/// Whether the cluster has a mesh, or its leader is about to begin one.
+pub fn is_on(state: &State, has_switch: bool) -> bool {
+    state.mesh_ca().is_some() || (has_switch && state.level().has(Feature::Mesh))
 }
 
 /// The entries of the servers' files that the registry lacks. They never replace one.
@@ -49,7 +72,7 @@ pub fn check_key(switch: Option<&MeshSwitch>) -> Result<(), CaError> {
 pub fn symptom(state: &State, switch: Option<&MeshSwitch>, now: Time) -> Option<Symptom> {
     let Some(ca) = state.mesh_ca() else {
         let remedy = "Upgrade all servers, and end a hold with `lictor operator upgrade finish`";
-        let waits = switch.is_some() && !state.level().has(Feature::Mesh);
+        let waits = switch.is_some() && !is_on(state, true);
         return waits.then(|| Symptom::warning(SymptomKind::Mesh, "The mesh waits for the cluster's level", remedy));
     };
 
@@ -63,4 +86,18 @@ pub fn symptom(state: &State, switch: Option<&MeshSwitch>, now: Time) -> Option<
         _ => return None,
     };
     Some(symptom.with(moment(root.not_after)))
+}
+
+/// Finds the intentions of an archive of Consul that was restored before the mesh was on.
+pub fn unadopted_symptom(state: &State) -> Option<Symptom> {
+    state.mesh_ca()?;
+    let destinations = lictor_archive::consul::mesh::unadopted_destinations(state);
+    let detail = match &destinations[..] {
+        [] => return None,
+        [only] => format!("those to {only}"),
+        [first, others @ ..] => format!("those to {first} and {} more services", others.len()),
+    };
+    let summary = "Intentions of Consul have no effect, because its snapshot was restored before the mesh was on";
+    let remedy = "Restore a snapshot of Consul again, or write them with `lictor config write`";
+    Some(Symptom::warning(SymptomKind::Mesh, summary, remedy).with(detail))
 }

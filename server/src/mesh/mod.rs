@@ -1,11 +1,13 @@
 //! The servers' part of the service mesh. Every server has the CA's key in its state, so each can sign.
 //!
-//! - `key` reads and makes keys, and `certificates` makes roots and leaves.
+//! - `key` reads and makes keys, and `certificates` makes roots, intermediates and leaves.
 //! - `roots` turns settings and rotations into commands.
 //! - `duties` has what the leader does by itself: the first root, a root after a restore, and the end of retired ones.
 //! - `screening` validates commands before the log.
+//! - `copy` turns the mesh of the primary datacenter into the commands of a further one.
 
 mod certificates;
+pub mod copy;
 pub mod duties;
 mod key;
 mod roots;
@@ -15,7 +17,11 @@ mod tests;
 
 use lictor_base::time::Time;
 use lictor_mesh::ca::{CaError, CaSettings, CertificateAuthority, Rotation, SignRequest, SignedLeaf};
-use lictor_registry::{command::MeshCommand, model::MeshCa, state::State};
+use lictor_registry::{
+    command::MeshCommand,
+    model::{Intermediate, MeshCa},
+    state::State,
+};
 
 use self::key::SigningKey;
 
@@ -24,19 +30,39 @@ pub struct BuiltInCa;
 
 impl CertificateAuthority for BuiltInCa {
     fn sign(&self, state: &State, datacenter: &str, request: &SignRequest) -> Result<SignedLeaf, CaError> {
-        let ca = ca_of(state)?;
-        let no_key = || CaError::Unavailable("the leader is making a root for the restored mesh".into());
-        certificates::leaf(ca, &active_key(state).ok_or_else(no_key)?, datacenter, request, Time::now())
+        certificates::leaf(ca_of(state)?, &required_key(state)?, datacenter, request, Time::now())
+    }
+
+    fn sign_intermediate(&self, state: &State, datacenter: &str, public_key: &[u8]) -> Result<Intermediate, CaError> {
+        certificates::intermediate(original_ca_of(state)?, &required_key(state)?, datacenter, public_key, Time::now())
     }
 
     fn change(&self, state: &State, settings: &CaSettings, rotation: Option<Rotation>) -> Result<MeshCommand, CaError> {
-        roots::change(ca_of(state)?, active_key(state).as_ref(), settings, rotation, Time::now())
+        roots::change(original_ca_of(state)?, active_key(state).as_ref(), settings, rotation, Time::now())
     }
 }
 
 fn ca_of(state: &State) -> Result<&MeshCa, CaError> {
     let off = || CaError::Unavailable("the mesh is off (give the servers `mesh { enabled = true }`)".into());
     Ok(state.mesh_ca().ok_or_else(off)?)
+}
+
+/// Only the primary datacenter changes the mesh.
+fn original_ca_of(state: &State) -> Result<&MeshCa, CaError> {
+    let ca = ca_of(state)?;
+    if ca.is_copy() {
+        return Err(CaError::Unavailable(format!("this mesh is a copy (change it in {})", ca.primary)));
+    }
+    Ok(ca)
+}
+
+fn required_key(state: &State) -> Result<SigningKey, CaError> {
+    let ca = ca_of(state)?;
+    match active_key(state) {
+        Some(key) => Ok(key),
+        None if ca.is_copy() => Err(certificates::no_intermediate(ca)),
+        None => Err(CaError::Unavailable("the leader is making a root for the restored mesh".into())),
+    }
 }
 
 fn active_key(state: &State) -> Option<SigningKey> {

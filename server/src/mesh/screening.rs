@@ -11,7 +11,7 @@ use lictor_registry::{
     state::State,
 };
 
-use super::{ca_of, certificates, key::SigningKey};
+use super::{certificates, key::SigningKey, original_ca_of};
 
 /// The size limit of the CA as JSON, in bytes. It has room for all retired roots with large keys.
 const MAX_CA_BYTES: usize = 512 << 10;
@@ -24,11 +24,12 @@ pub fn check(state: &State, command: &Command) -> Result<(), AskError> {
 }
 
 fn check_command(state: &State, command: &MeshCommand) -> Result<(), CaError> {
-    let present = ca_of(state)?;
+    let present = original_ca_of(state)?;
     match command {
         MeshCommand::SetEntry { content: None, .. } => Ok(()),
         MeshCommand::SetEntry { id, content: Some(content), .. } => check_entry(state, id, content),
         MeshCommand::SetCa { ca, key, .. } => check_ca(present, ca, key.as_deref()),
+        MeshCommand::Copy { .. } => Err(CaError::Invalid("only a leader copies the mesh".into())),
     }
 }
 
@@ -49,7 +50,7 @@ fn check_entry(state: &State, id: &EntryId, content: &str) -> Result<(), CaError
 
 fn check_ca(present: &MeshCa, ca: &MeshCa, key: Option<&CaKey>) -> Result<(), CaError> {
     check_lives(ca.lives)?;
-    if ca.id != present.id || ca.origin != present.origin || ca.default_policy != present.default_policy {
+    if !ca.continues(present) || ca.is_copy() || ca.default_policy != present.default_policy {
         return Err(CaError::Unavailable("the trust domain or the default policy has changed (try again)".into()));
     }
     if serde_json::to_vec(ca).map_or(true, |written| written.len() > MAX_CA_BYTES) {

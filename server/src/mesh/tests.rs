@@ -43,7 +43,7 @@ impl Cluster {
     }
 
     fn pass(&mut self, now: Time) -> usize {
-        let commands = duties::commands(&self.state, Some(&self.switch), now).unwrap();
+        let commands = duties::commands(&self.state, Some(&self.switch), "", now).unwrap();
         commands.iter().for_each(|command| self.apply(&Command::Mesh(command.clone())));
         commands.len()
     }

@@ -103,25 +103,42 @@ pub struct Entry {
 
 /// The number of records in an archive of Consul that have no effect here, by type. `Display` lists them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UnusedRecords(BTreeMap<Cow<'static, str>, usize>);
+pub struct UnusedRecords {
+    all: BTreeMap<Cow<'static, str>, usize>,
+    /// Those that have no effect in a cluster with a mesh either.
+    beside_a_mesh: BTreeMap<Cow<'static, str>, usize>,
+}
 
 impl UnusedRecords {
     /// Counts the record if it has no effect here.
     pub fn add(&mut self, entry: &Entry) {
-        if entry.records.iter().any(|record| matches!(record, Record::Consul(_))) {
-            *self.0.entry(entry.kind.clone()).or_default() += 1;
+        let Some(record) = entry.records.iter().find(|record| matches!(record, Record::Consul(_))) else { return };
+        *self.all.entry(entry.kind.clone()).or_default() += 1;
+        if !consul::mesh::replaces(record) {
+            *self.beside_a_mesh.entry(entry.kind.clone()).or_default() += 1;
         }
+    }
+
+    /// Whether a cluster with a mesh uses any of these records.
+    pub fn has_mesh(&self) -> bool {
+        self.all != self.beside_a_mesh
+    }
+
+    /// Those that remain in a cluster with a mesh.
+    #[must_use]
+    pub fn beside_a_mesh(self) -> Self {
+        Self { all: self.beside_a_mesh.clone(), ..self }
     }
 
     /// Whether every record has an effect.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 }
 
 impl fmt::Display for UnusedRecords {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, (kind, count)) in self.0.iter().enumerate() {
+        for (place, (kind, count)) in self.all.iter().enumerate() {
             let separator = if place == 0 { "" } else { ", " };
             write!(formatter, "{separator}{count} {kind}")?;
         }

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use lictor_base::consul_version::Change;
 use lictor_config::{Config, RoleConfig};
 use serde_json::{Map, Value, json};
 
@@ -16,8 +15,6 @@ pub fn debug_config(config: &Config) -> Map<String, Value> {
         RoleConfig::Server { expect, .. } => expect,
         RoleConfig::Sidecar => 0,
     };
-    // Nomad places tasks that need the service mesh at every agent with such a port.
-    let mesh_port = |addresses| if config.consul_version.has(Change::NoMeshPort) { -1 } else { port(addresses) };
     let serf_wan = if config.is_server() { i32::from(listen.serf_wan) } else { -1 };
 
     let fields = json!({
@@ -31,8 +28,8 @@ pub fn debug_config(config: &Config) -> Map<String, Value> {
         "DNSPort": port(&listen.dns),
         "DataDir": config.data_dir,
         "GRPCAddrs": urls(&["tcp"], &listen.grpc),
-        "GRPCPort": mesh_port(&listen.grpc),
-        "GRPCTLSPort": mesh_port(&listen.grpc_tls),
+        "GRPCPort": port(&listen.grpc),
+        "GRPCTLSPort": port(&listen.grpc_tls),
         "HTTPAddrs": urls(&["tcp"], &listen.http),
         "HTTPPort": port(&listen.http),
         "HTTPSAddrs": urls(&["tcp"], &listen.https),

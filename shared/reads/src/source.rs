@@ -23,7 +23,7 @@ impl Source {
     pub fn of(state: &State, topics: &[Topic], rights: Option<&Rights>) -> Self {
         // No short circuit, so that all are marked.
         let is_covered = topics.iter().fold(true, |all, topic| state.covers(topic) & all);
-        let can_be_copied = || topics.iter().all(Topic::can_be_copied);
+        let can_be_copied = || topics.iter().all(|topic| state.can_copy(topic));
         let is_visible = || rights.is_none_or(|rights| topics.iter().all(|topic| rights.sees_topic(topic)));
         if is_covered {
             Self::View

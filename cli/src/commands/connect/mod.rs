@@ -1,16 +1,14 @@
-//! `lictor connect`: the certificate authority and the proxy of the service mesh.
+//! `lictor connect`: the certificate authority and the proxies of the service mesh.
 
 mod ca;
+mod envoy;
 mod proxy;
+mod registered;
 
 use std::{ffi::OsString, io, process::ExitCode};
 
 use anyhow::bail;
 use clap::{Args, Subcommand};
-
-const NO_ENVOY: &str = "Lictor does not support Envoy as a proxy of the service mesh: use `lictor connect proxy`. In a \
-    job of Nomad, remove the `connect` block. To let Envoy balance requests between instances, see: lictor envoy \
-    bootstrap -help";
 
 const NO_GATEWAYS: &str = "Lictor does not support `connect expose`, because its service mesh has no gateways. To give \
     clients outside the mesh a port, see -upstream in: lictor connect proxy -help";
@@ -26,9 +24,8 @@ pub enum ConnectCommand {
     Ca(Box<ca::CaCommand>),
     /// Run a proxy that encrypts and authorizes the calls of a service
     Proxy(Box<proxy::ProxyFlags>),
-    /// Not supported: Envoy as a proxy of the mesh
-    #[command(hide = true)]
-    Envoy(IgnoredWords),
+    /// Run Envoy as the proxy of a service, or print its bootstrap
+    Envoy(Box<envoy::EnvoyFlags>),
     /// Not supported: ingress gateways
     #[command(hide = true)]
     Expose(IgnoredWords),
@@ -50,7 +47,7 @@ pub async fn run(command: ConnectCommand, out: &mut impl io::Write) -> anyhow::R
     match command {
         ConnectCommand::Ca(command) => ca::run(*command, out).await,
         ConnectCommand::Proxy(flags) => proxy::run(*flags, out).await,
-        ConnectCommand::Envoy(_) => bail!(NO_ENVOY),
+        ConnectCommand::Envoy(flags) => envoy::run(*flags, out).await,
         ConnectCommand::Expose(_) => bail!(NO_GATEWAYS),
         ConnectCommand::RedirectTraffic(_) => bail!(NO_REDIRECTION),
     }

@@ -3,9 +3,7 @@
 mod addresses;
 mod registration;
 
-use std::{
-    collections::BTreeMap, env, future::pending, io, net::SocketAddr, process::ExitCode, sync::Arc, time::Duration,
-};
+use std::{future::pending, io, net::SocketAddr, process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::{Context, bail};
 use async_trait::async_trait;
@@ -17,16 +15,15 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_base::error_phrases::MESH_OFF;
 use lictor_config::Log;
+use lictor_mesh::proxy::{ProxySettings, Registration, UpstreamSettings};
 use lictor_net::limits::{open_files, raise_descriptors};
 use lictor_node::Logger;
-use lictor_proxy::mesh::{Api, ApiError, Engine, ProxySettings, Registration, Reply, Source, UpstreamSettings};
-use lictor_registry::model::mesh::CONNECT_PROXY;
+use lictor_proxy::mesh::{Api, ApiError, Engine, Reply, Source};
 use lictor_sys::signals::Signals;
-use serde_json::Value;
 
 use self::registration::OwnRegistration;
+use super::registered::{Registered, check_mesh};
 
 const EXAMPLES: &str = "\
 The token needs service:write for the service, and may call only what it can read.
@@ -131,8 +128,7 @@ pub async fn run(flags: ProxyFlags, out: &mut impl io::Write) -> anyhow::Result<
 
 /// Which proxy to run.
 enum Selection {
-    SidecarFor(String),
-    ProxyId(String),
+    Registered(Registered),
     Service(String),
 }
 
@@ -154,41 +150,19 @@ impl ProxyFlags {
             bail!("-upstream and -listen need -service: a registered proxy gets its ports from its registration");
         }
 
-        let variable = |name| env::var(name).ok().filter(|value| !value.is_empty());
-        let of_flags = (self.proxy_id.clone(), self.sidecar_for.clone());
-        let ids = if of_flags == (None, None) {
-            (variable("CONNECT_PROXY_ID"), variable("CONNECT_SIDECAR_FOR"))
-        } else {
-            of_flags
-        };
-        match ids {
-            (Some(id), _) => Ok(Selection::ProxyId(id)),
-            (None, Some(id)) => Ok(Selection::SidecarFor(id)),
-            (None, None) => bail!("Name the proxy with -sidecar-for, -proxy-id or -service"),
-        }
+        let registered = Registered::select(self.proxy_id.clone(), self.sidecar_for.clone());
+        registered.map(Selection::Registered).context("Name the proxy with -sidecar-for, -proxy-id or -service")
     }
 
     /// Returns the name of the service too.
     async fn source(&self, selection: Selection, agent: &Agent) -> anyhow::Result<(String, Source)> {
-        let id = match selection {
-            Selection::Service(service) => {
-                return Ok((service.clone(), Source::Fixed(Box::new(self.registration(service)))));
+        match selection {
+            Selection::Service(service) => Ok((service.clone(), Source::Fixed(Box::new(self.registration(service))))),
+            Selection::Registered(registered) => {
+                let (id, registration) = registered.read(agent).await?;
+                Ok((registration.proxy.destination_service_name, Source::Registered(id)))
             }
-            Selection::SidecarFor(service) => sidecar_of(agent, &service).await?,
-            Selection::ProxyId(id) => id,
-        };
-
-        let path = Query::of("/v1/agent/service", &id);
-        let response = agent.find(path.as_str()).await.context("Cannot read the registration of the proxy")?;
-        if !response.found {
-            bail!("The agent has no service with the ID {id:?} (register the proxy first, or check -http-addr)");
         }
-        let registration: Registration = agent.decode(path.as_str(), &response.body)?;
-        let service = registration.proxy.destination_service_name;
-        if service.is_empty() {
-            bail!("{id:?} is not registered as a proxy (for the proxy of this service, use -sidecar-for)");
-        }
-        Ok((service, Source::Registered(id)))
     }
 
     fn registration(&self, service: String) -> Registration {
@@ -207,36 +181,6 @@ impl ProxyFlags {
                 ..ProxySettings::default()
             },
         }
-    }
-}
-
-/// Fails without an agent or a mesh. The proxy outlasts all other failures, such as a missing leader.
-async fn check_mesh(agent: &Agent) -> anyhow::Result<()> {
-    match agent.get_response("/v1/agent/connect/ca/roots?stale").await {
-        Err(ClientError::Status { reason, .. }) if MESH_OFF.is_in(&reason) => {
-            bail!("The cluster has no mesh: {reason} (give the servers mesh {{ enabled = true }}, and restart them)")
-        }
-        Ok(_) | Err(ClientError::Status { .. }) => Ok(()),
-        Err(error) => Err(error).context("Cannot reach the agent"),
-    }
-}
-
-/// The ID of the one proxy of a service.
-async fn sidecar_of(agent: &Agent, service: &str) -> anyhow::Result<String> {
-    let all: BTreeMap<String, Value> =
-        agent.get("/v1/agent/services").await.context("Cannot list the agent's services")?;
-    let is_its_proxy = |row: &Value| {
-        let destination = row["Proxy"]["DestinationServiceID"].as_str();
-        row["Kind"] == CONNECT_PROXY && destination.is_some_and(|id| id.eq_ignore_ascii_case(service))
-    };
-    let ids: Vec<&str> = all.iter().filter(|(_, row)| is_its_proxy(row)).map(|(id, _)| id.as_str()).collect();
-    match ids[..] {
-        [id] => Ok(id.into()),
-        [] => bail!(
-            "No sidecar proxy registered for {service} that the token may read (register that service ID with \
-             connect {{ sidecar_service {{}} }} at this agent)"
-        ),
-        _ => bail!("More than one sidecar proxy registered for {service} (choose with -proxy-id: {})", ids.join(", ")),
     }
 }
 

@@ -59,7 +59,12 @@ impl<'a> Datacenter<'a> {
     }
 
     /// A further datacenter, with the keys and secrets of the `primary` one.
-    pub fn secondary(name: &'a str, servers: &'a [Address], primary: &ExistingDatacenter) -> anyhow::Result<Self> {
+    pub fn secondary(
+        name: &'a str,
+        servers: &'a [Address],
+        primary: &ExistingDatacenter,
+        wants_mesh: bool,
+    ) -> anyhow::Result<Self> {
         let template = primary.template();
         let primary_name = template.require("datacenter")?;
         if let Some(other) = template.get("primary_datacenter").filter(|other| *other != primary_name) {
@@ -91,7 +96,7 @@ impl<'a> Datacenter<'a> {
             gossip_key: template.require("encrypt")?.into(),
             management_token,
             access,
-            has_mesh: false,
+            has_mesh: wants_mesh || template.has_mesh(),
         })
     }
 

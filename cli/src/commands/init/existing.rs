@@ -130,7 +130,11 @@ impl ServerFolder {
 
     /// A text in [`SERVER_FILE`], by a key such as `acl.tokens.dns`.
     pub fn get(&self, key: &str) -> Option<&str> {
-        find(&self.settings, key)
+        find(&self.settings, key)?.as_str()
+    }
+
+    pub fn has_mesh(&self) -> bool {
+        find(&self.settings, "mesh.enabled") == Some(&Value::Bool(true))
     }
 
     pub fn require(&self, key: &str) -> anyhow::Result<&str> {
@@ -144,11 +148,11 @@ impl ServerFolder {
     }
 }
 
-fn find<'a>(value: &'a Value, key: &str) -> Option<&'a str> {
+fn find<'a>(value: &'a Value, key: &str) -> Option<&'a Value> {
     match (value, key.split_once('.')) {
         (Value::Array(blocks), _) => blocks.iter().rev().find_map(|block| find(block, key)),
         (_, Some((block, rest))) => find(&value[block], rest),
-        (_, None) => value[key].as_str(),
+        (_, None) => value.get(key),
     }
 }
 

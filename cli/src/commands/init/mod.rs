@@ -62,7 +62,7 @@ pub struct InitFlags {
     /// Directory of the first datacenter; the new one joins it and replicates its tokens
     #[arg(long, value_name = "DIR")]
     primary: Option<PathBuf>,
-    /// Turn the service mesh on; servers that are added later get it too
+    /// Turn the service mesh on; servers and datacenters that are added later get it too
     #[arg(long)]
     mesh: bool,
     /// Add a folder for the server at this address to the existing directory of -out
@@ -93,11 +93,9 @@ fn create_datacenter(flags: &InitFlags, out: &mut impl io::Write) -> anyhow::Res
     );
 
     let contents = match &flags.primary {
-        Some(_) if flags.mesh => {
-            anyhow::bail!("-mesh: only the first datacenter can have the service mesh (omit it with -primary)")
-        }
         Some(primary) => {
-            Datacenter::secondary(&datacenter, &servers, &ExistingDatacenter::load(primary).context("-primary")?)?
+            let primary = ExistingDatacenter::load(primary).context("-primary")?;
+            Datacenter::secondary(&datacenter, &servers, &primary, flags.mesh)?
         }
         None => Datacenter::primary(&datacenter, &servers, flags.mesh)?,
     };

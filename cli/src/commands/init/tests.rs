@@ -78,7 +78,6 @@ fn files_that_would_not_work_are_not_written() {
         ("--add-server=x --out=~/keyless", "put it back"),
         ("--add-server=x --out=~/rotated", "differ in encrypt"),
         ("--add-server=x --out=~/replaced", "this CA is not in"),
-        ("--servers=x --datacenter=dc3 --primary=~/one --mesh --out=~/new", "only the first datacenter"),
         ("--add-server=x --mesh --out=~/one", "cannot be used with"),
         ("--servers=x --primary=~/one --out=~/new", "is the name of the primary"),
         ("--servers=a --datacenter=dc3 --primary=~/one --out=~/new", "is a server of dc1"),
@@ -92,7 +91,7 @@ fn files_that_would_not_work_are_not_written() {
 }
 
 #[test]
-fn the_mesh_is_on_at_all_servers_of_the_first_datacenter_or_at_none() {
+fn the_mesh_is_on_at_all_servers_or_at_none() {
     let home = TempDir::new().unwrap();
     for flags in [
         "--servers=a,b --mesh --out=~/mesh",
@@ -110,7 +109,7 @@ fn the_mesh_is_on_at_all_servers_of_the_first_datacenter_or_at_none() {
         ("mesh/a", &mesh),
         ("mesh/b", &mesh),
         ("mesh/c", &mesh),
-        ("second/d", &none),
+        ("second/d", &mesh),
         ("plain/a", &none),
         ("plain/b", &none),
     ] {

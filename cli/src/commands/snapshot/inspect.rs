@@ -5,17 +5,20 @@ use std::{collections::BTreeMap, io, process::ExitCode};
 
 use anyhow::anyhow;
 use clap::Args;
-use lictor_archive::Manifest;
+use lictor_archive::{Manifest, consul::mesh::Import};
 use lictor_registry::state::Record;
 use lictor_terminal::{
     format::{FormatFlags, json},
     table,
+    warning::warn,
 };
 use serde::Serialize;
 
 use super::{read, source::SourceFlags};
 
 const EXAMPLES: &str = "\
+For a snapshot of Consul, warnings name what will not work in Lictor's service mesh.
+
 Examples:
   Summary of a file:
     lictor snapshot inspect backup.snap
@@ -106,7 +109,9 @@ pub async fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Resu
     let local = flags.source.fetch().await?;
     let mut kinds = Tally::default();
     let mut keys = Tally::default();
+    let mut mesh = Import::default();
     let manifest = read(local.path(), |entry| {
+        entry.records.iter().for_each(|record| mesh.add(record));
         kinds.add(&entry.kind, entry.bytes);
         if let [Record::Key(row)] = &entry.records[..]
             && flags.kvdetails
@@ -117,13 +122,26 @@ pub async fn run(flags: &InspectFlags, out: &mut impl io::Write) -> anyhow::Resu
     });
     let manifest = manifest.map_err(|error| anyhow!("Error reading snapshot: {} {error}", flags.source))?;
 
+    let is_consul = manifest.is_consul();
     let report = Report::new(manifest, kinds.sorted(), keys.sorted());
     if flags.format.is_json() {
         write!(out, "{}", json(&report)?)?;
     } else {
         write!(out, "{}", text(&report))?;
     }
+    if is_consul {
+        out.flush()?;
+        warn_about(mesh);
+    }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Tells what will not work after a move from Consul, on standard error.
+fn warn_about(mesh: Import) {
+    match mesh.finish() {
+        Ok(imported) => imported.losses.iter().for_each(|loss| warn(&format!("Warning: {loss}"))),
+        Err(error) => warn(&format!("Warning: a cluster with a mesh refuses this snapshot, because it {error}")),
+    }
 }
 
 /// The first `depth` segments of a key.

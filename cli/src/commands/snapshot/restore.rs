@@ -12,6 +12,7 @@ use lictor_archive::UnusedRecords;
 use tokio::fs::File;
 
 use super::{TRANSFER_TIMEOUT, notices, read, source::SourceFlags};
+use crate::commands::mesh;
 
 /// Flags of `snapshot restore`.
 #[derive(Args, Debug, Default)]
@@ -39,7 +40,11 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
 
     writeln!(out, "Restored snapshot")?;
     notices::print(&answer.headers);
-    if let Ok(Some(unused)) = reading.join() {
+    let mut unused = reading.join().ok().flatten().unwrap_or_default();
+    if unused.has_mesh() && mesh::is_enabled(&agent, &flags.http).await {
+        unused = unused.beside_a_mesh();
+    }
+    if !unused.is_empty() {
         writeln!(out, "Stored without effect: {unused}")?;
     }
     Ok(ExitCode::SUCCESS)
@@ -48,5 +53,5 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
 /// Returns the records of the file that have no effect. Ignores errors, because the restore itself has succeeded.
 fn unused(file: &Path) -> Option<UnusedRecords> {
     let mut unused = UnusedRecords::default();
-    read(file, |entry| unused.add(&entry)).ok().filter(|_| !unused.is_empty()).map(|_| unused)
+    read(file, |entry| unused.add(&entry)).ok().map(|_| unused)
 }

@@ -41,6 +41,16 @@ fn ca() -> impl Strategy<Value = MeshCa> {
             id: Uuid::from_u128(id),
             origin: active.name.clone(),
             longer_leaves_end: active.not_after,
+            primary: active.key_type.clone(),
+            intermediate: active.cross_signed.clone().map(|(certificate, not_after)| {
+                lictor_registry::model::Intermediate {
+                    id: active.key_id.clone(),
+                    root_id: active.id.clone(),
+                    certificate,
+                    not_before: active.not_before,
+                    not_after,
+                }
+            }),
             active,
             retired,
             lives,
@@ -64,13 +74,18 @@ pub fn command() -> BoxedStrategy<Command> {
         key,
         expected,
     });
-    prop_oneof![set_entry, set_ca].prop_map(Command::Mesh).boxed()
+    let copy = (prop::collection::vec(row(), 0..3), prop::option::of(key()), index())
+        .prop_map(|(rows, key, restored)| MeshCommand::Copy { rows, key, restored });
+    prop_oneof![set_entry, set_ca, copy].prop_map(Command::Mesh).boxed()
 }
 
-pub fn record() -> BoxedStrategy<Record> {
+fn row() -> impl Strategy<Value = MeshRow> {
     let entry = (entry_id(), text(), index(), index()).prop_map(|(id, content, create_index, modify_index)| {
         MeshRow::Entry(Arc::new(ConfigEntry { id, content, create_index, modify_index }))
     });
-    let row = prop_oneof![entry, entry_id().prop_map(MeshRow::EntryGone), ca().prop_map(|ca| MeshRow::Ca(ca.into()))];
-    prop_oneof![row.prop_map(Record::Mesh), key().prop_map(Record::CaKey)].boxed()
+    prop_oneof![entry, entry_id().prop_map(MeshRow::EntryGone), ca().prop_map(|ca| MeshRow::Ca(ca.into()))]
+}
+
+pub fn record() -> BoxedStrategy<Record> {
+    prop_oneof![row().prop_map(Record::Mesh), key().prop_map(Record::CaKey)].boxed()
 }

@@ -15,15 +15,24 @@ pub const COORDINATES: u8 = 6;
 pub const QUERY: u8 = 7;
 /// The autopilot configuration.
 pub const AUTOPILOT: u8 = 9;
+/// An intention, before Consul 1.9. Later releases convert it.
+pub const INTENTION: u8 = 12;
+pub const CA_ROOT: u8 = 13;
+/// A key of the built-in CA.
+pub const CA_PROVIDER_STATE: u8 = 14;
+pub const CA_CONFIG: u8 = 15;
 /// The index of a table's last change.
 pub const INDEX: u8 = 16;
 pub const TOKEN: u8 = 17;
 pub const POLICY: u8 = 19;
+pub const CONFIG_ENTRY: u8 = 22;
 pub const ROLE: u8 = 23;
 pub const BINDING_RULE: u8 = 25;
 pub const AUTH_METHOD: u8 = 27;
 /// Parts of incomplete log entries.
 pub const CHUNKS: u8 = 29;
+/// Marks a migration that has been done.
+pub const SYSTEM_METADATA: u8 = 31;
 
 /// The key of the index record that contains the index of the first token.
 pub const BOOTSTRAPPED: &str = "acl-token-bootstrap";

@@ -4,15 +4,18 @@
 //! The records are those of Consul's log, with the fields of its Go structures by name (`rows`). `read` converts them
 //! to rows of the registry, and `write` converts rows to records; each has a file for each group of rows.
 //!
-//! **Nothing is dropped.** A record without a meaning here, such as a config entry, a row of another namespace or an
+//! **Nothing is dropped.** A record without a meaning here, such as a gateway, a row of another namespace or an
 //! unknown type, becomes a [`ConsulRecord`](lictor_registry::model::ConsulRecord): the registry stores it unchanged,
 //! and the next archive contains it again. Only records without a meaning in another cluster are omitted: indexes of
 //! tables and deleted keys (all indexes are higher after a restore), and parts of log entries. In the other direction,
 //! [`omissions`] lists what an archive for Consul lacks.
+//!
+//! The records of the service mesh are such records too, unless the mesh is on. [`mesh`] converts them then.
 
 mod fields;
 pub mod kinds;
 mod match_nodes;
+pub mod mesh;
 mod read;
 mod rows;
 #[cfg(test)]

@@ -39,7 +39,7 @@ pub enum Change {
     VersionInNodeMeta,
     /// A server does not start after a week's absence.
     RejoinAgeLimited,
-    /// `agent/self` shows no gRPC port. Programs take that port for the service mesh, which newer versions have by default.
+    /// Without a mesh, `agent/self` shows no gRPC port. Programs take that port for the service mesh, which newer versions have by default.
     NoMeshPort,
 }
 

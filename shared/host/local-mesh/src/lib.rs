@@ -5,14 +5,19 @@
 //!
 //! - `leaves` has the table, and decides when to ask for a new leaf. `leaf` says what one is still good for.
 //! - `key` makes a key, `signing` has both ends of the call that gets it signed, and `store` keeps leaves through a restart.
+//! - `copying` has the call by which another datacenter gets the roots, the entries and its intermediate.
+//! - [`plan`] turns the settings of a proxy into its ports, for Lictor's proxy and for Envoy.
 
+mod copying;
 mod key;
 mod leaf;
 mod leaves;
+pub mod plan;
 mod signing;
 mod store;
 
 pub use self::{
+    copying::{COPY, COPY_PATH},
     leaf::Leaf,
     leaves::{FailingRenewal, Leaves, MAX_LEAVES, Patience},
     signing::{LeafError, SIGN_PATH, Signer},

@@ -1,5 +1,5 @@
 //! Keys are never more open at a gRPC port than over HTTP. Operators protect keys by the addresses, certificates and blocked paths
-//! of HTTP, often without a thought for gRPC.
+//! of HTTP, often without a thought for gRPC. The same holds for the private keys of the mesh.
 
 use std::sync::Arc;
 
@@ -47,6 +47,21 @@ impl KeyGuard {
                 "http_config.block_endpoints of this agent blocks {blocked:?} (watch other keys, or use another agent)"
             )));
         }
+        self.check_reach(has_token)
+    }
+
+    /// As [`Self::check`], for the leaf of a service.
+    pub(crate) fn check_leaf(&self, service: &str, has_token: bool) -> Result<(), Status> {
+        let path = format!("/v1/agent/connect/ca/leaf/{service}");
+        if let Some(blocked) = self.blocked_paths.iter().find(|blocked| path.starts_with(&decode_path(blocked))) {
+            return Err(Status::failed_precondition(format!(
+                "http_config.block_endpoints of this agent blocks {blocked:?}, and so the certificates of proxies (remove it)"
+            )));
+        }
+        self.check_reach(has_token)
+    }
+
+    fn check_reach(&self, has_token: bool) -> Result<(), Status> {
         if !has_token && !self.http.admits_all_clients() {
             return Err(Status::permission_denied(
                 "this port is more open than the agent's HTTP, so it serves keys only with access control (send a \

@@ -8,7 +8,7 @@
 //! stream that is not read does not affect others, and only two messages and the last sent rows are kept for it.
 //!
 //! `lookup_watch` follows other datacenters and prepared queries, and `key_watch` follows keys. Both get their data from
-//! `lictor_reads`, which may ask a server.
+//! `lictor_reads`, which may ask a server. `repeated_lookup` says when a question must be asked again.
 //!
 //! `xds` is another API on the same port, for proxies and gRPC clients. `consul` has a few calls of Consul's own API.
 //!
@@ -25,6 +25,7 @@ mod key_watch;
 mod lookup_watch;
 mod memory;
 mod outbox;
+mod repeated_lookup;
 mod selection;
 mod sent_set;
 mod service;
@@ -69,6 +70,7 @@ pub use self::{
     selection::{MAX_NAME_BYTES, MAX_RESOLVED, MAX_TAGS},
     service::{MAX_STREAMS, RegistryService},
     stream::{Events, HEARTBEAT, QUEUED_MESSAGES, STALL_LIMIT},
+    xds::MeshHost,
 };
 
 /// The most connections. Further ones are closed immediately.
@@ -96,6 +98,8 @@ pub struct Applications {
     pub reads: Arc<Reads>,
     /// The HTTP interface of a server; `None` on a sidecar.
     pub interface: Option<LocalInterface>,
+    /// `None`: no client is a proxy of the mesh.
+    pub mesh: Option<MeshHost>,
     pub tasks: Tasks,
     pub connections: Connections,
     /// Limit on concurrent watch streams per client.
@@ -113,10 +117,10 @@ pub struct GrpcServer {
 
 impl GrpcServer {
     pub fn start(applications: Applications) -> Self {
-        let Applications { domain, reads, interface, tasks, connections, streams_per_client, .. } = applications;
+        let Applications { domain, reads, interface, mesh, tasks, connections, streams_per_client, .. } = applications;
         let reader = reads.reader.clone();
         let registry = RegistryService::new(&reads, streams_per_client, &tasks);
-        let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default() };
+        let discovery = DiscoveryService { registry: registry.clone(), domain, lists: ServiceLists::default(), mesh };
         let consul = interface.map(|interface| ConsulServices { registry: registry.clone(), interface });
         let acceptor = Arc::new(Acceptor::new(Port::Grpc, MAX_CONNECTIONS, connections));
         let memory = CallMemory::new(applications.memory_per_client);
@@ -128,7 +132,8 @@ impl GrpcServer {
 
     /// Serves a listener, with TLS if given, until the tasks of the node stop.
     pub fn serve(&self, listener: TcpListener, tls: Option<Arc<Tls>>, key_guard: KeyGuard) {
-        let services = Services { registry: self.services.registry.guarded_by(key_guard), ..self.services.clone() };
+        let mut services = Services { registry: self.services.registry.guarded_by(key_guard), ..self.services.clone() };
+        services.discovery.registry = services.registry.clone();
         let serving = listen(listener, tls, services, self.acceptor.clone(), self.tasks.stopping());
         self.tasks.spawn("gRPC", serving);
     }

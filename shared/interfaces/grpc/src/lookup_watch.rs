@@ -3,31 +3,25 @@
 //! The watch asks the common lookup again after each change. While the lookup has no answer, the watcher keeps its set, and the
 //! heartbeats state the age of that set.
 
-use std::{convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{convert::Infallible, pin::pin, sync::Arc};
 
-use futures_util::future::{BoxFuture, FutureExt, select_all};
-use lictor_base::ticks::next_tick;
+use futures_util::FutureExt;
 use lictor_net::limits::Claimant;
-use lictor_reads::{Caller, Confirmed, Filter, Known, Question, Reads, Resolution, Subscription};
+use lictor_reads::{Confirmed, Filter, Known, Question, Reads, Subscription};
 use lictor_registry::{
-    model::{Index, Key},
-    state::{Instance, Topic},
-    view::{Age, Contact, TopicWatch},
+    state::Instance,
+    view::{Age, Contact},
 };
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
 use crate::{
     outbox::Outbox,
-    selection::{MODE, ServiceSelection, refusal_of},
+    repeated_lookup::{self, Answer},
+    selection::{ServiceSelection, refusal_of},
     sent_set::SentSet,
     stream::{Authorization, CloseReason, HEARTBEAT},
 };
-
-/// How often a query is executed while its result needs more than the view. Watches with the same token share these requests.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The shortest time between two such executions, however often the view changes.
-const POLL_PACE: Duration = Duration::from_millis(100);
 
 /// Asks a question again whenever its answer may have changed.
 pub struct Lookup {
@@ -37,15 +31,6 @@ pub struct Lookup {
     pub claimant: Claimant,
     /// Follows a service of another datacenter. `None` for a prepared query.
     pub subscription: Option<Subscription>,
-}
-
-/// One answer of a lookup.
-struct Answer {
-    resolution: Resolution,
-    /// The index of the view before the question.
-    index: Index,
-    /// Returns when the question must be asked again.
-    outdated: BoxFuture<'static, ()>,
 }
 
 /// How current the watcher's set is.
@@ -132,7 +117,10 @@ impl Lookup {
     }
 
     async fn ask(&self) -> Answer {
-        let Some(subscription) = &self.subscription else { return self.execute_query().await };
+        let Some(subscription) = &self.subscription else {
+            return repeated_lookup::ask(&self.reads, &self.selection.question, &self.authorization, self.claimant)
+                .await;
+        };
         let changed = subscription.next();
         let passes = |instance: &Instance| self.selection.passes_filter(instance);
         let question = Question { filter: Some(Filter(&passes)), ..self.selection.question.clone() };
@@ -140,47 +128,5 @@ impl Lookup {
         // A copy that stands in, or that becomes too old, wakes no subscriber.
         let outdated = tokio::time::timeout(HEARTBEAT, changed).map(drop).boxed();
         Answer { resolution: subscription.resolve(&question), index: self.reads.reader.load().index(), outdated }
-    }
-
-    async fn execute_query(&self) -> Answer {
-        let reads = &self.reads;
-        let question = &self.selection.question;
-        let started = Instant::now();
-
-        // Register before reading the state, so that no change is missed in between.
-        let mut topics = vec![reads.reader.wait_for(&Topic::Queries)];
-        let mut changes = vec![topics[0].next().boxed()];
-        if let Ok(Some(query)) = reads.reader.load().find_query(question.name()) {
-            let service = reads.reader.wait_for(&Topic::Service(Key::new(&query.service.service)));
-            changes.push(service.next().boxed());
-            topics.push(service);
-        }
-
-        let state = reads.reader.load_full();
-        let index = state.index();
-        let snapshot = reads.snapshot(&state, &self.authorization.rights, MODE);
-        if reads.check_view(&state, MODE).is_ok()
-            && let Some(Ok(known)) = snapshot.resolve(question)
-        {
-            // Coordinates and the end of a protection change a result without touching its topics.
-            let outdated = any_change(topics, changes, next_tick(HEARTBEAT)).boxed();
-            return Answer { resolution: Ok(known), index, outdated };
-        }
-
-        let caller = Caller { token: &self.authorization.token, claimant: self.claimant };
-        let resolution = reads.resolve(question, caller).await;
-        let outdated = async move {
-            sleep_until(started + POLL_PACE).await;
-            any_change(topics, changes, next_tick(POLL_INTERVAL)).await;
-        };
-        Answer { resolution, index, outdated: outdated.boxed() }
-    }
-}
-
-/// Returns with the first of `changes`, or with `timer`. The topics stay subscribed until then.
-async fn any_change(_topics: Vec<TopicWatch>, changes: Vec<BoxFuture<'static, ()>>, timer: impl Future<Output = ()>) {
-    tokio::select! {
-        _ = select_all(changes) => {}
-        () = timer => {}
     }
 }

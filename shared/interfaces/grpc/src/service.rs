@@ -97,6 +97,10 @@ impl RegistryService {
         Self { inner: self.inner.clone(), key_guard: Arc::new(key_guard) }
     }
 
+    pub(crate) fn key_guard(&self) -> &KeyGuard {
+        &self.key_guard
+    }
+
     /// Admits a caller to a stream.
     pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Authorization, StreamPermits), Status> {
         let caller = self.inner.caller(request).await?;

@@ -89,6 +89,7 @@ pub struct WatchParameters<S: Selection> {
 }
 
 /// The permissions of a watch. The watch ends when they change; the watcher can then start a new one.
+#[derive(Clone)]
 pub struct Authorization {
     /// Checks tokens and permissions.
     pub authority: Arc<Authority>,

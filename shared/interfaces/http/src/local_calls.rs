@@ -31,7 +31,7 @@ use super::{
 pub struct HttpInterface {
     context: Arc<Context>,
     router: Router,
-    stopping: CancellationToken,
+    pub(super) stopping: CancellationToken,
 }
 
 impl HttpInterface {

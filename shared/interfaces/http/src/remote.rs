@@ -176,7 +176,6 @@ async fn send(context: &Context, request: &Request, fetch: Fetch) -> Result<Answ
         return context.shared_reads.join_or_start(&context.backend, request.endpoint, fetch).answer().await;
     }
 
-    let stopped = || Failure::Rejected("this node is stopping".into());
     let is_guarded = !fetch.once && options.mode != Mode::Consistent;
     let backend = match fetch.datacenter.is_empty() {
         true => context.backend.clone(),
@@ -188,6 +187,10 @@ async fn send(context: &Context, request: &Request, fetch: Fetch) -> Result<Answ
         () = request.stopping.cancelled(), if !wait.is_zero() => return Err(stopped()),
     };
     Ok(Answer::from(fetched))
+}
+
+fn stopped() -> Failure {
+    Failure::Rejected("this node is stopping".into())
 }
 
 /// The time that a server has to respond, without the wait of a blocking query. An empty `datacenter` is this one.
@@ -273,6 +276,12 @@ impl FetchHandler for HttpInterface {
         }
         if fetch.datacenter.is_empty() && fetch.path_and_query == lictor_local_mesh::SIGN_PATH {
             return mesh::leaf::answer_signing(context, &fetch).await.unwrap_or_else(Answer::from).into_fetched();
+        }
+
+        if is_local && !fetch.datacenter.is_empty() && fetch.path_and_query == lictor_local_mesh::COPY_PATH {
+            let copied = self.stopping.run_until_cancelled(context.leaves.signer().answer_copy(&fetch)).await;
+            let copied = copied.map_or_else(|| Err(stopped()), |copied| Ok(Answer::json(copied?)));
+            return copied.unwrap_or_else(Answer::from).into_fetched();
         }
 
         let is_allowed = |method: &Method| match fetch.datacenter.is_empty() {

@@ -223,7 +223,7 @@ impl Rights {
     /// Whether the caller may see the service or the node that a topic is about. True for all other topics.
     pub fn sees_topic(&self, topic: &Topic) -> bool {
         match topic {
-            Topic::Service(name) => self.allow(Resource::Service, Level::Read, name.as_str()),
+            Topic::Service(name) | Topic::Proxies(name) => self.allow(Resource::Service, Level::Read, name.as_str()),
             Topic::Node(name) => self.allow(Resource::Node, Level::Read, name.as_str()),
             _ => true,
         }

@@ -6,7 +6,7 @@ use lictor_base::{duration::show, time::Time};
 use lictor_registry::{
     command::MeshCommand,
     fields::{DefinitionError, Fields},
-    model::{Lives, Meta, Secret},
+    model::{Intermediate, Lives, Meta, Secret},
     state::State,
 };
 use serde::{Deserialize, Serialize};
@@ -24,6 +24,9 @@ const WITHOUT_EFFECT: [&str; 5] =
 pub trait CertificateAuthority: Sync {
     /// Signs a leaf. The caller has checked the permission for the service.
     fn sign(&self, state: &State, datacenter: &str, request: &SignRequest) -> Result<SignedLeaf, CaError>;
+
+    /// Signs the key with which another datacenter signs leaves. The caller has checked the permission.
+    fn sign_intermediate(&self, state: &State, datacenter: &str, public_key: &[u8]) -> Result<Intermediate, CaError>;
 
     /// The command that applies settings and a rotation. A new key in the settings rotates, too.
     fn change(&self, state: &State, settings: &CaSettings, rotation: Option<Rotation>) -> Result<MeshCommand, CaError>;
@@ -69,7 +72,7 @@ pub struct SignedLeaf {
     pub uri: String,
     /// In hex with colons.
     pub serial_number: String,
-    /// PEM: the leaf, and the roots that their predecessors have signed.
+    /// PEM: the leaf, the intermediate of its datacenter, and the roots that their predecessors have signed.
     pub chain: String,
     pub valid_after: Time,
     pub valid_before: Time,

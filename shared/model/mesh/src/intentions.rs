@@ -1,6 +1,6 @@
 //! Which intentions match a call, and which of them decides. Names match without regard to letter case, as permissions do.
 
-use std::{cmp::Reverse, fmt, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 
 use lictor_registry::{
     model::{ConfigEntry, DefaultPolicy, EntryKind, Key},
@@ -82,7 +82,35 @@ impl fmt::Display for Decision {
 pub fn decide(state: &State, source: &str, destination: &str) -> Option<Decision> {
     let default_policy = state.mesh_ca()?.default_policy;
     let matching = unordered_to(state, destination).filter(|intention| intention.matches_source(source));
-    Some(matching.max_by_key(Intention::precedence).map_or(Decision::Default(default_policy), Decision::Intention))
+    Some(decide_among(matching, default_policy))
+}
+
+fn decide_among(matching: impl Iterator<Item = Intention>, default_policy: DefaultPolicy) -> Decision {
+    matching.max_by_key(Intention::precedence).map_or(Decision::Default(default_policy), Decision::Intention)
+}
+
+/// The decisions about all callers of one service, for a proxy whose rules have no order. The default allows nobody.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Callers {
+    pub allows_others: bool,
+    /// The services with the opposite decision, in order.
+    pub exceptions: Vec<Key>,
+}
+
+/// Decides once for each source that an intention names, and once for all others. `None` as for [`decide`].
+pub fn callers(state: &State, destination: &str) -> Option<Callers> {
+    let default_policy = state.mesh_ca()?.default_policy;
+    let mut by_source: BTreeMap<Key, Vec<Intention>> = BTreeMap::new();
+    for intention in unordered_to(state, destination) {
+        by_source.entry(Key::new(&intention.source.name)).or_default().push(intention);
+    }
+    let for_everybody = by_source.remove(WILDCARD).unwrap_or_default();
+    let allows =
+        |own: &[Intention]| decide_among(own.iter().chain(&for_everybody).cloned(), default_policy).is_allowed();
+
+    let allows_others = allows(&[]);
+    by_source.retain(|_, own| allows(own) != allows_others);
+    Some(Callers { allows_others, exceptions: by_source.into_keys().collect() })
 }
 
 /// All intentions, by precedence, source and destination. The other lists have the same order.
@@ -117,8 +145,6 @@ fn ordered(intentions: impl Iterator<Item = Intention>) -> Vec<Intention> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use lictor_base::time::Time;
     use lictor_registry::{
         command::{Command, MeshCommand},
@@ -165,6 +191,9 @@ mod tests {
                     let expected = pairs.iter().find_map(|(from, to)| rules.get(to)?.get(from).copied());
                     let decision = decide(&state, &source.to_uppercase(), &destination.to_uppercase()).unwrap();
                     prop_assert_eq!(decision.is_allowed(), expected.unwrap_or(allows_by_default));
+
+                    let Callers { allows_others, exceptions } = callers(&state, destination).unwrap();
+                    prop_assert_eq!(allows_others != exceptions.contains(&Key::new(source)), decision.is_allowed());
 
                     // A client that takes the first match of a list decides alike.
                     let to = intentions_to(&state, destination).into_iter().find(|row| row.matches_source(source));

@@ -3,16 +3,19 @@
 //! - `identity` has the URI by which a certificate names a service.
 //! - `entries` validates config entries, and `sources` reads and writes those with intentions.
 //! - `intentions` has [`decide`], the only code that decides whether a service may call another.
+//! - `proxy` has the settings of a proxy, and `replication` the call by which another datacenter copies the mesh.
 //! - `ca` has the settings of the CA, and the interface of the code that signs. Only servers link that code.
 
 pub mod ca;
 pub mod entries;
 mod identity;
 mod intentions;
+pub mod proxy;
+pub mod replication;
 mod sources;
 
 pub use self::{
     identity::{InvalidUri, ServiceUri, check_service_name},
-    intentions::{Decision, Intention, WILDCARD, decide, intentions, intentions_from, intentions_to},
+    intentions::{Callers, Decision, Intention, WILDCARD, callers, decide, intentions, intentions_from, intentions_to},
     sources::{Action, Legacy, Source, Sources},
 };

@@ -68,11 +68,13 @@ pub struct Sources {
 impl Sources {
     /// Content that cannot be read denies everybody: only an archive can bring it, and it may have held a denial.
     pub fn of(entry: &ConfigEntry) -> Self {
-        serde_json::from_str(&entry.content).unwrap_or_else(|_| {
-            let description = "the stored entry cannot be read".into();
-            let denial = Source { name: WILDCARD.into(), action: Action::Deny, description, legacy: None };
-            Self { sources: vec![denial], meta: Meta::new() }
-        })
+        serde_json::from_str(&entry.content).unwrap_or_else(|_| Self::nobody("the stored entry cannot be read"))
+    }
+
+    /// Denies every caller, for this reason.
+    pub fn nobody(reason: &str) -> Self {
+        let denial = Source { name: WILDCARD.into(), action: Action::Deny, description: reason.into(), legacy: None };
+        Self { sources: vec![denial], meta: Meta::new() }
     }
 
     /// The place of the source with this name, in any letter case.

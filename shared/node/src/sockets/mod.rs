@@ -118,6 +118,7 @@ impl Serving {
             domain: config.dns.domain.to_string().trim_end_matches('.').to_owned(),
             reads: http.reads.clone(),
             interface: config.is_server().then_some(local_http),
+            mesh: Some(lictor_grpc::MeshHost { agent: http.agent.clone(), leaves: http.leaves.clone() }),
             tasks: tasks.clone(),
             connections: config.grpc_limits,
             streams_per_client: config.grpc_streams_per_client,

@@ -83,12 +83,33 @@ impl Reads {
         }
         match &question.target {
             Target::Query(_) => self.resolve_query(question, caller, &rights).await,
-            Target::Service(_) if question.wants_proxies => self.resolve_elsewhere(question, caller).await,
+            Target::Service(name) if question.wants_proxies => {
+                self.resolve_proxies(name, question, caller, &rights).await
+            }
             Target::Service(name) => {
                 let state = self.backend.copy(&self.reader, &Topic::Service(Key::new(name))).await?;
                 self.snapshot(&state, &rights, question.mode).select(question)
             }
         }
+    }
+
+    /// Copies the proxies of a service, and the service itself for its native instances. Without a mesh, a server answers.
+    async fn resolve_proxies(
+        &self,
+        name: &str,
+        question: &Question<'_>,
+        caller: Caller<'_>,
+        rights: &Rights,
+    ) -> Resolution {
+        let proxies = Topic::Proxies(Key::new(name));
+        if self.reader.load().can_copy(&proxies) {
+            self.backend.copy(&self.reader, &Topic::Service(Key::new(name))).await?;
+            let state = self.backend.copy(&self.reader, &proxies).await?;
+            if let Some(resolution) = self.snapshot(&state, rights, question.mode).resolve(question) {
+                return resolution;
+            }
+        }
+        self.resolve_elsewhere(question, caller).await
     }
 
     /// Answers without the view: from this node's copy of a remote service, or by a server, which applies the permissions.

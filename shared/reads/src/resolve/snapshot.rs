@@ -63,7 +63,7 @@ impl Snapshot<'_> {
         self.complete(Known { index, dns_ttl: query.dns_ttl.clone(), ..known })
     }
 
-    /// Whether a prepared query needs the coordinates or the mesh proxies, which a partial state does not have.
+    /// Whether a prepared query needs the coordinates or the mesh proxies. A partial state leaves those to a server.
     pub(crate) fn lacks_tables(&self, query: &ServiceQuery, question: &Question<'_>) -> bool {
         self.state.is_partial() && (query.connect || question.wants_proxies || question.execution.is_by_distance(query))
     }
@@ -71,8 +71,11 @@ impl Snapshot<'_> {
     /// Whether the state has all instances of a service that the caller may see. Marks the service as used.
     pub(crate) fn has_rows(&self, service: &str, wants_proxies: bool) -> bool {
         let key = Key::new(service);
-        let topic = if wants_proxies { Topic::Proxies(key) } else { Topic::Service(key) };
-        matches!(Source::of(self.state, &[topic], self.rights), Source::View | Source::Hidden)
+        let source = match wants_proxies {
+            true => Source::of(self.state, &[Topic::Service(key.clone()), Topic::Proxies(key)], self.rights),
+            false => Source::of(self.state, &[Topic::Service(key)], self.rights),
+        };
+        matches!(source, Source::View | Source::Hidden)
     }
 
     fn candidates(&self, question: &Question<'_>, query: Option<&ServiceQuery>) -> Known {

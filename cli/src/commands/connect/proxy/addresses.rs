@@ -2,8 +2,8 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use lictor_mesh::proxy::UpstreamSettings;
 use lictor_net::outbound::host_and_port;
-use lictor_proxy::mesh::UpstreamSettings;
 
 /// `NAME:PORT` or `NAME:IP:PORT`. As in Consul, the name may end with `.service` or `.query`.
 pub fn upstream(text: &str) -> Result<UpstreamSettings, String> {

@@ -24,7 +24,7 @@ pub use self::omissions::{Omission, omissions};
 use super::{
     Header,
     fields::{decode, is_local},
-    kinds,
+    kinds, mesh,
     rows::catalog::RegisterRow,
 };
 
@@ -39,21 +39,19 @@ pub fn write(output: impl Write, state: &StateWithKeys, datacenter: &str) -> io:
     access::write(&mut output, state)?;
     queries::write(&mut output, state)?;
     operator::write(&mut output, state)?;
-    for record in originals.others {
-        output.raw(record)?;
-    }
+    mesh::write(&mut output, state, &originals.others)?;
     output.0.flush()
 }
 
-struct Output<W>(W);
+pub(super) struct Output<W>(W);
 
 impl<W: Write> Output<W> {
-    fn record(&mut self, kind: u8, row: &impl Serialize) -> io::Result<()> {
+    pub fn record(&mut self, kind: u8, row: &impl Serialize) -> io::Result<()> {
         self.0.write_all(&[kind])?;
         self.value(row)
     }
 
-    fn raw(&mut self, record: &ConsulRecord) -> io::Result<()> {
+    pub fn raw(&mut self, record: &ConsulRecord) -> io::Result<()> {
         self.0.write_all(&[record.kind])?;
         self.0.write_all(&record.value)
     }

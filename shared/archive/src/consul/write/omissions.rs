@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use lictor_registry::{
-    model::{AGENTLESS_NODE, Check, EntryKind},
+    model::{AGENTLESS_NODE, Check},
     state::State,
 };
 
@@ -27,8 +27,6 @@ pub enum Omission {
     Drains(Vec<String>),
     /// The definitions of the cluster's own checks. No agent would register them again.
     Definitions(Vec<String>),
-    /// The roots and the config entries of the service mesh.
-    Mesh(Vec<String>),
 }
 
 /// Lists what [`write`](super::write) leaves out of this state, or writes only for Lictor.
@@ -43,17 +41,8 @@ pub fn omissions(state: &State) -> Vec<Omission> {
     let agentless = state.node_checks(AGENTLESS_NODE).filter(|check| check.runs.is_some()).map(name).collect();
 
     let drains = Omission::Drains(state.drains().map(|drain| drain.selector.service.to_string()).collect());
-    let entries = EntryKind::ALL.into_iter().flat_map(|kind| state.config_entries(kind));
-    let entries = entries.map(|entry| format!("{}/{}", entry.id.kind.as_str(), entry.id.name));
-    let mesh = Omission::Mesh(state.mesh_ca().map(|_| "its roots".into()).into_iter().chain(entries).collect());
-    let all = [
-        Omission::Tokens(tokens),
-        Omission::Thresholds(checks),
-        extended,
-        drains,
-        Omission::Definitions(agentless),
-        mesh,
-    ];
+    let all =
+        [Omission::Tokens(tokens), Omission::Thresholds(checks), extended, drains, Omission::Definitions(agentless)];
     all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
 }
 
@@ -64,15 +53,14 @@ fn has_thresholds(check: &Check) -> bool {
 }
 
 impl Omission {
-    /// The accessor IDs of tokens, `NODE/ID` of checks, the services of drains, or `KIND/NAME` of entries.
+    /// The accessor IDs of tokens, `NODE/ID` of checks, or the services of drains.
     pub fn rows(&self) -> &[String] {
         match self {
             Self::Tokens(rows)
             | Self::Thresholds(rows)
             | Self::TagsAndExpectations(rows)
             | Self::Drains(rows)
-            | Self::Definitions(rows)
-            | Self::Mesh(rows) => rows,
+            | Self::Definitions(rows) => rows,
         }
     }
 }
@@ -99,9 +87,6 @@ impl fmt::Display for Omission {
             Self::Definitions(_) => {
                 ("the definitions of ", "check", "After a restore in Consul, register their services again")
             }
-            Self::Mesh(_) => {
-                ("the service mesh, with ", "record", "Write the entries in Consul with `consul config write`")
-            }
             Self::Drains(_) => ("", "drain", "In Consul, use `consul maint` on the hosts of these instances"),
         };
 
@@ -111,7 +96,7 @@ impl fmt::Display for Omission {
         let named = named.chain(rest).collect::<Vec<_>>().join(", ");
         let plural = if count == 1 { "" } else { "s" };
         let loss = match self {
-            Self::Tokens(_) | Self::Drains(_) | Self::Mesh(_) => "the snapshot omits",
+            Self::Tokens(_) | Self::Drains(_) => "the snapshot omits",
             Self::Thresholds(_) | Self::TagsAndExpectations(_) | Self::Definitions(_) => "Consul does not restore",
         };
         write!(formatter, "{loss} {part}{count} {noun}{plural} ({named}). {advice}")

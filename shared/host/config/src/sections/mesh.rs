@@ -59,9 +59,6 @@ pub(crate) fn mesh(given: &Partial, acl: &AclSettings, is_server: bool) -> Resul
     if !is_server || given.mesh_enabled != Some(true) {
         return Ok(MeshSettings { switch: None, proxy_for });
     }
-    if acl.has_other_primary() {
-        return Err(ConfigError::setting("mesh.enabled", "only the primary datacenter can have the mesh (remove it)"));
-    }
 
     let default_policy = DefaultPolicy { allows: !acl.enabled || acl.allows_by_default, is_explicit: false };
     let mut switch = MeshSwitch { default_policy, ..MeshSwitch::default() };

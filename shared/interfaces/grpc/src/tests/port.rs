@@ -33,6 +33,7 @@ async fn served_with(world: &World, connections: Connections, streams_per_client
     crate::GrpcServer::start(Applications {
         domain: "consul".into(),
         interface: None,
+        mesh: None,
         reads: world.reads.clone(),
         tasks: world.tasks.clone(),
         connections,

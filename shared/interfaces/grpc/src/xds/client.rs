@@ -18,6 +18,8 @@ pub(super) struct ClientSettings {
     pub port: u16,
     /// The token, if it is not in the request's metadata. gRPC clients cannot send it there.
     pub token: String,
+    /// Whether it has a namespace, which the bootstraps of `connect envoy` have, in Consul too.
+    pub is_of_mesh: bool,
 }
 
 impl Default for ClientSettings {
@@ -43,6 +45,13 @@ impl From<Client> for ClientSettings {
             _ => PORT,
         };
         let is_grpc = client.user_agent_name.to_lowercase().contains("grpc");
-        Self { id: client.id, is_grpc, services, port, token: text(kind("token")).unwrap_or_default() }
+        Self {
+            id: client.id,
+            is_grpc,
+            services,
+            port,
+            token: text(kind("token")).unwrap_or_default(),
+            is_of_mesh: fields.contains_key("namespace"),
+        }
     }
 }

@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use lictor_proto::discovery::{
-    Address, ClusterLoadAssignment, Endpoint, HealthStatus, LbEndpoint, Locality, LocalityEndpoints, SocketAddress,
-    UInt32Value,
+    ClusterLoadAssignment, Endpoint, HealthStatus, LbEndpoint, Locality, LocalityEndpoints, UInt32Value,
 };
 use lictor_reads::{Candidate, Known, Standing};
 use lictor_registry::{model::Status, state::Instance};
+
+use super::resources::tcp_address;
 
 /// Clients accept only IP addresses, and need a port.
 fn socket_address(instance: &Instance, port: Option<&str>) -> Option<(IpAddr, u16)> {
@@ -57,9 +58,8 @@ fn by_address<'a>(known: &'a Known, port: Option<&str>) -> BTreeMap<(IpAddr, u16
 }
 
 fn endpoint(address: IpAddr, port: u16, candidate: &Candidate) -> LbEndpoint {
-    let socket = SocketAddress { address: address.to_string(), port_value: port.into() };
     LbEndpoint {
-        endpoint: Some(Endpoint { address: Some(Address { socket_address: Some(socket) }) }),
+        endpoint: Some(Endpoint { address: Some(tcp_address(address.to_string(), port)) }),
         health_status: health(candidate).into(),
         load_balancing_weight: Some(UInt32Value { value: candidate.weight().max(1) }),
     }

@@ -7,11 +7,15 @@
 //! metadata of a service sets. `resources` and `endpoints` make the messages. `subscription` knows what a client has,
 //! `request` unites both variants of the protocol, and `stream` sends the changes.
 //!
+//! Envoy can also be a proxy of the service mesh. `connection` tells such a client, and `mesh` serves it.
+//!
 //! Like the rest of this interface, it answers from the node's view, with the rights of the caller, also without servers.
 
 mod client;
 mod cluster_name;
+mod connection;
 mod endpoints;
+mod mesh;
 mod request;
 mod resources;
 mod service_list;
@@ -24,6 +28,7 @@ use lictor_proto::discovery::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
+pub use self::mesh::MeshHost;
 pub(crate) use self::service_list::ServiceLists;
 use crate::{service::RegistryService, stream::Events};
 
@@ -39,6 +44,7 @@ pub(crate) struct DiscoveryService {
     pub domain: String,
     /// The names of all services.
     pub lists: ServiceLists,
+    pub mesh: Option<MeshHost>,
 }
 
 #[tonic::async_trait]
@@ -50,13 +56,13 @@ impl AggregatedDiscoveryService for DiscoveryService {
         &self,
         request: Request<Streaming<DiscoveryRequest>>,
     ) -> Result<Response<Self::StreamAggregatedResourcesStream>, Status> {
-        stream::start(self, request).await.map(Response::new)
+        connection::start(self, request).await.map(Response::new)
     }
 
     async fn delta_aggregated_resources(
         &self,
         request: Request<Streaming<DeltaDiscoveryRequest>>,
     ) -> Result<Response<Self::DeltaAggregatedResourcesStream>, Status> {
-        stream::start(self, request).await.map(Response::new)
+        connection::start(self, request).await.map(Response::new)
     }
 }

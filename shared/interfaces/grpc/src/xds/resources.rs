@@ -8,7 +8,7 @@ use lictor_proto::discovery::{
     HttpProtocolOptions, LbPolicy, Listener, OutlierDetection, Percent, Rds, RegexMatcher, RetryHostPredicate,
     RetryPolicy, Route, RouteAction, RouteConfiguration, RouteMatch, SocketAddress, StringMatcher, Thresholds,
     UInt32Value, UpgradeConfig, VirtualHost, explicit_http_config::ProtocolConfig,
-    http_connection_manager::RouteSpecifier, route_match::PathSpecifier,
+    http_connection_manager::RouteSpecifier, route_match::PathSpecifier, string_matcher::MatchPattern,
 };
 use lictor_reads::{Balance, ServiceSettings};
 use prost::Message;
@@ -42,9 +42,12 @@ pub(super) enum ResourceType {
     Endpoints,
     Listener,
     Routes,
+    /// Only for proxies of the mesh.
+    Secret,
 }
 
 impl ResourceType {
+    /// The kinds for clients outside the mesh.
     pub const ALL: [Self; 4] = [Self::Cluster, Self::Endpoints, Self::Listener, Self::Routes];
 
     /// The URL that identifies the type.
@@ -54,6 +57,7 @@ impl ResourceType {
             Self::Endpoints => "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment",
             Self::Listener => "type.googleapis.com/envoy.config.listener.v3.Listener",
             Self::Routes => "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
+            Self::Secret => "type.googleapis.com/envoy.extensions.transport_sockets.tls.v3.Secret",
         }
     }
 
@@ -63,11 +67,11 @@ impl ResourceType {
     }
 }
 
-fn any(name: &str, message: &impl Message) -> Any {
+pub(super) fn any(name: &str, message: &impl Message) -> Any {
     Any { type_url: format!("type.googleapis.com/{name}"), value: message.encode_to_vec().into() }
 }
 
-fn time(time: Duration) -> discovery::Duration {
+pub(super) fn time(time: Duration) -> discovery::Duration {
     let seconds = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
     discovery::Duration { seconds, nanos: time.subsec_nanos().cast_signed() }
 }
@@ -77,20 +81,30 @@ fn time_limit(settings: ServiceSettings) -> Option<CommonHttpOptions> {
 }
 
 /// The stream on which the client asks.
-fn this_stream() -> ConfigSource {
+pub(super) fn this_stream() -> ConfigSource {
     ConfigSource { ads: Some(Empty {}), resource_api_version: V3 }
 }
 
-/// A cluster whose endpoints are a resource with the same name.
-pub(super) fn cluster(name: &str, settings: ServiceSettings, client: &ClientSettings) -> Cluster {
-    let protocol = match settings.is_http2 {
+pub(super) fn tcp_address(address: String, port: u16) -> Address {
+    let socket = SocketAddress { address, port_value: port.into(), ipv4_compat: false };
+    Address { socket_address: Some(socket), pipe: None }
+}
+
+/// The field of a cluster that selects its version of HTTP.
+pub(super) fn http_options(is_http2: bool, common: Option<CommonHttpOptions>) -> (String, Any) {
+    let protocol = match is_http2 {
         true => ProtocolConfig::Http2ProtocolOptions(Empty {}),
         false => ProtocolConfig::HttpProtocolOptions(Empty {}),
     };
     let options = HttpProtocolOptions {
-        common_http_protocol_options: time_limit(settings),
+        common_http_protocol_options: common,
         explicit_http_config: Some(ExplicitHttpConfig { protocol_config: Some(protocol) }),
     };
+    (HTTP_OPTIONS.to_owned(), any(HTTP_OPTIONS, &options))
+}
+
+/// The cluster of a service outside the mesh.
+pub(super) fn cluster(name: &str, settings: ServiceSettings, client: &ClientSettings) -> Cluster {
     // gRPC clients know no other.
     let balance = match settings.balance {
         _ if client.is_grpc => LbPolicy::RoundRobin,
@@ -99,11 +113,29 @@ pub(super) fn cluster(name: &str, settings: ServiceSettings, client: &ClientSett
         Balance::Random => LbPolicy::Random,
     };
     Cluster {
-        name: name.to_owned(),
+        lb_policy: balance.into(),
+        typed_extension_protocol_options: [http_options(settings.is_http2, time_limit(settings))].into(),
+        ..cluster_of_instances(name, settings.connect_timeout)
+    }
+}
+
+/// A cluster whose endpoints are a resource with the same name.
+pub(super) fn cluster_of_instances(name: &str, connect_timeout: Duration) -> Cluster {
+    Cluster {
         r#type: WITH_ENDPOINTS,
         eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(this_stream()) }),
-        connect_timeout: Some(time(settings.connect_timeout)),
-        lb_policy: balance.into(),
+        outlier_detection: Some(OutlierDetection {}),
+        // Otherwise, a proxy would use unhealthy instances when they are the majority.
+        common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent { value: 0.0 }) }),
+        ..unlimited_cluster(name, connect_timeout)
+    }
+}
+
+/// A cluster without endpoints and without circuit breakers.
+pub(super) fn unlimited_cluster(name: &str, connect_timeout: Duration) -> Cluster {
+    Cluster {
+        name: name.to_owned(),
+        connect_timeout: Some(time(connect_timeout)),
         circuit_breakers: Some(CircuitBreakers {
             thresholds: vec![Thresholds {
                 max_connections: UNLIMITED,
@@ -112,10 +144,7 @@ pub(super) fn cluster(name: &str, settings: ServiceSettings, client: &ClientSett
                 max_retries: UNLIMITED,
             }],
         }),
-        outlier_detection: Some(OutlierDetection {}),
-        // Otherwise, a proxy would use unhealthy instances when they are the majority.
-        common_lb_config: Some(CommonLbConfig { healthy_panic_threshold: Some(Percent { value: 0.0 }) }),
-        typed_extension_protocol_options: [(HTTP_OPTIONS.to_owned(), any(HTTP_OPTIONS, &options))].into(),
+        ..Cluster::default()
     }
 }
 
@@ -127,16 +156,18 @@ pub(super) fn proxy_listener(client: &ClientSettings) -> Listener {
         upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned() }],
         ..connection_manager(RouteSpecifier::Rds(routes))
     };
-    let filter = Filter {
-        name: "envoy.filters.network.http_connection_manager".to_owned(),
-        typed_config: Some(any(HTTP_CONNECTION_MANAGER, &manager)),
-    };
-    let address = SocketAddress { address: "127.0.0.1".to_owned(), port_value: client.port.into() };
     Listener {
         name: SERVICES.to_owned(),
-        address: Some(Address { socket_address: Some(address) }),
-        filter_chains: vec![FilterChain { filters: vec![filter] }],
-        api_listener: None,
+        address: Some(tcp_address("127.0.0.1".to_owned(), client.port)),
+        filter_chains: vec![FilterChain { filters: vec![http_filter(&manager)], ..FilterChain::default() }],
+        ..Listener::default()
+    }
+}
+
+pub(super) fn http_filter(manager: &HttpConnectionManager) -> Filter {
+    Filter {
+        name: "envoy.filters.network.http_connection_manager".to_owned(),
+        typed_config: Some(any(HTTP_CONNECTION_MANAGER, manager)),
     }
 }
 
@@ -157,7 +188,7 @@ pub(super) fn client_listener(name: &str, settings: ServiceSettings) -> Listener
 const HTTP_CONNECTION_MANAGER: &str =
     "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
 
-fn connection_manager(routes: RouteSpecifier) -> HttpConnectionManager {
+pub(super) fn connection_manager(routes: RouteSpecifier) -> HttpConnectionManager {
     let router = Filter {
         name: "envoy.filters.http.router".to_owned(),
         typed_config: Some(any("envoy.extensions.filters.http.router.v3.Router", &Empty {})),
@@ -174,7 +205,10 @@ fn connection_manager(routes: RouteSpecifier) -> HttpConnectionManager {
 pub(super) fn routes(clusters: impl Iterator<Item = (String, Vec<String>)>) -> RouteConfiguration {
     let reads = HeaderMatcher {
         name: ":method".to_owned(),
-        string_match: Some(StringMatcher { safe_regex: Some(RegexMatcher { regex: "GET|HEAD|OPTIONS".to_owned() }) }),
+        string_match: Some(StringMatcher {
+            match_pattern: Some(MatchPattern::SafeRegex(RegexMatcher { regex: "GET|HEAD|OPTIONS".to_owned() })),
+            ignore_case: false,
+        }),
     };
     // A proxy rejects all routes if two of them have the same host.
     let mut known = BTreeSet::new();

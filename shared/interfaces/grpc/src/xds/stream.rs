@@ -1,4 +1,4 @@
-//! A stream of the discovery API: it sends what a client has asked for, and then each change.
+//! The session of a client outside the mesh: it sends what a client has asked for, and then each change.
 //!
 //! The stream waits for changes of the services that the client names, or of the whole catalog. It compares only resources
 //! whose data has changed. While the client does not read, it waits, and all changes in the meantime become one.
@@ -13,7 +13,7 @@ use std::{
 use futures_util::{FutureExt, future::select_all};
 use lictor_acl::{Credential, Level, Resource};
 use lictor_net::limits::Claimant;
-use lictor_proto::{connection::ConnectInfo, discovery::Any, metering::Meter};
+use lictor_proto::{discovery::Any, metering::Meter};
 use lictor_reads::{Known, MAX_SUBSCRIBED_SERVICES, Mode, Reads, Resolution, ViewFault};
 use lictor_registry::{
     model::{Index, Key},
@@ -22,13 +22,13 @@ use lictor_registry::{
 };
 use lictor_usage::{ALL_SERVICES, Interface, Watching};
 use tokio::{sync::mpsc, time::sleep};
-use tonic::{Request, Status, Streaming};
-use tracing::{debug, debug_span, warn};
+use tonic::{Status, Streaming};
 
 use super::{
     DiscoveryService,
     client::ClientSettings,
     cluster_name::ClusterName,
+    connection::{Connection, for_log, kind_of, memory_of, next_request},
     endpoints::endpoints,
     request::{NamedResource, Update, Variant, XdsRequest},
     resources::{ResourceType, SERVICES, client_listener, cluster, proxy_listener, routes},
@@ -36,56 +36,38 @@ use super::{
     subscription::{Basis, Item, MAX_NAMES, Subscription, Version},
 };
 use crate::{
-    stream::{Authorization, CloseReason, Events, enqueue, spawn_stream},
+    stream::{Authorization, CloseReason, enqueue},
     subject::digest,
 };
 
 /// The most services of other datacenters that one stream follows.
 const MAX_REMOTE_SERVICES: usize = 1024;
-/// The memory for a name that a client has sent, without its text, in bytes. It includes the queued responses.
-const NAME_BYTES: usize = 768;
 /// The memory for following a service of another datacenter, in bytes.
 const REMOTE_BYTES: usize = 24 << 10;
 /// The shortest time between two reads of the catalog.
 const PACE: Duration = Duration::from_millis(5);
 /// While a stream waits for the whole catalog or for a leader, it checks its contact with the servers this often.
 const CONTACT_PAUSE: Duration = Duration::from_millis(500);
-/// The most characters of a client's text in the log.
-const MAX_LOGGED_CHARACTERS: usize = 1024;
 
-/// Starts the task of a stream. It ends when the client disconnects or the node stops.
-///
-/// # Errors
-/// The caller is unknown, or has too many streams.
-pub(super) async fn start<V: Variant>(
-    service: &DiscoveryService,
-    request: Request<Streaming<V::Request>>,
-) -> Result<Events<V>, Status> {
-    let (metadata, extensions, requests) = request.into_parts();
-    let meter = Meter::of(&extensions);
-    let claimant = ConnectInfo::claimant(&extensions);
-    let (authorization, stream_permits) =
-        service.registry.admit(&Request::from_parts(metadata, extensions, ())).await?;
-
-    let tasks = service.registry.tasks();
-    let service = service.clone();
-    Ok(spawn_stream(tasks, debug_span!("discovery"), stream_permits, move |sender| {
-        let session = Session {
-            reads: service.registry.reads().clone(),
-            service,
-            authorization,
-            meter,
-            claimant,
-            requests,
-            sender,
-            client: ClientSettings::default(),
-            subscriptions: Default::default(),
-            remotes: BTreeMap::new(),
-            consumed: BTreeMap::new(),
-            responses: 0,
-        };
-        session.run()
-    }))
+/// Serves a client outside the mesh.
+pub(super) async fn serve<V: Variant>(connection: Connection<V>, first: XdsRequest) -> Result<Infallible, CloseReason> {
+    let Connection { service, authorization, meter, claimant, requests, sender } = connection;
+    let mut session = Session {
+        reads: service.registry.reads().clone(),
+        service,
+        authorization,
+        meter,
+        claimant,
+        requests,
+        sender,
+        client: ClientSettings::default(),
+        subscriptions: Default::default(),
+        remotes: BTreeMap::new(),
+        consumed: BTreeMap::new(),
+        responses: 0,
+    };
+    session.handle_request(first).await.map_err(CloseReason::Refused)?;
+    session.run().await
 }
 
 struct Session<V: Variant> {
@@ -111,10 +93,6 @@ struct Session<V: Variant> {
 struct Watched {
     waiting: Vec<TopicWatch>,
     whole: Option<RequiresWhole>,
-}
-
-fn for_log(text: &str) -> String {
-    text.chars().take(MAX_LOGGED_CHARACTERS).collect()
 }
 
 impl<V: Variant> Session<V> {
@@ -146,9 +124,8 @@ impl<V: Variant> Session<V> {
             }
 
             tokio::select! {
-                request = self.requests.message() => {
-                    let request = request.map_err(CloseReason::Refused)?.ok_or(CloseReason::Disconnected)?;
-                    self.handle_request(request.into()).await.map_err(CloseReason::Refused)?;
+                request = next_request::<V>(&mut self.requests) => {
+                    self.handle_request(request?).await.map_err(CloseReason::Refused)?;
                     watched = self.watched().map_err(CloseReason::Refused)?;
                     continue;
                 }
@@ -167,14 +144,7 @@ impl<V: Variant> Session<V> {
             self.set_client(client.into(), &request).await?;
         }
 
-        let Some(kind) = ResourceType::ALL.into_iter().find(|kind| kind.url() == request.type_url) else {
-            debug!(client = self.client.id, kind = for_log(&request.type_url), "unsupported kind of resources");
-            return Ok(());
-        };
-        if let Some(error) = &request.error {
-            warn!(client = self.client.id, ?kind, reason = for_log(&error.message), "a client rejected resources");
-        }
-
+        let Some(kind) = kind_of(&request, &ResourceType::ALL, &self.client.id) else { return Ok(()) };
         let is_first = self.subscriptions[kind as usize].is_none();
         let mut subscription = self.subscriptions[kind as usize].take().unwrap_or_default();
         let applied = subscription.apply(&request, is_first, |name| self.parse(name));
@@ -276,7 +246,7 @@ impl<V: Variant> Session<V> {
     fn count_memory(&self, remotes: usize, pending: Option<&XdsRequest>) -> Result<(), Status> {
         let requested = self.subscriptions.iter().flatten().flat_map(Subscription::requested);
         let names = requested.chain(&self.client.services).chain(pending.into_iter().flat_map(XdsRequest::all_names));
-        self.meter.hold(names.map(|name| NAME_BYTES + 8 * name.len()).sum::<usize>() + remotes * REMOTE_BYTES)
+        self.meter.hold(memory_of(names) + remotes * REMOTE_BYTES)
     }
 
     /// Sends everything that the client does not have.
@@ -303,7 +273,7 @@ impl<V: Variant> Session<V> {
         let dependent = match kind {
             ResourceType::Cluster => Some(ResourceType::Endpoints),
             ResourceType::Listener => Some(ResourceType::Routes),
-            ResourceType::Endpoints | ResourceType::Routes => None,
+            ResourceType::Endpoints | ResourceType::Routes | ResourceType::Secret => None,
         };
         if let Some(dependent) = dependent.and_then(|kind| self.subscriptions[kind as usize].as_mut()) {
             update.resources.iter().for_each(|resource| dependent.send_again(&resource.name));
@@ -399,7 +369,7 @@ impl<V: Variant> Session<V> {
             }
             ResourceType::Cluster => self.client.services.iter().filter_map(|name| named(name)).collect(),
             ResourceType::Listener => [(SERVICES.to_owned(), None)].into(),
-            ResourceType::Endpoints | ResourceType::Routes => BTreeMap::new(),
+            ResourceType::Endpoints | ResourceType::Routes | ResourceType::Secret => BTreeMap::new(),
         }
     }
 
@@ -438,7 +408,7 @@ impl<V: Variant> Session<V> {
                 let hosts = clusters.filter_map(|(name, cluster)| Some((name, cluster?.hosts(datacenter, domain))));
                 Some(kind.wrap(&routes(hosts)))
             }
-            ResourceType::Routes => None,
+            ResourceType::Routes | ResourceType::Secret => None,
             ResourceType::Cluster => Some(kind.wrap(&cluster(name, item.settings?, &self.client))),
             ResourceType::Endpoints => {
                 Some(kind.wrap(&endpoints(name, item.cluster.as_ref()?.port.as_deref(), &known?)))

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, thread, time::Duration};
 
 use lictor_backend::ServersReport;
-use lictor_base::{coordinate::Coordinate, duration};
+use lictor_base::{consul_version::Change, coordinate::Coordinate, duration};
 use lictor_consul_json::coordinate::CoordinateRow;
 use lictor_gossip::{Member, MemberStatus, tags};
 use lictor_registry::{
@@ -72,6 +72,21 @@ pub struct PoolStats {
     pub last_event: u64,
 }
 
+/// The release of Envoy that the tests run. Nomad takes it for the tag of the image.
+const ENVOY_VERSION: &str = "1.40.2";
+
+/// Where Envoy gets its configuration as a proxy of the mesh.
+fn xds(debug_config: &serde_json::Map<String, Value>) -> Value {
+    let port = |name| debug_config.get(name).and_then(Value::as_i64).unwrap_or(-1);
+    let plaintext = port("GRPCPort");
+    let tls = port("GRPCTLSPort");
+    json!({
+        "SupportedProxies": {"envoy": [ENVOY_VERSION]},
+        "Port": if tls > 0 { tls } else { plaintext },
+        "Ports": {"Plaintext": plaintext, "TLS": tls},
+    })
+}
+
 type Section = BTreeMap<&'static str, String>;
 
 impl AgentSelf<'_> {
@@ -99,7 +114,13 @@ impl AgentSelf<'_> {
             "ACLsEnabled": self.access.enabled,
         });
         debug.extend(own.as_object().into_iter().flatten().map(|(key, value)| (key.clone(), value.clone())));
-        json!({
+        // Nomad places tasks that need the service mesh at every agent with such a port.
+        if !self.has_mesh && versions.consul.has(Change::NoMeshPort) {
+            debug.extend(["GRPCPort", "GRPCTLSPort"].map(|name| (name.to_owned(), json!(-1))));
+        }
+
+        let xds = self.has_mesh.then(|| xds(&debug));
+        let mut row = json!({
             "Config": {
                 "Datacenter": identity.datacenter,
                 "PrimaryDatacenter": primary,
@@ -116,7 +137,11 @@ impl AgentSelf<'_> {
             "Member": MemberRow::new(self.own),
             "Meta": self.node.meta,
             "Stats": self.stats(is_server),
-        })
+        });
+        if let Some(xds) = xds {
+            row["xDS"] = xds;
+        }
+        row
     }
 
     fn stats(&self, is_server: bool) -> BTreeMap<&'static str, Section> {

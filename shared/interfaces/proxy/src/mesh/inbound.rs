@@ -8,12 +8,13 @@ use std::{
     },
 };
 
+use lictor_local_mesh::plan::{Application, PublicPort};
 use lictor_net::limits::{Claimant, Exhausted, Lease};
 use lictor_registry::model::Key;
 use lictor_telemetry::log_interval::LogInterval;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{plan::PublicPort, service::Service, tls::HandshakeError, verifier::Identity};
+use super::{service::Service, tls::HandshakeError, verifier::Identity};
 use crate::{BoxError, Socket, relay};
 
 /// Why a client is not connected to the application.
@@ -121,7 +122,7 @@ impl Inbound {
     }
 
     async fn connect_application(&self) -> Result<relay::Side, Refusal> {
-        let (host, port) = self.port.application.as_ref().ok_or(Refusal::NoApplication)?;
+        let Some(Application::Tcp(host, port)) = &self.port.application else { return Err(Refusal::NoApplication) };
         let dialed = timeout(self.port.connect_timeout, self.service.dial(host, *port)).await;
         let socket = dialed.map_err(|_| Refusal::SlowApplication)?.map_err(Refusal::Application)?;
         self.service.engine.watchdog.watch(&socket, Weak::new());

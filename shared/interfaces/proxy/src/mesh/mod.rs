@@ -3,7 +3,7 @@
 //! It knows its agent only through Consul's HTTP API, so `lictor connect proxy` and an agent with `mesh.proxy_for` run the same code.
 //!
 //! - `api` is the way to the agent, and a `follower` repeats one blocking query. `documents` has the responses.
-//! - `service` runs the proxy of one service. It merges the registration and the config entries into a `plan`, and opens its `ports`.
+//! - `service` runs the proxy of one service. It merges the registration and the config entries into a plan, and opens its `ports`.
 //! - `inbound` serves the public port, and gets `decisions` from the agent. Each `upstream` serves a local port.
 //! - `credentials` follows the leaf and the roots, `tls` makes connections with them, and the `verifier` identifies their peers.
 //! - `problems` has what fails at the moment, for the log and for `doctor`.
@@ -14,7 +14,6 @@ mod decisions;
 mod documents;
 mod follower;
 mod inbound;
-mod plan;
 mod ports;
 mod problems;
 mod service;
@@ -26,6 +25,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use lictor_base::tasks::{GRACE, Tasks};
+use lictor_mesh::proxy::Registration;
 use lictor_net::limits::Capacity;
 use lictor_telemetry::metrics::ExceededLimit;
 use tokio::{runtime::Handle, sync::watch};
@@ -34,7 +34,6 @@ use tokio_util::task::AbortOnDropHandle;
 use self::{api::Agent, problems::Problems};
 pub use self::{
     api::{Api, ApiError, Reply},
-    documents::{ProxySettings, Registration, UpstreamSettings},
     problems::{Problem, ProblemKind},
 };
 use crate::watchdog::Watchdog;

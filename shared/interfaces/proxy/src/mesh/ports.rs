@@ -10,6 +10,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use lictor_base::{backoff::Backoff, reason::system_reason};
+use lictor_local_mesh::plan::{Application, Listen, Plan, PublicPort, Refusal, Role, UpstreamPort};
 use lictor_net::limits::Claimant;
 use lictor_sys::sockets::listen_tcp;
 use tokio::{
@@ -18,14 +19,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{
-    inbound::Inbound,
-    plan::{PublicPort, Role},
-    problems::ProblemKind,
-    service::Service,
-    spawn,
-    upstream::Upstream,
-};
+use super::{inbound::Inbound, problems::ProblemKind, service::Service, spawn, upstream::Upstream};
 use crate::{Socket, ports::listen};
 
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -45,6 +39,21 @@ struct OpenPort {
     task: AbortOnDropHandle<()>,
 }
 
+/// A port that this proxy can serve.
+enum Wanted {
+    Public(PublicPort),
+    Upstream(UpstreamPort),
+}
+
+impl Wanted {
+    fn check_address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Public(port) => port.check_address,
+            Self::Upstream(_) => None,
+        }
+    }
+}
+
 enum Handler {
     Public(Arc<PublicPort>),
     Upstream { followed: Arc<FollowedUpstream>, connect_timeout: Duration },
@@ -61,7 +70,10 @@ impl Ports {
         Self { service, open: BTreeMap::new() }
     }
 
-    pub async fn apply(&mut self, wanted: BTreeMap<SocketAddr, Role>) {
+    /// Returns why ports are left out.
+    pub async fn apply(&mut self, plan: Plan) -> Vec<Refusal> {
+        let (wanted, refusals) = supported(plan);
+
         // These close first, because a new port may overlap with one of them.
         for (address, port) in mem::take(&mut self.open) {
             if wanted.get(&address).is_some_and(|role| role.check_address() == port.check_address) {
@@ -83,12 +95,13 @@ impl Ports {
             let task = spawn(serve(self.service.clone(), address, check_address, handler.clone()));
             self.open.insert(address, OpenPort { handler, check_address, task });
         }
+        refusals
     }
 
-    fn handler(&self, address: SocketAddr, role: Role) -> Handler {
+    fn handler(&self, address: SocketAddr, role: Wanted) -> Handler {
         let port = match role {
-            Role::Public(port) => return Handler::Public(Arc::new(port)),
-            Role::Upstream(port) => port,
+            Wanted::Public(port) => return Handler::Public(Arc::new(port)),
+            Wanted::Upstream(port) => port,
         };
         let former = self.open.get(&address).map(|open| open.handler.load_full());
         let followed = match former.as_deref() {
@@ -100,6 +113,23 @@ impl Ports {
         };
         Handler::Upstream { followed, connect_timeout: port.connect_timeout }
     }
+}
+
+/// This proxy has neither unix sockets nor exposed paths.
+fn supported(Plan { ports, mut refusals }: Plan) -> (BTreeMap<SocketAddr, Wanted>, Vec<Refusal>) {
+    let mut wanted = BTreeMap::new();
+    for port in ports {
+        match port {
+            (Listen::Unix { path, .. }, _)
+            | (_, Role::Public(PublicPort { application: Some(Application::Unix(path)), .. })) => {
+                refusals.push(Refusal::Socket(path));
+            }
+            (Listen::Tcp(address), Role::Public(port)) => _ = wanted.insert(address, Wanted::Public(port)),
+            (Listen::Tcp(address), Role::Upstream(port)) => _ = wanted.insert(address, Wanted::Upstream(port)),
+            (_, Role::Exposed(_)) => {}
+        }
+    }
+    (wanted, refusals)
 }
 
 async fn serve(

@@ -3,6 +3,8 @@
 use std::{fmt::Display, net::SocketAddr, sync::Arc};
 
 use lictor_base::{path_names::target_of, query::encode, tasks::run_with_grace};
+use lictor_local_mesh::plan::{Plan, Refusal, Role, Settings};
+use lictor_mesh::proxy::{ProxyDefaults, Registration, ServiceDefaults};
 use lictor_net::{
     outbound::{LookupError, dial, literal_ip},
     resolve,
@@ -16,10 +18,8 @@ use super::{
     api::{Agent, ApiError, Reply},
     credentials,
     decisions::Decisions,
-    documents::{ProxyDefaults, Registration, ServiceDefaults},
     follower::Follower,
     inbound::OpenConnections,
-    plan::{Plan, Role, Settings},
     ports::Ports,
     problems::{ProblemKind, Reporter},
     tls::Tls,
@@ -219,12 +219,12 @@ async fn keep_ports(service: &Arc<Service>, mut inputs: Inputs) {
     let mut ports = Ports::new(service.clone());
     loop {
         if let Some(plan) = inputs.plan() {
-            if plan.refusals.is_empty() {
+            let refusals = Vec::from_iter(ports.apply(plan).await.iter().map(Refusal::to_string));
+            if refusals.is_empty() {
                 reporter.clear();
             } else {
-                reporter.set(ProblemKind::Setting, plan.refusals.join("; "));
+                reporter.set(ProblemKind::Setting, refusals.join("; "));
             }
-            ports.apply(plan.ports).await;
         }
         inputs.changed().await;
     }

@@ -3,6 +3,7 @@
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use lictor_base::{path_names::target_of, query::encode};
+use lictor_local_mesh::plan::UpstreamName;
 use lictor_reads::destination::{Destination, Target};
 use lictor_telemetry::{
     log_interval::LogInterval,
@@ -17,7 +18,6 @@ use tokio::{
 use super::{
     api::{ApiError, Reply},
     documents::{Instance, QueryResult},
-    plan::UpstreamName,
     service::Service,
     tls::{Connector, Tls},
 };

@@ -52,7 +52,7 @@ impl<'a> Authorizer<'a> {
             Command::Deregister(Deregistration::Service(node, id)) => self.change_service(node, id),
             Command::Deregister(Deregistration::Check(node, id)) => self.change_check(node, id),
             Command::UpdateCoordinates(updates) => updates.iter().try_for_each(|update| self.node(&update.node)),
-            Command::SetAutopilot { .. } | Command::Mesh(MeshCommand::SetCa { .. }) => {
+            Command::SetAutopilot { .. } | Command::Mesh(MeshCommand::SetCa { .. } | MeshCommand::Copy { .. }) => {
                 self.write(Resource::Operator, "")
             }
             Command::Mesh(MeshCommand::SetEntry { id, .. }) => self.rights.require_entry(Level::Write, id),

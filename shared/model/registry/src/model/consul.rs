@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A record that a restored archive of Consul had and that Lictor does not use, such as a config entry. It is kept as
+/// A record that a restored archive of Consul had and that Lictor does not use, such as a gateway. It is kept as
 /// it was, so that an archive for Consul can have it again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConsulRecord {

@@ -16,8 +16,12 @@ pub struct MeshCa {
     pub id: Uuid,
     /// The ID of the first root. It tells a rebuilt mesh from its predecessor with the same trust domain.
     pub origin: SmolStr,
-    /// The root that signs.
+    /// The datacenter from which the roots and the config entries are copied. Empty in that one.
+    pub primary: SmolStr,
+    /// The newest root. In the primary datacenter it signs the leaves.
     pub active: Root,
+    /// What signs them in another datacenter. It is missing after the restore of an archive of Consul.
+    pub intermediate: Option<Intermediate>,
     /// Former roots that are still trusted, each with the end of that.
     pub retired: Vec<(Root, Time)>,
     pub lives: Lives,
@@ -34,6 +38,20 @@ impl MeshCa {
     /// It does not depend on the DNS domain.
     pub fn trust_domain(&self) -> String {
         format!("{}.consul", self.id)
+    }
+
+    pub fn is_copy(&self) -> bool {
+        !self.primary.is_empty()
+    }
+
+    /// Whether both are the same mesh, at any time and in any datacenter.
+    pub fn continues(&self, other: &Self) -> bool {
+        self.id == other.id && self.origin == other.origin
+    }
+
+    /// The ID of the certificate that signs leaves in this datacenter.
+    pub fn signer_id(&self) -> Option<&SmolStr> {
+        if self.is_copy() { self.intermediate.as_ref().map(|own| &own.id) } else { Some(&self.active.id) }
     }
 
     /// The latest end of a leaf that was signed until `now`.
@@ -68,6 +86,19 @@ pub struct Root {
     pub cross_signed: Option<(SmolStr, Time)>,
 }
 
+/// The certificate with which a further datacenter signs leaves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Intermediate {
+    /// As that of a root.
+    pub id: SmolStr,
+    /// The root that has signed it.
+    pub root_id: SmolStr,
+    /// PEM.
+    pub certificate: SmolStr,
+    pub not_before: Time,
+    pub not_after: Time,
+}
+
 /// How long new certificates are valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lives {
@@ -91,9 +122,10 @@ pub struct DefaultPolicy {
     pub is_explicit: bool,
 }
 
-/// The private key of a root. Only servers have it, and no archive does.
+/// The private key of a root or an intermediate. Only servers have it, and no archive in Lictor's format does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaKey {
+    /// The ID of its certificate.
     pub root_id: SmolStr,
     /// PEM.
     pub key: Secret,

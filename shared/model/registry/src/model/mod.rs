@@ -40,7 +40,7 @@ pub use self::{
     drain::{Drain, NODE_MAINTENANCE, SERVICE_MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector},
     host::{Host, HostId, HostStatus, HostToken, Invitee, TokenPurpose},
     mesh::{Mesh, MeshFields},
-    mesh_ca::{CaKey, DefaultPolicy, Lives, MeshCa, Root},
+    mesh_ca::{CaKey, DefaultPolicy, Intermediate, Lives, MeshCa, Root},
     placement::{Locality, NamedPort},
     prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template, Token},
 };

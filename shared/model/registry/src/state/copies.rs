@@ -5,7 +5,8 @@
 //! Prepared queries, access control, the mesh and the autopilot configuration are always copied ([`State::common_part`]).
 //!
 //! A copied service has rows in `names`, `instances` and `addressed` only, because an instance contains its node and
-//! checks. A copied node has rows in `nodes`, `services` and `checks` only.
+//! checks. A copied node has rows in `nodes`, `services` and `checks` only. The copied proxies of a service are rows in
+//! `proxies`, and answer questions once the services that they name are copied too.
 
 use std::sync::{
     Arc,
@@ -45,12 +46,20 @@ impl State {
         for part in parts {
             let topic = part.topic();
             // The copy may have been evicted in the meantime.
-            if !part.is_whole() && topic.as_ref().is_some_and(|topic| self.lacks(topic)) {
+            if !part.is_whole() && topic.as_ref().is_some_and(|topic| self.lacks_rows(topic)) {
                 continue;
             }
             match part {
-                Part::Service(part) => self.put_service_part(part),
+                Part::Service(part) => {
+                    self.put_service_part(part);
+                    touched.extend(self.lists_with(&part.key));
+                }
                 Part::Node(part) => self.put_node_part(part),
+                Part::Proxies(part) => {
+                    self.remove_proxies_copy(&part.key);
+                    let rows = part.names.iter().map(|(name, count)| ((part.key.clone(), name.clone()), *count));
+                    self.proxies.extend(rows);
+                }
                 Part::Common(part) => self.put_common_part(part, &mut touched),
             }
 
@@ -137,11 +146,17 @@ impl State {
         part.rows.iter().for_each(|row| self.put(row, touched));
     }
 
-    /// Removes the copy of a service or a node.
+    /// The lists of proxies that have this name. A partial state has only those that its host uses.
+    fn lists_with<'a>(&'a self, name: &'a Key) -> impl Iterator<Item = Topic> + 'a {
+        self.proxies.keys().filter(move |(_, own)| own == name).map(|(service, _)| Topic::Proxies(service.clone()))
+    }
+
+    /// Removes the copy of a topic.
     pub fn forget_copy(&mut self, topic: &Topic) {
         match topic {
             Topic::Service(key) => self.remove_service_copy(key),
             Topic::Node(key) => self.remove_node_copy(key),
+            Topic::Proxies(key) => self.remove_proxies_copy(key),
             _ => return,
         }
         if let Some(copied) = &mut self.copied {
@@ -153,6 +168,11 @@ impl State {
         let ids: Vec<_> = self.instances(key.as_str()).map(|instance| instance.node_and_id()).collect();
         ids.into_iter().for_each(|(node, id)| self.remove_instance_row(&(key.clone(), node, id)));
         self.names.remove(key);
+    }
+
+    fn remove_proxies_copy(&mut self, key: &Key) {
+        let names: Vec<_> = self.proxy_names(key).cloned().collect();
+        names.into_iter().for_each(|name| _ = self.proxies.remove(&(key.clone(), name)));
     }
 
     fn remove_node_row(&mut self, key: &Key) {
@@ -232,6 +252,17 @@ impl State {
 
     /// Whether this state has everything about a topic, to answer a question. Marks the topic as used.
     pub fn covers(&self, topic: &Topic) -> bool {
+        // No short circuit, so that all are marked.
+        self.further_topics(topic).fold(self.covers_rows(topic), |all, further| self.covers_rows(&further) & all)
+    }
+
+    /// What a question about the topic needs in addition, as far as this state can tell.
+    pub fn further_topics<'a>(&'a self, topic: &'a Topic) -> impl Iterator<Item = Topic> + 'a {
+        let service = if let Topic::Proxies(service) = topic { Some(service) } else { None };
+        service.into_iter().flat_map(|service| self.proxy_names(service)).cloned().map(Topic::Service)
+    }
+
+    fn covers_rows(&self, topic: &Topic) -> bool {
         let Some(copied) = &self.copied else {
             self.use_marks.iter().for_each(|marks| marks.set(topic));
             return true;
@@ -267,9 +298,12 @@ impl State {
 
     /// Whether the state lacks this service, node or list of proxies. The index of a missing topic is 0.
     pub(super) fn lacks(&self, topic: &Topic) -> bool {
+        self.is_partial() && (self.lacks_rows(topic) || self.further_topics(topic).any(|own| self.lacks_rows(&own)))
+    }
+
+    fn lacks_rows(&self, topic: &Topic) -> bool {
         let Some(copied) = &self.copied else { return false };
-        let can_lack = matches!(topic, Topic::Service(_) | Topic::Node(_) | Topic::Proxies(_));
-        can_lack && !copied.contains_key(topic) && !self.has_own_only(topic)
+        topic.can_be_copied() && !copied.contains_key(topic) && !self.has_own_only(topic)
     }
 
     /// Records the use of this state, while it is whole.

@@ -141,7 +141,7 @@ impl Part {
                 }
             }
             Self::Node(part) => part.checks.iter_mut().for_each(|check| *check = check_for(check, node)),
-            Self::Common(_) => {}
+            Self::Proxies(_) | Self::Common(_) => {}
         }
         self
     }

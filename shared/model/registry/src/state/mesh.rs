@@ -40,15 +40,21 @@ impl MeshTables {
 
     /// Completes the tables of an archive, which are about to replace the `present` ones.
     pub fn restore_over(&mut self, present: &Self) {
-        self.key.clone_from(&present.key);
-        let Some(present) = &present.ca else { return };
+        let Some(present_ca) = &present.ca else { return };
         match &mut self.ca {
-            // The leaves of that other mesh stay valid. The default policy belongs to the settings of these servers.
-            Some(archived) if (archived.id, &archived.origin) != (present.id, &present.origin) => {
-                Arc::make_mut(archived).default_policy = present.default_policy;
+            // The leaves of that other mesh stay valid. The rest belongs to the settings of these servers.
+            Some(archived) if !archived.continues(present_ca) => {
+                let archived = Arc::make_mut(archived);
+                archived.default_policy = present_ca.default_policy;
+                archived.primary.clone_from(&present_ca.primary);
             }
+            // Only the primary datacenter changes the entries. Those of the archive may lack a denial.
+            _ if present_ca.is_copy() => self.clone_from(present),
             // A retired root must not return.
-            _ => self.ca = Some(present.clone()),
+            _ => {
+                self.ca = Some(present_ca.clone());
+                self.key.clone_from(&present.key);
+            }
         }
     }
 }
@@ -59,15 +65,20 @@ impl State {
         self.mesh.ca.as_ref()
     }
 
-    /// The key of the active root. A server lacks it after it has restored the archive of another mesh.
+    /// The key that signs leaves. A server lacks it after it has restored the archive of another mesh.
     pub fn mesh_key(&self) -> Option<&Arc<CaKey>> {
-        let active = &self.mesh_ca()?.active;
-        self.mesh.key.as_ref().filter(|key| key.root_id == active.id)
+        let signer = self.mesh_ca()?.signer_id()?;
+        self.mesh.key.as_ref().filter(|key| key.root_id == *signer)
     }
 
     /// The entry with this name, in any letter case.
     pub fn config_entry(&self, kind: EntryKind, name: &str) -> Option<&Arc<ConfigEntry>> {
         self.mesh.entries.get(&(kind, Key::new(name)))
+    }
+
+    /// The entries of all kinds.
+    pub fn all_config_entries(&self) -> impl Iterator<Item = &Arc<ConfigEntry>> {
+        self.mesh.entries.values()
     }
 
     /// The entries of a kind, by name.
@@ -93,6 +104,16 @@ impl State {
         match command {
             MeshCommand::SetEntry { id, content, expected } => self.set_entry(id, content.as_ref(), *expected, changes),
             MeshCommand::SetCa { ca, key, expected } => self.set_ca(ca, key.as_ref(), *expected, changes),
+            MeshCommand::Copy { restored, .. } if *restored != self.restored() => Outcome::Mismatch,
+            MeshCommand::Copy { rows, key, .. } => {
+                for row in rows {
+                    match row {
+                        MeshRow::Ca(ca) => self.replace_ca(ca, key.as_ref(), changes),
+                        MeshRow::Entry(_) | MeshRow::EntryGone(_) => self.change(Row::Mesh(row.clone()), changes),
+                    }
+                }
+                Outcome::Done
+            }
         }
     }
 
@@ -124,17 +145,19 @@ impl State {
     }
 
     fn set_ca(&mut self, ca: &MeshCa, key: Option<&Arc<CaKey>>, expected: Index, changes: &mut Changes) -> Outcome {
-        let old = self.mesh_ca();
-        if expected != old.map_or(Index(0), |old| old.modify_index) {
+        if expected != self.mesh_ca().map_or(Index(0), |old| old.modify_index) {
             return Outcome::Mismatch;
         }
+        self.replace_ca(ca, key, changes);
+        Outcome::Done
+    }
 
-        let create_index = old.map_or(self.index, |old| old.create_index);
+    fn replace_ca(&mut self, ca: &MeshCa, key: Option<&Arc<CaKey>>, changes: &mut Changes) {
+        let create_index = self.mesh_ca().map_or(self.index, |old| old.create_index);
         let row = MeshCa { create_index, modify_index: self.index, ..ca.clone() };
         self.change(Row::Mesh(MeshRow::Ca(Arc::new(row))), changes);
         if let Some(key) = key {
             self.mesh.key = Some(key.clone());
         }
-        Outcome::Done
     }
 }

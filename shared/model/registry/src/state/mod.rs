@@ -88,7 +88,7 @@ pub use self::{
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},
     mesh::MeshRow,
-    parts::{CommonPart, NodePart, Part, ServicePart},
+    parts::{CommonPart, NodePart, Part, ProxiesPart, ServicePart},
     protection::{Protected, Protection},
     queries::template::{PlaceholderError, TemplateError, check as check_template},
     queries::{IsTemplate, MAX_QUERY_NAME_BYTES},

@@ -11,6 +11,7 @@ use crate::model::{Check, Index, Key, Node, Service};
 pub enum Part {
     Service(ServicePart),
     Node(NodePart),
+    Proxies(ProxiesPart),
     Common(CommonPart),
 }
 
@@ -48,6 +49,17 @@ pub struct NodePart {
     pub removed_checks: Vec<Key>,
 }
 
+/// The names of the services whose instances are the proxies of a service. These are copied like any other service.
+#[derive(Clone, Debug)]
+pub struct ProxiesPart {
+    /// The folded name of the service behind them.
+    pub key: Key,
+    /// Whether the part starts a copy. The names are always complete.
+    pub is_whole: bool,
+    /// Each with the number of its instances that are such proxies.
+    pub names: Vec<(Key, usize)>,
+}
+
 /// Changes of the common tables, which every node has (see `tables`).
 #[derive(Clone, Debug)]
 pub struct CommonPart {
@@ -63,6 +75,7 @@ impl Part {
         match self {
             Self::Service(part) => Some(Topic::Service(part.key.clone())),
             Self::Node(part) => Some(Topic::Node(part.key.clone())),
+            Self::Proxies(part) => Some(Topic::Proxies(part.key.clone())),
             Self::Common(_) => None,
         }
     }
@@ -72,6 +85,7 @@ impl Part {
         match self {
             Self::Service(part) => part.is_whole,
             Self::Node(part) => part.is_whole,
+            Self::Proxies(part) => part.is_whole,
             Self::Common(part) => part.is_whole,
         }
     }
@@ -87,23 +101,29 @@ impl Instance {
 impl Topic {
     /// Whether a partial state can have this topic without others of its kind.
     pub fn can_be_copied(&self) -> bool {
-        matches!(self, Self::Service(_) | Self::Node(_))
+        matches!(self, Self::Service(_) | Self::Node(_) | Self::Proxies(_))
     }
 }
 
 impl State {
+    /// Whether the servers of this state send the topic. Those of a cluster without a mesh may not know lists of proxies.
+    pub fn can_copy(&self, topic: &Topic) -> bool {
+        topic.can_be_copied() && (self.mesh_ca().is_some() || !matches!(topic, Topic::Proxies(_)))
+    }
+
     /// Whether no restore lies between an earlier state and this one. Only then do equal indexes mean equal rows.
     pub fn continues(&self, earlier: &Self) -> bool {
         earlier.indexes.restored == self.indexes.restored
     }
 
-    /// The changes of a service or a node since an earlier state, or its whole content. `None` if nothing has
+    /// The changes of a topic that can be copied since an earlier state, or its whole content. `None` if nothing has
     /// changed, and for other topics.
     pub fn part(&self, topic: &Topic, since: Option<&Self>) -> Option<Part> {
         let since = since.filter(|since| self.continues(since));
         match topic {
             Topic::Service(key) => self.service_part(key, since).map(Part::Service),
             Topic::Node(key) => self.node_part(key, since).map(Part::Node),
+            Topic::Proxies(key) => self.proxies_part(key, since).map(Part::Proxies),
             _ => None,
         }
     }
@@ -133,6 +153,14 @@ impl State {
         let node = entry.map(|entry| (entry.node.clone(), entry.index));
         let is_whole = since.is_none();
         Some(NodePart { key: key.clone(), node, is_whole, services, checks, removed_services, removed_checks })
+    }
+
+    fn proxies_part(&self, key: &Key, since: Option<&Self>) -> Option<ProxiesPart> {
+        if since.is_some_and(|since| since.proxy_counts(key).eq(self.proxy_counts(key))) {
+            return None;
+        }
+        let names = self.proxy_counts(key).map(|(name, count)| (name.clone(), count)).collect();
+        Some(ProxiesPart { key: key.clone(), is_whole: since.is_none(), names })
     }
 
     /// The changes of the common tables since an earlier state, or all their rows. `None` if nothing has

@@ -24,13 +24,14 @@ impl State {
     }
 
     /// The names of the services whose instances are its proxies.
-    fn proxy_names<'a>(&'a self, service: &'a Key) -> impl Iterator<Item = &'a Key> {
-        let from = (service.clone(), Key::default());
-        self.proxies
-            .range(from..)
-            .map(|(names, _)| names)
-            .take_while(move |(of, _)| of == service)
-            .map(|(_, name)| name)
+    pub(super) fn proxy_names<'a>(&'a self, service: &'a Key) -> impl Iterator<Item = &'a Key> {
+        self.proxy_counts(service).map(|(name, _)| name)
+    }
+
+    /// These names, each with the number of its instances that are such proxies.
+    pub(super) fn proxy_counts<'a>(&'a self, service: &'a Key) -> impl Iterator<Item = (&'a Key, usize)> {
+        let rest = self.proxies.range((service.clone(), Key::default())..);
+        rest.take_while(move |((of, _), _)| of == service).map(|((_, name), count)| (name, *count))
     }
 
     /// Whether a service has proxies.

@@ -38,7 +38,9 @@ impl UseMarks {
             return Vec::new();
         }
         let services = state.names.keys().cloned().map(Topic::Service);
-        let topics = services.chain(state.nodes.keys().cloned().map(Topic::Node));
+        let proxies = state.proxies.keys().map(|(service, _)| Topic::Proxies(service.clone()));
+        let nodes = state.nodes.keys().cloned().map(Topic::Node);
+        let topics = services.chain(nodes).chain(proxies.filter(|topic| state.can_copy(topic)));
         let is_used = |topic: &Topic| {
             let (word, bit) = mark_position(topic);
             marks[word] & bit != 0

@@ -445,7 +445,7 @@ impl Reader {
             if let Some(state) = covering() {
                 return state;
             }
-            self.shared.demand.add_topic(topic);
+            self.request_copy(topic);
             next.await;
         }
     }
@@ -453,12 +453,14 @@ impl Reader {
     /// Requests a copy of a service or a node without waiting for it.
     pub fn request_copy(&self, topic: &Topic) {
         self.shared.demand.add_topic(topic);
+        self.load().further_topics(topic).for_each(|further| self.shared.demand.add_topic(&further));
     }
 
     /// Requests a copy of a service or a node that a server has just answered for. It is made a little later, together
     /// with others.
     pub fn request_copy_later(&self, topic: &Topic) {
         self.shared.demand.add_topic_for_later(topic);
+        self.load().further_topics(topic).for_each(|further| self.shared.demand.add_topic_for_later(&further));
     }
 
     /// Requires the whole registry, even on a node that usually copies only a part, until the returned value is
@@ -493,9 +495,10 @@ impl Reader {
         self.shared.subscribers.lock().contains_key(topic)
     }
 
-    /// The services and nodes with subscribers.
+    /// The topics with subscribers that can be copied.
     pub fn copies_waited_for(&self) -> Vec<Topic> {
-        self.shared.subscribers.lock().keys().filter(|topic| topic.can_be_copied()).cloned().collect()
+        let state = self.load();
+        self.shared.subscribers.lock().keys().filter(|topic| state.can_copy(topic)).cloned().collect()
     }
 
     /// The highest index for which a caller of [`Reader::reach`] waits, or 0.

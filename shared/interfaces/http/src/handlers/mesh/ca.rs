@@ -11,7 +11,7 @@ use lictor_registry::{
 use serde_json::Value;
 use smol_str::SmolStr;
 
-use super::{invalid, json_body, off};
+use super::{invalid, json_body, off, require_primary};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -46,7 +46,7 @@ async fn read_ca(
 }
 
 pub(crate) async fn set_configuration(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.require_local_datacenter(request)?;
+    require_primary(context, request)?;
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
@@ -56,7 +56,7 @@ pub(crate) async fn set_configuration(context: &Context, request: &Request) -> R
 }
 
 pub(crate) async fn rotate(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    context.require_local_datacenter(request)?;
+    require_primary(context, request)?;
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
@@ -92,7 +92,7 @@ async fn change(
     })?;
     let root_id = match &command {
         MeshCommand::SetCa { ca, .. } => ca.active.id.clone(),
-        MeshCommand::SetEntry { .. } => SmolStr::default(),
+        MeshCommand::SetEntry { .. } | MeshCommand::Copy { .. } => SmolStr::default(),
     };
 
     match context.propose(request, Command::Mesh(command)).await?.outcome {

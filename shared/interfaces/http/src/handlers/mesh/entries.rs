@@ -10,7 +10,7 @@ use lictor_registry::{
     state::{State, Topic},
 };
 
-use super::{invalid, json_body};
+use super::{invalid, json_body, require_primary};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -71,7 +71,7 @@ pub(crate) async fn put(context: &Context, request: &Request) -> Result<Answer, 
         let problem = "Config entries are not supported, because there is no service mesh: nothing was written";
         return Err(Failure::Rejected(problem.into()));
     }
-    context.require_local_datacenter(request)?;
+    require_primary(context, request)?;
     let NewEntry { id, content } = decode(&json_body(request)?, Strictness::Body).map_err(invalid)?;
     let command = MeshCommand::SetEntry { id, content: Some(content), expected: expected_index(request)? };
     context.write(request, Command::Mesh(command)).await
@@ -84,7 +84,7 @@ pub(crate) async fn delete(context: &Context, request: &Request) -> Result<Answe
     if !is_on(context).await? {
         return Ok(deleted);
     }
-    context.require_local_datacenter(request)?;
+    require_primary(context, request)?;
     if name.is_empty() {
         return Err(Failure::BadRequest("Must provide both a kind and name to delete".into()));
     }

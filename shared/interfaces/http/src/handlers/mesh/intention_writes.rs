@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use super::{
     intentions::{find_by_id, not_found, requested_id},
-    invalid, json_body, service_parameter,
+    invalid, json_body, require_primary, service_parameter,
 };
 use crate::{Context, Failure, answer::Answer, json::mesh::IntentionIdRow, route::Request};
 
@@ -104,7 +104,7 @@ pub(crate) async fn delete_by_id(context: &Context, request: &Request) -> Result
 }
 
 async fn destination_of(context: &Context, request: &Request, id: Uuid) -> Result<SmolStr, Failure> {
-    context.require_local_datacenter(request)?;
+    require_primary(context, request)?;
     context.reads.require(Mode::Leader).await?;
     Ok(find_by_id(&context.reader.load(), id, &request.caller.rights)?.destination().into())
 }
@@ -136,7 +136,7 @@ async fn edit(
     destination: &str,
     change: impl Fn(&mut Sources) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    context.require_local_datacenter(request)?;
+    require_primary(context, request)?;
     // The servers check this too, but the errors of `change` tell about the entry.
     let new_id = EntryId::new(EntryKind::ServiceIntentions, destination);
     request.caller.rights.require_entry(Level::Write, &new_id)?;

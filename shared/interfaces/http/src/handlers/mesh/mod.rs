@@ -15,7 +15,11 @@ use lictor_base::error_phrases::MESH_OFF;
 use lictor_registry::fields::DefinitionError;
 use serde_json::Value;
 
-use crate::{Context, Failure, answer::Answer, route::Request};
+use crate::{
+    Context, Failure,
+    answer::Answer,
+    route::{Origin, Request},
+};
 
 /// The paths whose endpoints exist only while the mesh is on. Each has an endpoint for all other paths below it.
 pub(crate) const STEMS: [&str; 2] = ["/v1/connect/", "/v1/agent/connect/"];
@@ -57,6 +61,16 @@ pub(crate) async fn discovery_chain(context: &Context, _: &Request) -> Result<An
         return Err(off());
     }
     Err(Failure::Rejected("Discovery chains are not supported, because the mesh works at layer 4".into()))
+}
+
+/// Fails if a change of the mesh belongs to another datacenter, which causes the request to be forwarded there.
+fn require_primary(context: &Context, request: &Request) -> Result<(), Failure> {
+    match context.reader.load().mesh_ca() {
+        Some(ca) if ca.is_copy() => Err(Failure::OtherDatacenter(ca.primary.to_string())),
+        // Its `?dc=` may name the datacenter that has forwarded it.
+        _ if request.origin == Origin::OtherDatacenter => Ok(()),
+        _ => context.require_local_datacenter(request),
+    }
 }
 
 fn off() -> Failure {

@@ -1,0 +1,103 @@
+//! Proposes the commands that the mesh needs from a leader. In a further datacenter, it also keeps the `copier` running.
+
+mod copier;
+
+use lictor_base::time::Time;
+use lictor_doctor::{Symptom, SymptomKind};
+use lictor_reads::awaits_restore;
+use lictor_registry::{
+    command::{Command, MeshCommand},
+    model::Index,
+};
+use tokio::sync::watch;
+use tokio_util::sync::DropGuard;
+
+use self::copier::Copier;
+use super::Duties;
+use crate::mesh::duties;
+
+/// What a server carries from one pass to the next.
+#[derive(Default)]
+pub(super) struct MeshProgress {
+    /// The last restore before this process has written the config entries of its files. It writes them once for each.
+    entries_written_after: Option<Index>,
+    copier: Option<RunningCopier>,
+}
+
+struct RunningCopier {
+    symptom: watch::Receiver<Option<Symptom>>,
+    _stop: DropGuard,
+}
+
+impl MeshProgress {
+    pub fn stop_leading(&mut self) {
+        self.copier = None;
+    }
+}
+
+impl Duties {
+    pub(super) async fn update_mesh(&self, progress: &mut MeshProgress) {
+        let state = self.reader.base();
+        let switch = self.mesh.as_ref();
+        // A root would let this cluster decide about calls without the intentions of its predecessor.
+        if awaits_restore(self.expected_cluster, &state) {
+            return;
+        }
+
+        let settings = &self.acl.settings;
+        let primary = if settings.has_other_primary() { settings.primary_datacenter.as_str() } else { "" };
+        if !primary.is_empty() && duties::is_on(&state, switch.is_some()) {
+            progress.copier.get_or_insert_with(|| self.start_copier());
+        }
+        let of_copier = progress.copier.as_ref().and_then(|copier| copier.symptom.borrow().clone());
+        let symptoms = [duties::symptom(&state, switch, Time::now()), duties::unadopted_symptom(&state), of_copier];
+        self.notices.set(SymptomKind::Mesh, symptoms.into_iter().flatten());
+
+        let mut commands = match duties::commands(&state, switch, primary, Time::now()) {
+            Ok(commands) => commands,
+            Err(error) => return tracing::error!(%error, "cannot make a root for the mesh"),
+        };
+        let are_entries_due = primary.is_empty() && progress.entries_written_after != Some(state.restored());
+        if let Some(switch) = switch.filter(|_| are_entries_due && state.mesh_ca().is_some()) {
+            commands.extend(duties::missing_entries(&state, switch));
+        }
+
+        for command in commands {
+            match self.raft.propose(Command::Mesh(command.clone())).await {
+                Ok(written) if written.outcome.is_done() => log(&command),
+                Ok(_) => {}
+                Err(error) => return tracing::debug!(%error, "cannot update the mesh; retrying"),
+            }
+        }
+        if self.reader.base().mesh_ca().is_some() {
+            progress.entries_written_after = Some(state.restored());
+        }
+    }
+
+    fn start_copier(&self) -> RunningCopier {
+        let (sender, symptom) = watch::channel(None);
+        let copier = Copier {
+            backend: self.backend.clone(),
+            raft: self.raft.clone(),
+            reader: self.reader.clone(),
+            authority: self.authority.clone(),
+            setup_token: self.acl.replication_setup.clone(),
+            switch: self.mesh.clone(),
+            symptom: sender,
+        };
+        let stop = self.tasks.stopping().child_token();
+        let running = stop.clone().run_until_cancelled_owned(copier.run());
+        self.tasks.spawn_short(async move { running.await.unwrap_or_default() });
+        RunningCopier { symptom, _stop: stop.drop_guard() }
+    }
+}
+
+fn log(command: &MeshCommand) {
+    match command {
+        MeshCommand::SetCa { ca, key: Some(_), .. } => tracing::info!(root = %ca.active.id, "the mesh has a new key"),
+        MeshCommand::SetCa { .. } | MeshCommand::Copy { .. } => {}
+        MeshCommand::SetEntry { id, .. } => {
+            tracing::info!(kind = id.kind.as_str(), name = %id.name, "wrote a missing entry of config_entries.bootstrap");
+        }
+    }
+}
