@@ -71,6 +71,9 @@ test_tools() {
     { ssh -V && PATH=$PATH:/usr/sbin command -v dropbear; } >/dev/null 2>&1 || missing+=(openssh-client dropbear-bin)
     PATH=$PATH:/usr/sbin command -v nginx >/dev/null || missing+=(nginx-light)
     PATH=$PATH:/usr/sbin command -v dnsmasq >/dev/null || missing+=(dnsmasq-base)
+    # Nomad's bridge networks.
+    PATH=$PATH:/usr/sbin command -v iptables >/dev/null || missing+=(iptables)
+    [ -x /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
     # The tests of the web UI drive a real browser.
     { chromium --version && chromedriver --version; } >/dev/null 2>&1 || missing+=(chromium chromium-driver)
     command -v patroni >/dev/null || missing+=(patroni postgresql python3-consul)
@@ -98,12 +101,8 @@ test_tools() {
 
 # What `tests/kubernetes/on-a-node` needs in addition to `test_tools`. Only the tier `release` runs it.
 kubernetes_node_tools() {
-    local missing=()
     # Docker may have installed its own containerd and runc.
-    command -v containerd >/dev/null || missing+=(containerd runc)
-    PATH=$PATH:/usr/sbin command -v iptables >/dev/null || missing+=(iptables)
-    [ -x /usr/lib/cni/bridge ] || missing+=(containernetworking-plugins)
-    [ ${#missing[@]} = 0 ] || debian_packages "${missing[@]}"
+    command -v containerd >/dev/null || debian_packages containerd runc
     command -v coredns >/dev/null || conda_package coredns=$COREDNS
 }
 
