@@ -3,6 +3,8 @@
 mod agent_proxy;
 mod authority;
 mod commands;
+mod datacenters;
+mod envoy;
 mod intentions;
 mod outages;
 mod proxy;

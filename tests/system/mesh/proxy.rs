@@ -15,6 +15,7 @@ use super::{
 pub(super) enum Runner {
     Command,
     Agent,
+    Envoy,
 }
 
 /// `web` and `cron` on the first host have `db` on the second as their upstream. Only `web` is allowed.
@@ -32,9 +33,13 @@ pub(super) struct Scene {
 }
 
 impl Scene {
+    /// The callers' host has a partial copy.
     pub fn start(runner: Runner) -> Self {
         let cluster = cluster_with(1, 2, |mut agent| {
             agent.set_environment(&[("LICTOR_SHORT_LEAVES", "1".into())]);
+            if agent.name == "sidecar-1" {
+                agent = agent.argument(r#"-hcl=catalog_copy { mode = "used" }"#);
+            }
             match runner == Runner::Agent && !agent.name.starts_with("server") {
                 true => agent.argument(r#"-hcl=mesh { proxy_for = ["web", "cron", "DB"] }"#),
                 false => agent,
@@ -56,10 +61,13 @@ impl Scene {
     }
 
     fn start_proxies(&mut self) {
-        if self.runner == Runner::Command {
+        if self.runner != Runner::Agent {
             let [caller, callee] = &self.cluster.sidecars[..] else { unreachable!() };
             let services = [(caller, "web"), (caller, "cron"), (callee, "db")].into_iter().zip(self.tokens);
-            let proxy = |((agent, name), token)| start(agent, token, name, &["-sidecar-for", name]);
+            let proxy = |((agent, name), token)| match self.runner {
+                Runner::Envoy => envoy::start(agent, token, name),
+                _ => start(agent, token, name, &["-sidecar-for", name]),
+            };
             self.processes = services.map(proxy).collect();
         }
     }
@@ -70,6 +78,13 @@ impl Scene {
 
     /// Checks that the proxy of `db` has refused `cron`, which has a certificate and knows the instance.
     fn assert_cron_is_denied(&self) {
+        if self.runner == Runner::Envoy {
+            let host = &self.cluster.sidecars[0];
+            let leaf = Leaf::read(&with_token(host, self.tokens[1]), "cron").unwrap();
+            let answer = dial(self.public_port, &leaf, &Roots::read(host).unwrap());
+            return assert!(answer.as_ref().is_err_and(|error| error.starts_with("closed")), "{answer:?}");
+        }
+
         let before = self.db.connections();
         let log = || self.processes.last().map_or_else(|| self.cluster.sidecars[1].log(), Process::output);
         let denials = || log().lines().filter(|line| line.contains("svc/cron") && line.contains("denied")).count();
@@ -144,7 +159,7 @@ fn command(agent: &Agent, token: &str, flags: &[&str]) -> Command {
     command
 }
 
-fn start(agent: &Agent, token: &str, name: &str, flags: &[&str]) -> Process {
+pub(super) fn start(agent: &Agent, token: &str, name: &str, flags: &[&str]) -> Process {
     Process::start(&format!("proxy-{name}"), agent.directory(), &mut command(agent, token, flags))
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use lictor_tests::{agent::Agent, cluster::Cluster, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, doctor, source, wait};
 use serde_json::json;
 
 use super::{
@@ -70,6 +70,42 @@ fn the_present_roots_stay_and_removed_denials_are_named() {
     wait_for_decision(server, "cron", "db", false);
     assert_eq!(root_ids(server), [root]);
     roots.verify(&new_leaf(server, "second")).unwrap();
+}
+
+#[test]
+fn the_mesh_of_consul_continues_only_while_the_mesh_is_on() {
+    let archive = fs::read(source::root().join("shared/archive/src/consul/tests/consul-1.10.12.snap")).unwrap();
+    let mut cluster = Cluster::init_with(&lictor_tests::binary::path("lictor"), 1, 1, Agent::with_config_directory);
+    restore(&cluster, &archive);
+    let server = &mut cluster.servers[0];
+    server.terminate();
+    server.write_file("mesh.hcl", "mesh { enabled = true }");
+    server.start();
+    doctor::wait_for(server, &[("warning", "Intentions of Consul have no effect")]);
+    let own_root = wait_for_root(&cluster);
+    let server = &cluster.servers[0];
+    assert_eq!(server.http().json("/v1/connect/intentions").unwrap(), json!([]));
+
+    restore(&cluster, &archive);
+    doctor::wait_for_none(server, "Intentions of Consul");
+    let root = wait_for_root(&cluster);
+    assert_ne!(root, own_root);
+    assert_eq!(server.http().json("/v1/connect/intentions").unwrap().as_array().unwrap().len(), 1);
+    let roots = Roots::read(server).unwrap();
+    for agent in cluster.agents() {
+        roots.verify(&new_leaf(agent, "web")).unwrap();
+        assert_eq!(root_ids(agent), [root.as_str()], "Consul's key signs");
+    }
+
+    // Only the way back has the key.
+    let for_consul = server.http().require("GET", "/v1/snapshot?format=consul", b"").unwrap().body;
+    let own = save(server);
+    for (archive, roots) in [(for_consul, 1), (own, 2)] {
+        let other = super::cluster(1, 0);
+        restore(&other, &archive);
+        new_leaf(&other.servers[0], "web");
+        assert_eq!(root_ids(&other.servers[0]).len(), roots);
+    }
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The mesh lets no denied call in, and allowed calls outlast rotations of the root and outages of the servers.
 //!
 //! An intention lets every service call `guarded`, so each denial depends on a row of its own. Every agent is asked to authorize
-//! callers, and every sidecar is the proxy of `guarded` and of two callers. The application runs in this process.
+//! callers, and every sidecar is the proxy of `guarded` and of two callers. The application runs in this process. Each datacenter has
+//! its own callers, and all have the intentions of the first.
 
 use std::{
     collections::BTreeSet,
@@ -218,7 +219,7 @@ impl Workload for Mesh {
     }
 
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
-        let agents: Vec<&Node> = installation.agents(0).into_iter().map(|at| &installation.nodes[at]).collect();
+        let agents: Vec<&Node> = installation.select(|_| true).into_iter().map(|at| &installation.nodes[at]).collect();
         let sidecars = || agents.iter().filter(|node| !node.is_server);
         let violated =
             |node: &Node, error: String| Oracle::Mesh.violated(format!("{} without any fault: {error}", node.name));

@@ -142,6 +142,8 @@ impl Seen {
                 .flat_map(|instance| instance.checks.iter())
                 .for_each(|check| self.add("check", json!(check))),
             Part::Node(part) => part.checks.into_iter().for_each(|check| self.add_row(Row::Check(check))),
+            // It has only names of services.
+            Part::Proxies(_) => {}
             Part::Common(part) => part.rows.into_iter().for_each(|row| self.add_row(row)),
         }
     }

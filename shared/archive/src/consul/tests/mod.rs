@@ -19,8 +19,8 @@ use crate::{
     write::sum_of,
 };
 
-const CONSUL_1_8: &[u8] = include_bytes!("consul-1.8.7.snap");
-const CONSUL_1_10: &[u8] = include_bytes!("consul-1.10.12.snap");
+pub const CONSUL_1_8: &[u8] = include_bytes!("consul-1.8.7.snap");
+pub const CONSUL_1_10: &[u8] = include_bytes!("consul-1.10.12.snap");
 
 fn load(archive: &[u8]) -> Result<(StateWithKeys, UnusedRecords), ArchiveError> {
     let mut loader = Loader::default();

@@ -132,6 +132,37 @@ proptest! {
     }
 }
 
+proptest! {
+    #[test]
+    fn copied_proxies_are_those_of_the_whole_state(commands in prop::collection::vec((any_command(), any::<bool>()), 1..80)) {
+        let proxies = Topic::Proxies(Key::new("web"));
+        let mut whole = StateWithKeys::default();
+        let mut sent = whole.clone();
+        let mut copy = whole.restricted_to([Topic::Service(Key::new("web")), proxies.clone()]);
+        for (command, is_received) in commands {
+            let index = Index(whole.index().0 + 1);
+            whole.apply(index, Time(index.0), &command);
+            if !is_received {
+                continue;
+            }
+
+            let before = format!("{:?}", copy.connect_instances("web"));
+            let changes: Vec<_> = copy.copied_topics().filter_map(|topic| whole.part(topic, Some(&sent))).collect();
+            let mut touched = copy.absorb_parts(&changes, whole.position(), whole.indexes());
+            sent = whole.clone();
+            let lacking: Vec<_> = copy.further_topics(&proxies).filter(|topic| copy.lacks(topic)).collect();
+            prop_assert_eq!(copy.covers(&proxies), lacking.is_empty());
+
+            let added: Vec<_> = lacking.iter().filter_map(|topic| whole.part(topic, None)).collect();
+            touched.extend(copy.absorb_parts(&added, whole.position(), whole.indexes()));
+            let after = format!("{:?}", copy.connect_instances("web"));
+            prop_assert_eq!(&after, &format!("{:?}", whole.connect_instances("web")));
+            prop_assert_eq!(copy.index_of(&proxies), whole.index_of(&proxies));
+            prop_assert!(before == after || touched.contains(&proxies) || touched.contains(&Topic::Service(Key::new("web"))));
+        }
+    }
+}
+
 #[test]
 fn used_topics_are_marked_once() {
     let topic = Topic::Service(Key::new("web"));

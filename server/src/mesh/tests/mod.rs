@@ -1,5 +1,7 @@
 //! The CA through its life, with certificates that a TLS library verifies.
 
+mod copy;
+
 use std::time::Duration;
 
 use lictor_config::MeshSwitch;
@@ -21,21 +23,23 @@ const DAY_MS: u64 = 24 * 3_600_000;
 struct Cluster {
     state: StateWithKeys,
     switch: MeshSwitch,
+    /// Empty in the primary datacenter.
+    primary: &'static str,
 }
 
 impl Cluster {
-    fn at_level(level: ClusterLevel, ca: CaSettings) -> Self {
+    fn at_level(level: ClusterLevel, ca: CaSettings, primary: &'static str) -> Self {
         let id = EntryId::new(EntryKind::ServiceIntentions, "*");
         let entries = vec![NewEntry { id, content: r#"{"Sources":[{"Name":"*","Action":"deny"}]}"#.into() }];
         let switch = MeshSwitch { ca, entries, default_policy: DefaultPolicy::default() };
-        let mut cluster = Self { state: StateWithKeys::default(), switch };
+        let mut cluster = Self { state: StateWithKeys::default(), switch, primary };
         cluster.apply(&Command::RaiseLevel(LevelRise::without_archive(level).into()));
         cluster.pass(Time::now());
         cluster
     }
 
     fn new(ca: CaSettings) -> Self {
-        Self::at_level(ClusterLevel::V5, ca)
+        Self::at_level(ClusterLevel::V5, ca, "")
     }
 
     fn apply(&mut self, command: &Command) {
@@ -43,7 +47,7 @@ impl Cluster {
     }
 
     fn pass(&mut self, now: Time) -> usize {
-        let commands = duties::commands(&self.state, Some(&self.switch), "", now).unwrap();
+        let commands = duties::commands(&self.state, Some(&self.switch), self.primary, now).unwrap();
         commands.iter().for_each(|command| self.apply(&Command::Mesh(command.clone())));
         commands.len()
     }
@@ -96,7 +100,7 @@ fn with_key(pem: impl Into<smol_str::SmolStr>) -> CaSettings {
 
 #[test]
 fn the_first_root_waits_for_the_level_and_follows_the_entries() {
-    let held = Cluster::at_level(ClusterLevel::V4, CaSettings::default());
+    let held = Cluster::at_level(ClusterLevel::V4, CaSettings::default(), "");
     assert!(held.state.mesh_ca().is_none() && duties::symptom(&held.state, Some(&held.switch), Time::now()).is_some());
 
     let mut cluster = Cluster::new(CaSettings::default());
