@@ -242,6 +242,9 @@ pub struct ConfigSource {
     /// An empty message: this stream.
     #[prost(message, optional, tag = "3")]
     pub ads: ::core::option::Option<Empty>,
+    /// How long a client waits for the first response; 15 seconds by default.
+    #[prost(message, optional, tag = "4")]
+    pub initial_fetch_timeout: ::core::option::Option<Duration>,
     /// 2: version 3.
     #[prost(int32, tag = "6")]
     pub resource_api_version: i32,

@@ -18,7 +18,7 @@ use lictor_archive::{
     ArchiveError, Manifest, UnusedRecords,
     consul::{
         self,
-        mesh::{Import, Imported},
+        mesh::{Import, Imported, LossKind},
     },
     read,
 };
@@ -149,7 +149,9 @@ impl ArchiveService {
         }
 
         found.extend(summary.rows.report_removals(&present));
-        for loss in summary.consul_mesh.iter().flat_map(|mesh| &mesh.losses) {
+        let is_copy = present.mesh_ca().is_some_and(|ca| ca.is_copy());
+        let losses = summary.consul_mesh.iter().flat_map(|mesh| &mesh.losses);
+        for loss in losses.filter(|loss| !is_copy || loss.kind != LossKind::Secondary) {
             tracing::warn!(snapshot = %manifest.id, reason = %loss, "restore changes the mesh of Consul");
             found.push(warnings::shortened(loss));
         }

@@ -65,6 +65,7 @@ async fn report_omissions(state: Arc<StateWithKeys>) -> Result<Vec<String>, AskE
             Omission::Thresholds(_)
             | Omission::TagsAndExpectations(_)
             | Omission::Drains(_)
+            | Omission::Mesh(_)
             | Omission::Definitions(_) => {
                 tracing::warn!(reason = %omission, "snapshot for Consul omits fields");
             }

@@ -13,15 +13,17 @@ use lictor_mesh::{
 };
 use lictor_registry::model::{Intermediate, MeshCa, Root};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyUsagePurpose, PublicKeyData, SanType, SerialNumber,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose,
+    SanType, SerialNumber,
 };
 use ring::digest;
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use smol_str::SmolStr;
 use time::OffsetDateTime;
 
-use super::key::SigningKey;
+use super::{
+    issuer::{self, to_pem},
+    key::SigningKey,
+};
 use crate::enrollment::authority::PublicKey;
 
 /// Tolerates clocks that are behind that of the server, in milliseconds.
@@ -46,8 +48,8 @@ pub(super) fn root(ca: &MeshCa, key: &SigningKey, former_key: Option<&SigningKey
     if let Some(former_key) = former_key {
         let (_, until) = validity(now, CROSS_SIGNATURE_LIFE);
         parameters.not_after = date(until);
-        let signed = parameters.signed_by(key, &issuer(&ca.active.certificate, former_key)?).map_err(failed)?;
-        cross_signed = Some((signed.pem().into(), until));
+        let signed = issuer::sign(&parameters, key, &ca.active.certificate, former_key)?;
+        cross_signed = Some((to_pem(&signed).into(), until));
     }
 
     Ok(Root {
@@ -81,17 +83,9 @@ pub(super) fn intermediate(
     let mut parameters = signer_parameters(ca, &name, not_before, not_after)?;
     parameters.serial_number = Some(SerialNumber::from_slice(&serial_number));
     parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    let issuer = issuer(&ca.active.certificate, root_key)?;
-    let signed = parameters.signed_by(&requested_key(public_key)?, &issuer).map_err(failed)?;
-    let id = fingerprint(signed.der());
-    Ok(Intermediate { id, root_id: ca.active.id.clone(), certificate: signed.pem().into(), not_before, not_after })
-}
-
-/// Whether a root certifies this key. Consul's roots have other key identifiers, so it compares the keys themselves.
-pub(super) fn has_key(root: &Root, key: &SigningKey) -> bool {
-    let Ok(certificate) = CertificateDer::from_pem_slice(root.certificate.as_bytes()) else { return false };
-    let anchor = webpki::anchor_from_trusted_cert(&certificate);
-    anchor.is_ok_and(|anchor| anchor.subject_public_key_info.ends_with(key.der_bytes()))
+    let signed = issuer::sign(&parameters, &requested_key(public_key)?, &ca.active.certificate, root_key)?;
+    let id = fingerprint(&signed);
+    Ok(Intermediate { id, root_id: ca.active.id.clone(), certificate: to_pem(&signed).into(), not_before, not_after })
 }
 
 /// The server builds the one name itself, and takes only the key from the request.
@@ -120,7 +114,7 @@ pub(super) fn leaf(
     parameters.is_ca = IsCa::ExplicitNoCa;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let mut chain = parameters.signed_by(&public_key, &issuer(signer, key)?).map_err(failed)?.pem();
+    let mut chain = to_pem(&issuer::sign(&parameters, &public_key, signer, key)?);
     if ca.is_copy() {
         chain.push_str(signer);
     }
@@ -188,10 +182,6 @@ fn parameters(uri: &str, not_before: Time, not_after: Time) -> Result<Certificat
     Ok(parameters)
 }
 
-fn issuer<'a>(certificate: &str, key: &'a SigningKey) -> Result<Issuer<'a, &'a SigningKey>, CaError> {
-    Issuer::from_ca_cert_pem(certificate, key).map_err(failed)
-}
-
 /// In whole seconds, as a certificate has them.
 fn validity(now: Time, life: Duration) -> (Time, Time) {
     let now_ms = now.0 / 1000 * 1000;
@@ -207,6 +197,6 @@ fn with_colons(bytes: &[u8]) -> String {
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
-fn failed(error: rcgen::Error) -> CaError {
+pub(super) fn failed(error: impl std::fmt::Display) -> CaError {
     CaError::Unavailable(format!("cannot make a certificate: {error}"))
 }

@@ -31,10 +31,10 @@ const COMMAND_BYTES: usize = MAX_PROPOSAL_BYTES / 2;
 /// The primary datacenter has been rebuilt, or has restored another mesh.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "it has another mesh than this datacenter. Restore its snapshot there. To give up the present certificates and \
-     intentions instead, set connect.ca_config.cluster_id to \"{}\" here, and restart the servers", .0
+    "it has another mesh than this datacenter. Restore the snapshot of whichever has lost or not yet restored its own. To give up \
+     the certificates and intentions here instead, set mesh.replace_with to {0:?}, and restart the servers"
 )]
-pub struct OtherMesh(uuid::Uuid);
+pub struct OtherMesh(SmolStr);
 
 /// One exchange with the primary datacenter.
 pub struct Round<'a> {
@@ -65,11 +65,9 @@ impl<'a> Round<'a> {
     /// The commands for a response, in order.
     pub fn commands(&self, copy: &MeshCopy) -> Result<Vec<MeshCommand>, OtherMesh> {
         let present = self.state.mesh_ca();
-        let is_named = |present: &MeshCa| {
-            present.id != copy.ca.id && self.switch.is_some_and(|switch| switch.ca.id == Some(copy.ca.id))
-        };
-        if present.is_some_and(|present| !present.continues(&copy.ca) && !is_named(present)) {
-            return Err(OtherMesh(copy.ca.id));
+        let is_named = self.switch.is_some_and(|switch| switch.replace_with.as_ref() == Some(&copy.ca.origin));
+        if present.is_some_and(|present| !present.continues(&copy.ca)) && !is_named {
+            return Err(OtherMesh(copy.ca.origin.clone()));
         }
 
         let mut rows = changed_entries(self.state, &copy.entries);

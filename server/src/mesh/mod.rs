@@ -1,6 +1,6 @@
 //! The servers' part of the service mesh. Every server has the CA's key in its state, so each can sign.
 //!
-//! - `key` reads and makes keys, and `certificates` makes roots, intermediates and leaves.
+//! - `key` reads and makes keys, and `certificates` makes roots, intermediates and leaves, which `issuer` signs.
 //! - `roots` turns settings and rotations into commands.
 //! - `duties` has what the leader does by itself: the first root, a root after a restore, and the end of retired ones.
 //! - `screening` validates commands before the log.
@@ -9,6 +9,7 @@
 mod certificates;
 pub mod copy;
 pub mod duties;
+mod issuer;
 mod key;
 mod roots;
 pub mod screening;

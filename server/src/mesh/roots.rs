@@ -10,7 +10,7 @@ use lictor_registry::{
 };
 use uuid::Uuid;
 
-use super::{certificates, key::SigningKey};
+use super::{certificates, issuer, key::SigningKey};
 
 /// Every peer loads all roots.
 const MAX_RETIRED_ROOTS: usize = 64;
@@ -53,7 +53,7 @@ pub(super) fn change(
     let key = match (new_key, rotation) {
         (None, None) => return Ok(command(ca, None)),
         // The key of a restored root.
-        (Some(key), None) if certificates::has_key(&ca.active, &key) => return Ok(command(ca, Some(&key))),
+        (Some(key), None) if issuer::has_key(&ca.active.certificate, &key) => return Ok(command(ca, Some(&key))),
         (Some(key), _) => key,
         (None, Some(_)) => SigningKey::generate()?,
     };
@@ -81,7 +81,7 @@ pub(super) fn change(
 /// Gives a restored mesh a key: that of the servers' files if it belongs to the active root, or else a new root.
 pub(super) fn after_restore(ca: &MeshCa, of_files: Option<&CaSettings>, now: Time) -> Result<MeshCommand, CaError> {
     let given = of_files.and_then(|settings| given_key(settings).ok().flatten());
-    match given.filter(|key| certificates::has_key(&ca.active, key)) {
+    match given.filter(|key| issuer::has_key(&ca.active.certificate, key)) {
         Some(key) => Ok(command(ca.clone(), Some(&key))),
         None => change(ca, None, &CaSettings::default(), Some(Rotation::Gradual), now),
     }

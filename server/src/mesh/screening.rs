@@ -11,7 +11,7 @@ use lictor_registry::{
     state::State,
 };
 
-use super::{certificates, key::SigningKey, original_ca_of};
+use super::{issuer, key::SigningKey, original_ca_of};
 
 /// The size limit of the CA as JSON, in bytes. It has room for all retired roots with large keys.
 const MAX_CA_BYTES: usize = 512 << 10;
@@ -58,7 +58,7 @@ fn check_ca(present: &MeshCa, ca: &MeshCa, key: Option<&CaKey>) -> Result<(), Ca
     }
 
     let Some(CaKey { key, .. }) = key else { return Ok(()) };
-    if !certificates::has_key(&ca.active, &SigningKey::parse(key)?) {
+    if !issuer::has_key(&ca.active.certificate, &SigningKey::parse(key)?) {
         return Err(CaError::Invalid("the key is not that of the root".into()));
     }
     Ok(())

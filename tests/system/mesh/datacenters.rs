@@ -12,6 +12,10 @@ fn two_datacenters() -> (Cluster, Cluster) {
     let first = cluster(1, 0);
     let second = first.add_datacenter("dc2", 1, 1);
     wait_for_same_root(&first, &second);
+    wait::until("dc2 has the tokens", LIMIT, || {
+        let report = second.servers[0].http().json("/v1/acl/replication")?;
+        wait::ensure(report["ReplicatedTokenIndex"].as_u64() > Some(0), || report.to_string())
+    });
     (first, second)
 }
 

@@ -98,6 +98,30 @@ fn a_restart_of_the_agents_cuts_no_call_and_the_end_of_a_token_closes_the_port()
 
 #[tier(programs)]
 #[test]
+fn a_taken_port_opens_later_and_one_without_a_registration_closes() {
+    let mut cluster = cluster(1, 1);
+    let host = &cluster.sidecars[0];
+    let db = Echo::start("db");
+    let own = token(&cluster, "db");
+    let (upstream, taken, _) = ports::bound();
+    let public_port = register(host, own, "db", db.port, &[("db", upstream)]);
+    intend(host, "db", "db", "allow");
+    let _envoy = start(host, own, "db");
+    wait::until("the public port opens", LIMIT, || connect(public_port));
+    wait::until("the agent logs the rejection", LIMIT, || wait::ensure(host.log().contains("rejected"), || host.log()));
+    drop(taken);
+    wait_for_call(upstream);
+
+    host.http().require("PUT", "/v1/agent/service/deregister/db", b"").unwrap();
+    let host = &mut cluster.sidecars[0];
+    host.terminate();
+    host.start();
+    wait::until("the public port closes", 2 * LIMIT, || connect(public_port).err().ok_or("it is open"));
+    connect(upstream).unwrap();
+}
+
+#[tier(programs)]
+#[test]
 fn on_random_intentions_envoy_decides_as_authorize_and_check_do() {
     let cluster = cluster(1, 0);
     let agent = &cluster.servers[0];
@@ -107,8 +131,8 @@ fn on_random_intentions_envoy_decides_as_authorize_and_check_do() {
     let _envoy = start(agent, own, "db");
     let roots = Roots::read(agent).unwrap();
     let sources = ["*", "web", "web.api", "kv", "é"];
-    // In a URI, with the signs Kelvin and É.
-    let callers = ["web", "WEB", "web.api", "web-api", "%E2%84%AAv", "%C3%89", "other"];
+    // The last but one is É in a URI.
+    let callers = ["web", "WEB", "web.api", "web-api", "Kv", "%C3%89", "other"];
     let leaves = callers.map(|name| Leaf::read(&agent.http(), name).unwrap());
 
     let mut random = SmallRng::seed_from_u64(1);

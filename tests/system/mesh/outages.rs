@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use lictor_tests::{agent::Agent, wait};
+use lictor_tests::{
+    agent::{Agent, texts},
+    wait,
+};
 use serde_json::json;
 
 use super::{
@@ -53,6 +56,40 @@ fn after_a_reboot_without_servers_allowed_calls_work_and_denied_ones_fail() {
     assert_eq!(answers, [Some("db hello".into()), None, None]);
     assert_eq!(authorized(&callee.http(), "web", "other"), Ok(false));
     assert_eq!(clients[1].1.get("/v1/agent/connect/ca/leaf/web").unwrap().status, 403);
+}
+
+#[test]
+fn a_partial_copy_lists_proxies_without_servers_and_finds_new_ones_afterwards() {
+    let mut cluster = cluster_with(1, 2, |agent| match agent.name.as_str() {
+        "sidecar-1" => agent.argument(r#"-hcl=catalog_copy { mode = "used" }"#),
+        _ => agent,
+    });
+    let register = |agent: &Agent, name: &str| {
+        let check = json!({"TTL": "1h", "Status": "passing"});
+        let proxy = json!({"Kind": "connect-proxy", "Name": name, "Port": 1, "Proxy": {"DestinationServiceName": "db"}, "Check": check});
+        wait::until("the registration", LIMIT, || agent.http().put("/v1/agent/service/register", &proxy));
+    };
+    let wait_for = |agent: &Agent, expected: &[&str]| {
+        wait::until("the proxies", LIMIT, || {
+            let found = texts(&agent.http().json("/v1/health/connect/db?passing&stale")?, "/Service/Service");
+            wait::ensure(found == expected, || format!("{found:?}"))
+        });
+    };
+    register(&cluster.sidecars[0], "here");
+    register(&cluster.sidecars[1], "there");
+    wait_for(&cluster.sidecars[0], &["here", "there"]);
+    // A blocking query is held at the copy.
+    cluster.sidecars[0].http().json("/v1/health/connect/db?index=1&stale").unwrap();
+
+    cluster.kill_servers();
+    let host = &cluster.sidecars[0];
+    for (result, expected) in [("fail", &["there"][..]), ("pass", &["here", "there"])].repeat(20) {
+        host.http().require("PUT", &format!("/v1/agent/check/{result}/service:here"), b"").unwrap();
+        wait_for(host, expected);
+    }
+    cluster.servers[0].start();
+    register(&cluster.sidecars[1], "new");
+    wait_for(&cluster.sidecars[0], &["here", "new", "there"]);
 }
 
 #[test]

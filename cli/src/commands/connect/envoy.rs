@@ -178,13 +178,12 @@ impl EnvoyFlags {
             config.clear();
         }
         let ready = self.envoy_ready_bind_address.zip(self.envoy_ready_bind_port).map(SocketAddr::from);
-        let description = describe(&agent).await;
         let bootstrap = Bootstrap {
             id,
             service: proxy.destination_service_name,
-            datacenter: description["Config"]["Datacenter"].as_str().map(str::to_owned),
+            datacenter: registration.datacenter,
             token: target::selected_token(&self.http)?,
-            agent: self.port.select(&agent, &description, &self.http.tls).await?,
+            agent: self.port.select(&agent, &self.http.tls).await?,
             admin,
             admin_log: self.admin_access_log_path.clone(),
             scrape_path: self.prometheus_scrape_path.clone(),
@@ -202,9 +201,4 @@ async fn proxy_defaults(agent: &Agent) -> anyhow::Result<ProxyDefaults> {
         return Ok(ProxyDefaults::default());
     }
     Ok(agent.decode(path, &response.body)?)
-}
-
-/// Null if the token may not read the agent, as that of a service usually may not.
-async fn describe(agent: &Agent) -> Value {
-    agent.get("/v1/agent/self").await.unwrap_or_default()
 }

@@ -180,6 +180,7 @@ impl ProxyFlags {
                 upstreams: self.upstream.iter().map(in_datacenter).collect(),
                 ..ProxySettings::default()
             },
+            ..Registration::default()
         }
     }
 }

@@ -113,7 +113,7 @@ fn a_rebuilt_primary_is_followed_only_after_its_restore_or_by_its_name() {
 
     let other = Cluster::new(CaSettings::default());
     assert!(further.commands_from(&other, Time::now()).is_err());
-    further.switch.ca.id = other.state.mesh_ca().map(|ca| ca.id);
+    further.switch.replace_with = other.state.mesh_ca().map(|ca| ca.origin.clone());
     further.follow(&other, Time::now());
     assert_eq!(further.roots(), other.roots());
 }

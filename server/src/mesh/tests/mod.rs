@@ -31,7 +31,7 @@ impl Cluster {
     fn at_level(level: ClusterLevel, ca: CaSettings, primary: &'static str) -> Self {
         let id = EntryId::new(EntryKind::ServiceIntentions, "*");
         let entries = vec![NewEntry { id, content: r#"{"Sources":[{"Name":"*","Action":"deny"}]}"#.into() }];
-        let switch = MeshSwitch { ca, entries, default_policy: DefaultPolicy::default() };
+        let switch = MeshSwitch { ca, entries, ..MeshSwitch::default() };
         let mut cluster = Self { state: StateWithKeys::default(), switch, primary };
         cluster.apply(&Command::RaiseLevel(LevelRise::without_archive(level).into()));
         cluster.pass(Time::now());
@@ -121,6 +121,25 @@ fn a_leaf_has_only_the_requested_identity() {
     assert!(matches!(cluster.sign("*"), Err(CaError::Invalid(_))));
     let request = SignRequest { service: "web".into(), public_key: vec![4; 3] };
     assert!(matches!(BuiltInCa.sign(&cluster.state, "dc1", &request), Err(CaError::Invalid(_))));
+}
+
+#[test]
+fn a_root_may_repeat_an_attribute_of_its_name() {
+    let key = KeyPair::generate().unwrap();
+    let mut parameters = rcgen::CertificateParams::default();
+    parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    parameters.distinguished_name.push(rcgen::DnType::OrganizationalUnitName, "one");
+    parameters.distinguished_name.push(rcgen::DnType::CustomDnType(vec![2, 5, 4, 11]), "two");
+    let certificate = parameters.self_signed(&key).unwrap().pem().into();
+    let root = Root { id: "given".into(), certificate, not_after: Time(Time::now().0 + DAY_MS), ..Root::default() };
+
+    let mut cluster = Cluster::new(CaSettings::default());
+    let ca = MeshCa { active: root.clone(), ..MeshCa::clone(cluster.state.mesh_ca().unwrap()) };
+    let key = SigningKey::parse(&Secret::new(key.serialize_pem())).unwrap();
+    cluster.apply(&Command::Mesh(roots::command(ca, Some(&key))));
+    assert!(verify(&cluster.sign("web").unwrap(), &root).is_some());
+    cluster.change(&CaSettings::default(), Some(Rotation::Gradual));
+    assert!(verify(&cluster.sign("web").unwrap(), &root).is_some());
 }
 
 #[test]

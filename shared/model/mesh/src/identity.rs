@@ -27,6 +27,8 @@ pub fn check_service_name(name: &str) -> Result<(), DefinitionError> {
         }
         // A query string takes this for a namespace, so the same name would be another service there.
         _ if name.starts_with("default/") => format!("{name:?} begins with a namespace (give only the name)"),
+        // It is the only other letter whose lower case is in ASCII. Envoy could not tell that it matches a `k`.
+        _ if name.contains('\u{212A}') => format!("{name:?} has the Kelvin sign (give the letter K)"),
         _ => return Ok(()),
     };
     Err(DefinitionError::invalid(problem))

@@ -29,6 +29,8 @@ pub fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(dese
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Registration {
+    /// Only in a response of the agent.
+    pub datacenter: String,
     /// Of the public port. Empty for all addresses.
     pub address: String,
     /// The public port; 0 for a proxy that only calls others.
@@ -147,7 +149,7 @@ impl Registration {
         let stored = if service.mesh.proxy.is_empty() { "{}" } else { &service.mesh.proxy };
         let destination_service_name = service.mesh.destination.to_string();
         let proxy = ProxySettings { destination_service_name, ..serde_json::from_str(stored)? };
-        Ok(Self { address: service.address.to_string(), port: service.port, proxy })
+        Ok(Self { address: service.address.to_string(), port: service.port, proxy, ..Self::default() })
     }
 }
 

@@ -10,6 +10,7 @@ use clap::Args;
 use lictor_api_client::{client::Agent, target::TlsFlags};
 use lictor_base::text_file;
 use lictor_net::outbound::{host_and_port, literal_ip};
+use lictor_terminal::warning::warn;
 use serde_json::Value;
 
 const DEFAULT_PORT: u16 = 8502;
@@ -40,10 +41,12 @@ pub struct AgentPort {
 }
 
 impl PortFlags {
-    /// `description` is that of `agent/self`, or null.
-    pub async fn select(&self, agent: &Agent, description: &Value, tls: &TlsFlags) -> anyhow::Result<AgentPort> {
-        let given = setting(self.grpc_addr.as_ref(), "CONSUL_GRPC_ADDR");
-        let address = given.unwrap_or_else(|| default_address(&agent.address(), description));
+    pub async fn select(&self, agent: &Agent, tls: &TlsFlags) -> anyhow::Result<AgentPort> {
+        let address = match setting(self.grpc_addr.as_ref(), "CONSUL_GRPC_ADDR") {
+            Some(address) => address,
+            // The token of a service usually may not read the agent.
+            None => default_address(&agent.address(), &agent.get("/v1/agent/self").await.unwrap_or_default()),
+        };
         let own_file = setting(self.grpc_ca_file.as_ref(), "CONSUL_GRPC_CACERT");
         let own_directory = setting(self.grpc_ca_path.as_ref(), "CONSUL_GRPC_CAPATH");
         let has_own_authorities = own_file.is_some() || own_directory.is_some();
@@ -59,6 +62,11 @@ impl PortFlags {
             None => (Socket::Tcp(resolve(&address).await.context("-grpc-addr")?), false),
         };
         if !has_tls {
+            if has_own_authorities {
+                warn(&format!(
+                    "Warning: Envoy reaches {address} without TLS (for TLS, begin -grpc-addr with https://)"
+                ));
+            }
             return Ok(AgentPort { socket, authorities: None });
         }
 

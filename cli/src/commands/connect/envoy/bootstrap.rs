@@ -12,15 +12,14 @@ use super::{
 
 const AGENT_CLUSTER: &str = "local_agent";
 const ADMIN_CLUSTER: &str = "self_admin";
-/// Envoy's default of 100 is too low for the expression that matches a name with signs or with letters beyond ASCII.
+/// Envoy's default of 100 is too low for the expression that matches a name with letters beyond ASCII.
 const MAX_EXPRESSION_SIZE: u32 = 1 << 20;
 
 pub struct Bootstrap {
     /// Of the proxy's registration.
     pub id: String,
     pub service: String,
-    /// `None` if the token may not read the agent.
-    pub datacenter: Option<String>,
+    pub datacenter: String,
     pub token: Option<String>,
     pub agent: AgentPort,
     pub admin: SocketAddr,

@@ -34,8 +34,8 @@ pub fn tags(bootstrap: &Bootstrap) -> anyhow::Result<Value> {
         ("consul.source.service", &bootstrap.service),
         ("consul.source.namespace", "default"),
         ("consul.source.partition", "default"),
+        ("consul.source.datacenter", &bootstrap.datacenter),
     ]);
-    fixed.extend(bootstrap.datacenter.as_deref().map(|name| ("consul.source.datacenter", name)));
     let given = match bootstrap.config.get("envoy_stats_tags") {
         None | Some(Value::Null) => &[],
         Some(Value::Array(tags)) => tags.as_slice(),

@@ -12,6 +12,7 @@ use lictor_registry::{
     model::{CaKey, ConsulRecord, Index, Lives, MeshCa, Root, Secret},
 };
 use serde_json::{Map, Value, json};
+use smol_str::SmolStr;
 
 use super::{
     LossKind,
@@ -31,6 +32,8 @@ use crate::{
 const BUILT_IN_PROVIDER: &str = "consul";
 /// The oldest form of the ID of a provider without a given key or root. Every release converts it to its own.
 const PROVIDER_ID: &str = ",";
+/// A key in the configuration, which Consul ignores. It has the IDs of the active root and of the mesh's origin.
+const ORIGIN: &str = "LictorOrigin";
 
 #[derive(Default)]
 pub struct ArchivedCa {
@@ -71,8 +74,7 @@ impl ArchivedCa {
         retired.sort_by_key(|(_, until)| *until);
         let ca = MeshCa {
             id,
-            // A later snapshot of the same Consul is another mesh only after a rotation, and then brings its root.
-            origin: active.id.0.clone(),
+            origin: self.origin(active),
             active: root(active),
             retired,
             lives,
@@ -88,7 +90,19 @@ impl ArchivedCa {
         };
         let key = self.keys.iter().find(is_of_active);
         let key = key.map(|key| CaKey { root_id: active.id.0.clone(), key: Secret::new(key.private_key.0.clone()) });
+        if key.is_none() && self.config.provider.0 == BUILT_IN_PROVIDER {
+            losses.add(LossKind::Secondary, ca.trust_domain());
+        }
         Ok(Some((ca, key)))
+    }
+
+    /// An archive with a root that Consul has made is another mesh, so a restore brings that root. One that Lictor has written is the
+    /// same mesh as before, so a restore brings back no root that was distrusted since.
+    fn origin(&self, active: &RootRow) -> SmolStr {
+        match self.config.config.0[ORIGIN].as_str().and_then(|text| text.split_once(' ')) {
+            Some((root, origin)) if root == active.id.0 => origin.into(),
+            _ => active.id.0.clone(),
+        }
     }
 
     fn lives(&self) -> Lives {
@@ -173,7 +187,9 @@ pub fn write(output: &mut Output<impl Write>, ca: &MeshCa, key: Option<&CaKey>) 
     }
 
     let [leaf, intermediate, root] = [ca.lives.leaf, ca.lives.intermediate, ca.lives.root].map(show);
-    let config = Loose(json!({"LeafCertTTL": leaf, "IntermediateCertTTL": intermediate, "RootCertTTL": root}));
+    let origin = format!("{} {}", ca.active.id, ca.origin);
+    let config =
+        Loose(json!({ORIGIN: origin, "LeafCertTTL": leaf, "IntermediateCertTTL": intermediate, "RootCertTTL": root}));
     let config = CaConfigRow {
         cluster_id: ca.id.into(),
         provider: BUILT_IN_PROVIDER.into(),

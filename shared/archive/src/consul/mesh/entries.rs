@@ -125,6 +125,7 @@ fn without_zeros(value: &Value) -> Value {
 /// Writes an entry of another kind than intentions. Its content has the names of Go's fields.
 pub fn write_defaults(output: &mut Output<impl Write>, entry: &ConfigEntry) -> io::Result<()> {
     let mut members: Map<String, Value> = serde_json::from_str(&entry.content)?;
+    members.values_mut().for_each(remove_nulls);
     members.insert("Kind".into(), entry.id.kind.as_str().into());
     members.insert("Name".into(), entry.id.name.as_str().into());
     members.insert("CreateIndex".into(), entry.create_index.0.into());
@@ -133,6 +134,21 @@ pub fn write_defaults(output: &mut Output<impl Write>, entry: &ConfigEntry) -> i
         return write(output, entry, &Nested(encode(&members)?));
     }
     write(output, entry, &members)
+}
+
+/// Consul 1.10 crashes at a null in `Config`.
+fn remove_nulls(value: &mut Value) {
+    match value {
+        Value::Object(members) => {
+            members.retain(|_, member| !member.is_null());
+            members.values_mut().for_each(remove_nulls);
+        }
+        Value::Array(items) => {
+            items.retain(|item| !item.is_null());
+            items.iter_mut().for_each(remove_nulls);
+        }
+        _ => {}
+    }
 }
 
 pub fn write(output: &mut Output<impl Write>, entry: &ConfigEntry, row: &impl Serialize) -> io::Result<()> {

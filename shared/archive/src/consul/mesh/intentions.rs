@@ -27,6 +27,8 @@ use crate::consul::{
 
 /// The key of the record by which Consul knows that its intentions are config entries.
 const FORMAT_KEY: &str = "intention-format";
+/// The description of such a denial. It also tells that from one that an operator has written since, which the way back must keep.
+const UNENFORCED: &str = "In Consul, this has rules on HTTP requests or JWTs, which Lictor cannot enforce";
 const SOURCE_TYPE: &str = "consul";
 
 /// Collects the sources of one destination.
@@ -84,9 +86,11 @@ impl Destination {
         }
 
         let mut action = Action::parse(&row.action.0).unwrap_or(Action::Deny);
+        let mut description = row.description.0;
         let has_conditions = needs_jwt || !is_zero(&row.permissions.0) || !row.sameness_group.0.is_empty();
         if has_conditions && row.action.0 != Action::Deny.as_str() {
             action = Action::Deny;
+            description = UNENFORCED.into();
             losses.add(LossKind::Denied, pair.clone());
         }
 
@@ -97,7 +101,7 @@ impl Destination {
             created_at: text(row.legacy_create_time),
             updated_at: text(row.legacy_update_time),
         });
-        let source = Source { name: row.name.0, action, description: row.description.0, legacy };
+        let source = Source { name: row.name.0, action, description, legacy };
         match self.sources.entry(Key::new(&source.name)) {
             Entry::Vacant(place) => _ = place.insert(source),
             // Names that differ only in letter case are one service here.

@@ -22,6 +22,8 @@ pub enum LossKind {
     Members,
     /// The provider of the CA.
     Provider,
+    /// The trust domain, if the archive is that of a secondary datacenter. That is no loss in a further datacenter.
+    Secondary,
     /// The IDs of roots.
     Roots,
     /// The services that are registered as gateways.
@@ -91,6 +93,10 @@ impl fmt::Display for Loss {
             LossKind::Provider => {
                 "a new root signs, which Consul's proxies do not trust, so move all hosts together. The snapshot lacks the key \
                  of this CA provider"
+            }
+            LossKind::Secondary => {
+                "only a datacenter with primary_datacenter can continue this secondary one. Elsewhere a new root signs, which \
+                 Consul's proxies do not trust"
             }
             LossKind::Roots => "these roots have a type of key that is not supported; give Consul one with P-256 first",
             LossKind::Gateways => "these gateways get no configuration",

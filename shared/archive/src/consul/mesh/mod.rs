@@ -142,9 +142,38 @@ pub fn unadopted_destinations(state: &State) -> Vec<String> {
     names
 }
 
+/// Whether the state has the records of Consul 1.9 or later.
+fn is_from_newer_consul(state: &State) -> bool {
+    state.consul_records().any(|record| intentions::marks_conversion(record))
+}
+
+/// An archive in Lictor's format has the stored roots, but neither their key nor their configuration. Consul could not sign with them.
+fn has_lost_key(state: &State) -> bool {
+    let has = |kind| state.consul_records().any(|record| record.kind == kind);
+    has(kinds::CA_ROOT) && !has(kinds::CA_CONFIG)
+}
+
+/// What `write` leaves out.
+pub(super) fn omissions(state: &State) -> Vec<String> {
+    if state.mesh_ca().is_none() {
+        return Vec::from_iter(has_lost_key(state).then(|| "the roots, whose key is lost".into()));
+    }
+    let mut names: Vec<_> =
+        unadopted_destinations(state).iter().map(|name| format!("the stored intentions to {name}")).collect();
+    // Older releases crash at a kind that they do not know.
+    if state.config_entries(EntryKind::Mesh).next().is_some() && !is_from_newer_consul(state) {
+        names.push("the config entry mesh".into());
+    }
+    names
+}
+
 /// Writes the `stored` records of Consul, and the mesh of the state in place of theirs.
 pub(super) fn write(output: &mut Output<impl Write>, state: &State, stored: &[&Arc<ConsulRecord>]) -> io::Result<()> {
-    let Some(ca) = state.mesh_ca() else { return stored.iter().try_for_each(|record| output.raw(record)) };
+    let Some(ca) = state.mesh_ca() else {
+        let has_lost_key = has_lost_key(state);
+        let mut usable = stored.iter().filter(|record| record.kind != kinds::CA_ROOT || !has_lost_key);
+        return usable.try_for_each(|record| output.raw(record));
+    };
     ca::write(output, ca, state.mesh_key().filter(|_| !ca.is_copy()).map(Arc::as_ref))?;
 
     let mut unwritten: BTreeMap<_, _> = state.all_config_entries().map(|entry| (entry.id.key(), entry)).collect();
@@ -165,13 +194,14 @@ pub(super) fn write(output: &mut Output<impl Write>, state: &State, stored: &[&A
     }
 
     // Every release restores single intentions, but one that has converted them already would not do so again.
-    let has_converted = stored.iter().any(|record| intentions::marks_conversion(record));
+    let has_converted = is_from_newer_consul(state);
     for entry in unwritten.values() {
         match entry.id.kind {
             EntryKind::ServiceIntentions if has_converted => {
                 entries::write(output, entry, &intentions::entry_row(entry))?
             }
             EntryKind::ServiceIntentions => intentions::write_rows(output, entry)?,
+            EntryKind::Mesh if !has_converted => {}
             EntryKind::ServiceDefaults | EntryKind::ProxyDefaults | EntryKind::Mesh => {
                 entries::write_defaults(output, entry)?
             }

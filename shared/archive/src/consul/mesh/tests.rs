@@ -84,6 +84,26 @@ fn the_mesh_of_a_real_archive_comes_and_goes_whole() {
 }
 
 #[test]
+fn an_archive_of_lictor_is_the_same_mesh_after_any_rotation() {
+    let (mut state, _) = restore(records_of(CONSUL_1_10));
+    let mut ca = Box::new(lictor_registry::model::MeshCa::clone(state.mesh_ca().unwrap()));
+    ca.active.id = "rotated".into();
+    let expected = ca.modify_index;
+    state.apply(Index(1001), Time(1), &Command::Mesh(MeshCommand::SetCa { ca, key: None, expected }));
+    assert!(restore(way_back(&state)).0.mesh_ca().unwrap().continues(state.mesh_ca().unwrap()));
+}
+
+#[test]
+fn roots_without_their_key_are_left_out() {
+    let mut loader = Loader::default();
+    let is_archived = |record: &Record| !matches!(record, Record::Consul(own) if own.may_have_secrets());
+    records_of(CONSUL_1_10).into_iter().filter(is_archived).for_each(|record| loader.push(record));
+    let state = loader.finish(Index(1000));
+    assert_eq!(omissions(&state), ["the roots, whose key is lost"]);
+    assert_eq!(restore(way_back(&state)).0.mesh_ca(), None);
+}
+
+#[test]
 fn intentions_that_were_restored_without_a_mesh_are_named() {
     for archive in [CONSUL_1_8, CONSUL_1_10] {
         let mut loader = Loader::default();
@@ -130,14 +150,14 @@ fn the_way_back_has_the_original_of_an_entry_until_that_changes() {
     let on_path = |name: &str| json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "web", "Permissions": [{"Action": "allow"}]}]});
     let router = json!({"Kind": "service-router", "Name": "kept"});
     let (mut state, _) = restore(with_entries(&[on_path("kept"), on_path("changed"), on_path("deleted"), router]));
-    for (name, content) in [("changed", Some(r#"{"Sources":[{"Name":"cron","Action":"allow"}]}"#)), ("deleted", None)] {
+    for (name, content) in [("changed", Some(r#"{"Sources":[{"Name":"web","Action":"deny"}]}"#)), ("deleted", None)] {
         let id = EntryId::new(EntryKind::ServiceIntentions, name);
         let command = Command::Mesh(MeshCommand::SetEntry { id, content: content.map(Into::into), expected: None });
         state.apply(Index(state.index().0 + 1), Time(1), &command);
     }
 
     let (again, losses) = restore(way_back(&state));
-    assert_eq!(rules(&again), ["cron changed allow", "web kept deny"]);
+    assert_eq!(rules(&again), ["web changed deny", "web kept deny"]);
     assert_eq!(losses, ["Denied web => kept", "Entries service-router/kept"]);
 }
 

@@ -7,7 +7,7 @@ use lictor_registry::{
     state::State,
 };
 
-use super::access;
+use super::{super::mesh, access};
 
 /// The most rows that a message names. It has to fit into an HTTP header.
 const MAX_NAMED: usize = 5;
@@ -27,6 +27,8 @@ pub enum Omission {
     Drains(Vec<String>),
     /// The definitions of the cluster's own checks. No agent would register them again.
     Definitions(Vec<String>),
+    /// Parts of the service mesh.
+    Mesh(Vec<String>),
 }
 
 /// Lists what [`write`](super::write) leaves out of this state, or writes only for Lictor.
@@ -41,8 +43,14 @@ pub fn omissions(state: &State) -> Vec<Omission> {
     let agentless = state.node_checks(AGENTLESS_NODE).filter(|check| check.runs.is_some()).map(name).collect();
 
     let drains = Omission::Drains(state.drains().map(|drain| drain.selector.service.to_string()).collect());
-    let all =
-        [Omission::Tokens(tokens), Omission::Thresholds(checks), extended, drains, Omission::Definitions(agentless)];
+    let all = [
+        Omission::Tokens(tokens),
+        Omission::Thresholds(checks),
+        extended,
+        drains,
+        Omission::Definitions(agentless),
+        Omission::Mesh(mesh::omissions(state)),
+    ];
     all.into_iter().filter(|omission| !omission.rows().is_empty()).collect()
 }
 
@@ -53,14 +61,15 @@ fn has_thresholds(check: &Check) -> bool {
 }
 
 impl Omission {
-    /// The accessor IDs of tokens, `NODE/ID` of checks, or the services of drains.
+    /// The accessor IDs of tokens, `NODE/ID` of checks, the services of drains, or parts of the mesh.
     pub fn rows(&self) -> &[String] {
         match self {
             Self::Tokens(rows)
             | Self::Thresholds(rows)
             | Self::TagsAndExpectations(rows)
             | Self::Drains(rows)
-            | Self::Definitions(rows) => rows,
+            | Self::Definitions(rows)
+            | Self::Mesh(rows) => rows,
         }
     }
 }
@@ -87,6 +96,7 @@ impl fmt::Display for Omission {
             Self::Definitions(_) => {
                 ("the definitions of ", "check", "After a restore in Consul, register their services again")
             }
+            Self::Mesh(_) => ("", "mesh record", "Set up in Consul what you still need of that"),
             Self::Drains(_) => ("", "drain", "In Consul, use `consul maint` on the hosts of these instances"),
         };
 
@@ -96,7 +106,7 @@ impl fmt::Display for Omission {
         let named = named.chain(rest).collect::<Vec<_>>().join(", ");
         let plural = if count == 1 { "" } else { "s" };
         let loss = match self {
-            Self::Tokens(_) | Self::Drains(_) => "the snapshot omits",
+            Self::Tokens(_) | Self::Drains(_) | Self::Mesh(_) => "the snapshot omits",
             Self::Thresholds(_) | Self::TagsAndExpectations(_) | Self::Definitions(_) => "Consul does not restore",
         };
         write!(formatter, "{loss} {part}{count} {noun}{plural} ({named}). {advice}")

@@ -36,6 +36,8 @@ pub struct MeshSwitch {
     /// They are written if they are missing.
     pub entries: Vec<NewEntry>,
     pub default_policy: DefaultPolicy,
+    /// The origin of a mesh that a further datacenter copies, although it has another one.
+    pub replace_with: Option<SmolStr>,
 }
 
 pub(crate) fn is_consul_key(key: &str) -> bool {
@@ -61,7 +63,8 @@ pub(crate) fn mesh(given: &Partial, acl: &AclSettings, is_server: bool) -> Resul
     }
 
     let default_policy = DefaultPolicy { allows: !acl.enabled || acl.allows_by_default, is_explicit: false };
-    let mut switch = MeshSwitch { default_policy, ..MeshSwitch::default() };
+    let mut switch =
+        MeshSwitch { default_policy, replace_with: given.mesh_replace_with.clone(), ..MeshSwitch::default() };
     for keys in &given.mesh_keys {
         let name = keys.keys().next().map_or("", String::as_str);
         let read = switch.read(Fields::of_map(keys, Strictness::File));

@@ -634,6 +634,8 @@ settings! {
         mesh_enabled: Option<bool>, "mesh.enabled", SWITCH, RESTART, OFF;
         /// The services whose `sidecar_service` this agent serves itself, in place of `lictor connect proxy`.
         mesh_proxy_for: Vec<SmolStr>, "mesh.proxy_for", TEXTS, RESTART;
+        /// Lets a further datacenter give up its mesh for that of a rebuilt primary. `lictor doctor` names the value.
+        mesh_replace_with: Option<SmolStr>, "mesh.replace_with", TEXT, RESTART, words("it keeps its own");
     }
 
     section AGENTLESS {

@@ -94,16 +94,19 @@ pub(super) async fn next_request<V: Variant>(requests: &mut Streaming<V::Request
     Ok(requests.message().await.map_err(CloseReason::Refused)?.ok_or(CloseReason::Disconnected)?.into())
 }
 
-/// Which of these kinds a request is about. Logs a rejection.
+/// Which of these kinds a request is about.
 pub(super) fn kind_of(request: &XdsRequest, kinds: &[ResourceType], client: &str) -> Option<ResourceType> {
-    let Some(kind) = kinds.iter().find(|kind| kind.url() == request.type_url) else {
+    let kind = kinds.iter().copied().find(|kind| kind.url() == request.type_url);
+    if kind.is_none() {
         tracing::debug!(client, kind = for_log(&request.type_url), "unsupported kind of resources");
-        return None;
-    };
+    }
+    kind
+}
+
+pub(super) fn log_rejection(request: &XdsRequest, kind: ResourceType, client: &str) {
     if let Some(error) = &request.error {
         warn!(client, ?kind, reason = for_log(&error.message), "a client rejected resources");
     }
-    Some(*kind)
 }
 
 /// The bytes that a stream keeps for these names.

@@ -82,7 +82,7 @@ fn time_limit(settings: ServiceSettings) -> Option<CommonHttpOptions> {
 
 /// The stream on which the client asks.
 pub(super) fn this_stream() -> ConfigSource {
-    ConfigSource { ads: Some(Empty {}), resource_api_version: V3 }
+    ConfigSource { ads: Some(Empty {}), initial_fetch_timeout: None, resource_api_version: V3 }
 }
 
 pub(super) fn tcp_address(address: String, port: u16) -> Address {

@@ -28,7 +28,7 @@ use super::{
     DiscoveryService,
     client::ClientSettings,
     cluster_name::ClusterName,
-    connection::{Connection, for_log, kind_of, memory_of, next_request},
+    connection::{Connection, for_log, kind_of, log_rejection, memory_of, next_request},
     endpoints::endpoints,
     request::{NamedResource, Update, Variant, XdsRequest},
     resources::{ResourceType, SERVICES, client_listener, cluster, proxy_listener, routes},
@@ -145,6 +145,8 @@ impl<V: Variant> Session<V> {
         }
 
         let Some(kind) = kind_of(&request, &ResourceType::ALL, &self.client.id) else { return Ok(()) };
+        log_rejection(&request, kind, &self.client.id);
+
         let is_first = self.subscriptions[kind as usize].is_none();
         let mut subscription = self.subscriptions[kind as usize].take().unwrap_or_default();
         let applied = subscription.apply(&request, is_first, |name| self.parse(name));

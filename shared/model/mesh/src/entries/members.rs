@@ -20,7 +20,7 @@ pub const SERVICE_DEFAULTS: &[Member] = &[
     ("LocalRequestTimeoutMs", Number),
     ("BalanceInboundConnections", Text),
     ("UpstreamConfig", Object(&[("Defaults", Object(UPSTREAM)), ("Overrides", List(UPSTREAM))])),
-    ("Destination", Free),
+    ("Destination", Object(&[("Addresses", Free), ("Port", Number)])),
     ("Mode", Text),
     ("MutualTLSMode", Text),
     ("TransparentProxy", Object(TRANSPARENT_PROXY)),

@@ -161,8 +161,10 @@ fn content(kind: EntryKind, fields: Fields<'_>) -> Result<SmolStr, DefinitionErr
 fn check_values(name: &str, value: &Value) -> Result<(), DefinitionError> {
     let refuse = |remedy: &str| Err(DefinitionError::invalid(format!("{name} is {value} ({remedy})")));
     match value {
-        Value::Object(_) if matches!(name, "Config" | "Meta" | "Destination") => Ok(()),
-        _ if matches!(name, "Config" | "Destination") => refuse("give an object"),
+        Value::Object(_) if matches!(name, "Config" | "Meta") => Ok(()),
+        _ if name == "Config" => refuse("give an object"),
+        Value::Array(items) if name == "Addresses" && items.iter().all(Value::is_string) => Ok(()),
+        _ if name == "Addresses" => refuse("give a list of strings"),
         Value::Object(members) => members.iter().try_for_each(|(name, value)| check_values(name, value)),
         Value::Array(items) => items.iter().try_for_each(|item| check_values(name, item)),
         Value::Number(number) if !number.is_u64() => refuse("give a positive number"),

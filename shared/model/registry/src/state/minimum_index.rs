@@ -95,7 +95,8 @@ impl State {
 
     /// Whether a topic's index is higher than that of its rows.
     fn is_raised(&self, topic: &Topic) -> bool {
-        self.index_of(topic) > self.index_of_rows(topic)
+        // The index of a list of proxies includes the floors of their services.
+        self.index_of(topic) > self.index_of_rows(topic) || self.further_topics(topic).any(|own| self.is_raised(&own))
     }
 
     /// Whether the log's changes of the `touched` topics leave the floors of `previous` as they are. The floor of a quiet

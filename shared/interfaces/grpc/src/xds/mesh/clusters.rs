@@ -6,20 +6,23 @@ use lictor_local_mesh::plan::{Application, ExposedPort, PublicPort, UpstreamPort
 use lictor_mesh::ServiceUri;
 use lictor_net::outbound::literal_ip;
 use lictor_proto::discovery::{
-    Address, Cluster, ClusterLoadAssignment, Endpoint, HealthStatus, LbEndpoint, LocalityEndpoints, Pipe,
+    Address, Cluster, ClusterLoadAssignment, ConfigSource, EdsClusterConfig, Endpoint, HealthStatus, LbEndpoint,
+    LocalityEndpoints, Pipe,
 };
 use lictor_reads::Known;
 
 use super::tls;
 use crate::xds::{
     self,
-    resources::{cluster_of_instances, http_options, tcp_address, unlimited_cluster},
+    resources::{cluster_of_instances, http_options, tcp_address, this_stream, time, unlimited_cluster},
 };
 
 pub(super) const APPLICATION: &str = "local_app";
 /// The value of `Cluster.type` for clusters whose endpoints are host names.
 const WITH_NAMES: i32 = 1;
 const ONLY_IPV4: i32 = 1;
+/// How long a new Envoy delays its ports for the instances of an upstream, whose datacenter may be down.
+const ENDPOINTS_LIMIT: Duration = Duration::from_secs(3);
 
 /// It has no endpoint for a service that only calls others.
 pub(super) fn application(port: &PublicPort) -> Cluster {
@@ -63,7 +66,12 @@ fn local(name: &str, application: Option<&Application>, connect_timeout: Duratio
 }
 
 pub(super) fn upstream(name: &str, port: &UpstreamPort, identity: &ServiceUri) -> Cluster {
-    Cluster { transport_socket: Some(tls::client(name, identity)), ..cluster_of_instances(name, port.connect_timeout) }
+    let source = ConfigSource { initial_fetch_timeout: Some(time(ENDPOINTS_LIMIT)), ..this_stream() };
+    Cluster {
+        eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(source) }),
+        transport_socket: Some(tls::client(name, identity)),
+        ..cluster_of_instances(name, port.connect_timeout)
+    }
 }
 
 pub(super) fn endpoints(cluster: &str, known: &Known) -> ClusterLoadAssignment {

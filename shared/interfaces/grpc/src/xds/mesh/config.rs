@@ -127,9 +127,10 @@ impl Config {
         self.setup = Some(setup);
     }
 
-    /// Closes all ports, and says nothing about the rest.
-    pub fn withdraw(&mut self) {
-        *self = Self { resources: [(ResourceType::Listener, Resources::new())].into(), ..Self::default() };
+    /// Closes all ports but the `kept` listeners, and says nothing about the rest.
+    pub fn withdraw<'a>(&mut self, kept: impl IntoIterator<Item = &'a String>) {
+        let listeners = kept.into_iter().map(|name| (name.clone(), None)).collect();
+        *self = Self { resources: [(ResourceType::Listener, listeners)].into(), ..Self::default() };
     }
 
     fn put_upstream(&mut self, setup: &Setup, port: &UpstreamPort) {

@@ -1,7 +1,11 @@
 //! Compares the resources of a proxy with the versions that its client has.
+//!
+//! Envoy accepts or rejects a response as a whole, although it applies what it can. So each listener has a response of its own. One that is
+//! rejected is removed, because its former version may lack a denial, and is sent again later, because its port may be free by then.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::config::{Config, KINDS, Resources};
@@ -11,18 +15,32 @@ use crate::xds::{
     subscription::{Subscription, Version},
 };
 
+/// How long a rejected listener stays removed.
+const REJECTION_PAUSE: Duration = Duration::from_secs(2);
+
 #[derive(Default)]
 pub(super) struct Delivery {
     subscriptions: BTreeMap<ResourceType, Subscription>,
+    /// The last response with each listener, by the name of that.
+    attempts: BTreeMap<String, Attempt>,
     /// The number of comparisons. Each may have other names.
     rounds: u64,
     responses: u64,
+}
+
+struct Attempt {
+    nonce: String,
+    rejected_at: Option<Instant>,
 }
 
 impl Delivery {
     /// # Errors
     /// The names are too many or too long.
     pub fn apply(&mut self, kind: ResourceType, request: &XdsRequest) -> Result<(), Status> {
+        let attempt = self.attempts.values_mut().find(|attempt| attempt.nonce == request.nonce);
+        if let Some(attempt) = attempt.filter(|_| request.error.is_some()) {
+            attempt.rejected_at = Some(Instant::now());
+        }
         let is_first = !self.subscriptions.contains_key(&kind);
         self.subscriptions.entry(kind).or_default().apply(request, is_first, |_| None)
     }
@@ -32,68 +50,105 @@ impl Delivery {
         self.subscriptions.values().flat_map(Subscription::requested)
     }
 
+    /// The names of the listeners that the client has.
+    pub fn listeners(&self) -> impl Iterator<Item = &String> {
+        self.subscriptions.get(&ResourceType::Listener).into_iter().flat_map(|listeners| listeners.items.keys())
+    }
+
     /// The responses that bring the client up to date, in order.
     pub fn updates(&mut self, config: &Config, is_incremental: bool, index: u64) -> Vec<Update> {
         // A cluster is removed after the listeners that lead to it.
-        let steps =
-            KINDS.into_iter().map(|kind| (kind, kind != ResourceType::Cluster)).chain([(ResourceType::Cluster, true)]);
+        let steps = KINDS.into_iter().map(|kind| (kind, kind != ResourceType::Cluster));
         let mut updates = Vec::new();
-        for (kind, removes) in steps {
-            let (Some(subscription), Some(resources)) = (self.subscriptions.get_mut(&kind), config.resources(kind))
-            else {
+        for (kind, removes) in steps.chain([(ResourceType::Cluster, true)]) {
+            let Some(resources) = config.resources(kind) else { continue };
+            let Some((changed, removed)) = self.compare(kind, resources, is_incremental, removes) else { continue };
+            if kind != ResourceType::Listener || !is_incremental || changed.is_empty() {
+                updates.push(self.response(kind, index, changed, removed));
                 continue;
-            };
-            self.rounds += 1;
-            subscription.expand_wildcard(self.rounds, || resources.keys().map(|name| (name.clone(), None)).collect());
-
-            // In the other variant, a response must have all clusters or listeners.
-            let needs_all = !is_incremental && matches!(kind, ResourceType::Cluster | ResourceType::Listener);
-            if needs_all && resources.values().any(Option::is_none) {
-                continue;
-            }
-            let (mut changed, removed) = changes(subscription, resources, removes || needs_all);
-            if changed.is_empty() && removed.is_empty() && !subscription.must_answer {
-                continue;
-            }
-            if needs_all {
-                changed = subscription.items.keys().filter_map(|name| named(resources, name)).collect();
             }
 
-            self.responses += 1;
-            subscription.must_answer = false;
-            subscription.nonce = self.responses.to_string();
-            let update = Update { kind, nonce: subscription.nonce.clone(), index, resources: changed, removed };
-            // A client that receives a cluster waits for its endpoints.
-            if let (ResourceType::Cluster, Some(endpoints)) =
-                (kind, self.subscriptions.get_mut(&ResourceType::Endpoints))
-            {
-                update.resources.iter().for_each(|cluster| endpoints.send_again(&cluster.name));
+            // A new listener may need the port of a removed one.
+            if !removed.is_empty() {
+                updates.push(self.response(kind, index, Vec::new(), removed));
             }
-            updates.push(update);
+            for listener in changed {
+                let name = listener.name.clone();
+                let update = self.response(kind, index, vec![listener], Vec::new());
+                self.attempts.insert(name, Attempt { nonce: update.nonce.clone(), rejected_at: None });
+                updates.push(update);
+            }
         }
         updates
     }
-}
 
-/// The resources to send, and the names to remove. The subscription counts them as sent.
-fn changes(subscription: &mut Subscription, resources: &Resources, removes: bool) -> (Vec<NamedResource>, Vec<String>) {
-    let mut removed = if removes { subscription.remove_gone() } else { Vec::new() };
-    let mut changed = Vec::new();
-    for (name, item) in subscription.items.iter_mut().filter(|(name, _)| !subscription.gone.contains(*name)) {
-        let version = match resources.get(name) {
-            Some(Some(known)) => Version::Sent(known.version),
-            Some(None) => continue,
-            None => Version::Missing,
+    /// The resources to send and the names to remove, which count as sent from then on. `None` if no response is due.
+    fn compare(
+        &mut self,
+        kind: ResourceType,
+        resources: &Resources,
+        is_incremental: bool,
+        removes: bool,
+    ) -> Option<(Vec<NamedResource>, Vec<String>)> {
+        let subscription = self.subscriptions.get_mut(&kind)?;
+        self.rounds += 1;
+        subscription.expand_wildcard(self.rounds, || resources.keys().map(|name| (name.clone(), None)).collect());
+        if kind == ResourceType::Listener {
+            self.attempts.retain(|name, _| resources.contains_key(name));
+        }
+
+        // In the other variant, a response must have all clusters or listeners.
+        let needs_all = !is_incremental && matches!(kind, ResourceType::Cluster | ResourceType::Listener);
+        if needs_all && resources.values().any(Option::is_none) {
+            return None;
+        }
+
+        let is_resting = |name: &str| {
+            let rejected_at = self.attempts.get(name).and_then(|attempt| attempt.rejected_at);
+            kind == ResourceType::Listener && rejected_at.is_some_and(|time| time.elapsed() < REJECTION_PAUSE)
         };
-        if std::mem::replace(&mut item.version, version) == version {
-            continue;
+        let mut removed = if removes || needs_all { subscription.remove_gone() } else { Vec::new() };
+        let mut changed = Vec::new();
+        for (name, item) in subscription.items.iter_mut().filter(|(name, _)| !subscription.gone.contains(*name)) {
+            let version = match resources.get(name) {
+                Some(None) => continue,
+                Some(Some(known)) if !is_resting(name) => Version::Sent(known.version),
+                _ => Version::Missing,
+            };
+            match std::mem::replace(&mut item.version, version) {
+                former if former == version => {}
+                _ if version == Version::Missing => removed.push(name.clone()),
+                _ => changed.extend(named(resources, name)),
+            }
         }
-        match named(resources, name) {
-            Some(resource) => changed.push(resource),
-            None => removed.push(name.clone()),
+
+        if !std::mem::take(&mut subscription.must_answer) && changed.is_empty() && removed.is_empty() {
+            return None;
         }
+        if needs_all {
+            changed = subscription.items.keys().filter_map(|name| named(resources, name)).collect();
+        }
+        Some((changed, removed))
     }
-    (changed, removed)
+
+    fn response(
+        &mut self,
+        kind: ResourceType,
+        index: u64,
+        resources: Vec<NamedResource>,
+        removed: Vec<String>,
+    ) -> Update {
+        self.responses += 1;
+        let nonce = self.responses.to_string();
+        if let Some(subscription) = self.subscriptions.get_mut(&kind) {
+            subscription.nonce.clone_from(&nonce);
+        }
+        // A client that receives a cluster waits for its endpoints.
+        if let (ResourceType::Cluster, Some(endpoints)) = (kind, self.subscriptions.get_mut(&ResourceType::Endpoints)) {
+            resources.iter().for_each(|cluster| endpoints.send_again(&cluster.name));
+        }
+        Update { kind, nonce, index, resources, removed }
+    }
 }
 
 fn named(resources: &Resources, name: &str) -> Option<NamedResource> {

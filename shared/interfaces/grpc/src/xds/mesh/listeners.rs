@@ -13,7 +13,8 @@ use prost::Message;
 use super::{clusters::APPLICATION, config::Setup, rbac, tls};
 use crate::xds::resources::{any, connection_manager, http_filter, time};
 
-const PUBLIC: &str = "public_listener";
+/// The beginning of the name of a public port.
+pub(super) const PUBLIC: &str = "public_listener";
 /// The most instances that one connection tries.
 const MAX_ATTEMPTS: u32 = 5;
 
@@ -65,8 +66,13 @@ pub(super) fn exposed(at: &Listen, port: &ExposedPort, cluster: &str) -> Listene
 }
 
 fn listener(name: &str, at: &Listen, chain: FilterChain) -> Listener {
+    // Envoy sets the mode only for a new listener.
+    let mode = match at {
+        Listen::Unix { mode: mode @ 1.., .. } => format!(":{mode:o}"),
+        _ => String::new(),
+    };
     Listener {
-        name: format!("{name}:{at}"),
+        name: format!("{name}:{at}{mode}"),
         address: Some(address(at)),
         filter_chains: vec![chain],
         ..Listener::default()

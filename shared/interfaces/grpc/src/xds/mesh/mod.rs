@@ -15,7 +15,7 @@ mod listeners;
 mod rbac;
 mod tls;
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::HashSet, convert::Infallible, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use lictor_acl::{Level, Resource};
@@ -34,6 +34,7 @@ use lictor_registry::{
     model::{Index, Service},
     state::Topic,
 };
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use self::{
@@ -42,10 +43,18 @@ use self::{
     inputs::{Input, Inputs},
 };
 use super::{
-    connection::{Connection, for_log, kind_of, memory_of, next_request},
+    connection::{Connection, for_log, kind_of, log_rejection, memory_of, next_request},
     request::{Variant, XdsRequest},
 };
-use crate::stream::{CloseReason, HEARTBEAT, enqueue};
+use crate::{
+    stream::{CloseReason, HEARTBEAT, enqueue},
+    subject::digest,
+};
+
+/// How long a proxy without a registration keeps its public port, whose intentions cannot be updated. Nomad registers its services again
+/// every 30 seconds.
+const REGISTRATION_LIMIT: Duration = Duration::from_secs(40);
+const MAX_REJECTIONS: usize = 64;
 
 /// The parts of a node that the proxies of its host need.
 #[derive(Clone)]
@@ -68,6 +77,7 @@ pub(super) async fn serve<V: Variant>(
         registration: None,
         basis: None,
         problems: String::new(),
+        rejections: HashSet::new(),
         inputs: Inputs::default(),
         config: Config::default(),
         delivery: Delivery::default(),
@@ -78,7 +88,7 @@ pub(super) async fn serve<V: Variant>(
     // Envoy would keep its ports open, with intentions that no longer change.
     if matches!(&reason, CloseReason::Refused(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated))
     {
-        session.config.withdraw();
+        session.config.withdraw([]);
         session.send().await?;
     }
     Err(reason)
@@ -95,6 +105,8 @@ struct Session<V: Variant> {
     basis: Option<(Index, bool)>,
     /// As they were logged last.
     problems: String,
+    /// The digests of those that have been logged.
+    rejections: HashSet<u64>,
     inputs: Inputs,
     config: Config,
     delivery: Delivery,
@@ -107,6 +119,7 @@ impl<V: Variant> Session<V> {
         let own_node = reader.wait_for(&Topic::Node(self.host.agent.node().name.key()));
         let mesh = reader.wait_for(&Topic::Mesh);
         let access = self.connection.authorization.changes();
+        let started = Instant::now();
         loop {
             // Register before reading the state, so that no change is missed in between.
             let registered = own_node.next();
@@ -115,6 +128,9 @@ impl<V: Variant> Session<V> {
             self.read_registration();
             self.authorize().await.map_err(CloseReason::Refused)?;
             self.update_setup();
+            if self.registration.is_none() && started.elapsed() >= REGISTRATION_LIMIT {
+                self.config.withdraw(self.delivery.listeners().filter(|name| !name.starts_with(listeners::PUBLIC)));
+            }
             self.send().await?;
 
             tokio::select! {
@@ -127,7 +143,7 @@ impl<V: Variant> Session<V> {
                 () = registered => {}
                 () = changed => {}
                 () = revoked => {}
-                // The faults of a view begin and end without a change of it.
+                // The faults of a view begin and end without a change of it, and a rejected listener is tried again.
                 () = next_tick(HEARTBEAT) => {}
             }
         }
@@ -135,6 +151,13 @@ impl<V: Variant> Session<V> {
 
     fn handle_request(&mut self, request: &XdsRequest) -> Result<(), CloseReason> {
         let Some(kind) = kind_of(request, &KINDS, &self.id) else { return Ok(()) };
+        // A port that stays taken is rejected again and again.
+        if request.error.as_ref().is_some_and(|error| self.rejections.insert(digest(error))) {
+            log_rejection(request, kind, &self.id);
+        }
+        if self.rejections.len() > MAX_REJECTIONS {
+            self.rejections.clear();
+        }
         self.delivery.apply(kind, request).map_err(CloseReason::Refused)?;
         self.connection.meter.hold(memory_of(self.delivery.requested())).map_err(CloseReason::Refused)
     }

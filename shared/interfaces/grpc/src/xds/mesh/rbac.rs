@@ -3,7 +3,10 @@
 //! `lictor_mesh::callers` has decided already, so the rules need no order. They always list who is allowed: a certificate of the CA that
 //! names no service gets in nowhere.
 
-use std::{collections::HashMap, sync::LazyLock};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::LazyLock,
+};
 
 use lictor_base::query::encode;
 use lictor_mesh::{Callers, ServiceUri};
@@ -13,12 +16,15 @@ use lictor_proto::discovery::{
 };
 use lictor_registry::model::Key;
 
+const BEFORE_NAME: &str = "/svc/";
+/// The only lower case of a letter that has two characters.
+const DOTTED_I: &str = "i\u{307}";
 /// No later letter has a case.
 const LAST_CASED: char = '\u{1FFFF}';
 
 pub(super) fn filter(callers: &Callers, trust_domain: &str) -> RbacFilter {
     let any_service = with_uri(text(MatchPattern::Prefix(format!("spiffe://{trust_domain}/ns/default/dc/"))));
-    let named = callers.exceptions.iter().map(|name| with_uri(ending_in("/svc/", name.as_str())));
+    let named = callers.exceptions.iter().flat_map(ending_in).map(with_uri);
     let named = principal(Identifier::OrIds(PrincipalSet { ids: named.collect() }));
     let conditions = match (callers.allows_others, callers.exceptions.is_empty()) {
         (false, true) => None,
@@ -36,39 +42,43 @@ pub(super) fn filter(callers: &Callers, trust_domain: &str) -> RbacFilter {
     RbacFilter { rules: Some(rules), stat_prefix: "connect_authz".to_owned() }
 }
 
-/// Matches the URI of this service in this datacenter.
-pub(super) fn exactly(identity: &ServiceUri) -> StringMatcher {
-    if is_plain(&identity.service) {
-        return text(MatchPattern::Exact(identity.to_string()));
-    }
-    // The URI without a name has nothing that an expression would take for more than a dot.
-    let start = ServiceUri { service: String::new(), ..identity.clone() }.to_string().replace('.', r"\.");
-    expression(&start, &identity.service)
+/// Any of these matches the URI of this service in this datacenter.
+pub(super) fn exactly(identity: &ServiceUri) -> Vec<StringMatcher> {
+    let start = ServiceUri { service: String::new(), ..identity.clone() };
+    let names: BTreeSet<_> =
+        encodings(&identity.service).into_iter().chain(encodings(Key::new(&identity.service).as_str())).collect();
+    names.iter().map(|name| text(MatchPattern::Exact(format!("{start}{name}")))).collect()
 }
 
-/// Matches a URI whose last segments are `start` and the name. A slash in a name is always encoded.
-fn ending_in(start: &str, name: &str) -> StringMatcher {
-    match is_plain(name) {
-        true => text(MatchPattern::Suffix(format!("{start}{name}"))),
-        false => expression(&format!(".*{start}"), name),
+/// Any of these matches a URI that ends with the name, in any letter case. A slash in a name is always encoded.
+///
+/// Envoy limits the size of an expression unless its bootstrap says otherwise, so only a name that needs one gets one.
+fn ending_in(name: &Key) -> Vec<StringMatcher> {
+    let name = name.as_str();
+    if name.contains(DOTTED_I) || name.chars().any(|letter| OTHER_CASES.contains_key(&letter)) {
+        return vec![expression(name)];
     }
+    encodings(name).iter().map(|name| text(MatchPattern::Suffix(format!("{BEFORE_NAME}{name}")))).collect()
 }
 
-/// Whether all spellings of the name are the same in a URI, apart from the case of ASCII letters.
-fn is_plain(name: &str) -> bool {
-    name.chars().all(|letter| is_unreserved(letter) && !OTHER_CASES.contains_key(&letter.to_ascii_lowercase()))
+/// The name in a URI of Lictor's CA, and of Consul's, which leaves more signs as they are.
+fn encodings(name: &str) -> BTreeSet<String> {
+    let as_in_go =
+        |letter: char| if "$&+,;=@".contains(letter) { letter.to_string() } else { encode(&letter.to_string()) };
+    [encode(name), name.chars().map(as_in_go).collect()].into()
 }
 
 fn is_unreserved(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || "-._~".contains(letter)
 }
 
-/// The letters beyond ASCII whose lower case is one other letter, by that.
+/// The letters whose lower case is one other letter beyond ASCII, by that. No name has the Kelvin sign.
 static OTHER_CASES: LazyLock<HashMap<char, Vec<char>>> = LazyLock::new(|| {
     let mut cases: HashMap<char, Vec<char>> = HashMap::new();
     for letter in '\u{80}'..=LAST_CASED {
         let mut lower = letter.to_lowercase();
-        if let (Some(lower), None) = (lower.next().filter(|lower| *lower != letter), lower.next()) {
+        if let (Some(lower), None) = (lower.next().filter(|lower| *lower != letter && !lower.is_ascii()), lower.next())
+        {
             cases.entry(lower).or_default().push(letter);
         }
     }
@@ -77,11 +87,10 @@ static OTHER_CASES: LazyLock<HashMap<char, Vec<char>>> = LazyLock::new(|| {
     cases
 });
 
-/// An expression for `start`, and then the name in every letter case and every encoding that a CA writes.
-fn expression(start: &str, name: &str) -> StringMatcher {
-    let mut regex = format!("(?i){start}");
-    // The only letter whose lower case is two.
-    for (number, run) in Key::new(name).as_str().split("i\u{307}").enumerate() {
+/// An expression for a URI that ends with the name, in every letter case and every encoding that a CA writes.
+fn expression(name: &str) -> StringMatcher {
+    let mut regex = format!("(?i).*{BEFORE_NAME}");
+    for (number, run) in name.split(DOTTED_I).enumerate() {
         if number > 0 {
             regex.push_str("(?:i%CC%87|%C4%B0)");
         }
@@ -134,7 +143,7 @@ mod tests {
     const DOMAIN: &str = "t.consul";
     const NAMES: [&str; 10] = ["*", "web", "web.api", "web-api", "x/svc/web", "kv", "é", "a+b:c", "i\u{307}", "ας"];
     /// Other spellings of these, and names that no intention has.
-    const OTHERS: [&str; 9] = ["WEB", "aweb", "web2", "KV", "\u{212A}v", "É", "İ", "ΑΣ", "aab:c"];
+    const OTHERS: [&str; 8] = ["WEB", "aweb", "web2", "KV", "É", "İ", "ΑΣ", "aab:c"];
 
     /// As Envoy matches.
     fn matches(matcher: &StringMatcher, uri: &str) -> bool {
@@ -203,21 +212,22 @@ mod tests {
     }
 
     #[test]
+    fn no_name_in_ascii_needs_an_expression() {
+        let name = Key::new(&String::from_iter(' '..='~'));
+        assert!(ending_in(&name).iter().all(|own| matches!(own.match_pattern, Some(MatchPattern::Suffix(_)))));
+        assert!(lictor_mesh::check_service_name("\u{212A}v").is_err());
+    }
+
+    #[test]
     fn an_upstream_is_one_service_in_one_datacenter() {
+        let accepts = |wanted: &str, uri: &str| exactly(&identity("dc1", wanted)).iter().any(|own| matches(own, uri));
         for wanted in &NAMES[1..] {
-            let matcher = exactly(&identity("dc1", wanted));
-            for found in NAMES[1..].iter().chain(&OTHERS) {
-                assert_eq!(
-                    matches(&matcher, &identity("dc1", found).to_string()),
-                    Key::new(wanted) == Key::new(found),
-                    "{wanted} {found}"
-                );
+            for found in &NAMES[1..] {
+                assert_eq!(accepts(wanted, &identity("dc1", found).to_string()), wanted == found, "{wanted} {found}");
             }
-            assert!(!matches(&matcher, &identity("dc2", wanted).to_string()));
+            assert!(accepts(&wanted.to_uppercase(), &identity("dc1", wanted).to_string()), "{wanted}");
+            assert!(!accepts(wanted, &identity("dc2", wanted).to_string()));
         }
-        assert!(
-            matches(&exactly(&identity("dc1", "a+b:c")), "spiffe://t.consul/ns/default/dc/dc1/svc/a+b:c"),
-            "Consul's form"
-        );
+        assert!(accepts("a+b:c", "spiffe://t.consul/ns/default/dc/dc1/svc/a+b:c"), "Consul's form");
     }
 }

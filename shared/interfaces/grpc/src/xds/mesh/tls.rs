@@ -39,7 +39,7 @@ pub(super) fn roots(ca: &MeshCa) -> Secret {
 /// Accepts every caller with a certificate of the mesh. The intentions come after it.
 pub(super) fn server() -> TransportSocket {
     let context = DownstreamTlsContext {
-        common_tls_context: Some(common(None)),
+        common_tls_context: Some(common(Vec::new())),
         require_client_certificate: Some(BoolValue { value: true }),
     };
     socket("DownstreamTlsContext", &context)
@@ -50,15 +50,15 @@ pub(super) fn client(cluster: &str, identity: &ServiceUri) -> TransportSocket {
     let is_host_name = cluster.len() <= MAX_SNI_BYTES
         && cluster.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     let context = UpstreamTlsContext {
-        common_tls_context: Some(common(Some(rbac::exactly(identity)))),
+        common_tls_context: Some(common(rbac::exactly(identity))),
         sni: if is_host_name { cluster.to_owned() } else { String::new() },
     };
     socket("UpstreamTlsContext", &context)
 }
 
-fn common(peer: Option<StringMatcher>) -> CommonTlsContext {
+fn common(peer: Vec<StringMatcher>) -> CommonTlsContext {
     let secret = |name: &str| SdsSecretConfig { name: name.to_owned(), sds_config: Some(this_stream()) };
-    let names = peer.map(|matcher| SubjectAltNameMatcher { san_type: URI, matcher: Some(matcher) });
+    let names = peer.into_iter().map(|matcher| SubjectAltNameMatcher { san_type: URI, matcher: Some(matcher) });
     CommonTlsContext {
         tls_params: Some(TlsParameters { tls_maximum_protocol_version: TLS_1_3 }),
         tls_certificate_sds_secret_configs: vec![secret(LEAF)],
