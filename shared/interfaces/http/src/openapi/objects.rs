@@ -232,7 +232,7 @@ objects! {
     Agent required {
         Config: AgentConfiguration, DebugConfig: Object, Coord: CoordinateRow, Member: MemberRow, Meta: Texts,
         Stats: Map<Texts>
-    };
+    } optional { xDS: Object };
     /// The identity and version of an agent.
     AgentConfiguration required {
         Datacenter: String, PrimaryDatacenter: String, NodeName: String, NodeID: Uuid, Revision: String, Server: bool,

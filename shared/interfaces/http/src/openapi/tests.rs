@@ -135,14 +135,12 @@ fn every_endpoint_is_described_and_nothing_else() {
 
 #[test]
 fn an_endpoint_that_offers_dc_has_a_route_to_other_datacenters() {
-    // An invitation has the files of the agent's datacenter, and the mesh covers only one. The others have the same answer everywhere.
+    // An invitation has the files of the agent's datacenter, and a leaf its name. The others have the same answer everywhere.
     let local = [
         "/v1/lictor/invitations",
         "/v1/coordinate/datacenters",
         "/v1/peerings",
         "/v1/exported-services",
-        "/v1/config",
-        "/v1/connect/",
         "/v1/agent/connect/",
     ];
     for Operation { path, .. } in OPERATIONS.iter().filter(|operation| operation.kind.query().starts_with("dc ")) {

@@ -18,8 +18,9 @@ const WITHOUT_EFFECT: [&str; 5] = [
     "tls.grpc.verify_server_hostname",
     "tls.https.verify_server_hostname",
 ];
-/// The configurations of a server and of sidecars. Every setting has an effect in one of them.
-const NODES: [&str; 3] = [
+/// The configurations of servers and of sidecars. Every setting has an effect in one of them.
+const NODES: [&str; 4] = [
+    "server = true mesh { enabled = true }",
     r#"server = true auto_config { authorization { enabled = true static { jwks_url = "http://127.0.0.8" } } }"#,
     "server = false",
     r#"server = false auto_config { enabled = true server_addresses = ["127.0.0.8"] intro_token_file = "/base" }"#,
