@@ -304,7 +304,7 @@ pub struct StringMatcher {
     /// Only for ASCII, and not for an expression.
     #[prost(bool, tag = "6")]
     pub ignore_case: bool,
-    #[prost(oneof = "string_matcher::MatchPattern", tags = "1, 2, 3, 5")]
+    #[prost(oneof = "string_matcher::MatchPattern", tags = "1, 2, 3, 5, 7")]
     pub match_pattern: ::core::option::Option<string_matcher::MatchPattern>,
 }
 /// Nested message and enum types in `StringMatcher`.
@@ -319,6 +319,8 @@ pub mod string_matcher {
         Suffix(::prost::alloc::string::String),
         #[prost(message, tag = "5")]
         SafeRegex(super::RegexMatcher),
+        #[prost(string, tag = "7")]
+        Contains(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -5,6 +5,9 @@ use std::{fmt, str::FromStr};
 use lictor_base::query::{decode_bytes, encode};
 use lictor_registry::{command::sizes::NAME_BYTES, fields::DefinitionError};
 
+/// No name has it. It is the only other letter whose lower case is in ASCII, and Envoy could not tell that it matches a `k`.
+pub const KELVIN_SIGN: char = '\u{212A}';
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ServiceUri {
     /// In lower case.
@@ -27,8 +30,7 @@ pub fn check_service_name(name: &str) -> Result<(), DefinitionError> {
         }
         // A query string takes this for a namespace, so the same name would be another service there.
         _ if name.starts_with("default/") => format!("{name:?} begins with a namespace (give only the name)"),
-        // It is the only other letter whose lower case is in ASCII. Envoy could not tell that it matches a `k`.
-        _ if name.contains('\u{212A}') => format!("{name:?} has the Kelvin sign (give the letter K)"),
+        _ if name.contains(KELVIN_SIGN) => format!("{name:?} has the Kelvin sign (give the letter K)"),
         _ => return Ok(()),
     };
     Err(DefinitionError::invalid(problem))
@@ -62,7 +64,7 @@ fn parse(text: &str) -> Option<ServiceUri> {
     Some(ServiceUri {
         trust_domain: decoded(domain)?.to_ascii_lowercase(),
         datacenter: decoded(datacenter)?,
-        service: decoded(service)?,
+        service: decoded(service).filter(|name| !name.contains(KELVIN_SIGN))?,
     })
 }
 
@@ -82,6 +84,7 @@ mod tests {
             ("spiffe://t.consul/ns/default/dc/dc1/svc/web?x", None),
             ("spiffe://t.consul/ns/default/dc/dc1/svc/", None),
             ("spiffe://t.consul/ns/default/dc/dc1/svc/%FF", None),
+            ("spiffe://t.consul/ns/default/dc/dc1/svc/%E2%84%AAv", None),
             ("spiffe://t.consul/agent/client/dc/dc1/id/web", None),
             ("https://t.consul/ns/default/dc/dc1/svc/web", None),
             ("spiffe://t.consul", None),
@@ -93,6 +96,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_name_becomes_another_one(letters in prop::collection::vec(any::<char>(), 1..12)) {
+            prop_assume!(!letters.contains(&KELVIN_SIGN));
             let service = String::from_iter(letters);
             let uri = ServiceUri { trust_domain: "t.consul".into(), datacenter: "dc1".into(), service };
             prop_assert_eq!(uri.to_string().parse(), Ok(uri));

@@ -15,7 +15,7 @@ pub mod replication;
 mod sources;
 
 pub use self::{
-    identity::{InvalidUri, ServiceUri, check_service_name},
+    identity::{InvalidUri, KELVIN_SIGN, ServiceUri, check_service_name},
     intentions::{Callers, Decision, Intention, WILDCARD, callers, decide, intentions, intentions_from, intentions_to},
     sources::{Action, Legacy, Source, Sources},
 };

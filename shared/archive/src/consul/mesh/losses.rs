@@ -86,7 +86,7 @@ impl fmt::Display for Loss {
             }
             LossKind::Spellings => "these intentions deny, because names in another letter case are the same service",
             LossKind::Callers => {
-                "these intentions have no effect, because there are no peers, namespaces or partitions"
+                "these intentions have no effect, because their sources are of a peer or a namespace, or have an invalid name"
             }
             LossKind::Entries => "these config entries have no effect",
             LossKind::Members => "these members of config entries have no effect",

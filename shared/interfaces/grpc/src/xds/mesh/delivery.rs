@@ -8,7 +8,10 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::config::{Config, KINDS, Resources};
+use super::{
+    config::{Config, KINDS, Resources},
+    listeners::differ_in_mode,
+};
 use crate::xds::{
     request::{NamedResource, Update, XdsRequest},
     resources::ResourceType,
@@ -70,10 +73,16 @@ impl Delivery {
 
             // A new listener may need the port of a removed one.
             if !removed.is_empty() {
-                updates.push(self.response(kind, index, Vec::new(), removed));
+                updates.push(self.response(kind, index, Vec::new(), removed.clone()));
             }
             for listener in changed {
                 let name = listener.name.clone();
+                // Envoy would take the socket of the removed one over, with its mode.
+                if removed.iter().any(|former| differ_in_mode(former, &name)) {
+                    self.subscriptions.entry(kind).or_default().send_again(&name);
+                    self.attempts.insert(name, Attempt { nonce: String::new(), rejected_at: Some(Instant::now()) });
+                    continue;
+                }
                 let update = self.response(kind, index, vec![listener], Vec::new());
                 self.attempts.insert(name, Attempt { nonce: update.nonce.clone(), rejected_at: None });
                 updates.push(update);

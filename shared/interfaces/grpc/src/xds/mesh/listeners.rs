@@ -15,6 +15,7 @@ use crate::xds::resources::{any, connection_manager, http_filter, time};
 
 /// The beginning of the name of a public port.
 pub(super) const PUBLIC: &str = "public_listener";
+const BEFORE_MODE: &str = " mode ";
 /// The most instances that one connection tries.
 const MAX_ATTEMPTS: u32 = 5;
 
@@ -65,11 +66,16 @@ pub(super) fn exposed(at: &Listen, port: &ExposedPort, cluster: &str) -> Listene
     listener(&name, at, FilterChain { filters: vec![http_filter(&manager)], ..FilterChain::default() })
 }
 
+/// Whether these are the names of one unix socket with two modes.
+pub(super) fn differ_in_mode(one: &str, other: &str) -> bool {
+    one.rsplit_once(BEFORE_MODE).zip(other.rsplit_once(BEFORE_MODE)).is_some_and(|((one, _), (other, _))| one == other)
+}
+
 fn listener(name: &str, at: &Listen, chain: FilterChain) -> Listener {
     // Envoy sets the mode only for a new listener.
     let mode = match at {
-        Listen::Unix { mode: mode @ 1.., .. } => format!(":{mode:o}"),
-        _ => String::new(),
+        Listen::Unix { mode, .. } => format!("{BEFORE_MODE}{mode:o}"),
+        Listen::Tcp(_) => String::new(),
     };
     Listener {
         name: format!("{name}:{at}{mode}"),

@@ -9,7 +9,7 @@ use std::{
 };
 
 use lictor_base::query::encode;
-use lictor_mesh::{Callers, ServiceUri};
+use lictor_mesh::{Callers, KELVIN_SIGN, ServiceUri};
 use lictor_proto::discovery::{
     Authenticated, Permission, Policy, Principal, PrincipalSet, RbacFilter, RbacRules, RegexMatcher, StringMatcher,
     principal::Identifier, string_matcher::MatchPattern,
@@ -23,7 +23,11 @@ const DOTTED_I: &str = "i\u{307}";
 const LAST_CASED: char = '\u{1FFFF}';
 
 pub(super) fn filter(callers: &Callers, trust_domain: &str) -> RbacFilter {
-    let any_service = with_uri(text(MatchPattern::Prefix(format!("spiffe://{trust_domain}/ns/default/dc/"))));
+    let of_service = with_uri(text(MatchPattern::Prefix(format!("spiffe://{trust_domain}/ns/default/dc/"))));
+    // Only Consul's CA signs such a name.
+    let with_kelvin_sign = with_uri(text(MatchPattern::Contains(encode(&KELVIN_SIGN.to_string()))));
+    let valid = vec![of_service, principal(Identifier::NotId(Box::new(with_kelvin_sign)))];
+    let any_service = principal(Identifier::AndIds(PrincipalSet { ids: valid }));
     let named = callers.exceptions.iter().flat_map(ending_in).map(with_uri);
     let named = principal(Identifier::OrIds(PrincipalSet { ids: named.collect() }));
     let conditions = match (callers.allows_others, callers.exceptions.is_empty()) {
@@ -152,6 +156,7 @@ mod tests {
             MatchPattern::Exact(text) => folded(uri) == folded(text),
             MatchPattern::Prefix(text) => folded(uri).starts_with(&folded(text)),
             MatchPattern::Suffix(text) => folded(uri).ends_with(&folded(text)),
+            MatchPattern::Contains(text) => folded(uri).contains(&folded(text)),
             MatchPattern::SafeRegex(own) => {
                 Regex::new(&format!("(?-u)^(?:{})$", own.regex.replace(".*", "[ -~]*"))).unwrap().is_match(uri)
             }
@@ -205,7 +210,7 @@ mod tests {
                 let expected = decide(&state, source, "db").unwrap().is_allowed();
                 prop_assert_eq!(allows(&filter, &identity("dc2", source).to_string()), expected, "{}", source);
             }
-            for uri in ["spiffe://other.consul/ns/default/dc/dc1/svc/web", "spiffe://t.consul/agent/client/dc/dc1/id/web"] {
+            for uri in ["spiffe://other.consul/ns/default/dc/dc1/svc/web", "spiffe://t.consul/agent/client/dc/dc1/id/web", "spiffe://t.consul/ns/default/dc/dc1/svc/%E2%84%AAv"] {
                 prop_assert!(!allows(&filter, uri));
             }
         }
