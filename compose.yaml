@@ -2,7 +2,7 @@
 # shares a host's network namespace with applications, which use it at localhost: HTTP at port 8500, and DNS for all
 # names. Only servers are connected to the network between the datacenters.
 #
-# The applications are registered by their labels (docs/src/containers.md). All sidecars see the same Docker Engine here,
+# The applications are registered by their labels (docs/src/guides/containers.md). All sidecars see the same Docker Engine here,
 # so each takes only the containers whose label `host` names it. Its socket gives them full control of this machine.
 #
 #   docker compose up -d                  starts everything; the first start makes a release build (README.md, "Install")
@@ -16,7 +16,7 @@
 #
 # `lictor doctor` gives two warnings here: gossip has no key, and the servers' port requires no certificate. A secret in
 # a public file would protect nothing, so the demo has none, and publishes neither port. For real hosts, `lictor init`
-# creates both (docs/src/first-five-minutes.md).
+# creates both (docs/src/start/first-five-minutes.md).
 
 # One service builds each image, and the others use it.
 x-build: &build

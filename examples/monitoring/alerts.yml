@@ -1,5 +1,5 @@
 # Alerting rules for the labels that prometheus.yml sets: datacenter, instance (the node's name) and role (server or
-# sidecar). docs/src/monitoring.md explains each alert; alerts_test.yml tests when it fires.
+# sidecar). docs/src/reference/alerts.md explains each alert; alerts_test.yml tests when it fires.
 groups:
   - name: lictor-servers
     rules:
@@ -12,7 +12,7 @@ groups:
           description: >-
             No other alert on Lictor can fire. Check the targets page of Prometheus, agents.yml and the service
             discovery.
-          runbook: docs/src/monitoring.md#lictornotscraped
+          runbook: docs/src/reference/alerts.md#lictornotscraped
 
       - alert: LictorNoLeader
         expr: |
@@ -26,7 +26,7 @@ groups:
             Writes fail; lookups continue from each agent's copy. Start servers that are down, and check that the
             servers reach each other on port 8300. If a majority is permanently lost, follow
             docs/src/operations/quorum-loss.md.
-          runbook: docs/src/monitoring.md#lictornoleader
+          runbook: docs/src/reference/alerts.md#lictornoleader
 
       - alert: LictorQuorumAtRisk
         expr: |
@@ -41,7 +41,7 @@ groups:
           summary: "{{ $labels.datacenter }} has only {{ $value }} servers left and cannot lose another."
           description: >-
             The next failure stops all writes. Restore the failed server or add one. Restart no server until then.
-          runbook: docs/src/monitoring.md#lictorquorumatrisk
+          runbook: docs/src/reference/alerts.md#lictorquorumatrisk
 
       - alert: LictorServerDown
         expr: up{job="lictor",role="server"} == 0
@@ -52,7 +52,7 @@ groups:
           description: >-
             Check its host, its process and its log, and run lictor operator raft list-peers on another server. Remove
             a permanently failed server with lictor operator raft remove-peer.
-          runbook: docs/src/monitoring.md#lictorserverdown
+          runbook: docs/src/reference/alerts.md#lictorserverdown
 
       - alert: LictorServerWithoutLeader
         expr: |
@@ -65,7 +65,7 @@ groups:
           description: >-
             Other servers have: this one is cut off from the majority. Check its network, port 8300 and its
             certificate (LictorTlsRefused).
-          runbook: docs/src/monitoring.md#lictorserverwithoutleader
+          runbook: docs/src/reference/alerts.md#lictorserverwithoutleader
 
       - alert: LictorViewBehind
         expr: |
@@ -78,7 +78,7 @@ groups:
           description: >-
             It returns outdated data. Check its log and its CPU usage. If this persists, restart it; restart servers
             one at a time.
-          runbook: docs/src/monitoring.md#lictorviewbehind
+          runbook: docs/src/reference/alerts.md#lictorviewbehind
 
       - alert: LictorWritesFailing
         expr: |
@@ -91,7 +91,7 @@ groups:
           description: >-
             If LictorNoLeader also fires, that is the cause. If only one agent is affected, check its connection to
             the servers (port 8300) and the permissions of the tokens; its log and its audit log name them.
-          runbook: docs/src/monitoring.md#lictorwritesfailing
+          runbook: docs/src/reference/alerts.md#lictorwritesfailing
 
       - alert: LictorWritesSlow
         expr: histogram_quantile(0.99, sum by (datacenter, le) (rate(lictor_write_seconds_bucket[5m]))) > 0.5
@@ -102,7 +102,7 @@ groups:
           description: >-
             A write waits for the disks of a majority of servers. Check the servers' disk latency (fsync), their CPU
             usage and the network between them.
-          runbook: docs/src/monitoring.md#lictorwritesslow
+          runbook: docs/src/reference/alerts.md#lictorwritesslow
 
       - alert: LictorReadsSlow
         expr: histogram_quantile(0.99, sum by (datacenter, le) (rate(lictor_barrier_seconds_bucket[5m]))) > 0.5
@@ -113,7 +113,7 @@ groups:
           description: >-
             Reads that are neither stale nor cached wait for the leader's index. Check the leader's CPU usage and the
             network to it.
-          runbook: docs/src/monitoring.md#lictorreadsslow
+          runbook: docs/src/reference/alerts.md#lictorreadsslow
 
       - alert: LictorDatacenterUnreachable
         expr: max by (datacenter) (lictor_unreachable_datacenters) > 0
@@ -124,7 +124,7 @@ groups:
           description: >-
             Requests to these datacenters fail immediately or are answered from copies. The servers' logs name the
             datacenters. Check lictor members -wan, and ports 8300 and 8302 between the servers.
-          runbook: docs/src/monitoring.md#lictordatacenterunreachable
+          runbook: docs/src/reference/alerts.md#lictordatacenterunreachable
 
       - alert: LictorBackupOld
         expr: |
@@ -136,7 +136,7 @@ groups:
           summary: "The last good backup of {{ $labels.datacenter }} is older than two intervals."
           description: >-
             Run lictor doctor, or look for "backup failed" in the leader's log: both name the reason.
-          runbook: docs/src/monitoring.md#lictorbackupold
+          runbook: docs/src/reference/alerts.md#lictorbackupold
 
       # A server without a leader may have an outdated lock.
       - alert: LictorKubernetesSyncSilent
@@ -148,7 +148,7 @@ groups:
           description: >-
             Lookups miss new pods, and return those that are gone. lictor doctor names the cluster, and the sync's log
             the cause.
-          runbook: docs/src/monitoring.md#lictorkubernetessyncsilent
+          runbook: docs/src/reference/alerts.md#lictorkubernetessyncsilent
 
   - name: lictor-sidecars
     rules:
@@ -161,7 +161,7 @@ groups:
           description: >-
             The applications on this host have no lookups, and their services no checks. Start the agent. If the host
             is permanently gone, run lictor force-leave -prune and remove it from the targets.
-          runbook: docs/src/monitoring.md#lictorsidecardown
+          runbook: docs/src/reference/alerts.md#lictorsidecardown
 
       - alert: LictorSidecarWithoutServers
         expr: lictor_leader_known{role!="server"} == 0
@@ -172,7 +172,7 @@ groups:
           description: >-
             It answers lookups from its copy, and registrations wait. If LictorNoLeader also fires, that is the cause.
             Otherwise check its network, port 8300 of the servers, its certificate and its token.
-          runbook: docs/src/monitoring.md#lictorsidecarwithoutservers
+          runbook: docs/src/reference/alerts.md#lictorsidecarwithoutservers
 
       - alert: LictorCopyLags
         expr: lictor_leader_last_contact_seconds > 10 and lictor_leader_known == 1
@@ -182,7 +182,7 @@ groups:
           summary: "The copy of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind the leader."
           description: >-
             Its lookups may return failed instances. Check its link to the servers and, on a server, its disk.
-          runbook: docs/src/monitoring.md#lictorcopylags
+          runbook: docs/src/reference/alerts.md#lictorcopylags
 
       - alert: LictorCopyTooOld
         expr: lictor_leader_last_contact_seconds > 129600
@@ -193,7 +193,7 @@ groups:
           description: >-
             After discovery_max_stale (default 72h), lookups fail and DNS returns SERVFAIL. Restore its connection to
             a server before then.
-          runbook: docs/src/monitoring.md#lictorcopytooold
+          runbook: docs/src/reference/alerts.md#lictorcopytooold
 
       - alert: LictorUnsentServices
         expr: lictor_unsent_services > 0
@@ -204,7 +204,7 @@ groups:
           description: >-
             Other hosts do not see recent changes on this one. If LictorSidecarWithoutServers also fires, that is the
             cause. Otherwise the agent's log shows what the servers reject.
-          runbook: docs/src/monitoring.md#lictorunsentservices
+          runbook: docs/src/reference/alerts.md#lictorunsentservices
 
       - alert: LictorChecksFailing
         expr: |
@@ -217,7 +217,7 @@ groups:
           description: >-
             Look for a shared cause: the host's disk, its network or a database.
             /v1/health/node/{{ $labels.instance }} returns the output of each check.
-          runbook: docs/src/monitoring.md#lictorchecksfailing
+          runbook: docs/src/reference/alerts.md#lictorchecksfailing
 
       - alert: LictorInstancesProtected
         expr: max by (datacenter) (lictor_protected_instances) > 0
@@ -228,7 +228,7 @@ groups:
           description: >-
             Many nodes disappeared together, and discovery_protection keeps their instances. Check the network. If the
             hosts are permanently gone, run lictor force-leave for each.
-          runbook: docs/src/monitoring.md#lictorinstancesprotected
+          runbook: docs/src/reference/alerts.md#lictorinstancesprotected
 
       - alert: LictorRemoteCopiesStale
         expr: lictor_stale_copies > 0
@@ -238,7 +238,7 @@ groups:
           summary: "{{ $labels.instance }} cannot update {{ $value }} copies of services in other datacenters."
           description: >-
             Lookups return their last known state. See LictorDatacenterUnreachable and the agent's log.
-          runbook: docs/src/monitoring.md#lictorremotecopiesstale
+          runbook: docs/src/reference/alerts.md#lictorremotecopiesstale
 
   - name: lictor-interfaces
     rules:
@@ -253,7 +253,7 @@ groups:
           description: >-
             Its recursors do not answer (external names), its copy is too old (LictorCopyTooOld), or another
             datacenter is unreachable. Query it: dig @HOST -p 8600 NAME.
-          runbook: docs/src/monitoring.md#lictordnsfailing
+          runbook: docs/src/reference/alerts.md#lictordnsfailing
 
       - alert: LictorHttpFailing
         expr: |
@@ -266,7 +266,7 @@ groups:
           description: >-
             lictor_http_requests_total shows the endpoints (label path). If LictorNoLeader also fires, that is the
             cause.
-          runbook: docs/src/monitoring.md#lictorhttpfailing
+          runbook: docs/src/reference/alerts.md#lictorhttpfailing
 
       - alert: LictorRequestsDenied
         expr: |
@@ -280,7 +280,7 @@ groups:
           description: >-
             A client uses a token without the required permission (403) or sends an invalid or too large body (400,
             413). The audit log has the token and the address.
-          runbook: docs/src/monitoring.md#lictorrequestsdenied
+          runbook: docs/src/reference/alerts.md#lictorrequestsdenied
 
       - alert: LictorLimitReached
         expr: sum by (datacenter, instance, limit) (rate(lictor_refused_total[5m])) > 0.1
@@ -290,8 +290,8 @@ groups:
           summary: "{{ $labels.instance }} has reached a limit and refuses clients: {{ $labels.limit }}."
           description: >-
             Find the clients with the most connections: ss -tn on that host. If the load is legitimate, raise the
-            limit; docs/src/metrics.md lists its setting.
-          runbook: docs/src/monitoring.md#lictorlimitreached
+            limit; docs/src/reference/metrics.md lists its setting.
+          runbook: docs/src/reference/alerts.md#lictorlimitreached
 
       - alert: LictorAuditLost
         expr: increase(lictor_audit_lost_total[10m]) > 0
@@ -301,7 +301,7 @@ groups:
           summary: "{{ $labels.instance }} has lost lines of its audit log."
           description: >-
             Its disk is full or too slow.
-          runbook: docs/src/monitoring.md#lictorauditlost
+          runbook: docs/src/reference/alerts.md#lictorauditlost
 
   - name: lictor-gossip
     rules:
@@ -314,7 +314,7 @@ groups:
           description: >-
             lictor members -status=failed lists them. If a host is permanently gone, run lictor force-leave -prune
             NAME. Otherwise it is forgotten after reconnect_timeout (72h).
-          runbook: docs/src/monitoring.md#lictornodesfailed
+          runbook: docs/src/reference/alerts.md#lictornodesfailed
 
       - alert: LictorNodesHeldBack
         expr: lictor_held_back_nodes > 0 and lictor_leader_last_contact_seconds == 0
@@ -326,7 +326,7 @@ groups:
             Many nodes failed at the same time, so only a share turns critical in each 10 seconds
             (failing_nodes_share). Check the network and the leader. If only the leader is cut off, run lictor
             operator raft transfer-leader.
-          runbook: docs/src/monitoring.md#lictornodesheldback
+          runbook: docs/src/reference/alerts.md#lictornodesheldback
 
       - alert: LictorNodesWitnessed
         expr: lictor_witnessed_nodes > 0 and lictor_leader_last_contact_seconds == 0
@@ -337,7 +337,7 @@ groups:
           description: >-
             They still have streams to servers and stay passing, but a real failure would be detected late. Open UDP
             and TCP port 8301 between all nodes; the leader's log names the affected ones.
-          runbook: docs/src/monitoring.md#lictornodeswitnessed
+          runbook: docs/src/reference/alerts.md#lictornodeswitnessed
 
       - alert: LictorGossipKeys
         expr: sum by (datacenter, instance) (rate(lictor_gossip_dropped_total{reason=~"plain|no_key|unopened"}[5m])) > 0.05
@@ -348,7 +348,7 @@ groups:
           description: >-
             The sender has another gossip key, no key, or is not part of the cluster. lictor keyring -list shows how
             many members have each key.
-          runbook: docs/src/monitoring.md#lictorgossipkeys
+          runbook: docs/src/reference/alerts.md#lictorgossipkeys
 
       - alert: LictorGossipDropped
         expr: |
@@ -362,7 +362,7 @@ groups:
           description: >-
             other_pool: an agent of another datacenter tries to join. replayed: clocks differ, or packets are sent
             again. no_room: too many members. Other reasons: another program sends to port 8301.
-          runbook: docs/src/monitoring.md#lictorgossipdropped
+          runbook: docs/src/reference/alerts.md#lictorgossipdropped
 
       - alert: LictorOtherCluster
         expr: sum by (datacenter, instance, protocol) (rate(lictor_cluster_refusals_total[5m])) > 0
@@ -373,7 +373,7 @@ groups:
           description: >-
             A join address leads to the wrong cluster, or a server has the data of another cluster or lineage. The log
             names the node and the remedy.
-          runbook: docs/src/monitoring.md#lictorothercluster
+          runbook: docs/src/reference/alerts.md#lictorothercluster
 
       - alert: LictorTlsRefused
         expr: sum by (datacenter, instance, reason) (rate(lictor_tls_refused_total[5m])) > 0.05
@@ -384,7 +384,7 @@ groups:
           description: >-
             Its log names the peer. expired: renew that certificate. untrusted, role: the peer uses the wrong
             certificate. not_yet_valid: clocks differ. by_peer: the peer refuses this agent.
-          runbook: docs/src/monitoring.md#lictortlsrefused
+          runbook: docs/src/reference/alerts.md#lictortlsrefused
 
       # A certificate that the servers have issued lasts 72 hours, and its agent renews it after 36.
       - alert: LictorCertificateExpiresSoon
@@ -400,7 +400,7 @@ groups:
             Create a new certificate (lictor tls cert create) and replace the file; the agent loads it within a
             minute, or on lictor reload. For a CA (kind ca), first add the new certificate to the file, then renew the
             certificates that the old CA issued.
-          runbook: docs/src/monitoring.md#lictorcertificateexpiressoon
+          runbook: docs/src/reference/alerts.md#lictorcertificateexpiressoon
 
       - alert: LictorCertificateExpiresNow
         expr: |
@@ -413,7 +413,7 @@ groups:
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires within two days, or has expired."
           description: >-
             After expiry, connections to and from this agent fail. See LictorCertificateExpiresSoon.
-          runbook: docs/src/monitoring.md#lictorcertificateexpiresnow
+          runbook: docs/src/reference/alerts.md#lictorcertificateexpiresnow
 
   - name: lictor-process
     rules:
@@ -425,7 +425,7 @@ groups:
           summary: "{{ $labels.instance }} was started {{ $value }} times within an hour."
           description: >-
             The last log lines before each start contain the reason. The agent stops deliberately on a storage error.
-          runbook: docs/src/monitoring.md#lictorrestarts
+          runbook: docs/src/reference/alerts.md#lictorrestarts
 
       - alert: LictorDescriptorsHigh
         expr: process_open_fds{job="lictor"} > 0.8 * process_max_fds{job="lictor"}
@@ -436,7 +436,7 @@ groups:
           description: >-
             That is more than four fifths of its limit (LimitNOFILE in the unit). Each connection uses one: see
             lictor_http_connections and lictor_application_streams.
-          runbook: docs/src/monitoring.md#lictordescriptorshigh
+          runbook: docs/src/reference/alerts.md#lictordescriptorshigh
 
       - alert: LictorMemoryHigh
         expr: |
@@ -451,4 +451,4 @@ groups:
             A sidecar normally uses about 30 MB plus 1.5 kB for each instance; a server keeps its keys on disk. Check
             the number of blocking reads and streams (lictor_http_blocked_readers, lictor_application_streams), and on
             servers the number of keys.
-          runbook: docs/src/monitoring.md#lictormemoryhigh
+          runbook: docs/src/reference/alerts.md#lictormemoryhigh

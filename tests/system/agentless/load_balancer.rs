@@ -18,7 +18,7 @@ const TTL: Duration = Duration::from_secs(15);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 
 fn start_haproxy(program: &Path, cluster: &Cluster, port: u16) -> Process {
-    let page = fs::read_to_string(source::root().join("docs/src/agentless.md")).unwrap();
+    let page = fs::read_to_string(source::root().join("docs/src/guides/agentless.md")).unwrap();
     let block = page[page.find("listen lictor\n").unwrap()..].split("```").next().unwrap();
     let mut settings =
         format!("global\n maxconn 400\n{block}").replace("bind :8500", &format!("bind 127.0.0.1:{port}"));

@@ -1,5 +1,5 @@
 //! PostgreSQL servers with Patroni change over from Consul to Lictor, one host after the other, as described in
-//! `docs/src/moving-from-consul.md`: never do two of them accept writes, and no committed row is lost.
+//! `docs/src/guides/moving-from-consul.md`: never do two of them accept writes, and no committed row is lost.
 
 use std::{
     collections::BTreeSet,

@@ -1,5 +1,5 @@
 //! Two Vault servers with Consul's storage change over from Consul to Lictor, as described in
-//! `docs/src/moving-from-consul.md`. Never are both active, and the new active one has all secrets.
+//! `docs/src/guides/moving-from-consul.md`. Never are both active, and the new active one has all secrets.
 
 use std::{
     fs,

@@ -14,7 +14,7 @@ use lictor_tests::{
 use regex::Regex;
 
 /// The page that explains log messages.
-const LOGS: &str = "operations/logs.md";
+const LOGS: &str = "reference/logs.md";
 /// The sources whose log messages must be explained.
 const LOGGING: [&str; 5] = ["shared", "server/src", "sidecar/src", "proto/src", "cli/src"];
 
@@ -102,6 +102,33 @@ fn links_lead_somewhere_and_no_page_is_missing() {
     let unlisted = pages.iter().filter(|page| **page != summary && !listed.contains(*page));
     wrong.extend(unlisted.map(|page| format!("{} is not in SUMMARY.md", page.display())));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tier(quick)]
+#[test]
+fn each_page_lies_in_the_folder_of_its_part() {
+    let summary = fs::read_to_string(book().join("SUMMARY.md")).unwrap();
+    let link = Regex::new(r"\]\(([^)]+)\)").unwrap();
+    // The book's title and its introduction come before the parts.
+    for part in summary.split("\n# ").skip(1) {
+        let folder = part.split([':', '\n']).next().unwrap().to_lowercase();
+        for found in link.captures_iter(part) {
+            assert!(Path::new(&found[1]).starts_with(&folder), "{} belongs in {folder}/", &found[1]);
+        }
+    }
+}
+
+#[tier(quick)]
+#[test]
+fn redirects_lead_to_pages() {
+    let settings = fs::read_to_string(root().join("docs/book.toml")).unwrap();
+    let redirect = Regex::new(r#"(?m)^"/(.+)\.html" = "(.+)\.html"$"#).unwrap();
+    assert!(redirect.is_match(&settings));
+    for found in redirect.captures_iter(&settings) {
+        let from = book().join(&found[1]).with_extension("md");
+        let to = plain(&from.with_file_name(&found[2]).with_extension("md"));
+        assert!(to.is_file() && !from.exists(), "{}", &found[0]);
+    }
 }
 
 /// The last string literal among the arguments of a macro.

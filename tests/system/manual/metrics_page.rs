@@ -1,4 +1,4 @@
-//! The metrics page (`docs/src/metrics.md`) has exactly one row for each existing metric, with the type and labels that
+//! The metrics page (`docs/src/reference/metrics.md`) has exactly one row for each existing metric, with the type and labels that
 //! an agent exports. Rules, dashboard and the monitoring page name only existing metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,7 @@ use lictor_tests::{agent::Agent, tier};
 use regex::Regex;
 use serde_json::json;
 
-const PAGE: &str = include_str!("../../../docs/src/metrics.md");
+const PAGE: &str = include_str!("../../../docs/src/reference/metrics.md");
 /// The files that contain the name of every metric.
 const TABLE: &str = concat!(
     include_str!("../../../shared/foundation/telemetry/src/metrics/table.rs"),
@@ -19,7 +19,7 @@ const SPEAKERS: [(&str, &str); 4] = [
     ("alerts.yml", include_str!("../../../examples/monitoring/alerts.yml")),
     ("alerts_test.yml", include_str!("../../../examples/monitoring/alerts_test.yml")),
     ("dashboard.json", include_str!("../../../examples/monitoring/dashboard.json")),
-    ("monitoring.md", include_str!("../../../docs/src/monitoring.md")),
+    ("alerts.md", include_str!("../../../docs/src/reference/alerts.md")),
 ];
 /// Labels whose values are not listed.
 const OPEN_LABELS: [&str; 6] = ["file", "le", "method", "path", "version", "role"];
@@ -90,10 +90,10 @@ fn the_page_has_a_row_for_each_name_and_for_no_other() {
     let described: BTreeSet<&str> = rows.keys().copied().collect();
     let missing: Vec<_> = names.difference(&described).collect();
     let unknown: Vec<_> = described.difference(&names).collect();
-    assert!(missing.is_empty(), "docs/src/metrics.md has no row for {missing:?}");
+    assert!(missing.is_empty(), "docs/src/reference/metrics.md has no row for {missing:?}");
     assert!(
         unknown.is_empty(),
-        "docs/src/metrics.md has rows for metrics missing in shared/foundation/telemetry/src/metrics/table.rs: {unknown:?}"
+        "metrics.md has rows for metrics missing in shared/foundation/telemetry/src/metrics/table.rs: {unknown:?}"
     );
 }
 
@@ -105,7 +105,7 @@ fn a_row_says_what_an_agent_shows() {
     let answer = agent.http().get("/v1/agent/metrics?format=prometheus").unwrap();
     let rows = rows();
     for (name, shown) in shown(&answer.text()) {
-        let row = rows.get(&*name).unwrap_or_else(|| panic!("docs/src/metrics.md has no row for {name}"));
+        let row = rows.get(&*name).unwrap_or_else(|| panic!("docs/src/reference/metrics.md has no row for {name}"));
         assert_eq!(row.kind, shown.kind, "{name}");
         let closed = shown.labels.iter().filter(|(label, _)| !OPEN_LABELS.contains(&&**label));
         let words: BTreeSet<&str> = closed.flat_map(|(label, value)| [&**label, &**value]).collect();

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 /// Longest time until a metric is sent, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
-const PAGE: &str = include_str!("../../../docs/src/metrics.md");
+const PAGE: &str = include_str!("../../../docs/src/reference/metrics.md");
 /// The queries of Grafana's dashboard 13396 ("Consul Server Monitoring") for metrics that a single server has.
 const DASHBOARD: [&str; 10] = [
     "consul_raft_commitTime{",
@@ -95,7 +95,7 @@ fn metrics_reach_every_sink_and_dashboard() {
         name.starts_with("consul.http.") || PAGE.contains(&format!("`{name}`")) || PAGE.contains(&format!("`.{last}`"))
     };
     let unknown: Vec<_> = names.iter().filter(|name| name.starts_with("consul.") && !is_described(name)).collect();
-    assert!(unknown.is_empty(), "docs/src/metrics.md does not name {unknown:?}");
+    assert!(unknown.is_empty(), "docs/src/reference/metrics.md does not name {unknown:?}");
 
     wait::until("the dashboard's metrics", LIMIT, || {
         let text = agent.http().get("/v1/agent/metrics?format=prometheus")?.text();

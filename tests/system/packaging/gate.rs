@@ -15,7 +15,7 @@ fn a_changed_file_selects_its_tests() {
         ("shared/interfaces/ui/page/main.js", "test(/page::/)"),
         ("tests/campaign/schedules/upgrade.schedule", "test(/upgrade.schedule__/)"),
         ("docs/src/a (new) page.md", "test(/docs.src.a..new..page.md__/)"),
-        ("docs/src/settings.md", "package(=lictor-config)"),
+        ("docs/src/reference/settings.md", "package(=lictor-config)"),
         ("tests/system/proxy/wire.rs", "binary(system) & test(/^proxy::/)"),
         ("tests/src/former.rs", "binary(system) & test(/^servers::upgrade::/)"),
         ("tests/third-party/patroni.yaml", "binary(system) & test(/^integrations::patroni::/)"),

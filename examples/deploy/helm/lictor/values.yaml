@@ -1,4 +1,4 @@
-# No value is a secret. docs/src/cookbooks/kubernetes.md describes the Secrets and the procedures.
+# No value is a secret. docs/src/guides/kubernetes.md describes the Secrets and the procedures.
 
 # For the `condition` of a parent chart.
 enabled: true
@@ -76,7 +76,7 @@ metrics:
   # For the Prometheus Operator, which may select PodMonitors by their labels.
   podMonitor: {enabled: false, labels: {}}
 
-# Copies Services into the catalog: docs/src/cookbooks/kubernetes-sync.md.
+# Copies Services into the catalog: docs/src/guides/kubernetes-sync.md.
 sync:
   enabled: true
   # Tells this Kubernetes cluster from others in the same catalog. Required with external servers; otherwise the default is "main".

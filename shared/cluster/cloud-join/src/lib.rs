@@ -4,7 +4,7 @@
 //! of no other one. Every lookup reads its credentials again, so an expired token is replaced by the next lookup.
 //!
 //! To add a provider, implement `Provider` in a new file, and add a row to `KINDS`. A test then requires its keys
-//! in `docs/src/operations/cloud-discovery.md`.
+//! in `docs/src/reference/cloud-discovery.md`.
 //!
 //! [`BucketAccess`] finds the bucket for backups, with the same credentials as `provider=aws`. [`KubernetesAccess`] finds the
 //! API server for the sync, as for `provider=k8s`.
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn keys_are_documented() {
-        let page = include_str!("../../../../docs/src/operations/cloud-discovery.md");
+        let page = include_str!("../../../../docs/src/reference/cloud-discovery.md");
         for kind in KINDS {
             let mark = format!("provider={}", kind.names[0]);
             let section = page.split("\n## ").skip(1).find(|section| section.contains(&mark));

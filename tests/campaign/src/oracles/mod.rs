@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Has the sentence of each oracle.
-const GUARANTEES: &str = include_str!("../../../../docs/src/guarantees.md");
+const GUARANTEES: &str = include_str!("../../../../docs/src/reference/guarantees.md");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 pub enum Oracle {

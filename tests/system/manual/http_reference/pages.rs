@@ -15,10 +15,10 @@ type Subject = (&'static str, &'static str);
 const OVERVIEW: &str = "overview.md";
 /// The parameters that only the overview explains.
 const COMMON: [&str; 8] = ["dc", "index", "wait", "stale", "consistent", "cached", "max_stale", "pretty"];
-const INTRODUCTION: &str = "These pages are generated from the OpenAPI description that every agent serves at \
-    `/v1/openapi.json`. For examples, begin with [Register a service](../applications/register.md).\n\n\
+const INTRODUCTION: &str = "These pages are generated from the [OpenAPI description](openapi.json) that every agent \
+    serves at `/v1/openapi.json`. For examples, begin with [Register a service](../../applications/register.md).\n\n\
     Send a token as `X-Consul-Token: SECRET` or `Authorization: Bearer SECRET`.";
-const ABOUT_OBJECTS: &str = "The JSON of requests and responses, generated from the [OpenAPI description](overview.md). \
+const ABOUT_OBJECTS: &str = "The JSON of requests and responses, generated from the [OpenAPI description](openapi.json). \
     A **bold** field is required in a request, and always present in a response.";
 
 struct Endpoint<'d> {

@@ -22,7 +22,7 @@ const SERVICE: &str = include_str!("../../../../examples/monitoring/agent.hcl");
 const RULES: &str = include_str!("../../../../examples/monitoring/alerts.yml");
 const RULE_TESTS: &str = include_str!("../../../../examples/monitoring/alerts_test.yml");
 const DASHBOARD: &str = include_str!("../../../../examples/monitoring/dashboard.json");
-const RUNBOOK: &str = include_str!("../../../../docs/src/monitoring.md");
+const RUNBOOK: &str = include_str!("../../../../docs/src/reference/alerts.md");
 
 /// Metrics that a healthy cluster does not export: without TLS there are no certificates.
 const RIGHTLY_EMPTY: [&str; 1] = ["lictor_tls_certificate_expires_seconds"];
@@ -191,12 +191,12 @@ fn every_alert_has_a_test_and_a_section() {
     assert!(alerts.len() > 20, "{alerts:?}");
     for alert in &alerts {
         assert!(RULE_TESTS.contains(&format!("alertname=\"{alert}\"")), "alerts_test.yml never sees {alert} fire");
-        let runbook = format!("runbook: docs/src/monitoring.md#{}\n", alert.to_lowercase());
+        let runbook = format!("runbook: docs/src/reference/alerts.md#{}\n", alert.to_lowercase());
         assert!(RULES.contains(&runbook), "{alert} does not name its section");
     }
     let sections = RUNBOOK.lines().filter_map(|line| line.strip_prefix("### "));
     let sections: Vec<&str> = sections.filter(|section| section.starts_with("Lictor")).collect();
-    assert_eq!(sections, alerts, "the sections of docs/src/monitoring.md, and the alerts, in order");
+    assert_eq!(sections, alerts, "the sections of docs/src/reference/alerts.md, and the alerts, in order");
 }
 
 #[tier(quick)]

@@ -1,5 +1,5 @@
 //! All settings. `table` defines the simple ones, and `kinds` the kinds of their values. `page` generates the
-//! documentation (`docs/src/settings.md`) from the table, and tests compare the rows with the code. After a change of a
+//! documentation (`docs/src/reference/settings.md`) from the table, and tests compare the rows with the code. After a change of a
 //! row, run:
 //!
 //! ```text

@@ -86,7 +86,7 @@ settings! {
         server_rejoin_age_max: Option<Duration>, "server_rejoin_age_max", TIME, RESTART,
             words("`168h` with `consul_version = \"1.21\"`, otherwise no limit");
         /// The ID of the cluster, from `lictor operator cluster-id`. If the servers lose their disks and form another one, they fail reads and
-        /// are not ready [until a restore](operations/backup.md#restore-into-a-new-cluster), instead of denying every service.
+        /// are not ready [until a restore](../operations/backup.md#restore-into-a-new-cluster), instead of denying every service.
         expected_cluster_id: Option<SmolStr>, "expected_cluster_id", UUID, RESTART;
         /// Reload when a configuration file, a certificate or its key has changed, within a few seconds.
         auto_reload_config: Option<bool> = false, "auto_reload_config" "-auto-reload-config", SWITCH, RELOAD;
@@ -99,7 +99,7 @@ settings! {
             of(|config| code(config.skip_leave_on_interrupt));
         /// A file for the process ID. The agent does not start while another running agent uses the same file.
         pid_file: Option<PathBuf>, "pid_file" "-pid-file", PATH, RESTART;
-        /// Allow every client of the HTTP port to take [profiles](operations/profiles.md). With access control, this
+        /// Allow every client of the HTTP port to take [profiles](../operations/profiles.md). With access control, this
         /// setting has no effect, and clients need `operator:read`.
         enable_debug: Option<bool>, "enable_debug", SWITCH, RESTART, words("`false`; with `-dev` `true`");
     }
@@ -205,7 +205,7 @@ settings! {
         /// Members to join once, at startup. If none of them answers, the agent exits.
         start_join: Vec<String>, "start_join" "-join", HOSTS, RESTART;
         /// Members to join, retried until another node answers, and again when all servers are lost. `provider=…` finds them at a
-        /// [cloud provider](operations/cloud-discovery.md), and `_NAME._tcp.DOMAIN` in [SRV records](reference/resolver.md#the-agents-own-lookups).
+        /// [cloud provider](cloud-discovery.md), and `_NAME._tcp.DOMAIN` in [SRV records](dns-forwarding.md#the-agents-own-lookups).
         retry_join: Vec<String>, "retry_join" "-retry-join", HOSTS, RESTART;
         /// The longest pause between two attempts. The first pause is 250 ms, and each one is twice as long as the
         /// previous one.
@@ -260,7 +260,7 @@ settings! {
         /// A second domain with the same content.
         alt_domain: Option<SmolStr>, "alt_domain" "-alt-domain", TEXT, RESTART;
         /// DNS servers that resolve all other names, each as `ADDRESS` or `ADDRESS:PORT`. `tls://`, `https://` and `DOMAIN=` may precede
-        /// it ([Recursors](resolver.md#recursors)). Without recursors, queries for other names are refused.
+        /// it ([Recursors](../guides/dns-forwarding.md#recursors)). Without recursors, queries for other names are refused.
         recursors: Vec<SmolStr>, "recursors" "-recursor",
             TEXTS.format_as("list of addresses", "[\"127.0.0.3\"]"), RELOAD;
         /// An additional recursor.
@@ -280,7 +280,7 @@ settings! {
         /// Networks whose clients may use the recursors and the local names. This host always may.
         recursion_networks: Vec<SmolStr>, "dns_config.recursion_networks", NETWORKS, RELOAD,
             words("loopback, private and link-local networks");
-        /// [Local zones](resolver.md#local-names): the zone file for each domain.
+        /// [Local zones](../guides/dns-forwarding.md#local-names): the zone file for each domain.
         zone_files: Meta, "dns_config.zone_files",
             PAIRS.format_as("map of paths", "{\"corp.example\": \"/x\"}"), RELOAD;
         /// A hosts file to serve, such as `/etc/hosts`. The agent follows its changes.
@@ -374,7 +374,7 @@ settings! {
         /// Additional IP addresses in the requested certificate.
         certificate_addresses: Vec<SmolStr>, "auto_encrypt.ip_san auto_config.ip_sans",
             TEXTS.format_as("list of addresses", "[\"127.0.0.7\"]"), RESTART;
-        /// On a sidecar: what `lictor invite` has printed. The agent [joins with it](operations/hosts.md#invitations), and
+        /// On a sidecar: what `lictor invite` has printed. The agent [joins with it](../operations/hosts.md#invitations), and
         /// needs it only at its first start.
         invitation: Option<SmolStr>, "auto_config.invitation" "-invitation",
             TEXT.format_as(
@@ -388,7 +388,7 @@ settings! {
         /// On a server: accept introductions.
         accepts_introductions: Option<bool>, "auto_config.authorization.enabled", SWITCH, RESTART, OFF;
         /// Which introductions a server accepts: the fields of [`Config` of a `jwt` auth
-        /// method](operations/logins.md#logins-with-external-identities), and `claim_assertions`, a list of conditions such as
+        /// method](../operations/logins.md#logins-with-external-identities), and `claim_assertions`, a list of conditions such as
         /// `value.node == "${node}"`, all of which must hold.
         introductions: Option<Introductions>, "auto_config.authorization.static", INTRODUCTIONS, RESTART;
     }
@@ -430,7 +430,7 @@ settings! {
             TEXT, RESTART;
         /// The secret of a token for DNS, which the first leader adds to the registry. It is also the default of `acl.tokens.dns`.
         acl_initial_dns: Option<SmolStr>, "acl.tokens.initial_dns", TEXT, RESTART;
-        /// The names of policies that a restore [leaves as they are](reference/snapshots.md#what-a-restore-changes), with their tokens.
+        /// The names of policies that a restore [leaves as they are](snapshots.md#what-a-restore-changes), with their tokens.
         acl_keep_on_restore: Vec<SmolStr>, "acl.keep_on_restore", TEXTS, RESTART;
         /// The secret for requests without a token.
         acl_default_token: Option<SmolStr>, "acl.tokens.default acl_token", TEXT, RELOAD;
@@ -459,7 +459,7 @@ settings! {
         /// Concurrent blocking queries from one address. Further ones get status 429. 0: no limit.
         http_max_watches_per_client: Option<usize>, "limits.http_max_watches_per_client", limit(), RESTART,
             words("no limit");
-        /// The [memory for the open requests](operations/capacity.md) of one address, at each of HTTP, gRPC and a server's port. All
+        /// The [memory for the open requests](client-limits.md) of one address, at each of HTTP, gRPC and a server's port. All
         /// addresses together get four times as much. At least 33554432. 0: no limit.
         request_memory_per_client: Option<usize>, "limits.request_memory_per_client",
             SIZE.format_as("number of bytes", "335544320"), RESTART,
@@ -526,7 +526,7 @@ settings! {
         /// seconds. `0s`: never then.
         discovery_max_stale: Option<Duration> = hours(72), "discovery_max_stale", TIME, RESTART;
         /// Without a leader, the agent tells other hosts which of its instances have failed, and leaves theirs out of its lookups.
-        /// See [Health without servers](reference/outages.md#health-without-servers).
+        /// See [Health without servers](outages.md#health-without-servers).
         discovery_hints: Option<bool> = true, "discovery_hints", SWITCH.format_as("true or false", "false"), RESTART;
         /// What happens to a service that is registered at this agent while no server answers. `queue`: the agent
         /// serves it immediately and registers it with the servers later. `refuse`: the registration fails.
@@ -550,7 +550,7 @@ settings! {
             of(|_| format!("none; at most {}", lictor_reads::MAX_CACHED_SERVICES));
         /// What a sidecar copies of the catalog: `all` of it, only the services and nodes that are `used` on its host, or
         /// `auto`: all of it up to 20,000 instances, the used ones above. See [Large
-        /// registries](reference/scale.md#large-registries).
+        /// registries](scale.md#large-registries).
         catalog_copy_mode: Option<SmolStr>, "catalog_copy.mode",
             TEXT.format_as("`auto`, `all` or `used`", "\"used\""), RESTART,
             words("`auto`");
@@ -605,7 +605,7 @@ settings! {
         backup_kms_key_id: Option<SmolStr>, "backup.s3.kms_key_id", TEXT, RESTART, words("the service's own key");
         /// The ID of an access key.
         backup_key_id: Option<SmolStr>, "backup.s3.access_key_id", TEXT, RESTART,
-            words("as for [`provider=aws`](operations/cloud-discovery.md)");
+            words("as for [`provider=aws`](cloud-discovery.md)");
         /// Its secret.
         backup_secret_key: Option<SmolStr>, "backup.s3.secret_access_key", TEXT, RESTART;
     }

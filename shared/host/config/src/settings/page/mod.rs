@@ -1,4 +1,4 @@
-//! Generates the documentation page about the settings (`docs/src/settings.md`) from the table, `sections` and `keys`.
+//! Generates the documentation page about the settings (`docs/src/reference/settings.md`) from the table, `sections` and `keys`.
 //! The tests compare the rows with the keys that are decoded from files, with the flags, and with the settings that a
 //! reload applies.
 

@@ -61,26 +61,26 @@ pub const SECTIONS: &[Section] = &[
     },
     Section { title: "DNS", intro: "", rows: DNS },
     Section { title: "HTTP", intro: "", rows: HTTP },
-    Section { title: "The web UI", intro: "[The web UI](page.md) describes its content.", rows: PAGE },
+    Section { title: "The web UI", intro: "[The web UI](../guides/web-ui.md) describes its content.", rows: PAGE },
     Section {
         title: "TLS",
         intro: "`tls.*` stands for five stanzas: `tls.internal_rpc` (between servers, and from sidecars to servers), \
                 `tls.https`, `tls.grpc`, `tls.dns` (encrypted DNS), and `tls.defaults`, which applies to the settings that the others do not \
                 have. The older keys at the top level apply if the stanzas do not have the setting. A reload reads the \
                 files again, but cannot enable or disable TLS between nodes. \
-                [Protecting a cluster](operations/protect.md) describes how to create and roll out certificates.",
+                [Protecting a cluster](../operations/protect.md) describes how to create and roll out certificates.",
         rows: TLS,
     },
     Section {
         title: "Certificates from the servers",
         intro: "Servers can issue certificates to sidecars, and settings to those with an introduction: \
-                [Certificates](reference/certificates.md#certificates-from-the-servers). Interfaces with a certificate \
+                [Certificates](certificates.md#certificates-from-the-servers). Interfaces with a certificate \
                 in the settings above keep it.",
         rows: ENROLLMENT,
     },
     Section {
         title: "Access control",
-        intro: "[Access control](operations/access-control.md) describes how to enable it.",
+        intro: "[Access control](../operations/access-control.md) describes how to enable it.",
         rows: ACCESS,
     },
     Section {
@@ -96,36 +96,40 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "History",
-        intro: "What the servers keep of [past changes](history.md). The leader's settings apply, so give all servers the same.",
+        intro: "What the servers keep of [past changes](../operations/history.md). The leader's settings apply, so give all servers the same.",
         rows: HISTORY,
     },
     Section {
         title: "Upgrades",
-        intro: "[A way back](operations/upgrade.md#keep-a-way-back) during an upgrade. Give all servers the same setting. Sidecars ignore it.",
+        intro: "[A way back](../operations/upgrade.md#keep-a-way-back) during an upgrade. Give all servers the same setting. Sidecars ignore it.",
         rows: UPGRADE,
     },
     Section {
         title: "Backups",
-        intro: "[Backups by the leader](operations/backup.md#backups-by-the-leader). Give all servers the same settings. Sidecars ignore them.",
+        intro: "[Backups by the leader](../operations/backup.md#backups-by-the-leader). Give all servers the same settings. Sidecars ignore them.",
         rows: BACKUP,
     },
     Section {
         title: "Usage",
-        intro: "What [`lictor consumers` and `lictor top`](traffic.md#who-uses-a-service) show.",
+        intro: "What [`lictor consumers` and `lictor top`](../guides/drains.md#who-uses-a-service) show.",
         rows: USAGE,
     },
     Section {
         title: "Service proxy",
-        intro: "[Calling services by name](service-proxy.md) describes it.",
+        intro: "[Calling services by name](../guides/service-proxy.md) describes it.",
         rows: SERVICE_PROXY,
     },
     Section {
         title: "Service mesh",
-        intro: "[The service mesh](reference/mesh.md) describes it. Give all servers the same settings.",
+        intro: "[The service mesh](mesh.md) describes it. Give all servers the same settings.",
         rows: MESH,
     },
-    Section { title: "Agentless", intro: "[Services without an agent](agentless.md) describes it.", rows: AGENTLESS },
-    Section { title: "Containers", intro: "[Containers](containers.md) describes the labels.", rows: DOCKER },
+    Section {
+        title: "Agentless",
+        intro: "[Services without an agent](../guides/agentless.md) describes it.",
+        rows: AGENTLESS,
+    },
+    Section { title: "Containers", intro: "[Containers](../guides/containers.md) describes the labels.", rows: DOCKER },
     Section {
         title: "Checks",
         intro: "These settings apply to all checks of an agent. [Fields of a check](#fields-of-a-check) has the \
@@ -149,7 +153,7 @@ pub const SECTIONS: &[Section] = &[
     Section {
         title: "Traces",
         intro: "Agents can send traces of requests to a collector that supports the OpenTelemetry protocol (OTLP): \
-                [Traces](operations/traces.md). The slim sidecar does not support traces.",
+                [Traces](../operations/traces.md). The slim sidecar does not support traces.",
         rows: TRACES,
     },
 ];
@@ -204,7 +208,7 @@ pub const DEFINITIONS: &[Section] = &[
         title: "Fields of a service",
         intro: "Each `service` is one instance; `services` is a list of them. The body of `/v1/agent/service/register` \
                 has the same fields, written like `EnableTagOverride`. Names, tags and key-value pairs have \
-                [limits](reference/scale.md#limits).",
+                [limits](scale.md#limits).",
         rows: SERVICE,
     },
     Section {
@@ -304,7 +308,7 @@ const CHECK: &[Row] = rows! {
     "expect_status" "", format("list of numbers", "[200, 204]"), words("2xx"), RELOAD;
     "The status codes that pass. Any other is critical. With a code of 3xx, no redirect is followed."
     "expect_body" "", TEXT, NOTHING, RELOAD;
-    "A [regular expression](applications/check.md#say-what-you-expect) that the first 256 KiB of the body must contain. \
+    "A [regular expression](../applications/check.md#say-what-you-expect) that the first 256 KiB of the body must contain. \
      Otherwise the check is critical."
     "tcp" "", TEXT, NOTHING, RELOAD;
     "`HOST:PORT` to open a connection to."
@@ -338,7 +342,7 @@ const CHECK: &[Row] = rows! {
     "os_service" "", TEXT, NOTHING, RELOAD;
     "A systemd unit, or a service of Windows. `active` is passing, a transitional state such as `activating` is warning, any other is critical."
     "tag" "", TEXT, NOTHING, RELOAD;
-    "The instance [has this tag](applications/primary.md) while the check passes. The check then has no effect on its \
+    "The instance [has this tag](../applications/primary.md) while the check passes. The check then has no effect on its \
      health, and `status` and `deregister_critical_service_after` do not apply."
     "success_before_passing" "", NUMBER, words("`0`"), RELOAD;
     "The number of consecutive successes before the check is passing."

@@ -254,7 +254,7 @@ fn both_examples_say_the_same() {
 
 #[test]
 fn the_page_is_what_the_table_makes() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/src/settings.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/src/reference/settings.md");
     let page = page();
     if env::var_os("LICTOR_WRITE_DOCS").is_some() {
         return fs::write(path, page).unwrap();
