@@ -74,6 +74,7 @@ interface CheckCounts {
 }
 
 interface ServiceSummary extends CheckCounts {
+  Name: string;
   InstanceCount: number;
   /** Missing if a server of an earlier release has answered. */
   Instances?: StateCounts;

@@ -32,7 +32,9 @@ SERVICES = {
     "good-stopped": "passing",
     "light": "passing",
 }
-NODES = {"case-host": "passing", "case-serviced": "drained"}
+# All instances of `case-drained` and `case-failed` have a drain.
+NODES = {"case-drained": "drained", "case-failed": "critical", "case-host": "passing", "case-serviced": "drained"}
+OF_DRAINED_HOSTS = ["moved", "shifted"]
 # The first link and the state of each row.
 STATES = """return [...document.querySelectorAll('virtual-rows .row')]
   .map((row) => [row.querySelector('a').innerText, row.children[1].querySelector('.badge').classList[1]])"""
@@ -52,6 +54,10 @@ def expected(name):
 
 def fill(registry):
     registry.register("case-serviced", checks=[{"CheckID": "_node_maintenance", "Name": "Maintenance", "Type": "maintenance", "Status": "critical"}])
+    for node, own in {"case-drained": "passing", "case-failed": "critical"}.items():
+        for name in OF_DRAINED_HOSTS:
+            registry.register(node, {"Service": name, "ID": name}, [{"Name": "disk", "Status": own}])
+            registry.put(f"/v1/lictor/drains/{name}?node={node}&reason=case&force")
     for name in SERVICES:
         for kind in name.split("-"):
             status, measure, _ = INSTANCES[kind]
@@ -84,12 +90,25 @@ def everything(page, registry):
             assert page.text(f".tile[aria-label=Instances] .{state}") == f"{sum(row[state.title()] for row in report['Services'])} {state}"
         failing = sum(check["Status"] == "critical" for check in report["FailingChecks"])
         page.sees(f"{failing} critical", ".tile[aria-label=Checks]")
-        page.sees("1 drained", ".tile[aria-label=Nodes]")
+        page.sees("2 drained", ".tile[aria-label=Nodes]")
+        page.sees("Down: ", "overview-down")
+        down = [row["Name"] for row in report["Services"] if row["Status"] == "down"]
+        assert sorted(link.text for link in page.all("overview-down a")) == sorted(down), page.text("overview-down")
+        page.sees(registry.get("/v1/agent/self")["Config"]["LictorVersion"], "overview-servers")
         page.sees(f"{failing} checks", "overview-critical")
         page.sees("drained", "overview-feed")
         assert page.js("return document.querySelector('overview-servers').getBoundingClientRect().bottom < innerHeight")
         is_readable(page)
     views(page)
+    with step("states: a drained host returns in one step", page):
+        page.go("nodes/case-drained")
+        page.click("End all drains …")
+        page.sees("for 2 services", "dialog")
+        page.click("End drains")
+        page.sees("passing", ".sub .badge")
+        page.misses("End all drains")
+        left = [(drain["Service"], drain["Node"]) for drain in registry.get("/v1/lictor/drains/") if drain["Service"] in OF_DRAINED_HOSTS]
+        assert left == [(name, "case-failed") for name in OF_DRAINED_HOSTS], left
     with step("states: summaries of an earlier release are shown, with drains as critical", page):
         page.js(EARLIER_RELEASE)
         for path, text in [("", "5 down"), ("services?filter=good-idle", "1 of 2 critical"), ("nodes?state=critical", "case-serviced")]:
@@ -116,8 +135,10 @@ def views(page):
             page.title(name)
             page.sees(state, ".sub .badge")
             assert dict(page.js(STATES)) == expected(name), name
-        page.go("nodes/case-serviced")
-        page.sees("drained", ".sub .badge")
+        for name, state in NODES.items():
+            page.go(f"nodes/{name}")
+            page.title(name)
+            page.sees(state, ".sub .badge")
         page.sees("drained", ".of-node")
         assert not page.all("main .critical")
     with step("states: the bar of a day tells a drain from the failure before it", page):

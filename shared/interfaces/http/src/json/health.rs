@@ -3,11 +3,12 @@
 //!
 //! `tests/page/production/states.py` has the cases on which the command and all views must agree.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
+use lictor_acl::Rights;
 use lictor_registry::{
-    model::{Check, MAINTENANCE, Status},
-    state::Hint,
+    model::{Check, MAINTENANCE, Node, SERVER_SERVICE, Status},
+    state::{Hint, State},
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -43,6 +44,20 @@ impl Condition {
             Some(Hint::HostGone | Hint::Reported) => self.max(Self::Doubted),
             Some(Hint::Reachable) | None => self,
         }
+    }
+
+    /// A node that has not failed is drained if all its visible instances are. The servers' own service cannot be drained.
+    pub fn with_drains(self, node: &Node, state: &State, rights: &Rights) -> Self {
+        let drains = state.node_checks(&node.name).filter(|check| check.kind == MAINTENANCE);
+        let drained: BTreeSet<&str> = drains.map(|check| check.service_id.as_str()).collect();
+        if self >= Self::Doubted || drained.is_empty() {
+            return self;
+        }
+
+        let services = state.node_services(&node.name).filter(|service| service.name.as_str() != SERVER_SERVICE);
+        let mut services = services.filter(|service| rights.sees_instance(&node.name, &service.name)).peekable();
+        let is_drained = services.peek().is_some() && services.all(|service| drained.contains(service.id.as_str()));
+        if is_drained { Self::Drained } else { self }
     }
 
     pub fn as_str(self) -> &'static str {

@@ -86,7 +86,7 @@ impl OutageRow {
             let valid_checks = own_checks.filter(|check| hint != Some(Hint::Reachable) || !check.is_liveness());
             let of_checks = Condition::of_checks(valid_checks);
             let hint = hint.or_else(|| server_hint(node, of_checks));
-            let condition = of_checks.with_hint(hint);
+            let condition = of_checks.with_hint(hint).with_drains(node, state, rights);
             nodes.add(condition);
             rows.extend(hint.map(|hint| HintRow::of_node(node, hint, condition)));
         }

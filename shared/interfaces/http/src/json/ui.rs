@@ -73,7 +73,7 @@ pub struct NodeSummaryRow<'a> {
     services: usize,
     /// The worst status of the checks that belong to no service.
     own_status: &'static str,
-    /// Like `OwnStatus`, but `drained` in maintenance mode.
+    /// Like `OwnStatus`, but `drained` in maintenance mode, or if the node has not failed and all its instances are drained.
     own_state: &'static str,
     check_states: Counts,
     checks_passing: usize,
@@ -95,7 +95,7 @@ impl<'a> NodeSummaryRow<'a> {
             meta: filled(&node.meta, false),
             services: services.filter(|service| rights.allow(Resource::Service, Level::Read, &service.name)).count(),
             own_status: own_status(node, state).as_str(),
-            own_state: own_condition(node, state).as_str(),
+            own_state: own_condition(node, state, rights).as_str(),
             check_states: Counts::of(checks().map(|check| Condition::of_check(check))),
             checks_passing: tally.passing,
             checks_warning: tally.warning,
@@ -110,8 +110,9 @@ fn own_status(node: &Node, state: &State) -> Status {
     own.map(|check| check.status).max().unwrap_or(Status::Passing)
 }
 
-fn own_condition(node: &Node, state: &State) -> Condition {
-    Condition::of_checks(state.node_checks(&node.name).filter(|check| check.service_id.is_empty()))
+fn own_condition(node: &Node, state: &State, rights: &Rights) -> Condition {
+    let own = state.node_checks(&node.name).filter(|check| check.service_id.is_empty());
+    Condition::of_checks(own).with_drains(node, state, rights)
 }
 
 /// Counts by status. An object's status is the worst of its checks.
@@ -201,7 +202,7 @@ impl Overview {
             nodes_by_own_status: Tally::of(nodes().map(|node| own_status(node, state))),
             service_states: ServiceCounts::of(services.values().map(|(_, counts)| counts.health())),
             instance_states,
-            node_states: Counts::of(nodes().map(|node| own_condition(node, state))),
+            node_states: Counts::of(nodes().map(|node| own_condition(node, state, rights))),
             check_states: Counts::of(state.checks().filter(visible).map(|check| Condition::of_check(check))),
         }
     }

@@ -25,6 +25,19 @@ export const checkState = (check) => (check.Type === "maintenance" ? "drained" :
  */
 export const state = (checks) => PRECEDENCE.find((each) => checks?.some((check) => checkState(check) === each)) ?? "passing";
 
+/**
+ * The state of a node with these checks and instances. It is drained if all its instances are, unless it has failed.
+ * @param {Check[]} checks
+ * @param {{ ID: string, Service: string }[]} instances
+ * @returns {State}
+ */
+export function hostState(checks, instances) {
+  const own = state(checks.filter((check) => !check.ServiceID));
+  const drained = new Set(checks.filter((check) => checkState(check) === "drained").map((check) => check.ServiceID));
+  const drainable = instances.filter((instance) => instance.Service !== "consul");
+  return own !== "critical" && drainable.length > 0 && drainable.every((instance) => drained.has(instance.ID)) ? "drained" : own;
+}
+
 /** @type {(states: State[]) => Tally} */
 export function tally(states) {
   /** @type {Tally} */
@@ -72,7 +85,7 @@ export function worst(row) {
 }
 
 /**
- * The state of a node without the checks of its services.
+ * The `hostState` of a node's summary.
  * @param {CheckCounts & { OwnState?: State, OwnStatus?: Status }} row
  */
 export const nodeState = (row) => row.OwnState ?? row.OwnStatus ?? worst(row);

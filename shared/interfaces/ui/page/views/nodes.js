@@ -9,8 +9,9 @@ import { hintOf, outage, reasonOf, stateOptions } from "../lib/outage.js";
 import { go, look, place, to, toInstance, withQuery } from "../lib/route.js";
 import { badge, choice, confirm, counts, empty, field, form, head, isSameName, matches, menu, pairs, panel, rowTags, search, socket, some, table, tell, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
-import { checksOf, checkState, nodeState, ORDER, state, STATES, tally, worst } from "../lib/states.js";
+import { checksOf, checkState, hostState, nodeState, ORDER, state, STATES, tally, worst } from "../lib/states.js";
 import "./nodes/distances.js";
+import { Drains } from "./services/drains.js";
 import { deregister, hasAgent, removeAllAgentless } from "./services/removal.js";
 import { endSession, ending } from "./sessions.js";
 
@@ -22,6 +23,7 @@ const MOST_CHECKS = 20;
 const MAINTENANCE = "_node_maintenance";
 
 const currentState = (row) => hintOf(row.Node)?.State ?? nodeState(row);
+const isDrain = (check) => check.ServiceID && checkState(check) === "drained";
 const hasChecks = (row, wanted) => (wanted === "drained" ? checksOf(row).drained > 0 : worst(row) === wanted);
 const texts = (meta) => Object.entries(meta ?? {}).filter(([, value]) => value !== "").map(([name, value]) => `${name}:${value}`);
 const role = (name) => name && h("span", { class: "badge" }, h("span", { class: "mark", "aria-hidden": "true" }, name === "leader" ? "★" : "●"), name);
@@ -107,6 +109,8 @@ class NodePage extends Part {
   #sessions = null;
   #sessionError = null;
   #isWhole = false;
+  /// Null until the node has a drained instance, because the list has the drains of all nodes.
+  #drains = null;
 
   start(signal) {
     // A node that no path can name is taken from the lists, so that it can still be inspected and removed.
@@ -115,7 +119,13 @@ class NodePage extends Part {
     watch(usesLists ? "/v1/internal/ui/nodes" : `/v1/internal/ui/node/${part(this.name)}`, {
       query: { since: "1" },
       tables: TABLES, node: this.name, signal,
-      take: (body) => { this.#node = usesLists ? body?.find(isOwn) ?? null : body; this.#error = null; this.update(); },
+      take: (body) => {
+        this.#node = usesLists ? body?.find(isOwn) ?? null : body;
+        this.#error = null;
+        if (this.#drains) this.#drains.reload();
+        else if (this.#node?.Checks?.some(isDrain)) this.#drains = new Drains("", signal, () => this.update());
+        this.update();
+      },
       fail: (error) => { this.#error = error; this.update(); },
     });
     watch(usesLists ? "/v1/session/list" : `/v1/session/node/${part(this.name)}`, {
@@ -135,8 +145,9 @@ class NodePage extends Part {
     const hint = hintOf(node.Node);
     return [
       head(node.Node, {
-        back, sub: [badge(hint?.State ?? state(checks.filter((check) => !check.ServiceID))), " ", hint && [reasonOf(hint), " "], role(this.#servers.get(node.Node)), " ", counts(tally(checks.map(checkState))), ` of ${some(checks.length, "check")}, ${some(services.length, "service")}`],
+        back, sub: [badge(hint?.State ?? hostState(checks, services)), " ", hint && [reasonOf(hint), " "], role(this.#servers.get(node.Node)), " ", counts(tally(checks.map(checkState))), ` of ${some(checks.length, "check")}, ${some(services.length, "service")}`],
         actions: [readOnly("node", node.Node), h("a", { class: "button", href: withQuery(to("timeline"), { node: node.Node }) }, "Timeline"),
+          this.#drains?.hostButton(node.Node),
           may("write", "node", node.Node) && [this.#maintenance(checks), node.Node !== agent.value?.NodeName && h("button", { type: "button", class: "danger", onClick: () => this.#remove(node) }, "Remove …")]],
       }),
       trouble(this.#error),

@@ -9,6 +9,7 @@ import { permissions, readsCatalog } from "../lib/permissions.js";
 import { to, toInstance, withQuery } from "../lib/route.js";
 import { aging, ago, badge, dataAge, duration, empty, head, MARKS, pairs, panel, since, table, trouble, waiting } from "../lib/parts.js";
 import { checkState, ORDER, totals } from "../lib/states.js";
+import "./overview/down.js";
 import { eventItem, followTimeline } from "./overview/timeline.js";
 
 /// The totals: title, the view with the list, and the parameter of its filter.
@@ -17,6 +18,8 @@ const COUNTED = [["Services", "services", "state"], ["Instances", "services", "i
 const SHOWN = 10;
 /// Minimum time between two summaries for screen readers, in ms.
 const SUMMARY_MS = 8000;
+/// Time between two requests for the versions, which list all agents, in ms.
+const VERSIONS_MS = 30000;
 /// The error of a coordinate without measurements.
 const ERROR_MAX = 1.5;
 
@@ -105,6 +108,7 @@ class Tiles extends Part {
         h("span", { class: "big" }, tally ? states.reduce((all, state) => all + tally[state], 0).toLocaleString("en") : "–"),
         h("span", { class: "counts" }, states.map(link)));
     })),
+    this.#tally("Services")?.down > 0 && h("overview-down", { key: "down" }),
     outage.value && !outage.value.totals && h("p", { class: "hint" }, "These totals lack the hints of gossip, because this agent has no complete copy of the catalog.")];
   }
 
@@ -251,6 +255,8 @@ Feed.told = 0;
 class Servers extends Part {
   #state = null;
   #error = null;
+  /// Lictor's version by node. Autopilot has only the version of Consul that a server imitates.
+  #versions = new Map();
 
   start(signal) {
     const again = watch("/v1/operator/autopilot/state", {
@@ -262,7 +268,13 @@ class Servers extends Part {
         this.update();
       },
     });
-    leader.listen(() => { again(); this.update(); }, signal);
+    const versionsAgain = watch("/v1/lictor/upgrade", {
+      pollMs: VERSIONS_MS, signal,
+      take: (upgrade) => { this.#versions = new Map(upgrade?.Agents.map((row) => [row.Node, row.Version])); this.update(); },
+      // The request above needs the same permission, and reports a failure.
+      fail: () => {},
+    });
+    leader.listen(() => { again(); versionsAgain(); this.update(); }, signal);
     outage.listen(() => this.update(), signal);
     freshness.listen(() => outage.value && this.update(), signal);
   }
@@ -279,10 +291,10 @@ class Servers extends Part {
     return h("section", { class: "view", "aria-label": "Servers" },
       h("div", { class: "head" }, h("h2", null, "Servers"), h("p", { class: "sub" }, !this.#state.Healthy && [badge("critical", "not healthy"), " "],
         leading === "" ? "No leader: this is the last known state." : may ? `Tolerates the loss of ${count(may, "server")}.` : "Tolerates no loss of a server: writes would stop.")),
-      table("Servers", ["Name", "State", "Role", "Address", "Term", "Last index", "Last contact", "Consul version"], servers, (server) => server.ID, (server) => [
+      table("Servers", ["Name", "State", "Role", "Address", "Term", "Last index", "Last contact", "Version"], servers, (server) => server.ID, (server) => [
         node(server.Name), server.Healthy ? badge("passing", "healthy") : badge("critical", server.NodeStatus === "alive" ? "lagging" : server.NodeStatus),
         leads(server) ? h("strong", null, "leader") : server.Status === "leader" ? "voter" : server.Status, h("code", null, server.Address), [few("Term"), server.LastTerm], [few("Index"), server.LastIndex],
-        [few("Contact"), !milliseconds(server.LastContact) ? "–" : `${duration(milliseconds(server.LastContact))} ago`], [few("Consul"), server.Version]], "servers"));
+        [few("Contact"), !milliseconds(server.LastContact) ? "–" : `${duration(milliseconds(server.LastContact))} ago`], [few("Lictor"), this.#versions.get(server.Name) ?? "–"]], "servers"));
   }
 }
 

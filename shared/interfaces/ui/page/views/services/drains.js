@@ -63,6 +63,13 @@ export class Drains {
     return h("button", { type: "button", class: style, "aria-label": `${label} ${scope(instance)}`, onClick }, text);
   }
 
+  /// The button that ends all drains that name a node, as `lictor undrain -node` does.
+  hostButton(node) {
+    const services = [...new Set(this.#all?.filter((drain) => isSameName(drain.Node, node)).map((drain) => drain.Service))];
+    const isAllowed = services.length > 0 && services.every((service) => may("write", "service", service));
+    return isAllowed && h("button", { type: "button", onClick: () => this.#endOn(node, services) }, "End all drains …");
+  }
+
   /// The list of the drains that select an instance, if there are any.
   listFor(row) {
     return this.list(this.#all?.filter((drain) => includes(drain, selectorOf(row))));
@@ -100,6 +107,18 @@ export class Drains {
       this.reload();
     };
     form("Drain an instance", fields, send, { action: "Drain" });
+  }
+
+  async #endOn(node, services) {
+    const text = `This ends the drains and weights that name ${node}, for ${some(services.length, "service")}.`;
+    if (!await confirm("End all drains of this node?", text, "End drains")) return;
+    try {
+      for (const service of services) await ask(path(service), { method: "DELETE", query: { node } });
+      tell(`The drains of ${node} have ended.`);
+    } catch (error) {
+      tell(error.message, "critical");
+    }
+    this.reload();
   }
 
   async #end(drain) {
