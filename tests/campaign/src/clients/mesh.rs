@@ -39,6 +39,7 @@ pub const INTENTIONS: [(&str, &str); 2] = [(BARRED.0, "deny"), ("*", "allow")];
 
 const FIRST_PUBLIC_PORT: u16 = 8595;
 const AUTHORIZE: &str = "/v1/agent/connect/authorize";
+const DENY: &str = r#"{"Action": "deny"}"#;
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// All denials are in one entry, which every write sends to all agents.
 const MAX_DENIALS_OF_PERIOD: usize = 40;
@@ -213,7 +214,13 @@ impl Workload for Mesh {
             return;
         }
         let source = format!("denied-{}", caller.unique());
-        if caller.demand("PUT", &intention_path(&source), r#"{"Action": "deny"}"#, &[200]).with_status(200).is_some() {
+        let path = intention_path(&source);
+        // A further datacenter forwards the write to the first, so its own majority promises nothing.
+        let reply = match caller.datacenter {
+            0 => caller.demand("PUT", &path, DENY, &[200]),
+            _ => caller.send(Some(tokens::WRITER), "PUT", &path, DENY),
+        };
+        if reply.with_status(200).is_some() {
             locked(&self.records).denied.push(source);
         }
     }
