@@ -80,4 +80,20 @@ mod tests {
         network.nodes[0].side = 0;
         assert!(isolated_after(&mut network, 300).is_empty());
     }
+
+    #[test]
+    fn one_of_the_last_two_members_is_not_isolated() {
+        for seed in 0..50 {
+            let mut network = Network::formed(seed, 6);
+            network.pass(SECOND);
+            // Both probe more slowly: one has been frozen, and the other's helpers fail.
+            network.nodes[5].stalled_until = network.now + 11 * SECOND;
+            network.pass(SECOND * 9);
+            for (node, pause) in [(1, 0), (2, 2), (4, 12), (0, 28)] {
+                network.nodes[node].running = false;
+                network.pass(SECOND * pause);
+            }
+            assert!(!network.call(3, |protocol, now| protocol.was_isolated(now)), "seed {seed}");
+        }
+    }
 }

@@ -86,6 +86,8 @@ impl Protocol {
             return;
         }
         let periods = (MIN_PERIODS + self.round_trips.measurements / MEASUREMENTS_PER_PERIOD).min(MAX_PERIODS);
+        // A node in trouble probes so rarely that only these responses tell it from an isolated one.
+        let periods = if self.health.points() > 0 { MIN_PERIODS } else { periods };
         self.round_trips.next_at = now + self.jittered(self.timing.probe_period * periods);
 
         let own = *self.foca.identity();
@@ -114,6 +116,7 @@ impl Protocol {
         if self.presence != Presence::Present || !known || !coordinate.is_valid() {
             return;
         }
+        self.isolation.record_packet(now);
         self.round_trips.peers.entry(from.address).or_default().coordinate = coordinate;
         match trip {
             RoundTrip::Question { number, .. } => {
