@@ -3,6 +3,7 @@
 use std::{
     env, fs,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    path::PathBuf,
 };
 
 use anyhow::{Context, ensure};
@@ -101,16 +102,15 @@ fn default_address(http_address: &str, description: &Value) -> String {
 }
 
 fn read_authorities(file: Option<String>, directory: Option<String>) -> anyhow::Result<String> {
-    let mut paths = Vec::from_iter(file.map(std::path::PathBuf::from));
+    let mut paths = Vec::from_iter(file.map(PathBuf::from));
     if let Some(directory) = directory {
         for entry in fs::read_dir(&directory).with_context(|| format!("Cannot read {directory}"))? {
             paths.extend(Some(entry?.path()).filter(|path| path.is_file()));
         }
     }
-    let read = |path| {
-        text_file::read_to_string(path).with_context(|| format!("Cannot read {}", std::path::Path::display(path)))
-    };
-    Ok(paths.iter().map(|path| read(path.as_path())).collect::<anyhow::Result<Vec<_>>>()?.join("\n"))
+    let read =
+        |path: &PathBuf| text_file::read_to_string(path).with_context(|| format!("Cannot read {}", path.display()));
+    Ok(paths.iter().map(read).collect::<anyhow::Result<Vec<_>>>()?.join("\n"))
 }
 
 /// Envoy takes only IP addresses. Of those of a name, IPv4 comes first, because agents listen there by default.

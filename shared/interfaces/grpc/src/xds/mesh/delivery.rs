@@ -18,8 +18,8 @@ use crate::xds::{
     subscription::{Subscription, Version},
 };
 
-/// How long a rejected listener stays removed.
-const REJECTION_PAUSE: Duration = Duration::from_secs(2);
+/// How long a listener stays removed after a rejection, or after a change of its socket's mode.
+const REST: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Delivery {
@@ -33,7 +33,7 @@ pub(super) struct Delivery {
 
 struct Attempt {
     nonce: String,
-    rejected_at: Option<Instant>,
+    resting_since: Option<Instant>,
 }
 
 impl Delivery {
@@ -42,7 +42,7 @@ impl Delivery {
     pub fn apply(&mut self, kind: ResourceType, request: &XdsRequest) -> Result<(), Status> {
         let attempt = self.attempts.values_mut().find(|attempt| attempt.nonce == request.nonce);
         if let Some(attempt) = attempt.filter(|_| request.error.is_some()) {
-            attempt.rejected_at = Some(Instant::now());
+            attempt.resting_since = Some(Instant::now());
         }
         let is_first = !self.subscriptions.contains_key(&kind);
         self.subscriptions.entry(kind).or_default().apply(request, is_first, |_| None)
@@ -80,11 +80,11 @@ impl Delivery {
                 // Envoy would take the socket of the removed one over, with its mode.
                 if removed.iter().any(|former| differ_in_mode(former, &name)) {
                     self.subscriptions.entry(kind).or_default().send_again(&name);
-                    self.attempts.insert(name, Attempt { nonce: String::new(), rejected_at: Some(Instant::now()) });
+                    self.attempts.insert(name, Attempt { nonce: String::new(), resting_since: Some(Instant::now()) });
                     continue;
                 }
                 let update = self.response(kind, index, vec![listener], Vec::new());
-                self.attempts.insert(name, Attempt { nonce: update.nonce.clone(), rejected_at: None });
+                self.attempts.insert(name, Attempt { nonce: update.nonce.clone(), resting_since: None });
                 updates.push(update);
             }
         }
@@ -113,8 +113,8 @@ impl Delivery {
         }
 
         let is_resting = |name: &str| {
-            let rejected_at = self.attempts.get(name).and_then(|attempt| attempt.rejected_at);
-            kind == ResourceType::Listener && rejected_at.is_some_and(|time| time.elapsed() < REJECTION_PAUSE)
+            let resting_since = self.attempts.get(name).and_then(|attempt| attempt.resting_since);
+            kind == ResourceType::Listener && resting_since.is_some_and(|time| time.elapsed() < REST)
         };
         let mut removed = if removes || needs_all { subscription.remove_gone() } else { Vec::new() };
         let mut changed = Vec::new();
