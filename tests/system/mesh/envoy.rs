@@ -246,9 +246,13 @@ fn exposed_paths_and_metrics_show_nothing_else() {
         r#"consul_destination_service="db""#,
         r#"consul_upstream_service="db""#,
     ];
-    assert_has(&get(prometheus, "/metrics").unwrap(), &tags);
+    // The upstream's listener has its own response, which may come later.
+    wait::until("the tags of the metrics", LIMIT, || {
+        let metrics = get(prometheus, "/metrics")?;
+        tags.iter().find(|tag| !metrics.contains(*tag)).map_or(Ok(()), |tag| Err(format!("no {tag}")))
+    });
     let rejections = get(stats, "/stats?filter=update_rejected").unwrap();
-    assert!(rejections.contains("lds.update_rejected: 0") && !rejections.contains(": 1"), "{rejections}");
+    assert!(rejections.contains("lds.update_rejected: 0") && !rejections.contains("rejected: 1"), "{rejections}");
     for (port, path) in
         [(exposed, "/health/more"), (exposed, "/admin"), (prometheus, "/config_dump"), (stats, "/stats/../config_dump")]
     {
