@@ -112,13 +112,7 @@ export class Drains {
   async #endOn(node, services) {
     const text = `This ends the drains and weights that name ${node}, for ${some(services.length, "service")}.`;
     if (!await confirm("End all drains of this node?", text, "End drains")) return;
-    try {
-      for (const service of services) await ask(path(service), { method: "DELETE", query: { node } });
-      tell(`The drains of ${node} have ended.`);
-    } catch (error) {
-      tell(error.message, "critical");
-    }
-    this.reload();
+    await this.#delete(services, { node }, `The drains of ${node} have ended.`);
   }
 
   async #end(drain) {
@@ -127,9 +121,13 @@ export class Drains {
       const text = `This drain selects ${scope(drain)}, now ${some(instanceCount(drain), "instance")}.${others > 0 ? ` Ending it also ends ${some(others, "narrower drain")}.` : ""}`;
       if (!await confirm("End this drain?", text, "End drain")) return;
     }
+    await this.#delete([drain.Service], { node: drain.Node, id: drain.ID }, `The drain of ${scope(drain)} has ended.`);
+  }
+
+  async #delete(services, selectors, success) {
     try {
-      await ask(path(drain.Service), { method: "DELETE", query: { node: drain.Node, id: drain.ID } });
-      tell(`The drain of ${scope(drain)} has ended.`);
+      for (const service of services) await ask(path(service), { method: "DELETE", query: selectors });
+      tell(success);
     } catch (error) {
       tell(error.message, "critical");
     }
