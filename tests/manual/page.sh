@@ -100,13 +100,14 @@ stop() {
 kill_at_once() { stop "$1" -KILL; }
 
 # `host NAME ADDRESS` creates a host with its own network, name, configuration and data. All hosts are in 10.0.0.0/8, this
-# one at 10.255.0.1. `on NAME COMMAND...` runs a command on a host.
+# one, `host-a`, at 10.255.0.1. `on NAME COMMAND...` runs a command on a host.
 declare -A hosts=()
 host() {
     [ ${#hosts[@]} != 0 ] || {
         ip link add hosts type bridge
         ip addr add 10.255.0.1/8 dev hosts
         ip link set hosts up
+        hosts[host-a]=$$
     }
     unshare --net --mount --uts sleep infinity &
     hosts[$1]=$!
@@ -122,12 +123,13 @@ on() {
 }
 export -f knows
 ssh() { on "${1#*@}" bash -ec "${*:2}"; }
-# `scp [FLAGS] SOURCE... HOST:DIRECTORY`
+# `scp [FLAGS] SOURCE... HOST:[DIRECTORY]`
 scp() {
     local source target=${*: -1}
     target=${target#*@}
+    local directory=${target#*:}
     for source in "${@:1:$#-1}"; do
-        [[ $source = -* ]] || on "${target%%:*}" cp -rp "$source" "${target#*:}"
+        [[ $source = -* ]] || on "${target%%:*}" cp -rp "$source" "${directory:-$HOME}"
     done
 }
 
@@ -180,9 +182,39 @@ invited() {
     start_on "$1" -invitation="$invitation"
     eventually prints "^$2\$" on "$1" dig +short @127.0.0.1 -p 8600 "$1.node.consul"
 }
+# `as_operator TEXT` runs commands as on the operator's machine, the only one with `admin.env`.
+as_operator() { (. cluster/admin.env && eval "$1"); }
+
+# The management tokens that must not stay on host-a.
+guarded_tokens=()
+guard_admin_token() { guarded_tokens+=("$(as_operator 'echo "$CONSUL_HTTP_TOKEN"')"); }
+# Leaves the shell only a temporary token, as start/first-five-minutes.md does.
+use_temporary_token() {
+    local create='lictor acl token create -description=guides -policy-name=global-management -expires-ttl=1h -format=json'
+    CONSUL_HTTP_TOKEN=$(as_operator "$create" | jq -er .SecretID)
+    export CONSUL_HTTP_TOKEN
+    unset CONSUL_HTTP_ADDR CONSUL_CACERT
+    guard_admin_token
+    guarded_tokens+=("$CONSUL_HTTP_TOKEN")
+}
+# Fails if a guarded token is in a file that the page has written on host-a, or in one of the shell's running jobs.
+# The folders of `lictor init` stand for the operator's machine.
+check_guarded_tokens() {
+    local places=(/var/lib/lictor "$scratch"/over/{etc,var/log}/upper "$HOME" "$logs/host-a.log" "$units/lictor@host-a.log")
+    local pid token
+    for pid in $(jobs -p); do places+=("/proc/$pid/environ" "/proc/$pid/cmdline"); done
+    for token in "${guarded_tokens[@]}"; do
+        # The output decides, because grep also fails for a file that is absent.
+        if { grep -rlsF --devices=skip --exclude-dir='cluster*' -e "$token" "${places[@]}" || true; } | grep .; then
+            echo 'these files of host-a have a management token'
+            return 1
+        fi
+    done
+}
+
 # Gives the shell the token and the function `api` with which applications/register.md begins.
 as_application() {
-    (. cluster/admin.env && lictor acl token create -service-identity=web -format=json | jq -r .SecretID >web.token)
+    as_operator 'lictor acl token create -service-identity=web -format=json' | jq -r .SecretID >web.token
     CONSUL_HTTP_TOKEN=$(cat web.token)
     export CONSUL_HTTP_TOKEN
     eval "$(grep '^api() ' "$sources/docs/src/applications/register.md")"
@@ -204,7 +236,7 @@ agent | debian)
     start host-a -dev
     eventually sh -c 'lictor members | grep alive && lictor catalog services | grep -x consul'
     ;;
-init | admin)
+init | host | admin)
     datacenter cluster 10.0.0.1,10.0.0.2,10.0.0.3
     chmod 700 /var/lib/lictor
     start host-a -invitation="$invitation" -config-dir=/etc/lictor.d -data-dir=/var/lib/lictor
@@ -212,7 +244,14 @@ init | admin)
     eventually prints '^10\.' dig +short @127.0.0.1 -p 8600 host-a.node.consul
     for number in 1 2 3; do eventually on 10.0.0.$number lictor ready; done
     eventually sh -c 'test "$(dig +short @127.0.0.1 -p 8600 consul.service.consul | wc -l)" = 3'
-    [ "$kind" = init ] || . cluster/admin.env
+    case $kind in
+    init) guard_admin_token ;;
+    host)
+        use_temporary_token
+        eventually lictor acl token read -self -stale
+        ;;
+    admin) . cluster/admin.env ;;
+    esac
     ;;
 none | '') ;;
 *) echo "unknown kind of page: $kind" && exit 1 ;;
@@ -224,4 +263,6 @@ for step in "$given"/steps/*.sh; do
     printf '\036%s\n' "${number%.sh}"
     # shellcheck source=/dev/null
     source "$step"
+    # After every step, because a later one may remove the token again, as a deregistration does.
+    check_guarded_tokens
 done
