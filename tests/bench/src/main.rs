@@ -10,7 +10,7 @@
 //!   the load generators; [`registry`] the registered services;
 //! - [`processor`], [`footprint`] and [`traffic`] measure processes, [`figure`] is one result with its budget;
 //! - [`floor`] measures this machine's limits for comparison;
-//! - [`supervise`] runs each section in a separate process and cleans up after it; [`report`] writes the tables.
+//! - [`supervise`] runs each section in a separate process and cleans up after it; [`report`] and [`summary`] write the tables.
 //!
 //! A slow machine is no failure: a missed budget fails the run only in the section `counts`, which `tests/run release` runs.
 
@@ -23,6 +23,7 @@ mod processor;
 mod registry;
 mod report;
 mod sections;
+mod summary;
 mod supervise;
 mod traffic;
 

@@ -7,6 +7,7 @@ use std::{fmt::Write, fs, path::Path, process::Command, time::Instant};
 use crate::{
     figure::{Budget, Figure},
     sections::{COUNTS, Effort, Section},
+    summary::{missed_budgets, summary},
     supervise::program,
 };
 
@@ -19,11 +20,12 @@ pub struct Report {
     sections: Vec<Found>,
 }
 
+/// The results of one section.
 #[derive(Debug)]
-struct Found {
-    section: &'static Section,
-    figures: Vec<Figure>,
-    failure: Option<String>,
+pub struct Found {
+    pub section: &'static Section,
+    pub figures: Vec<Figure>,
+    pub failure: Option<String>,
 }
 
 /// Prints why the benchmark cannot run or write its results.
@@ -83,7 +85,8 @@ impl Report {
 
     fn markdown(&self) -> String {
         let mut text = format!(
-            "# Results\n\nMade by `cargo run --profile dist -p lictor-bench -- {}--markdown FILE` in {:.0} s.\n",
+            "# Results\n\n{}\nMade by `cargo run --profile dist -p lictor-bench -- {}--markdown FILE` in {:.0} s.\n",
+            summary(&self.sections),
             if self.has_consul { "--consul PROGRAM " } else { "" },
             self.begun.elapsed().as_secs_f64()
         );
@@ -92,7 +95,8 @@ impl Report {
             "An instance has one check. `/CPU-s` is per second of CPU time of all Lictor processes together; the \
              percentage of a process is its share. The reference for DNS, health and keys is a baseline: a process that sends a \
              constant response of the same length, with the same system calls or the same HTTP library. Budgets of \
-             throughput there are parts of it, because machines differ. Every budget is a count, or a ratio within one run.\n",
+             throughput there are parts of it, because machines differ. Every budget is a count, or a ratio within one run. A value \
+             with the note \"measured with\" or \"measured at\" is calculated from that smaller size.\n",
         );
         for Found { section, figures, failure } in &self.sections {
             let _ = writeln!(text, "\n## {}: {}\n", section.name, section.about);
@@ -116,19 +120,20 @@ impl Report {
                 let _ = writeln!(text, "\nFailed: {problem}");
             }
         }
-        text
+        text + &missed_budgets(&self.sections)
     }
 }
 
-struct Cells {
-    value: String,
-    budget: String,
+/// A figure as text.
+pub struct Cells {
+    pub value: String,
+    pub budget: String,
     verdict: &'static str,
     reference: String,
 }
 
 impl Cells {
-    fn of(figure: &Figure) -> Self {
+    pub fn of(figure: &Figure) -> Self {
         let budget = match figure.budget {
             Some(Budget::AtLeast(least)) => format!("≥ {}", number(least)),
             Some(Budget::AtMost(most)) => format!("≤ {}", number(most)),
@@ -167,7 +172,7 @@ pub fn number(value: f64) -> String {
     format!("{value:.decimals$}")
 }
 
-/// The date, the machine and the program versions.
+/// The date, the machine, the commit and the program versions.
 fn machine(effort: Effort) -> String {
     let cpuinfo = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = cpuinfo.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
@@ -178,11 +183,12 @@ fn machine(effort: Effort) -> String {
     let memory =
         memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<f64>().ok());
     format!(
-        "{}; {cores} cores of {model}, {:.0} GiB; Linux {}; Lictor {}; {}{}",
+        "{}; {cores} cores of {model}, {:.0} GiB; Linux {}; Lictor {}, commit {}; {}{}",
         invoke("date", &["-u", "+%F"]),
         memory.unwrap_or_default() / 1024.0 / 1024.0,
         kernel.trim(),
         env!("CARGO_PKG_VERSION"),
+        invoke("git", &["-C", env!("CARGO_MANIFEST_DIR"), "describe", "--always", "--dirty", "--exclude=*"]),
         versions(effort).join("; "),
         if effort.is_quick { "; quick" } else { "" }
     )
