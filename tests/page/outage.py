@@ -3,6 +3,8 @@
 import json
 import os
 import signal
+import time
+import urllib.request
 
 from agent import Agent
 from browser import Page
@@ -38,13 +40,21 @@ def enter(page, token):
     page.use_token(token)
 
 
+def wait_for_calm(page, token):
+    """A slow first election counts as an outage, which ends only after a recovery."""
+    changes = urllib.request.Request(f"{page.base}/v1/internal/ui/changes", headers={"X-Consul-Token": token})
+    end = time.monotonic() + GOSSIP_LIMIT
+    with urllib.request.urlopen(changes, timeout=GOSSIP_LIMIT) as lines:
+        while json.loads(lines.readline()).get("Outage"):
+            assert time.monotonic() < end, "the recovery from the start does not end"
+
+
 def before(page, hosts):
     with step("outage: nothing about it is requested while a leader answers", page, provoking=PROVOKED):
         sees_total(page, "Instances", "6 passing")
-        # A slow first election counts as an outage. Until the end of its recovery, a failed host may get a hint.
-        assert not page.js(ASKED)
         os.kill(hosts[2]["process"], signal.SIGSTOP)
         sees_total(page, "Nodes", "1 critical")
+        assert not page.js(ASKED)
 
 
 def without_quorum(page, servers, hosts, token):
@@ -103,6 +113,7 @@ def everything():
 
     page = Page(registry.address)
     try:
+        wait_for_calm(page, registry.token)
         enter(page, registry.token)
         before(page, hosts)
         without_quorum(page, servers, hosts, registry.token)

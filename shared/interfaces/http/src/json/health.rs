@@ -46,18 +46,28 @@ impl Condition {
         }
     }
 
+    /// The condition of a node, without the checks of its services.
+    ///
     /// A node that has not failed is drained if all its visible instances are. The servers' own service cannot be drained.
-    pub fn with_drains(self, node: &Node, state: &State, rights: &Rights) -> Self {
-        let drains = state.node_checks(&node.name).filter(|check| check.kind == MAINTENANCE);
-        let drained: BTreeSet<&str> = drains.map(|check| check.service_id.as_str()).collect();
-        if self >= Self::Doubted || drained.is_empty() {
-            return self;
+    pub fn of_node(node: &Node, hint: Option<Hint>, state: &State, rights: &Rights) -> Self {
+        let mut own = Self::Passing.with_hint(hint);
+        let mut drained = BTreeSet::new();
+        for check in state.node_checks(&node.name) {
+            let is_overruled = hint == Some(Hint::Reachable) && check.is_liveness();
+            if check.service_id.is_empty() && !is_overruled {
+                own = own.max(Self::of_check(check));
+            } else if check.kind == MAINTENANCE {
+                drained.insert(check.service_id.as_str());
+            }
+        }
+        if own >= Self::Doubted || drained.is_empty() {
+            return own;
         }
 
         let services = state.node_services(&node.name).filter(|service| service.name.as_str() != SERVER_SERVICE);
         let mut services = services.filter(|service| rights.sees_instance(&node.name, &service.name)).peekable();
         let is_drained = services.peek().is_some() && services.all(|service| drained.contains(service.id.as_str()));
-        if is_drained { Self::Drained } else { self }
+        if is_drained { Self::Drained } else { own }
     }
 
     pub fn as_str(self) -> &'static str {

@@ -73,20 +73,17 @@ impl OutageRow {
         let servers: Vec<_> =
             server_nodes.filter(|node| sees_node(node)).map(|node| ServerRow::new(node, members)).collect();
         // An agent that is alone has no hints against hosts, but must not count a server as both missing and passing.
-        let server_hint = |node: &Node, condition: Condition| {
-            let is_missing = servers.iter().any(|server| server.missing && server.node == node.name.as_str());
-            (is_missing && condition < Condition::Doubted).then_some(Hint::HostGone)
-        };
+        let is_missing = |node: &Node| servers.iter().any(|server| server.missing && server.node == node.name.as_str());
         let mut rows = Vec::new();
 
         let mut nodes = Counts::default();
         for node in state.nodes().filter(|node| sees_node(node)) {
-            let hint = hints.of_node(state, node);
-            let own_checks = state.node_checks(&node.name).filter(|check| check.service_id.is_empty());
-            let valid_checks = own_checks.filter(|check| hint != Some(Hint::Reachable) || !check.is_liveness());
-            let of_checks = Condition::of_checks(valid_checks);
-            let hint = hint.or_else(|| server_hint(node, of_checks));
-            let condition = of_checks.with_hint(hint).with_drains(node, state, rights);
+            let condition_with = |hint| Condition::of_node(node, hint, state, rights);
+            let mut hint = hints.of_node(state, node);
+            if hint.is_none() && is_missing(node) && condition_with(Some(Hint::HostGone)) == Condition::Doubted {
+                hint = Some(Hint::HostGone);
+            }
+            let condition = condition_with(hint);
             nodes.add(condition);
             rows.extend(hint.map(|hint| HintRow::of_node(node, hint, condition)));
         }
@@ -100,7 +97,10 @@ impl OutageRow {
             let mut counts = Counts::default();
             for instance in state.instances(&service.name).map(|instance| &**instance).filter(visible) {
                 let of_checks = Condition::of_checks(instance.checks.iter());
-                let hint = instance.hint.or_else(|| server_hint(&instance.node, of_checks));
+                let mut hint = instance.hint;
+                if hint.is_none() && is_missing(&instance.node) && of_checks < Condition::Doubted {
+                    hint = Some(Hint::HostGone);
+                }
                 let condition = of_checks.with_hint(hint);
                 counts.add(condition);
                 instances.add(condition);

@@ -95,7 +95,7 @@ impl<'a> NodeSummaryRow<'a> {
             meta: filled(&node.meta, false),
             services: services.filter(|service| rights.allow(Resource::Service, Level::Read, &service.name)).count(),
             own_status: own_status(node, state).as_str(),
-            own_state: own_condition(node, state, rights).as_str(),
+            own_state: Condition::of_node(node, None, state, rights).as_str(),
             check_states: Counts::of(checks().map(|check| Condition::of_check(check))),
             checks_passing: tally.passing,
             checks_warning: tally.warning,
@@ -108,11 +108,6 @@ impl<'a> NodeSummaryRow<'a> {
 fn own_status(node: &Node, state: &State) -> Status {
     let own = state.node_checks(&node.name).filter(|check| check.service_id.is_empty());
     own.map(|check| check.status).max().unwrap_or(Status::Passing)
-}
-
-fn own_condition(node: &Node, state: &State, rights: &Rights) -> Condition {
-    let own = state.node_checks(&node.name).filter(|check| check.service_id.is_empty());
-    Condition::of_checks(own).with_drains(node, state, rights)
 }
 
 /// Counts by status. An object's status is the worst of its checks.
@@ -202,7 +197,7 @@ impl Overview {
             nodes_by_own_status: Tally::of(nodes().map(|node| own_status(node, state))),
             service_states: ServiceCounts::of(services.values().map(|(_, counts)| counts.health())),
             instance_states,
-            node_states: Counts::of(nodes().map(|node| own_condition(node, state, rights))),
+            node_states: Counts::of(nodes().map(|node| Condition::of_node(node, None, state, rights))),
             check_states: Counts::of(state.checks().filter(visible).map(|check| Condition::of_check(check))),
         }
     }
