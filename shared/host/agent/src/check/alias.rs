@@ -183,9 +183,12 @@ fn evaluate(
     let of_service = (service != no_service).then(|| state.checks_about(&node_key, &service));
     let checks = state.checks_about(&node_key, &no_service).chain(of_service.into_iter().flatten());
     let counts = |check: &&Arc<Check>| (check.node.key(), check.id.key()) != *itself;
-    match checks.filter(counts).max_by_key(|check| check.status) {
+    // This agent runs, whatever the servers have last seen. Their verdict applies to its instances anyway, unless a hint overrules it.
+    let status_of =
+        |check: &Check| if check.is_liveness() && node_key == itself.0 { Status::Passing } else { check.status };
+    match checks.filter(counts).max_by_key(|check| status_of(check)) {
         None => (Status::Passing, "No checks found.".into()),
-        Some(worst) if worst.status == Status::Passing => (Status::Passing, "All checks passing.".into()),
+        Some(worst) if status_of(worst) == Status::Passing => (Status::Passing, "All checks passing.".into()),
         Some(worst) if !visibility.sees_output(worst) => (worst.status, "Aliased check failing.".into()),
         Some(worst) => (worst.status, format!("Aliased check {:?} failing: {}", worst.name.as_str(), worst.output)),
     }

@@ -34,9 +34,12 @@ pub fn reported(definition: &CheckDefinition, output: &str) -> String {
 
 /// The output of a TTL check whose report is late.
 pub fn expired(last: &str) -> String {
+    const EXPIRED: &str = "TTL expired";
     match last {
-        "" => "TTL expired".into(),
-        _ => format!("TTL expired (last output before timeout follows): {last}"),
+        "" => EXPIRED.into(),
+        // A check that is registered again expires again.
+        _ if last.starts_with(EXPIRED) => last.into(),
+        _ => format!("{EXPIRED} (last output before timeout follows): {last}"),
     }
 }
 

@@ -175,6 +175,13 @@ impl LocalCheck {
         self.critical_since?.checked_add(after)
     }
 
+    /// Begins a new period, if this is a TTL check.
+    fn start_ttl(&mut self, now: Instant) {
+        if self.kind.is_some_and(CheckKind::is_reported) {
+            self.ttl_ends = self.definition().and_then(|definition| now.checked_add(definition.ttl));
+        }
+    }
+
     /// Takes the result of its row in the registry or the journal.
     fn continue_from(&mut self, former: &Check) {
         Arc::make_mut(&mut self.row).continue_from(former);
@@ -414,8 +421,15 @@ impl LocalTable {
                 old.row = Arc::new(row);
                 old.registrant = Some(token);
                 old.status_is_known = status_is_known;
-                // A new registration gives the service time to recover.
-                old.critical_since = None;
+                // A new registration gives the service time to recover. An alias has no next result that would start that time.
+                let is_failing_alias = old.kind.is_some_and(|kind| !kind.is_reported())
+                    && old.row.any_definition().interval.is_zero()
+                    && old.row.status == Status::Critical;
+                old.critical_since = old.critical_since.filter(|_| is_failing_alias).map(|_| now);
+                // Reading a file again is no sign of life. But only the end of a TTL lets a dead service fail again.
+                if origin != Origin::File || old.ttl_ends.is_none() {
+                    old.start_ttl(now);
+                }
                 return;
             }
         }
@@ -441,10 +455,9 @@ impl LocalTable {
         self.last_run += 1;
         let key = row.id.key();
         let is_reported = kind.is_some_and(CheckKind::is_reported);
-        let ttl = row.runs.as_ref().filter(|_| is_reported).map(|runs| runs.ttl);
         // The registry may still have the tag of an earlier process.
         let runs_immediately = row.tag.is_some() && !row.any_definition().interval.is_zero();
-        let check = LocalCheck {
+        let mut check = LocalCheck {
             row: Arc::new(row),
             kind,
             run: self.last_run,
@@ -453,11 +466,12 @@ impl LocalTable {
             status_is_known,
             output_due: None,
             critical_since: None,
-            ttl_ends: ttl.and_then(|ttl| now.checked_add(ttl)),
+            ttl_ends: None,
             has_result: false,
             runs_immediately,
             streak: check::Streak::default(),
         };
+        check.start_ttl(now);
 
         if kind.is_some() && !is_reported {
             self.to_start.insert(key.clone());

@@ -22,7 +22,7 @@ impl LocalCheck {
     fn apply_thresholds(&mut self, result: Status) -> Status {
         let Some(definition) = self.row.runs.as_deref().filter(|_| self.has_result) else { return result };
         self.streak.add(result, definition);
-        self.streak.status(definition).or(self.row.result()).unwrap_or(result)
+        self.streak.status(definition, self.row.result()).or(self.row.result()).unwrap_or(result)
     }
 }
 
@@ -53,7 +53,7 @@ impl LocalTable {
         let Some(check) = check else { return Err(AgentError::NoTtl(id.clone())) };
         let Some(definition) = check.row.runs.as_deref() else { return Err(AgentError::NoTtl(id.clone())) };
         let output = &check::output::reported(definition, output);
-        check.ttl_ends = now.checked_add(definition.ttl);
+        check.start_ttl(now);
 
         let group = group_of(&check.row);
         let is_due = self.set_status(&id.key(), status, output, now);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::{BufMut, BytesMut};
-use lictor_registry::model::CheckDefinition;
+use lictor_registry::model::{CheckDefinition, SERF_HEALTH};
 use rustls::{RootCertStore, ServerConfig, pki_types::PrivateKeyDer};
 use serde_json::Value;
 use tokio::{
@@ -388,4 +388,17 @@ async fn an_alias_of_its_own_node_does_not_count_itself() {
     host.turns(Status::Critical).await;
     host.agent.report(&"t".into(), Status::Passing, "", &Credential::none()).await.unwrap();
     host.turns(Status::Passing).await;
+}
+
+#[tokio::test]
+async fn an_alias_ignores_that_the_servers_have_lost_its_own_agent() {
+    let host = Host::start(ScriptChecks::Off, RootCertStore::empty()).await;
+    host.agent.register_service(service(&json!({"Name": "web"})), false, &Credential::none()).await.unwrap();
+    let lost = Check { id: SERF_HEALTH.into(), status: Status::Critical, ..Check::default() };
+    host.registry.apply(&foreign(None, vec![lost]));
+
+    let alias = json!({"Name": "c", "AliasService": "web", "ServiceID": "web"});
+    host.agent.register_check(check(&alias), &Credential::none()).await.unwrap();
+    assert_eq!(host.turns(Status::Passing).await, "All checks passing.");
+    assert_eq!(status(&host.registry.reader.load(), SERF_HEALTH), Some(Status::Critical));
 }

@@ -30,6 +30,36 @@ async fn a_ttl_check_turns_critical_unless_it_is_reported() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_registration_of_a_ttl_check_begins_a_period() {
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    let body = json!({"Name": "t", "TTL": "10s", "Status": "passing"});
+    // Only the last registration comes after the end of a TTL.
+    for (seconds, expected) in
+        [(8, Status::Passing), (8, Status::Passing), (11, Status::Critical), (11, Status::Critical)]
+    {
+        agent.register_check(check(&body), &Credential::none()).await.unwrap();
+        assert_eq!(agent.check("t").unwrap().status, Status::Passing);
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        assert_eq!(agent.check("t").unwrap().status, expected, "{seconds}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_service_that_is_registered_again_is_still_deregistered() {
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    let body = json!({"Name": "web", "Check": {"TTL": "10s", "DeregisterCriticalServiceAfter": "1m"}});
+    for _ in 0..2 {
+        agent.register_service(service(&body), false, &Credential::none()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(69)).await;
+        assert_eq!(agent.check("service:web").unwrap().output, "TTL expired");
+    }
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(agent.service("web").is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_of_output_alone_waits() {
     let registry = Registry::new();
     let (agent, _tasks) = started(&registry).await;
@@ -73,7 +103,9 @@ async fn first_result_sets_the_status_and_thresholds_count_from_the_second() {
         (&[Passing][..], Passing),
         (&[Warning], Warning),
         (&[Critical], Critical),
+        (&[Critical, Critical, Critical], Critical),
         (&[Critical, Passing], Critical),
+        (&[Critical, Passing, Critical, Critical], Critical),
         (&[Critical, Passing, Passing], Passing),
         (&[Passing, Critical], Passing),
         (&[Passing, Critical, Critical], Warning),

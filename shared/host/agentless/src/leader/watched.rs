@@ -107,10 +107,8 @@ impl Watched {
 
     /// `None` while no threshold is reached.
     pub fn verdict_of_run(&self, streak: Streak, output: &str) -> Option<Verdict> {
-        let status = streak.status(self.row.any_definition())?;
-        // A new checker counts from zero, which must not bring a failing instance back.
-        let worst = status.max(self.row.result().unwrap_or(status));
-        Some(Verdict::new(if streak.is_failure() { worst } else { status }, output))
+        let status = streak.status(self.row.any_definition(), self.row.result())?;
+        Some(Verdict::new(status, output))
     }
 
     pub fn write_for(&mut self, verdict: Verdict, now: Duration, output_delay: Duration) -> Option<Write> {
