@@ -69,6 +69,8 @@ pub(super) struct EventBuffer {
     time: u64,
     /// Events up to this position are ignored.
     ignored_until: (u64, Uuid),
+    /// Whether the pool's time at the start of this process is known.
+    has_start: bool,
     events: BTreeMap<(u64, Uuid), Arc<UserEvent>>,
 }
 
@@ -87,6 +89,12 @@ impl EventBuffer {
     pub fn ignore_until(&mut self, time: u64) {
         self.observe(time);
         self.ignored_until = self.ignored_until.max((self.time, Uuid::max()));
+        self.has_start = true;
+    }
+
+    /// Takes the time of a member that knows the pool. An earlier process may have handled the events before the first such time.
+    pub fn observe_pool(&mut self, time: u64) {
+        if self.has_start { self.observe(time) } else { self.ignore_until(time) }
     }
 
     /// Sets the time of a new event and stores it.

@@ -11,6 +11,8 @@ use super::subject::Subject;
 
 /// Maximum duration of a blocking query without a change, in minutes.
 pub const WAIT_MINUTES: u64 = 5;
+/// The pause after a response without a change. An agent that is stopping responds immediately, and its own watches would never yield.
+const UNCHANGED_PAUSE: Duration = Duration::from_millis(20);
 /// The pause after the first failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 /// The longest pause.
@@ -84,7 +86,10 @@ impl<S: Source> Changes<S> {
         loop {
             match self.query().await {
                 Ok(Some(change)) => return change,
-                Ok(None) => failures = 0,
+                Ok(None) => {
+                    failures = 0;
+                    tokio::time::sleep(UNCHANGED_PAUSE).await;
+                }
                 Err(error) => {
                     failures = failures.saturating_add(1);
                     let pause = FIRST_PAUSE.saturating_mul(failures.saturating_mul(failures)).min(PAUSE_MAX);
@@ -124,5 +129,33 @@ impl<S: Source> Changes<S> {
         }
         self.last = Some(document.clone());
         Ok(Some(Change { index, document }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use serde_json::json;
+
+    use super::*;
+    use crate::Definition;
+
+    /// Never blocks, and counts its queries.
+    struct Stopping(AtomicUsize);
+
+    impl Source for Stopping {
+        async fn get(&self, _: &str) -> Result<QueryResponse, QueryError> {
+            assert!(self.0.fetch_add(1, Relaxed) < 100, "it does not pause");
+            Ok(QueryResponse { found: true, index: Some(7), body: "[]".into() })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_source_that_does_not_block_lets_the_watch_be_cancelled() {
+        let definition = Definition::from_file(&json!({"type": "nodes", "args": ["true"]})).unwrap();
+        let mut changes = Changes::new(Stopping(AtomicUsize::new(0)), definition.subject);
+        assert_eq!(changes.next(drop).await.index, 7);
+        assert!(tokio::time::timeout(Duration::from_secs(1), changes.next(drop)).await.is_err());
     }
 }

@@ -95,13 +95,15 @@ impl Protocol {
             return;
         }
         let PoolState { mut records, events, event_time, .. } = theirs;
-        let clusters = self.known_clusters();
-        records.retain(|record| clusters.check(record).is_ok());
-
-        self.user_events.observe(event_time);
+        // A single record without a time is a description, or comes from a member that has just started too.
+        if event_time > 0 || records.len() != 1 {
+            self.user_events.observe_pool(event_time);
+        }
         let new_events: Vec<_> = events.into_iter().filter_map(|event| self.user_events.take(event)).collect();
         self.output.events.extend(new_events);
 
+        let clusters = self.known_clusters();
+        records.retain(|record| clusters.check(record).is_ok());
         let foca_members: HashMap<SocketAddr, Update<Identity>> =
             self.foca.iter_membership_state().map(|member| (member.id().address, member.clone())).collect();
         let mut updates = Vec::with_capacity(records.len());

@@ -135,6 +135,22 @@ fn event_reaches_every_member_once() {
 }
 
 #[test]
+fn a_new_process_ignores_earlier_events_whoever_begins_the_exchange() {
+    let mut network = Network::started(1, 3);
+    network.until("all see all", 5 * SECOND, Network::is_whole);
+    network.call(0, |protocol, now| protocol.fire(now, event("earlier"))).unwrap();
+    network.pass(100 * SECOND);
+
+    let first = network.start("first", 3000);
+    network.join(0, first);
+    network.pass(100 * SECOND);
+    assert_eq!(network.nodes[first].events, [""; 0]);
+
+    network.call(0, |protocol, now| protocol.fire(now, event("later"))).unwrap();
+    network.until("the later one", 60 * SECOND, |network| network.nodes[first].events == ["later"]);
+}
+
+#[test]
 fn coordinates_tell_the_round_trips() {
     let mut network = Network::started(1, 10);
     network.pass(300 * SECOND);
