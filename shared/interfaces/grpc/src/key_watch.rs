@@ -97,14 +97,14 @@ impl KeyWatch {
             (Some(sent), _) if sent.generation == latest.generation => {
                 let mut changes = latest.keys.since(&sent.keys).peekable();
                 if changes.peek().is_some() {
-                    self.send_parts(changes, position, Event::Delta).await?;
+                    self.send_parts(changes, &latest, Event::Delta).await?;
                 }
             }
             (None, Some(resume)) if resume.index > position.index && self.may_lag(&latest) => return Ok(()),
             (None, Some(resume)) if resume.index <= position.index && resume.digest == position.digest => {
                 self.send(position, Event::Resumed(v1::Resumed {})).await?;
             }
-            _ => self.send_parts(latest.keys.whole(), position, whole).await?,
+            _ => self.send_parts(latest.keys.whole(), &latest, whole).await?,
         }
         self.sent = Some(latest);
         Ok(())
@@ -119,13 +119,15 @@ impl KeyWatch {
     async fn send_parts<'a>(
         &self,
         changes: impl Iterator<Item = KeyChange<'a>> + Send,
-        position: v1::Position,
+        version: &KeyUpdate,
         event: fn(v1::KeysDelta) -> Event,
     ) -> Result<(), CloseReason> {
+        let position = position_of(version);
         let mut part = v1::KeysDelta::default();
         let mut bytes = 0;
         for change in changes {
             if bytes >= PART_BYTES {
+                self.subscription.keep(self.sent.as_ref().unwrap_or(version)).map_err(refusal)?;
                 self.send(v1::Position { digest: 0, ..position }, event(mem::take(&mut part))).await?;
                 bytes = 0;
             }
@@ -147,6 +149,10 @@ impl KeyWatch {
 
     /// Returns the time of the next one.
     async fn send_heartbeat(&self) -> Result<Instant, CloseReason> {
+        if let Some(sent) = &self.sent {
+            self.subscription.keep(sent).map_err(refusal)?;
+        }
+
         let next = Instant::now() + HEARTBEAT;
         let position = self.sent.as_ref().map(position_of).unwrap_or_default();
         let freshness = Some(self.subscription.contact(self.sent.as_ref()).into());

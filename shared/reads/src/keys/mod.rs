@@ -2,13 +2,14 @@
 //!
 //! A node keeps one copy for all subscribers with the same subject and the same permissions (`subscriptions`). A task asks a server
 //! for the changes since the copy's position (`updater`), and applies them (`content`). The server finds them in the view's log of
-//! changed keys (`answer`). `messages` has the JSON between the two.
+//! changed keys (`answer`). `messages` has the JSON between the two. `former_versions` limits the memory that slow subscribers hold.
 //!
 //! A large folder arrives in pages. Each response also has the changes of the earlier pages, so the complete copy is the content at
 //! one index, and no server keeps a state between two requests.
 
 mod answer;
 mod content;
+mod former_versions;
 mod messages;
 mod subscriptions;
 mod updater;

@@ -16,7 +16,7 @@ use lictor_telemetry::metrics::ExceededLimit;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{KeySet, KeySubject, updater::Updater};
+use super::{KeySet, KeySubject, former_versions::FormerVersions, updater::Updater};
 use crate::{Caller, Confirmed, Reads};
 
 /// The most memory of one copy, in bytes.
@@ -44,12 +44,18 @@ pub(crate) struct KeySources {
     sources: Mutex<HashMap<SourceName, Weak<Source>>>,
     /// A copy counts against the client that has caused it.
     memory: Capacity,
+    /// Separate, so that slow subscribers cannot end a copy.
+    former_memory: Capacity,
 }
 
 impl Default for KeySources {
     fn default() -> Self {
-        // A copy that begins again exists twice for a while.
-        Self { sources: Mutex::default(), memory: Capacity::memory(ExceededLimit::WatchedKeys, 2 * MAX_WATCHED_BYTES) }
+        Self {
+            sources: Mutex::default(),
+            // A copy that begins again exists twice for a while.
+            memory: Capacity::memory(ExceededLimit::WatchedKeys, 2 * MAX_WATCHED_BYTES),
+            former_memory: Capacity::memory(ExceededLimit::WatchedKeys, MAX_WATCHED_BYTES),
+        }
     }
 }
 
@@ -57,6 +63,7 @@ impl Default for KeySources {
 struct Source {
     content: watch::Receiver<Content>,
     subscribers: Subscribers,
+    former_versions: FormerVersions,
 }
 
 /// In the order of their arrival.
@@ -147,7 +154,8 @@ impl Reads {
             content: sender,
         };
         self.tasks.spawn_short(updater.run(self.key_sources.memory.clone(), first.claimant));
-        Arc::new(Source { content, subscribers })
+        let former_versions = FormerVersions::new(&self.key_sources.former_memory, first.claimant);
+        Arc::new(Source { content, subscribers, former_versions })
     }
 }
 
@@ -174,6 +182,16 @@ impl KeySubscription {
         }
         let content = self.source.content.borrow();
         content.failure.clone().map_or_else(|| Ok(content.latest.clone()), Err)
+    }
+
+    /// Counts the memory of a version that the subscriber still needs. Call it for each message, with the oldest such version.
+    ///
+    /// # Errors
+    /// The subscriber is too far behind, and must end.
+    pub fn keep(&self, version: &KeyUpdate) -> Result<(), KeyWatchError> {
+        let content = self.source.content.borrow();
+        let Some(latest) = &content.latest else { return Ok(()) };
+        Ok(self.source.former_versions.admit(&version.keys, &latest.keys)?)
     }
 
     /// How current a version is that [`Self::latest`] has returned.

@@ -134,7 +134,7 @@ impl Updater {
 
         let KeyResponse { cursor, begins_again, changes, .. } = response;
         if begins_again {
-            received.keys = KeySet::empty(&self.subject);
+            received.keys.clear(&self.subject);
             received.generation += 1;
         }
         let is_large =

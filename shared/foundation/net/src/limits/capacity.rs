@@ -90,6 +90,11 @@ impl Capacity {
         Some(Lease { pool: self.0.clone(), claimant, amount, waits: false })
     }
 
+    /// A lease that can grow later.
+    pub fn empty_lease(&self, claimant: Claimant) -> Lease {
+        Lease { pool: self.0.clone(), claimant, amount: 0, waits: false }
+    }
+
     /// The amount of all leases.
     pub fn used(&self) -> usize {
         self.0.ledger.lock().used.iter().sum()
@@ -153,6 +158,10 @@ pub struct Lease {
 }
 
 impl Lease {
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+
     /// Takes more. A refusal is reported as `limit`, and leaves the lease as it is.
     pub fn grow(&mut self, amount: usize, limit: ExceededLimit) -> Result<(), Exhausted> {
         let added = self.pool.add(self.claimant, amount, self.waits, limit);
