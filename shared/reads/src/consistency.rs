@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use lictor_acl::Rights;
 use lictor_backend::{BackendError, forward::RETRY_PAUSE};
-use lictor_base::cluster::ClusterId;
+use lictor_base::{cluster::ClusterId, ticks::next_tick};
 use lictor_registry::{
     model::Index,
     state::State,
@@ -20,6 +20,7 @@ use crate::Reads;
 
 /// How long a read waits for the leader's index and for the view to reach it. Afterwards it uses the current view.
 const LEADER_LIMIT: Duration = Duration::from_secs(2);
+const AGE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The requested consistency.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -132,6 +133,17 @@ impl Reads {
             Err(ViewFault::TooOld)
         } else {
             Ok(())
+        }
+    }
+
+    /// Returns when the view lags, or has had no leader for as long. This ends every wait on behalf of another datacenter:
+    /// that has no stream from this server, so only a response can tell it to ask another one.
+    pub async fn until_outdated(&self) {
+        loop {
+            next_tick(AGE_CHECK_INTERVAL).await;
+            if self.backend.contact().is_too_old(Contact::LAG_LIMIT) {
+                return;
+            }
         }
     }
 

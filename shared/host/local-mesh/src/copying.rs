@@ -41,7 +41,10 @@ impl Signer {
         let changes = reads.reader.wait_for(&Topic::Mesh);
         let change = changes.next();
         if reads.reader.base().index_of(&Topic::Mesh) == request.index {
-            drop(timeout(WAIT, change).await);
+            tokio::select! {
+                _ = timeout(WAIT, change) => {}
+                () = reads.until_outdated() => {}
+            }
         }
 
         // The state of a server without a quorum could bring back an allowance or a root.

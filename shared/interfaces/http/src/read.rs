@@ -22,7 +22,6 @@ use bytes::Bytes;
 use futures_util::future::{Either, FutureExt, OptionFuture, select_all};
 use http::{HeaderName, HeaderValue};
 use lictor_acl::{AuthenticatedCaller, Rights};
-use lictor_base::ticks::next_tick;
 use lictor_consul_json::AccessControlled;
 use lictor_filter::{Filter, Schema};
 use lictor_reads::{
@@ -53,8 +52,6 @@ use super::{
     scans,
 };
 use crate::cache::response_cache::{CacheRef, question_key};
-
-const LAG_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 pub(super) const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
@@ -461,7 +458,7 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
         }
 
         has_waited = true;
-        let lag = is_remote.then(|| Box::pin(wait_for_lag(context)));
+        let lag = is_remote.then(|| Box::pin(context.reads.until_outdated()));
         blocked_guards.get_or_insert_with(|| (BLOCKED_READERS.hold(), Span::inside(SpanKind::Internal, "wait")));
         tokio::select! {
             _ = next => {}
@@ -469,16 +466,6 @@ async fn wait_for_change(context: &Context, request: &Request, question: &Read, 
             () = &mut time_out => return true,
             Some(()) = OptionFuture::from(lag) => return true,
             () = request.stopping.cancelled() => return true,
-        }
-    }
-}
-
-/// Another datacenter has no stream from this server, so only a response can tell it to ask another one.
-async fn wait_for_lag(context: &Context) {
-    loop {
-        next_tick(LAG_CHECK_INTERVAL).await;
-        if context.backend.contact().lags() {
-            return;
         }
     }
 }

@@ -16,7 +16,7 @@ async fn world() -> (TestServer, TestServer, TestServer) {
 }
 
 #[tokio::test]
-async fn a_blocking_query_ends_when_its_remote_server_lags() {
+async fn a_blocking_query_ends_when_its_remote_server_lags_or_has_no_leader() {
     let (server, _sidecar, remote) = world().await;
     remote.register("far", 1);
     let path = "/v1/health/service/far?dc=dc2&stale";
@@ -26,6 +26,10 @@ async fn a_blocking_query_ends_when_its_remote_server_lags() {
     let blocking = format!("{path}&index={index}&wait=10m");
     let reply = tokio::time::timeout(PATIENCE, server.get(&blocking)).await.unwrap();
     assert_eq!(reply.header("x-consul-lastcontact"), Some("7000"));
+
+    remote.backend.lose_leader(Duration::from_secs(7));
+    let reply = tokio::time::timeout(PATIENCE, server.get(&blocking)).await.unwrap();
+    assert_eq!(reply.header("x-consul-knownleader"), Some("false"));
 }
 
 #[tokio::test]
