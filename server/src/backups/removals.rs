@@ -54,8 +54,7 @@ impl ArchivedRows {
 
         let mut denials = Vec::new();
         // A further datacenter has those of the primary one, before and after.
-        let is_copy = present.mesh_ca().is_some_and(|ca| ca.is_copy());
-        for intention in intentions(present).into_iter().filter(|_| !is_copy) {
+        for intention in intentions(present).into_iter().filter(|_| !present.replicates_mesh()) {
             if denial(&intention).is_some_and(|pair| !self.denials.contains(&pair)) {
                 let intention = format!("{} => {}", intention.source.name, intention.destination());
                 tracing::warn!(%intention, "restore removes a denial of the mesh");

@@ -149,9 +149,8 @@ impl ArchiveService {
         }
 
         found.extend(summary.rows.report_removals(&present));
-        let is_copy = present.mesh_ca().is_some_and(|ca| ca.is_copy());
         let losses = summary.consul_mesh.iter().flat_map(|mesh| &mesh.losses);
-        for loss in losses.filter(|loss| !is_copy || loss.kind != LossKind::Secondary) {
+        for loss in losses.filter(|loss| !present.replicates_mesh() || loss.kind != LossKind::Secondary) {
             tracing::warn!(snapshot = %manifest.id, reason = %loss, "restore changes the mesh of Consul");
             found.push(warnings::shortened(loss));
         }

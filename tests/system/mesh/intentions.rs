@@ -1,8 +1,8 @@
 //! Intentions and config entries: all ways to ask decide alike, each write needs its right, and nothing unenforced is accepted.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, thread};
 
-use lictor_tests::{cluster::Cluster, wait};
+use lictor_tests::{agent::texts, cluster::Cluster, wait};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 
@@ -172,4 +172,28 @@ fn what_is_not_enforced_is_refused(cluster: &Cluster) {
         assert_eq!(server.get(&format!("/v1/config/{kind}/shop")).unwrap().status, 404);
     }
     wait::until("the servers still work", LIMIT, || host.http().put("/v1/config", &sources(json!([allowed]))));
+}
+
+#[test]
+fn a_watch_of_a_destination_ignores_the_intentions_of_others() {
+    let cluster = cluster(1, 1);
+    let server = &cluster.servers[0];
+    let sidecar = &cluster.sidecars[0];
+    let path = "/v1/connect/intentions/match?by=destination&name=DB&stale";
+
+    for (destination, action) in [("db", "allow"), ("*", "deny")] {
+        let index = sidecar.http().get(path).unwrap().header("x-consul-index").unwrap().to_owned();
+        let client = sidecar.http().with_time_out(LIMIT);
+        let watch = thread::spawn(move || client.json(&format!("{path}&index={index}&wait=10m")));
+        wait::until("the watch waits", LIMIT, || {
+            let waiting = sidecar.gauge("lictor_http_blocked_readers")?;
+            wait::ensure(waiting == 1, || waiting.to_string())
+        });
+
+        intend(server, "web", "other", action);
+        wait_for_decision(sidecar, "web", "other", action == "allow");
+        intend(server, "web", destination, action);
+        let matches = watch.join().unwrap().unwrap();
+        assert!(texts(&matches["DB"], "/DestinationName").contains(&destination.to_owned()), "{matches}");
+    }
 }

@@ -19,6 +19,11 @@ pub(crate) async fn describe(context: &Context, request: &Request) -> Result<Ans
         return Ok(request.json_answer(&OutageRow::default()));
     }
 
+    // A caller that can see no row must not cause a scan.
+    if !request.caller.rights.sees_any_node() {
+        return Ok(request.json_answer(&OutageRow::default()));
+    }
+
     let is_large = reader.load().instance_count() > scans::LARGE_ROWS;
     let describe = || {
         let servers = context.members.servers();

@@ -29,6 +29,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 const MAX_IDENTITIES: usize = 4096;
 /// An agent limits the connections of one address, which all programs of the host share.
 const MAX_QUESTIONS: usize = 16;
+/// The other questions are left to new connections, which must not wait for the review of all open ones.
+const MAX_REVIEWS: usize = MAX_QUESTIONS / 2;
 
 #[derive(Clone)]
 enum Decision {
@@ -42,6 +44,7 @@ pub(super) struct Decisions {
     service: String,
     round: watch::Sender<Arc<Round>>,
     questions: Semaphore,
+    reviews: Semaphore,
 }
 
 #[derive(Default)]
@@ -66,6 +69,7 @@ impl Decisions {
             service: service.into(),
             round: watch::Sender::default(),
             questions: Semaphore::new(MAX_QUESTIONS),
+            reviews: Semaphore::new(MAX_REVIEWS),
         }
     }
 
@@ -165,9 +169,8 @@ impl Admission<'_> {
         let mut was_refused = false;
         // The sender is borrowed, so it outlives this.
         while self.rounds.changed().await.is_ok() {
-            let round = self.rounds.borrow_and_update().clone();
             // Boxed, because each connection has this future, and most end within their round.
-            match Box::pin(self.decisions.decide(&round, self.client)).await {
+            match Box::pin(self.review()).await {
                 Decision::Allowed => was_refused = false,
                 Decision::Denied(reason) => return reason,
                 Decision::Unknown(error) if error.is_denial() && was_refused => return error.to_string(),
@@ -179,5 +182,12 @@ impl Admission<'_> {
             }
         }
         "the proxy has stopped".into()
+    }
+
+    /// Asks in the round that is current at its turn.
+    async fn review(&mut self) -> Decision {
+        let _turn = self.decisions.reviews.acquire().await;
+        let round = self.rounds.borrow_and_update().clone();
+        self.decisions.decide(&round, self.client).await
     }
 }

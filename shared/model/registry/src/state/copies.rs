@@ -278,6 +278,7 @@ impl State {
             | Topic::Token(_)
             | Topic::AnyToken
             | Topic::Mesh
+            | Topic::Intentions(_)
             | Topic::Roots => true,
             Topic::Service(_) => self.has_own_only(topic),
             Topic::Nodes

@@ -65,6 +65,11 @@ impl State {
         self.mesh.ca.as_ref()
     }
 
+    /// Whether this datacenter takes its roots and intentions from the primary one.
+    pub fn replicates_mesh(&self) -> bool {
+        self.mesh_ca().is_some_and(|ca| ca.is_copy())
+    }
+
     /// The key that signs leaves. A server lacks it after it has restored the archive of another mesh.
     pub fn mesh_key(&self) -> Option<&Arc<CaKey>> {
         let signer = self.mesh_ca()?.signer_id()?;
@@ -88,9 +93,17 @@ impl State {
     }
 
     pub(super) fn put_mesh(&mut self, row: &MeshRow, touched: &mut ChangedTopics) {
+        let topic_of =
+            |id: &EntryId| (id.kind == EntryKind::ServiceIntentions).then(|| Topic::Intentions(id.name.key()));
         match row {
-            MeshRow::Entry(entry) => _ = self.mesh.entries.insert(entry.id.key(), entry.clone()),
-            MeshRow::EntryGone(id) => _ = self.mesh.entries.remove(&id.key()),
+            MeshRow::Entry(entry) => {
+                self.mesh.entries.insert(entry.id.key(), entry.clone());
+                touched.extend(topic_of(&entry.id));
+            }
+            MeshRow::EntryGone(id) => {
+                self.mesh.entries.remove(&id.key());
+                touched.extend(topic_of(id));
+            }
             MeshRow::Ca(ca) => {
                 self.mesh.ca = Some(ca.clone());
                 touched.insert(Topic::Roots);

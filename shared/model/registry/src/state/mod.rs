@@ -385,7 +385,7 @@ impl State {
             Topic::SessionsOf(node) => self.sessions.index_on(node),
             Topic::Queries => self.indexes.queries,
             Topic::Access | Topic::Token(_) | Topic::AnyToken => self.indexes.access,
-            Topic::Mesh => self.indexes.mesh,
+            Topic::Mesh | Topic::Intentions(_) => self.indexes.mesh,
             Topic::Roots => self.mesh_ca().map_or(Index(0), |ca| ca.modify_index),
             Topic::Timeline => self.timeline.head.last_event,
             Topic::Query(id) => self.query(*id).map_or(self.indexes.queries_gone, |query| query.modify_index),

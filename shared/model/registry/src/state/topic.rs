@@ -52,6 +52,8 @@ pub enum Topic {
     Timeline,
     /// The config entries and the mesh's CA.
     Mesh,
+    /// The entry with the intentions of one destination. It has the index of `Mesh`, because a deleted entry leaves none.
+    Intentions(Key),
     /// The mesh's CA.
     Roots,
 }

@@ -190,7 +190,7 @@ fn answer(state: &State, topic: &Topic) -> String {
             format!("{:?}", state.checks().filter(|check| check.status == *status).collect::<Vec<_>>())
         }
         Topic::Coordinates => format!("{:?}", state.coordinates().collect::<Vec<_>>()),
-        Topic::Mesh | Topic::Roots => format!("{:?}", state.mesh_ca()),
+        Topic::Mesh | Topic::Intentions(_) | Topic::Roots => format!("{:?}", state.mesh_ca()),
         Topic::Key(_)
         | Topic::Prefix(_)
         | Topic::Sessions

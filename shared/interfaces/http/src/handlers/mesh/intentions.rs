@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use lictor_acl::{Denial, Level, Resource, Rights};
 use lictor_consul_json::AccessControlled;
 use lictor_filter::schema;
-use lictor_mesh::{Intention, intentions, intentions_from, intentions_to};
+use lictor_mesh::{Intention, WILDCARD, intentions, intentions_from, intentions_to};
 use lictor_registry::{
     model::{EntryKind, Key},
     state::{State, Topic},
@@ -26,7 +26,22 @@ const MAX_MATCHED_NAMES: usize = 64;
 
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let question = Read::about(Topic::Mesh, &schema::INTENTION);
-    read(context, request, question, |state, rows| rows.list(intentions(state).iter().map(IntentionRow::new))).await
+    let encode = |state: &State, rows: &Rows| {
+        // A caller without any permission must not cause a scan.
+        let sees_any = rows.rights().allow_intentions(Level::Read, WILDCARD);
+        let has_any = state.config_entries(EntryKind::ServiceIntentions).next().is_some();
+        let found = if has_any && rows.record_visibility(sees_any) { intentions(state) } else { Vec::new() };
+        rows.list(found.iter().map(IntentionRow::new))
+    };
+    read(context, request, question, encode).await
+}
+
+/// A proxy reviews all its connections after each response, so the entries of other services must not end its wait.
+/// The CA has the default policy.
+fn about_destinations(names: &[&str]) -> Read {
+    let destinations = names.iter().map(|name| without_tenant(name)).chain([WILDCARD]);
+    let topics = destinations.map(|name| Topic::Intentions(Key::new(name)));
+    topics.fold(Read::unfiltered(Topic::Roots), Read::with_topic)
 }
 
 pub(crate) async fn matching(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -54,8 +69,7 @@ pub(crate) async fn matching(context: &Context, request: &Request) -> Result<Ans
         let lists = found.iter().map(|(name, list)| (*name, Vec::from_iter(list.iter().map(IntentionRow::new))));
         Ok(rows.value(&BTreeMap::from_iter(lists)).into())
     };
-    let uses_index: fn(&Rows) -> bool = if is_by_destination { |_| true } else { |_| false };
-    let question = Read { uses_index, ..Read::unfiltered(Topic::Mesh) };
+    let question = if is_by_destination { about_destinations(&names) } else { Read::unfiltered(Topic::Mesh) };
     read(context, request, question, |state, rows| encode(state, rows).unwrap_or_else(Answer::from)).await
 }
 
