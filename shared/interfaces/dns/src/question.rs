@@ -180,7 +180,7 @@ mod tests {
             ("0a030001.addr.dc2.dc.consul.", Subject::Address(v4("10.3.0.1"))),
             ("addr.consul.", parent("")),
             ("db.query.consul.", query("db", "")),
-            ("geo.Db.query.dc2.consul.", query("geo.Db", "dc2")),
+            ("geo.Db.query.dc2.consul.", query("geo.db", "dc2")),
             ("_db._tcp.query.consul.", query("db", "")),
             ("_a._b._tcp.query.consul.", query("a._b", "")),
             ("_tcp.query.consul.", parent("")),

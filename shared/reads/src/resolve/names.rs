@@ -173,7 +173,8 @@ fn query(name_labels: &[&str], datacenter: Option<SmolStr>) -> Subject {
         }
         _ => joined(name_labels),
     };
-    Subject::Query { name, datacenter }
+    // Resolvers may change the case of a name at random, but the expression of a template depends on it.
+    Subject::Query { name: name.to_ascii_lowercase().into(), datacenter }
 }
 
 /// Whether the label matches any tag in an RFC 2782 name.

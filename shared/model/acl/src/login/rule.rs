@@ -145,7 +145,7 @@ fn render(template: &str, bind: Bind, identity: &Identity) -> Result<String, Bin
     }
     let value = |variable: &str| {
         let value = identity.variable(variable)?;
-        Some(if matches!(bind, Bind::Role | Bind::Policy) { value.to_owned() } else { value.to_lowercase() })
+        Some(if matches!(bind, Bind::Role | Bind::Policy) { value.to_owned() } else { value.to_ascii_lowercase() })
     };
     Ok(interpolate(template, value, identity.unknown_variable())?)
 }
