@@ -1,12 +1,12 @@
 //! `/v1/agent/health/service/...`: the health of this agent's services, with a status code for load balancers: 200 if
 //! passing, 429 if warning, 503 if critical or in maintenance, 404 if there is no such service.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use http::StatusCode;
 use lictor_acl::{Level, Resource};
 use lictor_agentless::registrations::Registrations;
-use lictor_registry::model::{Check, Service, Status};
+use lictor_registry::model::{Check, Key, Service, Status};
 
 use super::{checks_with_drains, find_service};
 use crate::{
@@ -87,10 +87,16 @@ struct Checked {
 impl Checked {
     fn local(context: &Context, services: impl IntoIterator<Item = Arc<Service>>) -> Vec<Self> {
         let all = checks_with_drains(context);
+        let mut places_by_service: BTreeMap<Key, Vec<usize>> = BTreeMap::new();
+        for (place, check) in all.iter().enumerate() {
+            places_by_service.entry(check.service_id.key()).or_default().push(place);
+        }
+
         let with_checks = |service: Arc<Service>| {
-            let affects =
-                |check: &&Arc<Check>| check.service_id.is_empty() || check.service_id.key() == service.id.key();
-            Self { checks: all.iter().filter(affects).cloned().collect(), service }
+            let groups = [Key::default(), service.id.key()];
+            let mut places = Vec::from_iter(groups.iter().filter_map(|group| places_by_service.get(group)).flatten());
+            places.sort_unstable();
+            Self { checks: places.into_iter().map(|place| all[*place].clone()).collect(), service }
         };
         services.into_iter().map(with_checks).collect()
     }
