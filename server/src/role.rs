@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use crate::{
     backend::{LocalServer, ServerBackend, server_backend},
-    backups::{ArchiveService, ArchiveSettings, KeptAccess, scheduled},
+    backups::{ArchiveService, ArchiveSettings, KeptAccess, listing::Places, scheduled},
     consensus::Consensus,
     disk_symptom,
     enrollment::EnrollmentService,
@@ -285,6 +285,7 @@ impl ServerContext {
             node_name: config.node_name.clone(),
             datacenter: config.datacenter.clone(),
             data_dir: config.data_dir.clone(),
+            places: Places::of(config)?,
             kept_access: KeptAccess::new(&config.acl),
             expected_cluster: config.expected_cluster,
             has_mesh_switch: config.mesh.switch.is_some(),

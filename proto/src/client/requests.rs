@@ -12,7 +12,7 @@ use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, future::BoxFuture
 use lictor_acl::Credential;
 use lictor_backend::{
     Archive, BackendError, ByteStream, Fetch, Fetched, PreviousArchive, Request, Response, Restored, SaveOptions,
-    ServersChange, ServersReport, forward::AskError,
+    ServersChange, ServersReport, backups::BackupList, forward::AskError,
 };
 use lictor_registry::{
     command::{Command, Written},
@@ -20,6 +20,7 @@ use lictor_registry::{
     view::Contact,
 };
 use parking_lot::Mutex;
+use tonic::Code;
 use uuid::Uuid;
 
 use super::{Client, FETCHES_PER_CONNECTION, SparseView, fetch, registry, request_with_token};
@@ -28,8 +29,8 @@ use crate::{
     errors::{from_status, missing, unreadable},
     internal::{
         self, BarrierRequest, ChangeServersReply, ChangeServersRequest, FetchRequest, FinishUpgradeRequest,
-        RenewRequest, RestoreArchivePiece, SaveArchiveRequest, ServersRequest, barrier_reply, change_servers_reply,
-        renew_reply, restore_archive_reply, save_archive_piece::Piece, servers_reply,
+        ListBackupsRequest, RenewRequest, RestoreArchivePiece, SaveArchiveRequest, ServersRequest, barrier_reply,
+        change_servers_reply, renew_reply, restore_archive_reply, save_archive_piece::Piece, servers_reply,
     },
 };
 
@@ -57,6 +58,7 @@ impl Client {
             Request::RestoreArchive(archive) => {
                 self.restore_archive(server, mem::take(archive), by).map_ok(Response::Restored).boxed()
             }
+            Request::ListBackups => self.list_backups(server, by).map_ok(Response::Backups).boxed(),
             Request::ChangeServers(change) => self.change_servers(server, change, by).map_ok(Response::Changed).boxed(),
             Request::FinishUpgrade => self.finish_upgrade(server, by).map_ok(Response::Changed).boxed(),
         }
@@ -189,6 +191,17 @@ impl Client {
         let request = request_with_token(ChangeServersRequest::from(change), by);
         let reply = self.registry(server)?.change_servers(request).await.map_err(from_status)?;
         changed(reply.into_inner())
+    }
+
+    async fn list_backups(&self, server: &str, by: &Credential) -> Result<BackupList, AskError> {
+        let request = request_with_token(ListBackupsRequest {}, by);
+        match self.registry(server)?.list_backups(request).await {
+            Ok(reply) => Ok(reply.into_inner().into()),
+            Err(status) if status.code() == Code::Unimplemented => {
+                Err(AskError::Unsent("it runs a release before 0.5.0".into()))
+            }
+            Err(status) => Err(from_status(status)),
+        }
     }
 
     async fn finish_upgrade(&self, server: &str, by: &Credential) -> Result<(), AskError> {

@@ -207,6 +207,7 @@ impl From<&AuthMethod> for internal::AuthMethod {
             makes_global_tokens: method.makes_global_tokens,
             names_locality: method.names_locality,
             config: method.config.to_string(),
+            primary_create_index: method.primary_create_index.0,
             create_index: method.create_index.0,
             modify_index: method.modify_index.0,
         }
@@ -224,6 +225,7 @@ impl From<internal::AuthMethod> for AuthMethod {
             makes_global_tokens: method.makes_global_tokens,
             names_locality: method.names_locality,
             config: method.config.into(),
+            primary_create_index: Index(method.primary_create_index),
             create_index: Index(method.create_index),
             modify_index: Index(method.modify_index),
         }

@@ -6,10 +6,11 @@
 //! `fetch` forwarded HTTP requests, `change` the data for watchers and snapshots, `restore` the parts of
 //! a restore, `lineage` positions, `ids` UUIDs and addresses, `timeline` past changes, `drain` drains, `host` hosts,
 //! `mesh` the mesh's tables, `copy` the parts of partial
-//! copies, `servers` the leader's report on the servers, and `public` the messages for applications.
+//! copies, `servers` the leader's report on the servers, `backups` their backups, and `public` the messages for applications.
 
 mod access;
 mod access_settings;
+mod backups;
 mod change;
 mod command;
 mod coordination;

@@ -143,6 +143,9 @@ pub struct AuthMethod {
     /// Whether the client has specified the locality of the tokens.
     #[prost(bool, tag = "10")]
     pub names_locality: bool,
+    /// In a replica, the `create_index` in the primary datacenter.
+    #[prost(uint64, tag = "11")]
+    pub primary_create_index: u64,
 }
 /// Permissions for users who log in with an auth method.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3013,6 +3016,31 @@ pub mod change_servers_request {
 /// Finishes an upgrade.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishUpgradeRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListBackupsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListBackupsReply {
+    #[prost(message, repeated, tag = "1")]
+    pub files: ::prost::alloc::vec::Vec<BackupFile>,
+    /// Why files may be missing.
+    #[prost(string, repeated, tag = "2")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupFile {
+    /// A path, or the URL of a file in a bucket.
+    #[prost(string, tag = "1")]
+    pub location: ::prost::alloc::string::String,
+    /// Empty for a bucket.
+    #[prost(string, repeated, tag = "2")]
+    pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes: u64,
+    #[prost(bool, tag = "5")]
+    pub is_of_other_cluster: bool,
+}
 /// A server, by its node ID (as text) or its RPC address. Both are empty if no server is named.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerName {
@@ -3742,6 +3770,31 @@ pub mod registry_client {
                 );
             self.inner.client_streaming(req, path, codec).await
         }
+        /// Lists the backups on this server's disks and in its bucket. Since 0.5.0.
+        pub async fn list_backups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListBackupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBackupsReply>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/lictor.internal.v1.Registry/ListBackups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("lictor.internal.v1.Registry", "ListBackups"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Transfers leadership, or changes the set of servers.
         pub async fn change_servers(
             &mut self,
@@ -4014,6 +4067,14 @@ pub mod registry_server {
             request: tonic::Request<tonic::Streaming<super::RestoreArchivePiece>>,
         ) -> std::result::Result<
             tonic::Response<super::RestoreArchiveReply>,
+            tonic::Status,
+        >;
+        /// Lists the backups on this server's disks and in its bucket. Since 0.5.0.
+        async fn list_backups(
+            &self,
+            request: tonic::Request<super::ListBackupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListBackupsReply>,
             tonic::Status,
         >;
         /// Transfers leadership, or changes the set of servers.
@@ -4597,6 +4658,51 @@ pub mod registry_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.client_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/lictor.internal.v1.Registry/ListBackups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListBackupsSvc<T: Registry>(pub Arc<T>);
+                    impl<
+                        T: Registry,
+                    > tonic::server::UnaryService<super::ListBackupsRequest>
+                    for ListBackupsSvc<T> {
+                        type Response = super::ListBackupsReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListBackupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Registry>::list_backups(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListBackupsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -1,11 +1,13 @@
 //! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `warnings` looks for
 //! signs of a wrong archive, `previous` keeps the current state, and `hosts` the tokens of hosts. The leader
-//! also saves archives at regular times (`scheduled`), in a directory or a `bucket`.
+//! also saves archives at regular times (`scheduled`), in a directory or a `bucket`. They have fixed `names`, and `listing` finds them.
 
 pub mod bucket;
 mod hosts;
 mod initial_tokens;
 mod kept_access;
+pub mod listing;
+mod names;
 mod previous;
 mod removals;
 mod restore;
@@ -23,7 +25,7 @@ use lictor_registry::view::Reader;
 use tokio::sync::Semaphore;
 
 pub use self::kept_access::KeptAccess;
-use self::previous::PreviousArchives;
+use self::{listing::Places, previous::PreviousArchives};
 use crate::consensus::Consensus;
 
 /// Maximum number of archives saved at the same time. Each uses a thread.
@@ -44,6 +46,7 @@ pub struct ArchiveService {
     /// Both are `None` without a data directory.
     before_restore: Option<Arc<PreviousArchives>>,
     before_upgrade: Option<Arc<PreviousArchives>>,
+    places: Places,
     kept_access: KeptAccess,
     expected_cluster: Option<ClusterId>,
     has_mesh_switch: bool,
@@ -56,6 +59,7 @@ pub struct ArchiveSettings {
     pub node_name: String,
     pub datacenter: String,
     pub data_dir: Option<PathBuf>,
+    pub places: Places,
     pub kept_access: KeptAccess,
     /// Any other cluster saves nothing before a restore.
     pub expected_cluster: Option<ClusterId>,
@@ -66,8 +70,15 @@ pub struct ArchiveSettings {
 impl ArchiveService {
     /// `reader` reads the view of this server.
     pub fn new(consensus: Arc<dyn Consensus>, reader: Reader, settings: ArchiveSettings) -> Arc<Self> {
-        let ArchiveSettings { node_name, datacenter, data_dir: dir, kept_access, expected_cluster, has_mesh_switch } =
-            settings;
+        let ArchiveSettings {
+            node_name,
+            datacenter,
+            data_dir: dir,
+            places,
+            kept_access,
+            expected_cluster,
+            has_mesh_switch,
+        } = settings;
         let archives = |name| dir.as_ref().map(|dir| Arc::new(PreviousArchives::new(dir.join(name))));
         Arc::new(Self {
             consensus,
@@ -77,6 +88,7 @@ impl ArchiveService {
             before_restore: archives("before-restore"),
             before_upgrade: archives("before-upgrade"),
             dir,
+            places,
             kept_access,
             expected_cluster,
             has_mesh_switch,

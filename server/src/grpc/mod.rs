@@ -355,6 +355,13 @@ impl Registry for RegistryService {
         self.inner.restore_archive(request.into_inner(), &by).await.map(Response::new)
     }
 
+    async fn list_backups(
+        &self,
+        request: Request<internal::ListBackupsRequest>,
+    ) -> Result<Response<internal::ListBackupsReply>, Status> {
+        self.inner.list_backups(&self.inner.caller(&request)).await.map(Response::new)
+    }
+
     async fn change_servers(
         &self,
         request: Request<ChangeServersRequest>,

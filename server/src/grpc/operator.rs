@@ -1,13 +1,13 @@
-//! Operator requests over gRPC: streaming of archives, and changes to the set of servers and to their level.
+//! Operator requests over gRPC: streaming of archives, the list of backups, and changes to the set of servers and to their level.
 
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use lictor_backend::{
     Archive, BackendError, ByteStream, Request, Response, Restored, SaveOptions, ServersChange, forward::AskError,
 };
 use lictor_proto::internal::{
-    ArchiveHead, ChangeServersReply, ChangeServersRequest, PreviousArchive, RestoreArchivePiece, RestoreArchiveReply,
-    SaveArchivePiece, SaveArchiveRequest, ServersChanged, Unknown, change_servers_reply, restore_archive_reply,
-    save_archive_piece::Piece,
+    ArchiveHead, ChangeServersReply, ChangeServersRequest, ListBackupsReply, PreviousArchive, RestoreArchivePiece,
+    RestoreArchiveReply, SaveArchivePiece, SaveArchiveRequest, ServersChanged, Unknown, change_servers_reply,
+    restore_archive_reply, save_archive_piece::Piece,
 };
 use tonic::{Status, Streaming};
 
@@ -50,6 +50,13 @@ impl Inner {
             other => return Err(status(other)),
         };
         Ok(RestoreArchiveReply { reply: Some(reply), ..RestoreArchiveReply::default() })
+    }
+
+    pub(super) async fn list_backups(&self, by: &Caller) -> Result<ListBackupsReply, Status> {
+        match self.execute(Request::ListBackups, by).await {
+            Ok(Response::Backups(list)) => Ok(list.into()),
+            other => Err(status(other)),
+        }
     }
 
     pub(super) async fn change_servers(

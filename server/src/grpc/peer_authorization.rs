@@ -40,7 +40,7 @@ enum Callers {
 }
 
 /// The methods that are not restricted to servers of this datacenter.
-const OPEN: [(&str, Callers); 16] = [
+const OPEN: [(&str, Callers); 17] = [
     ("/lictor.internal.v1.Registry/Write", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Barrier", Callers::Nodes),
     ("/lictor.internal.v1.Registry/WriteSeries", Callers::Nodes),
@@ -52,6 +52,7 @@ const OPEN: [(&str, Callers); 16] = [
     ("/lictor.internal.v1.Registry/Renew", Callers::Nodes),
     ("/lictor.internal.v1.Registry/SaveArchive", Callers::Nodes),
     ("/lictor.internal.v1.Registry/RestoreArchive", Callers::Nodes),
+    ("/lictor.internal.v1.Registry/ListBackups", Callers::Nodes),
     ("/lictor.internal.v1.Registry/ChangeServers", Callers::Nodes),
     ("/lictor.internal.v1.Registry/FinishUpgrade", Callers::Nodes),
     ("/lictor.internal.v1.Registry/Watch", Callers::Nodes),

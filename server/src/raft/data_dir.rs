@@ -59,7 +59,7 @@ const ALLOWED_ENTRIES: [&str; 11] = [
     crate::state_age::FILE,
 ];
 /// The default folders of archives. They may have any content.
-const ARCHIVE_FOLDERS: [&str; 3] = ["backups", "before-restore", "before-upgrade"];
+pub(crate) const ARCHIVE_FOLDERS: [&str; 3] = ["backups", "before-restore", "before-upgrade"];
 
 /// The identity stored in `server.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -114,6 +114,55 @@ fn a_jwt_gives_a_token_that_ends_with_a_logout_or_its_method() {
 }
 
 #[test]
+fn another_datacenter_ends_the_tokens_of_a_method_that_was_created_again() {
+    let primary = Cluster::init(1, 0);
+    let mut second = primary.add_datacenter("dc2", 1, 0);
+    let admin = primary.servers[0].http();
+    let method = |issuer: &Ed25519KeyPair| {
+        let config = json!({"JWTValidationPubKeys": [pem(issuer)], "JWTSupportedAlgs": ["EdDSA"]});
+        json!({"Name": "ci", "Type": "jwt", "Config": config})
+    };
+    let create = |issuer| {
+        admin.put("/v1/acl/auth-method", &method(issuer)).unwrap();
+        let rule = json!({"AuthMethod": "ci", "BindType": "service", "BindName": "web"});
+        admin.put("/v1/acl/binding-rule", &rule).unwrap();
+    };
+    let new_token = |server: &Agent, issuer| {
+        wait::until("the method is replicated", REQUEST_LIMIT, || {
+            let body = json!({"AuthMethod": "ci", "BearerToken": jwt(issuer, "alice"), "Meta": {"job": "7"}});
+            let answer = server.http().showing(None).require("POST", "/v1/acl/login", body.to_string().as_bytes());
+            answer.map(|answer| secret_of(&answer))
+        })
+    };
+    let status = |server: &Agent, secret: &str| {
+        server
+            .http()
+            .showing(None)
+            .send("GET", "/v1/acl/token/self", &[("X-Consul-Token", secret)], b"")
+            .unwrap()
+            .status
+    };
+    let [first, updated, replaced] = [key(), key(), key()];
+
+    create(&first);
+    let secret = new_token(&second.servers[0], &first);
+
+    // Neither a restore nor an update makes it another method.
+    let snapshot = admin.get("/v1/snapshot").unwrap().body;
+    admin.require("PUT", "/v1/snapshot", &snapshot).unwrap();
+    admin.put("/v1/acl/auth-method/ci", &method(&updated)).unwrap();
+    new_token(&second.servers[0], &updated);
+    assert_eq!(status(&second.servers[0], &secret), 200);
+
+    second.servers[0].kill();
+    admin.require("DELETE", "/v1/acl/auth-method/ci", b"").unwrap();
+    create(&replaced);
+    second.servers[0].start();
+    new_token(&second.servers[0], &replaced);
+    assert_eq!(status(&second.servers[0], &secret), 403);
+}
+
+#[test]
 fn an_issuer_may_replace_its_keys_and_fail() {
     let cluster = Cluster::start_with(1, 1, with_access_control);
     let server = &cluster.servers[0];

@@ -69,6 +69,58 @@ fn a_directory_keeps_the_last_backups_through_a_failure_and_a_change_of_the_lead
     assert_eq!(restored(&directory.join(names.last().unwrap()), "saved"), "by the next leader");
 }
 
+/// Runs `snapshot list`, and returns its exit code and its JSON.
+fn list(agent: &Agent, arguments: &[&str]) -> (i32, serde_json::Value) {
+    let token = format!("-token={}", agent.token().unwrap_or_default());
+    let output = agent.command(&[&["snapshot", "list", "-format=json", &token], arguments].concat());
+    let list = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"));
+    (output.status.code().unwrap(), list)
+}
+
+#[test]
+fn the_list_has_the_backups_of_every_server_also_without_a_leader() {
+    let mut cluster = Cluster::init(3, 1);
+    let leader = cluster.leader();
+    let directory = cluster.servers[leader].data_directory().join("backups");
+    let own = wait::until("the first backup", LIMIT, || backups(&directory).pop().ok_or("none yet".to_owned()));
+    let own = directory.join(own);
+
+    let follower = (leader + 1) % 3;
+    let directory = cluster.servers[follower].data_directory().join("backups");
+    let lost = directory.join("dc1-20200101T000000Z-0badcafe.snap");
+    fs::create_dir_all(&directory).unwrap();
+    fs::write(&lost, "lost").unwrap();
+    fs::write(directory.join("dc2-20190101T000000Z-0badcafe.snap"), "of another datacenter").unwrap();
+    fs::write(directory.join("notes.txt"), "no snapshot").unwrap();
+
+    let expected = json!({
+        "Location": lost,
+        "Servers": [cluster.servers[follower].name],
+        "Time": "2020-01-01T00:00:00Z",
+        "Bytes": 4,
+        "OtherCluster": true,
+    });
+    for agent in cluster.agents() {
+        let (code, list) = list(agent, &[]);
+        assert_eq!((code, &list["Backups"][0]), (0, &expected), "{list}");
+        let found = list["Backups"].as_array().unwrap().iter().find(|backup| backup["Location"] == json!(own));
+        assert_eq!(found.unwrap()["OtherCluster"], false, "{list}");
+    }
+
+    cluster.servers[leader].freeze();
+    cluster.servers[(leader + 2) % 3].kill();
+    for agent in [&cluster.servers[follower], &cluster.sidecars[0]] {
+        let (code, list) = list(agent, &[]);
+        assert_eq!((code, &list["Backups"][0]), (2, &expected), "{list}");
+        assert_eq!(list["Problems"].as_array().unwrap().len(), 2, "{list}");
+    }
+
+    let (code, in_directory) = list(&cluster.sidecars[0], &[directory.to_str().unwrap()]);
+    assert_eq!((code, &in_directory["Backups"][1]["Location"]), (0, &json!(lost)), "{in_directory}");
+    let misspelt = cluster.sidecars[0].command(&["snapshot", "list", "/no/such/directory"]);
+    assert_eq!(misspelt.status.code(), Some(1), "{misspelt:?}");
+}
+
 /// SeaweedFS with the bucket `safe`. Returns the ports of S3, and of the same files without authentication.
 fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
     let identity = |(name, action): (&str, &str)| {
@@ -127,6 +179,9 @@ fn a_bucket_gets_backups_in_parts_and_only_with_the_right_key() {
     configure(&server, "right");
     server.start();
     wait_for_new_backup(&server);
+    let (code, list) = list(&server, &[]);
+    let location = list["Backups"][0]["Location"].as_str().unwrap();
+    assert!(code == 0 && location.starts_with("s3://safe/a folder/dc1-"), "{list}");
 
     // Random values exceed one part of 8 MiB, also compressed.
     let mut noise = vec![0; 450_000];
@@ -180,6 +235,10 @@ fn one_key_may_only_write_backups_and_another_restores_them() {
         let output = command.env("AWS_ACCESS_KEY_ID", key).env("AWS_SECRET_ACCESS_KEY", "right").output().unwrap();
         if output.status.success() { Ok(()) } else { Err(String::from_utf8(output.stderr).unwrap()) }
     };
+    assert_eq!(snapshot("list", "lictor", ""), Ok(()));
+    let (code, list) = list(server, &[]);
+    assert!(code == 2 && list["Problems"][0].as_str().unwrap().contains("AccessDenied"), "{list}");
+
     let listed = snapshot("restore", "lictor", "").unwrap_err();
     let newest = listed.split_whitespace().last().unwrap();
     server.http().put("/v1/kv/saved", &json!("later")).unwrap();

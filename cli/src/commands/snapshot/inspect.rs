@@ -194,7 +194,7 @@ fn stats_table(title: &str, stats: &[Stats], total_size: usize) -> String {
 }
 
 /// Formats a size with one decimal, in the largest suitable unit.
-fn size(bytes: usize) -> String {
+pub(super) fn size(bytes: usize) -> String {
     let mut unit = "B";
     #[allow(clippy::cast_precision_loss, reason = "one decimal is shown")]
     let mut value = bytes as f64;

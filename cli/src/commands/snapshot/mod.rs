@@ -3,6 +3,7 @@
 mod decode;
 mod extract;
 mod inspect;
+mod list;
 mod notices;
 mod restore;
 mod save;
@@ -29,6 +30,8 @@ pub enum SnapshotCommand {
     Save(save::SaveFlags),
     /// Replace the registry with the contents of a file
     Restore(restore::RestoreFlags),
+    /// List the backups on all servers and in their bucket
+    List(list::ListFlags),
     /// Verify a file and print a summary of its contents
     Inspect(inspect::InspectFlags),
     /// Print the contents of a file as JSON
@@ -41,6 +44,7 @@ pub async fn run(command: SnapshotCommand, out: &mut impl io::Write) -> anyhow::
     match command {
         SnapshotCommand::Save(flags) => save::run(flags, out).await,
         SnapshotCommand::Restore(flags) => restore::run(flags, out).await,
+        SnapshotCommand::List(flags) => list::run(&flags, out).await,
         SnapshotCommand::Inspect(flags) => inspect::run(&flags, out).await,
         SnapshotCommand::Decode(flags) => decode::run(&flags, out).await,
         SnapshotCommand::Extract(flags) => extract::run(&flags, out).await,

@@ -22,6 +22,13 @@ pub struct SourceFlags {
     /// File created by `snapshot save` of Lictor or Consul, or s3://BUCKET/FOLDER/FILE
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    #[command(flatten)]
+    bucket: BucketFlags,
+}
+
+/// How a bucket is reached.
+#[derive(Args, Debug, Default)]
+pub struct BucketFlags {
     /// Service that is compatible with S3; default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS
     #[arg(long, value_name = "URL")]
     s3_endpoint: Option<String>,
@@ -74,7 +81,7 @@ impl SourceFlags {
     /// `location` is `BUCKET/FOLDER/FILE`.
     async fn download(&self, location: &str) -> anyhow::Result<LocalFile> {
         let (folder, name) = location.rsplit_once('/').unwrap_or((location, ""));
-        let bucket = self.open(folder)?;
+        let bucket = self.bucket.open(format!("s3://{folder}"))?;
         if name.is_empty() {
             return Err(anyhow!("it is a folder; {}", suggestions(bucket.list("").await?)));
         }
@@ -90,12 +97,15 @@ impl SourceFlags {
             Err(error) => Err(error.into()),
         }
     }
+}
 
-    fn open(&self, folder: &str) -> Result<Bucket, BucketError> {
+impl BucketFlags {
+    /// `url` is `s3://BUCKET/FOLDER`.
+    pub fn open(&self, url: String) -> Result<Bucket, BucketError> {
         let variable = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
         let in_environment = || variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL"));
         let settings = BucketSettings {
-            url: format!("s3://{folder}"),
+            url,
             endpoint: self.s3_endpoint.clone().or_else(in_environment),
             region: self.s3_region.clone(),
             addressing_style: self.s3_addressing_style.unwrap_or_default(),

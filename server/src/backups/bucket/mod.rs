@@ -12,6 +12,7 @@ mod transport;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
+use lictor_base::time::Time;
 use lictor_cloud_join::BucketAccess;
 pub use lictor_cloud_join::{AddressingStyle, BucketSettings};
 use object_store::{
@@ -35,6 +36,14 @@ const RETRIES: RetryConfig = RetryConfig {
     max_retries: 4,
     retry_timeout: Duration::from_secs(300),
 };
+
+/// A file in the list of a folder.
+#[derive(Debug)]
+pub struct FileEntry {
+    pub name: String,
+    pub bytes: u64,
+    pub modified: Time,
+}
 
 /// A folder in a bucket.
 pub struct Bucket {
@@ -71,17 +80,25 @@ impl Bucket {
 
     /// The names of the files that begin with `start`, without those in subfolders.
     pub async fn list(&self, start: &str) -> Result<Vec<String>, BucketError> {
+        Ok(self.entries(start).await?.into_iter().map(|entry| entry.name).collect())
+    }
+
+    /// As [`Self::list`], with sizes and times.
+    pub async fn entries(&self, start: &str) -> Result<Vec<FileEntry>, BucketError> {
         let prefix = format!("{}{start}", self.folder);
         let mut options = PaginatedListOptions { delimiter: Some("/".into()), ..PaginatedListOptions::default() };
-        let mut names = Vec::new();
+        let mut entries = Vec::new();
         for _ in 0..PAGES_MAX {
             let page = self.client.list_paginated(Some(&prefix), options.clone()).await?;
-            let files = page.result.objects.iter();
-            names.extend(files.filter_map(|file| file.location.as_ref().strip_prefix(&self.folder)).map(str::to_owned));
+            for file in page.result.objects {
+                let Some(name) = file.location.as_ref().strip_prefix(&self.folder) else { continue };
+                let modified = Time(file.last_modified.timestamp_millis().try_into().unwrap_or(0));
+                entries.push(FileEntry { name: name.to_owned(), bytes: file.size, modified });
+            }
 
             options.page_token = page.page_token.filter(|token| !token.is_empty());
             if options.page_token.is_none() {
-                return Ok(names);
+                return Ok(entries);
             }
         }
         Err(BucketError::TooManyFiles(prefix))

@@ -3,7 +3,6 @@
 //! The files are the only record. A new leader lists them, and continues the schedule where they end. If it has a
 //! separate directory, or may not list the bucket, it therefore takes a backup immediately.
 
-mod names;
 mod space;
 mod store;
 
@@ -21,11 +20,8 @@ use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_telemetry::metrics::{BACKUP_INTERVAL, LAST_BACKUP};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::{
-    names::Names,
-    store::{StorageError, Store},
-};
-use super::{ArchiveService, bucket::BucketError};
+use self::store::{StorageError, Store};
+use super::{ArchiveService, bucket::BucketError, names::Names};
 use crate::raft::RaftNode;
 
 /// The time between two checks of the leadership and the clock.

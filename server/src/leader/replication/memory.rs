@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use lictor_base::cluster::ClusterId;
 use lictor_registry::{
+    level::ClusterLevel,
     lineage::{Continuity, Lineage, Position},
     model::Index,
 };
@@ -19,6 +20,8 @@ pub struct CopiedVersions {
     cluster: Option<ClusterId>,
     /// The index of the last restore in this datacenter.
     restored_here: Index,
+    /// The level of this datacenter, which decides what a copied row contains.
+    level: Option<ClusterLevel>,
     copied: BTreeMap<RowId, Index>,
 }
 
@@ -36,6 +39,13 @@ impl CopiedVersions {
         self.position = primary.map(Lineage::position);
         self.restored_here = restored_here;
         self.cluster = primary.and_then(|lineage| lineage.cluster);
+    }
+
+    /// Forgets everything if the level has changed.
+    pub fn set_level(&mut self, level: ClusterLevel) {
+        if self.level.replace(level) != Some(level) {
+            self.copied.clear();
+        }
     }
 
     /// Whether the rows were copied from another cluster than this one.

@@ -140,6 +140,7 @@ impl<'a> Round<'a> {
         }
 
         self.memory.advance(lineage.as_ref(), reader.base().restored());
+        self.memory.set_level(reader.base().level());
         self.remove_deleted(&lists).await?;
         for list in &lists {
             let skipped = self.skipped.len();

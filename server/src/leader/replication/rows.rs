@@ -6,6 +6,7 @@ use lictor_base::time::{Time, parse_moment};
 use lictor_consul_json::{BodyError, acl, login};
 use lictor_registry::{
     fields::Strictness::Lenient,
+    level::Feature,
     model::{
         ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Capitals, Index, MANAGEMENT_POLICY, Policy,
         Role, Secret,
@@ -180,12 +181,7 @@ impl RowId {
             // A role contains the names of its policies next to their IDs. Only the IDs are used.
             Self::Role(id) => unless_equal!(Role, Role, acl::role(&body(), Lenient)?.0, state.access_role(*id)),
             Self::AuthMethod(name) => {
-                unless_equal!(
-                    AuthMethod,
-                    AuthMethod,
-                    login::auth_method(&body(), name, Lenient)?,
-                    state.auth_method(name)
-                )
+                unless_equal!(AuthMethod, AuthMethod, auth_method(name, row, state)?, state.auth_method(name))
             }
             Self::BindingRule(id) => {
                 unless_equal!(BindingRule, BindingRule, login::binding_rule(&body(), Lenient)?, state.binding_rule(*id))
@@ -194,10 +190,16 @@ impl RowId {
         })
     }
 
-    /// Whether the primary has deleted the local token, and created the listed one with the same accessor ID.
+    /// Whether the primary has deleted the local row, and created the listed one with the same ID.
     pub fn is_replaced(&self, row: &Value, state: &State) -> bool {
-        let Self::Token(accessor) = self else { return false };
-        state.access_token(*accessor).is_some_and(|token| token.created != created(row))
+        match self {
+            Self::Token(accessor) => state.access_token(*accessor).is_some_and(|token| token.created != created(row)),
+            Self::AuthMethod(name) => state
+                .auth_method(name)
+                .is_some_and(|method| ![Index(0), create_index(row)].contains(&method.primary_create_index)),
+            // Their deletion removes no other row, so an update has the same effect.
+            Self::Policy(_) | Self::Role(_) | Self::BindingRule(_) => false,
+        }
     }
 }
 
@@ -210,6 +212,10 @@ impl fmt::Display for RowId {
 /// The `ModifyIndex` of a row in the primary datacenter.
 pub fn version(row: &Value) -> Index {
     Index(row["ModifyIndex"].as_u64().unwrap_or_default())
+}
+
+fn create_index(row: &Value) -> Index {
+    Index(row["CreateIndex"].as_u64().unwrap_or_default())
 }
 
 fn text<'a>(row: &'a Value, key: &str) -> &'a str {
@@ -227,6 +233,12 @@ fn policy(row: &Value) -> Result<Policy, RowError> {
         *rules = "".into();
     }
     Ok(Policy { rules: text(row, "Rules").into(), ..acl::policy(rest.to_string().as_bytes(), Lenient)? })
+}
+
+fn auth_method(name: &str, row: &Value, state: &State) -> Result<AuthMethod, RowError> {
+    let method = login::auth_method(row.to_string().as_bytes(), name, Lenient)?;
+    let primary_create_index = if state.level().has(Feature::MethodOrigins) { create_index(row) } else { Index(0) };
+    Ok(AuthMethod { primary_create_index, ..method })
 }
 
 fn token(accessor: Uuid, row: &Value, state: &State) -> Result<AccessToken, RowError> {

@@ -6,6 +6,7 @@
 //! `copy` waits for parts of the catalog that a sidecar does not have yet, [`datacenters`] connects servers to other
 //! datacenters, and [`routes`] says where each request may go. [`json_call`] has the calls to the leader that are JSON.
 
+pub mod backups;
 pub mod coalesce;
 mod copy;
 mod counted_backend;

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use crate::{
     Archive, Backend, BackendError, ByteStream, Fetch, Fetched, Restored, SaveOptions, ServersChange, ServersReport,
+    backups::BackupList,
 };
 
 /// Timeout of a change of the servers: the leader may have to wait for an election or for a quorum.
@@ -42,6 +43,8 @@ pub enum Request {
     SaveArchive(SaveOptions),
     /// Replace the registry with the content of a file. The response is [`Response::Restored`].
     RestoreArchive(ByteStream),
+    /// List the backups of a server. A backend asks all servers. The response is [`Response::Backups`].
+    ListBackups,
     /// Change the set of servers. The response is [`Response::Changed`].
     ChangeServers(ServersChange),
     /// Raise the cluster's level although servers hold it. The response is [`Response::Changed`].
@@ -65,6 +68,8 @@ pub enum Response {
     Archive(Archive),
     /// The registry was replaced.
     Restored(Restored),
+    /// The backups.
+    Backups(BackupList),
     /// The set of servers or their level was changed.
     Changed(()),
 }
@@ -130,6 +135,7 @@ impl Request {
             Self::Renew(_) => Delivery::Read { any_server: false },
             Self::Servers { any_server } => Delivery::Read { any_server: *any_server },
             Self::SaveArchive(options) => Delivery::Read { any_server: options.any_server },
+            Self::ListBackups => Delivery::Read { any_server: true },
             // An upload cannot be sent twice, and may take any time.
             Self::RestoreArchive(_) => Delivery::Once { limit: Duration::MAX },
             // A change may succeed although its response is lost.
@@ -145,7 +151,7 @@ impl Request {
         match self {
             // The agent's own reports and probes are few and short, so an idle host needs no connection for them.
             Self::Fetch(fetch) => !fetch.is_self_monitoring(),
-            Self::SaveArchive(_) | Self::RestoreArchive(_) => true,
+            Self::SaveArchive(_) | Self::RestoreArchive(_) | Self::ListBackups => true,
             Self::Write(_)
             | Self::Commit(_)
             | Self::Barrier
@@ -227,6 +233,11 @@ impl dyn Backend + '_ {
     /// [`BackendError`]. Nothing was changed, except after `TimedOut`, when the outcome is unknown.
     pub async fn restore_archive(&self, archive: ByteStream, by: &Credential) -> Result<Restored, BackendError> {
         content!(self.send(Request::RestoreArchive(archive), by).await?, Restored)
+    }
+
+    /// Lists the backups of all servers, also without a leader. The list names the servers that did not respond.
+    pub async fn list_backups(&self, by: &Credential) -> Result<BackupList, BackendError> {
+        content!(self.send(Request::ListBackups, by).await?, Backups)
     }
 
     /// Asks the leader to change the set of servers.

@@ -108,6 +108,7 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/coordinate/", ..REGISTRY },
     Route { prefix: "/v1/internal/ui/", ..REGISTRY },
     Route { prefix: "/v1/lictor/agentless/", within_datacenter: &[], ..REGISTRY },
+    Route { prefix: "/v1/lictor/backups", crosses_datacenters: true, ..LOCAL },
     Route { prefix: "/v1/lictor/doctor", within_datacenter: &["GET", "POST"], ..OPERATOR },
     Route { prefix: "/v1/lictor/drains/", is_beyond_view: true, is_vital: true, ..REGISTRY },
     Route {

@@ -51,6 +51,7 @@ use super::{
     answer::Answer,
     json::{
         agent::{AgentHealthRow, AgentServiceRow, MemberRow},
+        backups::BackupListRow,
         event::EventRow,
         history::{Changes, DifferenceRow, HealthHistory, KeyChangeRow, Keys, RestoredRow, TimelineRow},
         mesh::{
@@ -385,6 +386,11 @@ endpoints! {
         Server "Raises the cluster's level despite `upgrade.hold`. Servers can then no longer return to \
             the previous release."
         => [200: UpgradeRow, 409: Text];
+
+    // Backups
+    GET "/v1/lictor/backups" => snapshot::list_backups, Needs(Operator, Read),
+        Server "The backups on all servers and in their bucket, the oldest first. It needs no leader."
+        => [200: BackupListRow];
 
     // Drains
     GET "/v1/lictor/drains/" "{service}" => drains::list, Filtered,

@@ -158,6 +158,7 @@ pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result
         makes_global_tokens,
         names_locality: !locality.is_empty(),
         config: config.to_string().into(),
+        primary_create_index: Index(0),
         create_index: Index(0),
         modify_index: Index(0),
     };

@@ -102,6 +102,8 @@ pub enum Feature {
     TagChecks,
     /// The service mesh can be turned on.
     Mesh,
+    /// The replica of an auth method knows which method of that name it is.
+    MethodOrigins,
 }
 
 impl Feature {
@@ -119,9 +121,12 @@ impl Feature {
                 ClusterLevel::V3
             }
             Self::Hosts | Self::SparseViews | Self::CallSeries | Self::FailoverErrors => ClusterLevel::V4,
-            Self::Premises | Self::ExplicitClaims | Self::FolderTombstones | Self::TagChecks | Self::Mesh => {
-                ClusterLevel::V5
-            }
+            Self::Premises
+            | Self::ExplicitClaims
+            | Self::FolderTombstones
+            | Self::TagChecks
+            | Self::Mesh
+            | Self::MethodOrigins => ClusterLevel::V5,
         }
     }
 }

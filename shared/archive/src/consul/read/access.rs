@@ -100,6 +100,7 @@ pub fn auth_method(value: &[u8], archive: Index) -> ConvertedRecords {
         makes_global_tokens: row.token_locality.0 == "global",
         names_locality: !row.token_locality.0.is_empty(),
         config: row.config.to_string().into(),
+        primary_create_index: Index(0),
         create_index: index(row.create_index, archive),
         modify_index: index(row.modify_index, archive),
     })))

@@ -3,13 +3,14 @@
 //! [`Forward`] is the [`Backend`] of both roles. They differ in [`Servers`], which lists the servers and sends a request
 //! to a given server. `router` decides which server gets requests, by a `probe` of all, and `route` selects one for each attempt. `deliver`
 //! repeats requests according to their [`Delivery`](crate::Delivery), and `fetch` does so for HTTP requests.
-//! `write_ids` makes writes repeatable, and `spare_connections` closes unused connections.
+//! `backups` asks all servers, `write_ids` makes writes repeatable, and `spare_connections` closes unused connections.
 //!
 //! Read barriers that arrive while one is in flight share the next one (see `coalesce`). They have a short timeout,
 //! because the caller can answer from its own view instead.
 //!
 //! [`Forward`] never interprets a command or answers a read.
 
+mod backups;
 mod deliver;
 mod fetch;
 mod probe;
@@ -240,6 +241,7 @@ impl<S: Servers> Backend for Forward<S> {
             }
             // Boxed, because their size would otherwise be part of the future of every write.
             Request::Fetch(fetch) => Box::pin(self.forward_fetch(fetch)).await?,
+            Request::ListBackups => Box::pin(self.list_backups(by)).await?,
             _ => Box::pin(self.route.send(&mut request, by)).await?,
         };
 

@@ -544,7 +544,7 @@ settings! {
         protection_window: Option<Duration>, "discovery_protection.window", TIME, RESTART, of(|_| {
             with("discovery_protection {}").protection.map(|protection| time(protection.window)).unwrap_or_default()
         });
-        /// Services of other datacenters, each as `DATACENTER:SERVICE`. The agent keeps a copy of them for the time
+        /// Services of other datacenters, each as `DATACENTER:SERVICE`. The agent caches their instances for the time
         /// when the other datacenter is unreachable.
         cache_remote: Vec<String>, "cache.remote", STRINGS.format_as("list of texts", "[\"dc2:web\"]"), RESTART,
             of(|_| format!("none; at most {}", lictor_reads::MAX_CACHED_SERVICES));

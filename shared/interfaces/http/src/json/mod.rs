@@ -8,6 +8,7 @@
 
 pub mod agent;
 pub mod agent_self;
+pub mod backups;
 pub mod event;
 pub mod health;
 pub mod history;

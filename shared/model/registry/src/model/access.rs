@@ -270,6 +270,9 @@ pub struct AuthMethod {
     pub names_locality: bool,
     /// The type's configuration: a JSON object.
     pub config: SmolStr,
+    /// In a replica, the index of the creation in the primary datacenter, which tells it from a later method with its name. Otherwise 0.
+    #[serde(default)]
+    pub primary_create_index: Index,
     /// The index of the creation.
     pub create_index: Index,
     /// The index of the last change.

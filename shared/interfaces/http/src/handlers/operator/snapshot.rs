@@ -1,4 +1,4 @@
-//! `/v1/snapshot`: saves the whole registry as a file, and restores it.
+//! `/v1/snapshot`: saves the whole registry as a file, and restores it. `/v1/lictor/backups` lists the files that servers have saved.
 //!
 //! The file is streamed from and to a server in both directions and never held in memory completely. Only
 //! the server interprets its content. If the stream fails, the connection is closed, so that the client
@@ -13,6 +13,7 @@ use lictor_backend::SaveOptions;
 use crate::{
     Context, Failure,
     answer::Answer,
+    json::backups::BackupListRow,
     params::Options,
     read::{INDEX, with_contact},
     route::Request,
@@ -40,6 +41,12 @@ pub(crate) async fn save(context: &Context, request: &Request) -> Result<Answer,
     let pieces = archive.pieces.map(|piece| piece.map_err(io::Error::other));
     let answer = Answer::file(pieces, GZIP).with_header(INDEX, archive.index.0.max(1));
     Ok(with_contact(answer.with_warnings(archive.warnings), archive.contact))
+}
+
+pub(crate) async fn list_backups(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    context.require_local_datacenter(request)?;
+    let list = context.backend.list_backups(&request.token).await?;
+    Ok(request.json_answer(&BackupListRow::from(list)))
 }
 
 pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {

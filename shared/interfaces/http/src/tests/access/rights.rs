@@ -260,6 +260,7 @@ fn writing() -> Vec<Row> {
         ),
         Row(PUT, "/v1/snapshot", "", "x", WRITES_ACL, Denied(200)),
         Row(POST, "/v1/operator/raft/transfer-leader", "", "", OPERATES, Denied(500)),
+        Row(GET, "/v1/lictor/backups", "", "", OBSERVES, Denied(500)),
         Row(GET, "/v1/lictor/upgrade", "", "", OBSERVES, Denied(200)),
         Row(POST, "/v1/lictor/upgrade/finish", "", "", OPERATES, Denied(409)),
         Row(POST, "/v1/operator/rotate-secret", "", "", WRITES_ACL, Denied(200)),

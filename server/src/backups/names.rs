@@ -8,20 +8,51 @@ use lictor_base::{
     time::{Time, moment, parse_moment},
 };
 
+pub const SUFFIX: &str = ".snap";
+
+/// What the name of a backup says.
+pub struct Name<'a> {
+    pub datacenter: &'a str,
+    pub time: Time,
+    /// The start of the cluster's ID.
+    cluster: &'a str,
+}
+
+impl<'a> Name<'a> {
+    /// Accepts only the spelling that Lictor writes. Any other file belongs to the operator.
+    pub fn parse(file: &'a str) -> Option<Self> {
+        let (rest, cluster) = file.strip_suffix(SUFFIX)?.rsplit_once('-')?;
+        let (datacenter, written_time) = rest.rsplit_once('-')?;
+        let is_id = cluster.len() == 8 && cluster.bytes().all(|digit| digit.is_ascii_hexdigit());
+        if !is_id || written_time.len() != "20270131T120000Z".len() || !written_time.is_ascii() {
+            return None;
+        }
+
+        let mut text = written_time.to_owned();
+        [(13, ':'), (11, ':'), (6, '-'), (4, '-')].into_iter().for_each(|(at, mark)| text.insert(at, mark));
+        let time = parse_moment(&text).filter(|time| compact(*time) == written_time)?;
+        Some(Self { datacenter, time, cluster })
+    }
+
+    pub fn is_of(&self, cluster: ClusterId) -> bool {
+        self.cluster == short_id(cluster)
+    }
+}
+
 /// The names of one cluster's backups.
 pub struct Names {
     /// What all of them begin with.
     pub start: String,
-    end: String,
+    cluster: ClusterId,
 }
 
 impl Names {
     pub fn new(datacenter: &str, cluster: ClusterId) -> Self {
-        Self { start: format!("{datacenter}-"), end: format!("-{:08x}.snap", cluster.0.as_fields().0) }
+        Self { start: format!("{datacenter}-"), cluster }
     }
 
     pub fn of(&self, time: Time) -> String {
-        format!("{}{}{}", self.start, moment(time).replace(['-', ':'], ""), self.end)
+        format!("{}{}-{}{SUFFIX}", self.start, compact(time), short_id(self.cluster))
     }
 
     /// The times of the cluster's backups among these files, the oldest first. A time after `now` comes from a wrong clock, and is left out:
@@ -34,13 +65,16 @@ impl Names {
     }
 
     fn time(&self, file: &str) -> Option<Time> {
-        let mut text = file.strip_prefix(&self.start)?.strip_suffix(&self.end)?.to_owned();
-        if text.len() != "20270131T120000Z".len() || !text.is_ascii() {
-            return None;
-        }
-        [(13, ':'), (11, ':'), (6, '-'), (4, '-')].into_iter().for_each(|(at, mark)| text.insert(at, mark));
-        parse_moment(&text).filter(|time| self.of(*time) == file)
+        Name::parse(file).map(|name| name.time).filter(|time| self.of(*time) == file)
     }
+}
+
+fn compact(time: Time) -> String {
+    moment(time).replace(['-', ':'], "")
+}
+
+fn short_id(cluster: ClusterId) -> String {
+    format!("{:08x}", cluster.0.as_fields().0)
 }
 
 #[cfg(test)]
