@@ -73,8 +73,8 @@ async fn missing_permission(agent: &Agent) -> String {
                  a token with {TOKEN_SOURCES}."
             ),
             _ if agent.is_subject && agent.is_on_localhost() => format!(
-                "No token was given. Give one with {TOKEN_SOURCES}. On a cluster from `lictor init`, admin.env has one, but \
-                 it also selects a server. For this host's agent, then add -http-addr={}",
+                "No token was given. Give one with {TOKEN_SOURCES}. On a cluster from `lictor init`, create one on the \
+                 machine with admin.env. That file selects a server, so to use it for this host's agent, add -http-addr={}",
                 agent.address()
             ),
             _ => format!(
