@@ -43,6 +43,14 @@ fn it_follows_the_primary_and_outlasts_it() {
     let path = format!("/v1/config?dc=dc2&cas={}", entry["ModifyIndex"]);
     assert_eq!([(); 2].map(|()| host.http().put(&path, &entry).unwrap().text().trim().to_owned()), ["true", "false"]);
     wait_for_decision(primary, "other", "db", true);
+    for path in [
+        "/v1/connect/intentions/match?by=destination&name=db&",
+        "/v1/connect/intentions/exact?source=cron&destination=db&",
+        "/v1/connect/intentions/check?source=cron&destination=db&",
+        "/v1/config/service-intentions/db?",
+    ] {
+        assert_eq!(host.http().json(&format!("{path}dc=dc1")).unwrap(), primary.http().json(path).unwrap());
+    }
 
     let port = ports::free();
     let flags = ["-service=web", "-datacenter=dc2", &format!("-upstream=db:{port}")];

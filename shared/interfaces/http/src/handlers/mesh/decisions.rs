@@ -43,6 +43,7 @@ pub(crate) async fn check(context: &Context, request: &Request) -> Result<Answer
     let source = service_parameter(request, "source")?;
     let destination = service_parameter(request, "destination")?;
     let explains = switch(&request.query, "explain")?;
+    context.require_local_datacenter(request)?;
     request.caller.rights.require(Resource::Service, Level::Read, destination)?;
 
     let encode = |state: &State, rows: &Rows| -> Result<Answer, Failure> {

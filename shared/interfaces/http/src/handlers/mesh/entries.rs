@@ -57,6 +57,7 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
         return Err(not_found());
     }
     let id = EntryId::new(kind, name);
+    context.require_local_datacenter(request)?;
     request.caller.rights.require_entry(Level::Read, &id)?;
     let encode = |state: &State, rows: &Rows| -> Result<Answer, Failure> {
         rows.rights().require_entry(Level::Read, &id)?;

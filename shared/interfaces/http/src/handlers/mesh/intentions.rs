@@ -60,6 +60,7 @@ pub(crate) async fn matching(context: &Context, request: &Request) -> Result<Ans
             Some(name) => Err(Denial::missing(Resource::Intention, Level::Read, name)),
             None => Ok(()),
         };
+    context.require_local_datacenter(request)?;
     require_read(&request.caller.rights)?;
 
     let find = if is_by_destination { intentions_to } else { intentions_from };
@@ -81,6 +82,7 @@ pub(crate) async fn exact(context: &Context, request: &Request) -> Result<Answer
         true => Ok(()),
         false => Err(Denial::missing(Resource::Intention, Level::Read, destination)),
     };
+    context.require_local_datacenter(request)?;
     require_read(&request.caller.rights)?;
 
     let encode = |state: &State, rows: &Rows| -> Result<Answer, Failure> {
