@@ -5,6 +5,9 @@ use parking_lot::Mutex;
 
 use super::KeySet;
 
+/// A subscriber that is no further behind never ends, whoever has used up the memory. It fits the largest value several times.
+const MIN_DISTANCE_BYTES: usize = 2 << 20;
+
 /// The rows of one copy that its latest version no longer has.
 pub(super) struct FormerVersions {
     memory: Mutex<Lease>,
@@ -24,7 +27,7 @@ impl FormerVersions {
         let Err(exhausted) = memory.resize(latest.bytes_of_others()) else { return Ok(()) };
 
         // All versions within this distance together fit into the lease and one further copy. So only slow subscribers end.
-        let distance = memory.amount() + latest.bytes();
+        let distance = memory.amount() + latest.bytes().max(MIN_DISTANCE_BYTES);
         if latest.replaced_since(held) <= distance as u64 { Ok(()) } else { Err(exhausted) }
     }
 }
@@ -44,7 +47,7 @@ mod tests {
     #[test]
     fn the_oldest_versions_end_when_the_memory_is_used_up() {
         let subject = KeySubject::Prefix("".into());
-        let capacity = Capacity::memory(ExceededLimit::WatchedKeys, 25_000);
+        let capacity = Capacity::memory(ExceededLimit::WatchedKeys, 10_000_000);
         let former = FormerVersions::new(&capacity, Claimant::AGENT);
         let mut latest = KeySet::empty(&subject);
         let mut held = Vec::new();
@@ -54,7 +57,7 @@ mod tests {
             if held.len() % 2 == 0 {
                 latest.clear(&subject);
             }
-            let row = KeyValue { key: "a".into(), value: vec![0; 10_000].into(), ..KeyValue::default() };
+            let row = KeyValue { key: "a".into(), value: vec![0; 4_000_000].into(), ..KeyValue::default() };
             latest.apply(Changes { written: vec![WrittenKey(row)], ..Changes::default() }, &Rights::all());
             held.push(latest.clone());
 
