@@ -166,7 +166,7 @@ impl Executor {
                 let author = Author { token: self.authority.accessor(by), ..Cause::Request.into() };
                 self.archives.restore(mem::take(archive), author).await.map(Response::Restored)
             }
-            Request::ListBackups => Ok(Response::Backups(self.archives.list().await)),
+            Request::ListBackups { .. } => Ok(Response::Backups(self.archives.list().await)),
             Request::ChangeServers(change) => self.consensus.change_servers(change).await.map(Response::Changed),
             Request::FinishUpgrade => self.upgrades.finish(Initiator::Operator).await.map(Response::Changed),
         }
@@ -242,7 +242,7 @@ impl Executor {
             // Nodes send barriers on their own behalf, which the Registry service checks. The HTTP interface
             // authorizes the requests that it answers, and `admit` the writes.
             Request::Write(_) | Request::Commit(_) | Request::Barrier | Request::Fetch(_) => return Ok(()),
-            Request::Servers { .. } | Request::ListBackups => (Resource::Operator, Level::Read),
+            Request::Servers { .. } | Request::ListBackups { .. } => (Resource::Operator, Level::Read),
             Request::SaveArchive(_) | Request::RestoreArchive(_) => (Resource::Acl, Level::Write),
             Request::ChangeServers(_) | Request::FinishUpgrade => (Resource::Operator, Level::Write),
         };

@@ -58,7 +58,7 @@ impl Client {
             Request::RestoreArchive(archive) => {
                 self.restore_archive(server, mem::take(archive), by).map_ok(Response::Restored).boxed()
             }
-            Request::ListBackups => self.list_backups(server, by).map_ok(Response::Backups).boxed(),
+            Request::ListBackups { .. } => self.list_backups(server, by).map_ok(Response::Backups).boxed(),
             Request::ChangeServers(change) => self.change_servers(server, change, by).map_ok(Response::Changed).boxed(),
             Request::FinishUpgrade => self.finish_upgrade(server, by).map_ok(Response::Changed).boxed(),
         }

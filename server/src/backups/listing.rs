@@ -178,12 +178,16 @@ fn read_directory(path: &Path) -> io::Result<Vec<FileEntry>> {
     let mut entries = Vec::new();
     for file in files {
         let file = file?;
+        let name = file.file_name().to_string_lossy().into_owned();
+        if !name.ends_with(SUFFIX) {
+            continue;
+        }
         // The leader may have removed it meanwhile.
         let Some(metadata) = unless_missing(fs::metadata(file.path()))?.filter(fs::Metadata::is_file) else { continue };
 
         let modified = metadata.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
         entries.push(FileEntry {
-            name: file.file_name().to_string_lossy().into_owned(),
+            name,
             bytes: metadata.len(),
             modified: Time(modified.as_millis().try_into().unwrap_or(u64::MAX)),
         });

@@ -1,5 +1,7 @@
 //! Operator requests over gRPC: streaming of archives, the list of backups, and changes to the set of servers and to their level.
 
+use std::collections::BTreeSet;
+
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use lictor_backend::{
     Archive, BackendError, ByteStream, Request, Response, Restored, SaveOptions, ServersChange, forward::AskError,
@@ -53,7 +55,7 @@ impl Inner {
     }
 
     pub(super) async fn list_backups(&self, by: &Caller) -> Result<ListBackupsReply, Status> {
-        match self.execute(Request::ListBackups, by).await {
+        match self.execute(Request::ListBackups { servers: BTreeSet::new() }, by).await {
             Ok(Response::Backups(list)) => Ok(list.into()),
             other => Err(status(other)),
         }

@@ -121,6 +121,20 @@ fn the_list_has_the_backups_of_every_server_also_without_a_leader() {
     assert_eq!(misspelt.status.code(), Some(1), "{misspelt:?}");
 }
 
+#[test]
+fn the_list_warns_of_a_failed_server_that_has_lost_its_vote() {
+    let mut cluster = Cluster::init(4, 0);
+    cluster.servers[3].kill();
+    let server = &cluster.servers[0];
+    wait::until("it is removed", LIMIT, || {
+        let peers = server.http().json("/v1/status/peers")?;
+        wait::ensure(peers.as_array().is_some_and(|peers| peers.len() == 3), || peers.to_string())
+    });
+
+    let (code, list) = list(server, &[]);
+    assert_eq!((code, list["Problems"].as_array().unwrap().len()), (2, 1), "{list}");
+}
+
 /// SeaweedFS with the bucket `safe`. Returns the ports of S3, and of the same files without authentication.
 fn start_s3(weed: &Path, home: &Path) -> (Process, u16, u16) {
     let identity = |(name, action): (&str, &str)| {

@@ -2,7 +2,7 @@
 //!
 //! `CONTRIBUTING.md` describes how to add a request.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use lictor_acl::Credential;
 use lictor_registry::{
@@ -43,8 +43,11 @@ pub enum Request {
     SaveArchive(SaveOptions),
     /// Replace the registry with the content of a file. The response is [`Response::Restored`].
     RestoreArchive(ByteStream),
-    /// List the backups of a server. A backend asks all servers. The response is [`Response::Backups`].
-    ListBackups,
+    /// List backups. The response is [`Response::Backups`].
+    ListBackups {
+        /// The RPC addresses that a backend asks. A server that gets the request lists only its own files.
+        servers: BTreeSet<String>,
+    },
     /// Change the set of servers. The response is [`Response::Changed`].
     ChangeServers(ServersChange),
     /// Raise the cluster's level although servers hold it. The response is [`Response::Changed`].
@@ -135,7 +138,7 @@ impl Request {
             Self::Renew(_) => Delivery::Read { any_server: false },
             Self::Servers { any_server } => Delivery::Read { any_server: *any_server },
             Self::SaveArchive(options) => Delivery::Read { any_server: options.any_server },
-            Self::ListBackups => Delivery::Read { any_server: true },
+            Self::ListBackups { .. } => Delivery::Read { any_server: true },
             // An upload cannot be sent twice, and may take any time.
             Self::RestoreArchive(_) => Delivery::Once { limit: Duration::MAX },
             // A change may succeed although its response is lost.
@@ -151,7 +154,7 @@ impl Request {
         match self {
             // The agent's own reports and probes are few and short, so an idle host needs no connection for them.
             Self::Fetch(fetch) => !fetch.is_self_monitoring(),
-            Self::SaveArchive(_) | Self::RestoreArchive(_) | Self::ListBackups => true,
+            Self::SaveArchive(_) | Self::RestoreArchive(_) | Self::ListBackups { .. } => true,
             Self::Write(_)
             | Self::Commit(_)
             | Self::Barrier
@@ -235,9 +238,9 @@ impl dyn Backend + '_ {
         content!(self.send(Request::RestoreArchive(archive), by).await?, Restored)
     }
 
-    /// Lists the backups of all servers, also without a leader. The list names the servers that did not respond.
-    pub async fn list_backups(&self, by: &Credential) -> Result<BackupList, BackendError> {
-        content!(self.send(Request::ListBackups, by).await?, Backups)
+    /// Lists the backups of these servers, also without a leader. The list names the servers that did not respond.
+    pub async fn list_backups(&self, servers: BTreeSet<String>, by: &Credential) -> Result<BackupList, BackendError> {
+        content!(self.send(Request::ListBackups { servers }, by).await?, Backups)
     }
 
     /// Asks the leader to change the set of servers.

@@ -241,7 +241,7 @@ impl<S: Servers> Backend for Forward<S> {
             }
             // Boxed, because their size would otherwise be part of the future of every write.
             Request::Fetch(fetch) => Box::pin(self.forward_fetch(fetch)).await?,
-            Request::ListBackups => Box::pin(self.list_backups(by)).await?,
+            Request::ListBackups { servers } => Box::pin(self.list_backups(servers, by)).await?,
             _ => Box::pin(self.route.send(&mut request, by)).await?,
         };
 

@@ -9,6 +9,7 @@ use std::io;
 use futures_util::StreamExt;
 use http::{HeaderName, HeaderValue};
 use lictor_backend::SaveOptions;
+use lictor_gossip::{MemberStatus, tags};
 
 use crate::{
     Context, Failure,
@@ -45,7 +46,13 @@ pub(crate) async fn save(context: &Context, request: &Request) -> Result<Answer,
 
 pub(crate) async fn list_backups(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    let list = context.backend.list_backups(&request.token).await?;
+    // A former leader may have the newest backups, also if it has lost its vote.
+    let mut members = context.members.servers();
+    members.retain(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Failed));
+    let in_gossip = members.iter().filter_map(|member| tags::server_address(member, context.datacenter()));
+    let servers = in_gossip.map(|address| address.to_string()).chain(context.backend.peers()).collect();
+
+    let list = context.backend.list_backups(servers, &request.token).await?;
     Ok(request.json_answer(&BackupListRow::from(list)))
 }
 
