@@ -123,7 +123,7 @@ fn removed_it_leaves_data_and_configuration(debian: &Debian) {
     assert_eq!(String::from_utf8_lossy(&debian.run("systemctl is-active lictor").stdout).trim(), "inactive");
     assert_eq!(
         debian.printed("ls /etc/lictor.d /var/lib/lictor"),
-        "/etc/lictor.d:\nconsul-version.hcl\nlictor.hcl\n\n/var/lib/lictor:\nagent.json\nkept\nnode-id"
+        "/etc/lictor.d:\nconsul-version.hcl\nlictor.hcl\n\n/var/lib/lictor:\nagent.json\nkept\nlock\nnode-id"
     );
     let left = debian.printed("find /usr -name '*lictor*'");
     assert_eq!(left, "", "what the package has brought is gone");
@@ -135,5 +135,8 @@ fn purged_it_leaves_data(debian: &Debian) {
     assert!(purged.status.success() && printed.contains("/var/lib/lictor and the user lictor were kept"), "{purged:?}");
     let left = debian.printed(&format!("find / -xdev -name '*lictor*' -not -path '{SHARED}*'"));
     assert_eq!(left, "/var/lib/lictor");
-    assert_eq!(debian.printed("ls /var/lib/lictor; id --user --name lictor"), "agent.json\nkept\nnode-id\nlictor");
+    assert_eq!(
+        debian.printed("ls /var/lib/lictor; id --user --name lictor"),
+        "agent.json\nkept\nlock\nnode-id\nlictor"
+    );
 }
