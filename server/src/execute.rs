@@ -155,7 +155,7 @@ impl Executor {
             Request::Write(command) | Request::Commit(command) => self.write(command, by).await.map(Response::Written),
             Request::Barrier => self.barrier().await.map(Response::Index),
             Request::Servers { any_server } => self.consensus.report(*any_server).map(Response::Servers),
-            // The server's own handlers answer from its view and do not forward.
+            // A server's handlers forward only to another server that leads.
             Request::Fetch(_) => Err(AskError::Rejected("a server tried to forward a request to itself".into())),
             Request::Renew(session) => match self.sessions.renew(*session) {
                 Some(exists) => Ok(Response::Renewed(exists)),

@@ -14,9 +14,10 @@ use lictor_registry::state::StateWithKeys;
 use lictor_sys::durable_files;
 use parking_lot::Mutex;
 
+use super::names::SUFFIX;
+
 /// The number of archives that a server keeps.
 const MAX_KEPT: usize = 3;
-const SUFFIX: &str = ".snap";
 
 /// The directory of these archives.
 pub struct PreviousArchives {

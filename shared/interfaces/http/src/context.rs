@@ -245,6 +245,11 @@ impl Context {
         self.settings.identity.server_address.is_some()
     }
 
+    /// Whether this agent is the leader.
+    pub(super) fn leads(&self) -> bool {
+        self.is_server() && self.backend.leader() == self.settings.identity.server_address
+    }
+
     /// The node from which lists are sorted by distance.
     pub(super) fn near(&self, request: &Request) -> Near {
         Near::parse(&request.query, self.receiving_agent(request))

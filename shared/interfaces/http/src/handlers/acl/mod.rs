@@ -48,7 +48,7 @@ use crate::{
     answer::Answer,
     read::{Read, Rows, read},
     remote,
-    route::Request,
+    route::{Origin, Request},
     versions::AclObject,
 };
 
@@ -176,7 +176,12 @@ pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<An
     }
     let reset = reset_index(context);
     // Any caller may ask, so a refusal must not cost an entry of the log.
-    context.reader.load().check_bootstrap(reset)?;
+    let checked = context.reader.load().check_bootstrap(reset);
+    // The leader may have the file. Only a client's request is passed on, so that no loop forms.
+    if checked.is_err() && request.origin == Origin::Client && !context.leads() {
+        return remote::fetch_once(context, request).await;
+    }
+    checked?;
 
     let secret = given.unwrap_or_else(new_secret);
     let token = AccessToken {

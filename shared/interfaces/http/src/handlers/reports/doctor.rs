@@ -10,7 +10,7 @@ use lictor_gossip::{MemberStatus, tags};
 use lictor_reads::ServiceSettings;
 use lictor_registry::{model::Host, state::State};
 
-use super::{admit, ask_leader, invalid_report, kubernetes, leads, replication};
+use super::{admit, ask_leader, invalid_report, kubernetes, replication};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
@@ -30,7 +30,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         }
     }
 
-    let report = if leads(context) { Some(context.backend.servers(false, &request.token).await?) } else { None };
+    let report = if context.leads() { Some(context.backend.servers(false, &request.token).await?) } else { None };
     let of_other_datacenters =
         if report.is_some() { replication::symptoms(context, request).await } else { Vec::new() };
     let mut members = context.members.members();
@@ -120,7 +120,7 @@ pub(crate) async fn checkup(context: &Context, request: &Request) -> Result<Answ
     }
     let checkup = CHECKUP.decode_request(&request.body).map_err(invalid_report)?;
     admit(context, request, &checkup.node).await?;
-    if !leads(context) {
+    if !context.leads() {
         return Err(BackendError::NoLeader.into());
     }
 

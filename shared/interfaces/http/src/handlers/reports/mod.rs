@@ -19,7 +19,7 @@ async fn ask_leader(context: &Context, request: &Request) -> Result<Option<Answe
     if !context.is_server() {
         return remote::fetch(context, request).await.map(Some);
     }
-    if context.backend.leader().is_some() && !leads(context) {
+    if context.backend.leader().is_some() && !context.leads() {
         if request.query.has(PASSED_ON) {
             return Err(BackendError::NoLeader.into());
         }
@@ -31,11 +31,6 @@ async fn ask_leader(context: &Context, request: &Request) -> Result<Option<Answe
         }
     }
     Ok(None)
-}
-
-/// Whether this agent is the leader.
-fn leads(context: &Context) -> bool {
-    context.is_server() && context.backend.leader() == context.settings.identity.server_address
 }
 
 fn invalid_report(error: serde_json::Error) -> Failure {

@@ -20,7 +20,7 @@ use lictor_registry::{
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::{invalid_report, kubernetes::has_silent_sync, leads};
+use super::{invalid_report, kubernetes::has_silent_sync};
 use crate::{
     Context, Failure,
     answer::{Answer, MAX_BUFFERED_BYTES},
@@ -64,7 +64,7 @@ pub(crate) async fn of_instances(context: &Context, request: &Request, facts: &E
 /// Answers the call of another node.
 pub(crate) async fn answer(context: &Context, fetch: &Fetch) -> Result<Answer, Failure> {
     // Only a call from another datacenter is passed on, so that no loop forms.
-    if fetch.datacenter.is_empty() && !leads(context) {
+    if fetch.datacenter.is_empty() && !context.leads() {
         return Err(BackendError::NoLeader.into());
     }
     let question = CALL.decode_request(&fetch.body).map_err(invalid_report)?;
@@ -78,7 +78,7 @@ async fn ask(
     datacenter: &str,
     caller: Caller<'_>,
 ) -> Result<SilentAgents, Failure> {
-    if !datacenter.is_empty() || !leads(context) {
+    if !datacenter.is_empty() || !context.leads() {
         let deliver = |fetch| context.backend.fetch(Fetch { datacenter: datacenter.into(), ..fetch });
         return CALL.send(question, caller, deliver).await.map_err(|error| Failure::Rejected(error.to_string()));
     }
