@@ -311,9 +311,9 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
     assert_eq!(status(keeps, "/v1/catalog/service/web?stale", None).unwrap(), (200, "[]".into()));
 }
 
-/// The status and the text of a request for the first token.
+/// The status and the text of a request for the first token. `stale` concerns only reads, so it must not keep it from the leader.
 fn bootstrap(agent: &Agent) -> (u16, String) {
-    let answer = agent.http().showing(None).send("PUT", "/v1/acl/bootstrap", &[], b"").unwrap();
+    let answer = agent.http().showing(None).send("PUT", "/v1/acl/bootstrap?stale", &[], b"").unwrap();
     (answer.status, answer.text())
 }
 

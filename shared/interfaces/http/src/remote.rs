@@ -164,7 +164,7 @@ async fn send(context: &Context, request: &Request, fetch: Fetch) -> Result<Answ
         path_and_query: target,
         body,
         token: request.token.clone(),
-        any_server: fetch.any_server || options.mode.allows_stale(),
+        any_server: fetch.any_server || (options.mode.allows_stale() && !fetch.once),
         limit: wait + limit,
         claimant: request.claimant,
         sender: (request.method != Method::GET).then(|| context.sender(request, &fetch.datacenter)),
