@@ -108,7 +108,7 @@ def all_views(page, agent, fixture, address):
         page.sees("dashboards")
         page.button("Token ✓", "header").click()
         page.click("Change")
-        page.sees("requires a token")
+        page.sees("This view requires a token")
         assert page.js("return sessionStorage.length") == 0
         assert "dashboards" not in page.text("body")
         keeps_nothing(page, [*secrets, reader])
