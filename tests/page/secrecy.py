@@ -107,10 +107,15 @@ def all_views(page, agent, fixture, address):
         page.go("access/tokens")
         page.sees("dashboards")
         page.button("Token ✓", "header").click()
+        # No response reaches the page until its data is gone.
+        page.js("const own = fetch, gate = new Promise((open) => { window.answer = open; }); window.fetch = (...all) => gate.then(() => own(...all))")
         page.click("Change")
+        page.no_dialog()
+        shown = page.text("body")
+        page.js("window.answer()")
+        assert "dashboards" not in shown
         page.sees("This view requires a token")
         assert page.js("return sessionStorage.length") == 0
-        assert "dashboards" not in page.text("body")
         keeps_nothing(page, [*secrets, reader])
     with step("secrecy: without a token, no view shows data", page, provoking=["missing permission", "missing key", "missing node", "missing query"]):
         for name, path, _, text in fixture.views(True):

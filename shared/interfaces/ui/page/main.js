@@ -36,6 +36,8 @@ class Page extends Part {
   #wasOld = false;
   #wasReachable = true;
   #wasTold = true;
+  /// Each logout replaces the view, which would otherwise keep its data until the agent refuses it.
+  #logouts = 0;
 
   start(signal) {
     for (const cell of [place, freshness, token, tokenProblem, permissions, agent, datacenters]) cell.listen(() => this.update(), signal);
@@ -43,6 +45,7 @@ class Page extends Part {
     agent.listen(() => place.value.names[0] === "intentions" && this.#load(), signal);
     for (const cell of [place, agent]) cell.listen(dropOwnDatacenter, signal);
     token.listen(loadAgent, signal);
+    token.listen(() => { if (!token.value) this.#logouts++; }, signal);
     freshness.listen(() => {
       const { isReachable } = freshness.value, isBack = isReachable && !this.#wasReachable;
       this.#wasReachable = isReachable;
@@ -85,7 +88,7 @@ class Page extends Part {
       h("main", { id: "main", tabindex: "-1" },
         needsToken() && tokenNotice(),
         isMissing ? h("div", { key: "nothing" }, h("h1", null, "Page not found"), h("p", { class: "empty" }, "This address does not exist. ", h("a", { href: to("") }, "Go to the overview")))
-          : view && this.#loaded.has(view[1]) && h(`view-${view[1]}`, { key: `${view[1]} ${datacenter()}` })),
+          : view && this.#loaded.has(view[1]) && h(`view-${view[1]}`, { key: `${view[1]} ${datacenter()} ${this.#logouts}` })),
       // A custom element renders its own children, so messages in it are preserved.
       h("told-lines", { id: "told", role: "status", "aria-live": "polite", key: "told" }),
     ];

@@ -135,7 +135,10 @@ function tell(line) {
 }
 
 document.addEventListener("visibilitychange", follow);
-token.listen(follow);
+token.listen(() => {
+  if (!token.value) feed.items = [];
+  follow();
+});
 addEventListener("lictor-datacenter", () => {
   feed.items = [];
   leader.value = undefined;
