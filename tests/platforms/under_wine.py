@@ -167,7 +167,8 @@ class Service(Case):
 
     def kill_and_start(self, name, flags):
         """The service gets a new name, because Wine 8 takes a killed one for running."""
-        [sidecar] = processes("-node=desk")
+        # While the sidecar starts a script, its fork has the same command line.
+        [sidecar] = until("the sidecar is alone", lambda: len(found := processes("-node=desk")) == 1 and found)
         os.kill(sidecar, signal.SIGKILL)
         until("the process has ended", lambda: not processes("-node=desk"))
         self.create(name, flags)
