@@ -1,5 +1,7 @@
 //! Runs the process as a service of Windows, under any name that `sc create` has given it.
 
+pub(crate) mod control;
+
 use std::{
     ffi::{OsStr, OsString},
     io,
@@ -9,7 +11,6 @@ use std::{
 };
 
 use socket2::Socket;
-use tokio::sync::Notify;
 use windows_service::{
     define_windows_service,
     service::{
@@ -20,6 +21,7 @@ use windows_service::{
     service_manager::{ServiceManager, ServiceManagerAccess},
 };
 
+use self::control::{RELOAD, STOP};
 use super::event_log;
 use crate::process::run_main;
 
@@ -30,8 +32,6 @@ const STOP_HINT: Duration = Duration::from_secs(60);
 
 pub const QUERY_STATE: Option<super::QueryState> = Some(query_state);
 
-pub(crate) static STOP: Notify = Notify::const_new();
-pub(crate) static RELOAD: Notify = Notify::const_new();
 static MAIN: OnceLock<fn() -> ExitCode> = OnceLock::new();
 static MANAGER: OnceLock<ServiceStatusHandle> = OnceLock::new();
 
@@ -66,9 +66,9 @@ fn handle(control: ServiceControl) -> ServiceControlHandlerResult {
     match control {
         ServiceControl::Stop | ServiceControl::Shutdown => {
             report(ServiceState::StopPending, ServiceExitCode::NO_ERROR);
-            STOP.notify_one();
+            STOP.send();
         }
-        ServiceControl::ParamChange => RELOAD.notify_one(),
+        ServiceControl::ParamChange => RELOAD.send(),
         ServiceControl::Interrogate => {}
         _ => return ServiceControlHandlerResult::NotImplemented,
     }
