@@ -311,9 +311,9 @@ fn a_sidecar_decides_without_servers_and_goes_on_after_a_restart() {
     assert_eq!(status(keeps, "/v1/catalog/service/web?stale", None).unwrap(), (200, "[]".into()));
 }
 
-/// The status and the text of a request for the first token. `stale` concerns only reads, so it must not keep it from the leader.
-fn bootstrap(agent: &Agent) -> (u16, String) {
-    let answer = agent.http().showing(None).send("PUT", "/v1/acl/bootstrap?stale", &[], b"").unwrap();
+/// The status and the text of a request for the first token.
+fn bootstrap(agent: &Agent, query: &str) -> (u16, String) {
+    let answer = agent.http().showing(None).send("PUT", &format!("/v1/acl/bootstrap{query}"), &[], b"").unwrap();
     (answer.status, answer.text())
 }
 
@@ -323,20 +323,27 @@ fn the_reset_file_of_the_leader_or_of_the_asked_server_allows_one_more_bootstrap
     let leader = &cluster.servers[cluster.leader()];
     let follower = cluster.servers.iter().find(|server| server.name != leader.name).unwrap();
 
-    for (asked, holder) in [(follower, leader), (&cluster.sidecars[0], leader), (leader, leader), (follower, follower)]
-    {
-        let (status, refusal) = bootstrap(asked);
+    for (asked, holder, query) in [
+        (follower, leader, ""),
+        (&cluster.sidecars[0], leader, ""),
+        (leader, leader, ""),
+        (follower, follower, ""),
+        // `stale` concerns only reads, so it must not keep the request from the leader.
+        (follower, leader, "?stale"),
+        (&cluster.sidecars[0], leader, "?stale"),
+    ] {
+        let (status, refusal) = bootstrap(asked, query);
         assert_eq!(status, 403, "{}: {refusal}", asked.name);
         let index = refusal.split_once("reset index: ").unwrap().1.trim_end_matches(')');
         let file = holder.data_directory().join("acl-bootstrap-reset");
         fs::write(&file, index).unwrap();
 
-        let (status, token) = bootstrap(asked);
-        assert_eq!(status, 200, "at {}, with the file of {}: {token}", asked.name, holder.name);
+        let (status, token) = bootstrap(asked, query);
+        assert_eq!(status, 200, "at {}{query}, with the file of {}: {token}", asked.name, holder.name);
         assert!(token.contains("global-management"), "{token}");
         assert!(!file.exists());
     }
-    assert_eq!(bootstrap(follower).0, 403);
+    assert_eq!(bootstrap(follower, "").0, 403);
 }
 
 /// The names of the files below `directory` that contain the text. A temporary file counts as the one that it replaces.
