@@ -127,6 +127,8 @@ impl RaftNode {
         within_limit(self.membership_committed()).await??;
         if let Some(voters) = self.pending_voters() {
             lock.change(ChangeMembers::ReplaceAllVoters(voters)).await?;
+            // Raft answers before its metrics have the new set, which the holder is about to check.
+            within_limit(self.membership_committed()).await??;
         }
         Ok(lock)
     }
