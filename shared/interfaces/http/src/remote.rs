@@ -70,10 +70,15 @@ pub(super) async fn fetch_target(context: &Context, request: &Request, target: S
     send(context, request, Fetch { path_and_query: target, ..Fetch::default() }).await
 }
 
-/// Lets the leader execute the request, at most once.
+/// Lets the leader execute a write, at most once, and waits until later reads at this node see it.
 pub(super) async fn fetch_once(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
-    send(context, request, Fetch { once: true, ..Fetch::default() }).await
+    let answer = send(context, request, Fetch { once: true, ..Fetch::default() }).await?;
+    if answer.status().is_success() && !context.reader.is_withheld() {
+        // The write has succeeded, even if this fails.
+        let _ = context.reads.ensure(Mode::Leader).await;
+    }
+    Ok(answer)
 }
 
 /// Lets any server of this datacenter execute the request, whether there is a leader or not.

@@ -161,3 +161,16 @@ fn dns_executes_a_query_with_the_token_of_the_query() {
         assert!(agent.dns().ports("payments.service.consul").unwrap().is_empty());
     }
 }
+
+#[test]
+fn a_token_that_is_deleted_through_a_sidecar_is_refused_there_at_once() {
+    let server = server();
+    let host = sidecar("host", &server).started();
+    let path = "/v1/catalog/services?stale";
+    for _ in 0..100 {
+        let secret = node_token(&host, "web");
+        answers(&host, Some(secret), path, (200, "")).unwrap();
+        delete_token(&host, secret);
+        answers(&host, Some(secret), path, (403, "ACL not found")).unwrap();
+    }
+}

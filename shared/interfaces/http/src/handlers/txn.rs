@@ -10,7 +10,6 @@ use http::StatusCode;
 use lictor_acl::{Authorizer, Level, Resource, Rights};
 use lictor_backend::BackendError;
 use lictor_base::error_phrases::PERMISSION_DENIED;
-use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, Operation, OperationError, OperationResult, Outcome},
     state::StateWithKeys,
@@ -138,10 +137,6 @@ fn is_scan(state: &StateWithKeys, operation: &Operation) -> bool {
 /// Lets the leader execute the transaction, and waits until later reads at this node see its changes.
 async fn write_at_server(context: &Context, request: &Request, keys: &WrittenKeys) -> Result<Answer, Failure> {
     let answer = remote::fetch_once(context, request).await;
-    if answer.as_ref().is_ok_and(|answer| answer.status().is_success()) {
-        // The transaction has succeeded, even if this fails.
-        let _ = context.reads.ensure(Mode::Leader).await;
-    }
     context.key_copies.invalidate(keys);
     answer
 }
