@@ -238,12 +238,36 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let state = self.state.clone();
+        // Raft uses a builder only once.
+        let state = std::mem::take(&mut self.state);
+        let meta = state.meta.clone();
         let store = self.store.clone();
-        let commit = move || store.commit(&state).and_then(|()| store.snapshot());
+        let commit = move || store.commit(state).and_then(|()| store.snapshot());
         let snapshot = environment::blocking(commit).await??;
         let snapshot = snapshot.ok_or_else(|| io::Error::other("no entry was applied yet"))?;
         // The store may already contain a later state, received from the leader.
-        Ok(Snapshot { meta: self.state.meta.clone(), ..snapshot })
+        Ok(Snapshot { meta, ..snapshot })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::raft::tests::snapshot::stored;
+
+    #[tokio::test]
+    async fn a_builder_keeps_no_outdated_version_of_the_database() {
+        let store = Arc::new(StateStore::open(None, |reason| panic!("{reason}")).unwrap().0);
+        store.commit(stored(5)).unwrap();
+        let mut state = stored(50);
+        assert!(store.store_keys(&mut state.state));
+        store.commit(stored(30)).unwrap();
+
+        let mut builder = SnapshotBuilder { state, store: store.clone() };
+        let snapshot = builder.build_snapshot().await.unwrap();
+        assert_eq!(snapshot.meta.last_log_id, stored(50).meta.last_log_id);
+        assert_eq!(store.oldest_reader(), Duration::ZERO);
     }
 }

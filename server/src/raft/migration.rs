@@ -62,7 +62,7 @@ pub(super) fn run(raft: &Path) -> Result<(), MigrationError> {
     let stored = snapshot::read(file)
         .map_err(|error| MigrationError::Snapshot { path: path.clone(), reason: error.to_string() })?;
     let (store, _) = StateStore::open(Some(raft), |_| {})?;
-    store.commit(&stored)?;
+    store.commit(stored)?;
     store.close();
     FailPoint::DataConverted.pass();
     tracing::info!(snapshot = %path.display(), "data directory converted to the new format");

@@ -274,9 +274,12 @@ impl StateStore {
 
     /// Writes a state. Durable on return. Does nothing if the store already contains a later one.
     ///
+    /// It first moves the state to the latest version of the database. A clone that the caller keeps may read an outdated
+    /// version, whose pages then cannot be reused.
+    ///
     /// # Errors
     /// [`StoreError`]. The store must not be used for writing again.
-    pub fn commit(&self, new: &Stored) -> Result<(), StoreError> {
+    pub fn commit(&self, mut new: Stored) -> Result<(), StoreError> {
         self.with_database(|database| {
             let transaction = begin(&database.redb)?;
             // Locked after the transaction has begun, which waits while a snapshot is received.
@@ -287,7 +290,6 @@ impl StateStore {
                 return Ok(());
             }
 
-            let mut new = new.clone();
             if !self.store_keys(&mut new.state) {
                 clear(&transaction)?;
                 stored.state.forget_keys();
@@ -311,7 +313,7 @@ impl StateStore {
     pub fn install(&self, received: Received) -> Result<StateWithKeys, StoreError> {
         let Received { stored: mut new, keys } = received;
         match keys {
-            None => self.commit(&new)?,
+            None => self.commit(new.clone())?,
             Some(keys) => self.with_database(|database| {
                 let (transaction, locks) = keys.into_parts();
                 new.state.load_locks(locks);

@@ -38,13 +38,13 @@ fn the_last_committed_state_is_found_again() {
     let (store, empty) = open();
     assert!(store.snapshot().unwrap().is_none() && empty.meta.last_log_id.is_none());
     for entries in [5, 50, 30, 500] {
-        store.commit(&stored(entries)).unwrap();
+        store.commit(stored(entries)).unwrap();
     }
     drop(store);
     let (store, found) = open();
     assert_same(&found, &stored(500));
     store.close();
-    assert!(store.commit(&stored(600)).unwrap_err().to_string().contains("stopping"));
+    assert!(store.commit(stored(600)).unwrap_err().to_string().contains("stopping"));
     assert_same(&open().1, &stored(500));
 }
 
@@ -60,7 +60,7 @@ fn a_power_loss_at_any_moment_leaves_a_state_that_was_committed() {
         if let Ok(file) = disk.state_file()
             && let Ok((store, _)) = on(file)
         {
-            committed = states.iter().take_while(|state| store.commit(state).is_ok()).count();
+            committed = states.iter().take_while(|&state| store.commit(state.clone()).is_ok()).count();
             is_complete = committed == states.len();
         }
         disk.lose_power(&mut random);
@@ -70,7 +70,7 @@ fn a_power_loss_at_any_moment_leaves_a_state_that_was_committed() {
         let which = expected.iter().position(|state| state.meta == found.meta).unwrap();
         assert!((committed..=committed + 1).contains(&which), "{operations}: {which} instead of {committed}");
         assert_same(&found, &expected[which]);
-        store.commit(&stored(300)).unwrap();
+        store.commit(stored(300)).unwrap();
         drop(store);
         assert_same(&on(disk.state_file().unwrap()).unwrap().1, &stored(300));
         if is_complete {
@@ -84,7 +84,7 @@ fn a_damaged_file_is_refused_by_name() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(FILE);
     let (store, _) = StateStore::open(Some(dir.path()), |reason| panic!("{reason}")).unwrap();
-    store.commit(&stored(200)).unwrap();
+    store.commit(stored(200)).unwrap();
     drop(store);
     let whole = fs::read(&path).unwrap();
     let check = |content: &[u8], what: String| {
@@ -126,13 +126,13 @@ fn a_large_file_is_verified_while_it_is_written() {
     let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
     let (store, _) = on(segment.clone()).unwrap();
     let mut content = with_keys(&stored(200), 0..20_000);
-    store.commit(&content).unwrap();
+    store.commit(content.clone()).unwrap();
     let database = store.database.lock().clone().unwrap();
     let begin = || Check::begin(&database, segment.clone()).unwrap();
     let check = begin();
     for key in 20_000..20_100 {
         content = with_keys(&content, [key / 2, key].into_iter());
-        store.commit(&content).unwrap();
+        store.commit(content.clone()).unwrap();
     }
     check.run().unwrap();
 
@@ -158,11 +158,11 @@ fn a_large_file_is_verified_while_it_is_written() {
 fn a_failed_commit_loses_nothing() {
     let disk = PoweredDisk::new(0);
     let (store, _) = on(disk.state_file().unwrap()).unwrap();
-    store.commit(&stored(10)).unwrap();
+    store.commit(stored(10)).unwrap();
     disk.cut_after(3);
-    let error = store.commit(&stored(100)).unwrap_err();
+    let error = store.commit(stored(100)).unwrap_err();
     assert!(matches!(error, StoreError::Failed { .. }), "{error}");
-    assert!(store.commit(&stored(200)).is_err());
+    assert!(store.commit(stored(200)).is_err());
     disk.lose_power(&mut SmallRng::seed_from_u64(1));
     assert_same(&on(disk.state_file().unwrap()).unwrap().1, &stored(10));
 }
@@ -187,7 +187,7 @@ fn a_lock_is_released_after_a_restart_also_if_an_earlier_version_wrote_last() {
     let key = "lock";
     for written_before in [false, true] {
         let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
-        on(segment.clone()).unwrap().0.commit(&locked(session)).unwrap();
+        on(segment.clone()).unwrap().0.commit(locked(session)).unwrap();
         if written_before {
             let database = open(StoreFile::new(segment.clone()), true).unwrap();
             let transaction = database.begin_write().unwrap();
@@ -208,7 +208,7 @@ fn a_commit_costs_as_much_as_the_changes() {
     let large = with_keys(&stored(1), 0..20_000);
     let written = |state: &Stored| {
         let before = store.transfers.written();
-        store.commit(state).unwrap();
+        store.commit(state.clone()).unwrap();
         store.transfers.written() - before
     };
     let all = written(&large);
@@ -221,7 +221,7 @@ fn a_commit_costs_as_much_as_the_changes() {
 fn a_transfer_sends_its_state_while_commits_continue_until_it_costs_too_much() {
     let (store, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
     let first = with_keys(&stored(50), 0..5000);
-    store.commit(&first).unwrap();
+    store.commit(first.clone()).unwrap();
     let begin = || {
         let SnapshotData::Stored(snapshot) = store.snapshot().unwrap().unwrap().snapshot else { panic!("not stored") };
         let mut reader = snapshot.read();
@@ -231,12 +231,12 @@ fn a_transfer_sends_its_state_while_commits_continue_until_it_costs_too_much() {
     };
     let (mut reader, mut bytes) = begin();
     let second = with_keys(&first, (0..5000).step_by(2));
-    store.commit(&second).unwrap();
+    store.commit(second.clone()).unwrap();
     reader.read_to_end(&mut bytes).unwrap();
     assert_same(&snapshot::read(&bytes[..]).unwrap(), &first);
 
     let (mut slow, _) = begin();
-    store.commit(&with_keys(&second, 5000..9000)).unwrap();
+    store.commit(with_keys(&second, 5000..9000)).unwrap();
     store.transfers.end_after(u64::MAX);
     slow.read_exact(&mut vec![0; 100_000]).unwrap();
     store.transfers.end_after(0);
@@ -265,7 +265,7 @@ fn a_failed_write_of_a_received_snapshot_is_fatal() {
 #[test]
 fn a_damaged_record_in_a_snapshot_to_send_is_fatal() {
     let (store, reasons) = reporting(Arc::new(Mutex::new(Vec::<u8>::new())));
-    store.commit(&stored(5)).unwrap();
+    store.commit(stored(5)).unwrap();
     let transaction = begin(&store.database.lock().clone().unwrap().redb).unwrap();
     transaction.open_table(definition(Table::Keys)).unwrap().insert(&b"key"[..], &b"no record"[..]).unwrap();
     transaction.commit().unwrap();
@@ -292,11 +292,11 @@ fn a_start_shrinks_only_a_file_that_is_mostly_free() {
     let emptied = with_keys(&emptied, 0..100);
     for max_bytes_checked in [0, u64::MAX] {
         let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
-        on(segment.clone()).unwrap().0.commit(&full).unwrap();
+        on(segment.clone()).unwrap().0.commit(full.clone()).unwrap();
         let full_bytes = segment.size().unwrap();
         let (store, _) = on(segment.clone()).unwrap();
         assert_eq!(segment.size().unwrap(), full_bytes);
-        store.commit(&emptied).unwrap();
+        store.commit(emptied.clone()).unwrap();
         drop(store);
         assert!(segment.size().unwrap() >= full_bytes);
         let fail = Box::new(|reason: String| panic!("{reason}"));
@@ -312,7 +312,7 @@ fn a_commit_removes_a_deleted_tree_and_keeps_later_keys() {
     let (store, _) = on(segment.clone()).unwrap();
     let identify = Command::Identify(ClusterId(Uuid::from_u128(1)));
     let mut before = with_keys(&with_commands(&stored(1), [identify]), 900..2002);
-    store.commit(&before).unwrap();
+    store.commit(before.clone()).unwrap();
     assert!(store.store_keys(&mut before.state));
     let delete = |prefix: &str| Command::Key(KeyCommand::DeleteTree(prefix.into()));
     let mut after = with_keys(&with_commands(&before, [delete("key/00001"), delete("key/000009")]), 1500..1501);
@@ -320,7 +320,7 @@ fn a_commit_removes_a_deleted_tree_and_keeps_later_keys() {
     let expected = ["key/00001500", "key/00002000", "key/00002001"];
     assert_eq!(names(&after.state), expected);
     assert_eq!(after.state.deleted_trees().count(), 2);
-    store.commit(&after).unwrap();
+    store.commit(after.clone()).unwrap();
     assert!(store.store_keys(&mut after.state));
     assert_eq!(names(&after.state), expected);
     assert_eq!((after.state.deleted_trees().count(), names(&before.state).len()), (0, 1102));
@@ -345,7 +345,7 @@ fn a_new_server_gets_the_timeline_without_what_is_purged_or_has_expired() {
     let start = [Command::Identify(ClusterId(Uuid::from_u128(1))), Command::Timeline(lead)];
     let (sender, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
     let commit = |mut state: Stored| {
-        sender.commit(&state).unwrap();
+        sender.commit(state.clone()).unwrap();
         assert!(sender.store_keys(&mut state.state));
         state
     };
@@ -369,7 +369,7 @@ fn a_new_server_gets_the_timeline_without_what_is_purged_or_has_expired() {
 
     let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
     let (receiver, _) = on(segment.clone()).unwrap();
-    receiver.commit(&first).unwrap();
+    receiver.commit(first.clone()).unwrap();
     let mut incoming = snapshot::SnapshotReceiver::new(Some(receiver.receive_keys().unwrap()));
     incoming.push(&sent_by(&sender)).unwrap();
     let installed = receiver.install(incoming.finish().unwrap()).unwrap();
@@ -387,7 +387,7 @@ fn stored_keys_have_the_names_and_indexes_of_those_in_memory() {
     for keys in [0..1500, 10..20] {
         in_memory = with_commands(&in_memory, [Command::Key(KeyCommand::Delete("key/00000015".into()))]);
         in_memory = with_keys(&in_memory, keys);
-        store.commit(&in_memory).unwrap();
+        store.commit(in_memory.clone()).unwrap();
         let mut on_disk = in_memory.state.clone();
         assert!(store.store_keys(&mut on_disk));
         for prefix in ["key/", "key/00000", "key/00001", "key/0000001", "other", "key/", "key/00000"] {

@@ -54,7 +54,7 @@ pub(in crate::raft) fn assert_same(found: &Stored, expected: &Stored) {
 /// The bytes that another server receives.
 fn sent(state: &Stored) -> Vec<u8> {
     let (store, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
-    store.commit(state).unwrap();
+    store.commit(state.clone()).unwrap();
     let sent = store.snapshot().unwrap().unwrap();
     assert_eq!(sent.meta, state.meta);
     let SnapshotData::Stored(snapshot) = sent.snapshot else { panic!("it was not received") };
