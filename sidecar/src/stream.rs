@@ -394,9 +394,16 @@ impl StreamTask {
         }
     }
 
-    /// Records whether the view is from the followed cluster, and then the servers of that cluster.
-    pub(super) fn record_origin(&self, server: &FollowedServer) {
-        self.contact.expect_other_lineage(self.decoder.expects_other_lineage());
+    /// Records whether the view is from the followed cluster, and then the servers of that cluster. That changes with a
+    /// heartbeat, and with a state that replaces the view.
+    pub(super) fn record_origin(&mut self, server: &FollowedServer) {
+        let is_other_lineage = self.decoder.expects_other_lineage();
+        self.contact.expect_other_lineage(is_other_lineage);
+        if !is_other_lineage {
+            self.round.may_end_in_other_lineage = false;
+            self.own_lineage_heard = Instant::now();
+            self.diverged_servers.clear();
+        }
         if let Some(ids) = server.server_ids.as_ref().filter(|_| self.decoder.replacement.is_none()) {
             self.server_ids.set(ids.clone());
         }
@@ -483,9 +490,6 @@ impl StreamTask {
 
     fn check_lineage(&mut self, heartbeat: &Heartbeat, server: SocketAddr) -> Result<(), StreamEnd> {
         if !self.decoder.expects_other_lineage() {
-            self.round.may_end_in_other_lineage = false;
-            self.own_lineage_heard = Instant::now();
-            self.diverged_servers.clear();
             return Ok(());
         }
 

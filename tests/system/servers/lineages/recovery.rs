@@ -88,8 +88,11 @@ fn one_server_goes_on_with_all_that_was_written_and_new_ones_join_it() {
     assert_eq!(keys.as_array().unwrap().len(), 100);
 }
 
-#[test]
-fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() {
+/// The instances of `web` after [`recover_a_server_that_lagged`].
+const RECOVERED: [&str; 3] = ["early", "sidecar-1", "sidecar-2"];
+
+/// Returns as soon as the sidecars have the state of the first server. The two others are excluded, and do not run.
+fn recover_a_server_that_lagged() -> Cluster {
     let used = |agent: Agent| if agent.name == "sidecar-2" { agent.argument(USED_MODE) } else { agent };
     let mut cluster = Cluster::start_with(3, 2, used);
     register(&cluster.servers[0], "early");
@@ -104,9 +107,27 @@ fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() 
     cluster.servers[1..].iter_mut().for_each(Agent::kill);
     write_peers(&cluster.servers[..1]);
     cluster.servers[0].start();
-    let recovered = ["early", "sidecar-1", "sidecar-2"];
-    wait_for_web(cluster.sidecars.iter().chain(&cluster.servers[..1]), &recovered);
+    wait_for_web(cluster.sidecars.iter().chain(&cluster.servers[..1]), &RECOVERED);
     assert_eq!(cluster_id(&cluster.servers[0]), id);
+    cluster
+}
+
+fn sidecars_have_recovered_state(cluster: &Cluster) -> Result<(), String> {
+    cluster.sidecars.iter().try_for_each(|sidecar| has_web(sidecar, &RECOVERED))
+}
+
+#[test]
+fn sidecars_wait_for_a_survivor_that_ends_before_its_next_heartbeat() {
+    let mut cluster = recover_a_server_that_lagged();
+    cluster.servers[0].kill();
+    cluster.servers[1..].iter_mut().for_each(Agent::start);
+    fill(&cluster.servers[1], "second-registry", 1);
+    wait::hold("the sidecars wait for the recovered server", WATCH, || sidecars_have_recovered_state(&cluster));
+}
+
+#[test]
+fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() {
+    let mut cluster = recover_a_server_that_lagged();
 
     // Against the manual, the others return with their data. Together they are a majority of the former servers.
     cluster.servers[1..].iter_mut().for_each(Agent::start);
@@ -116,9 +137,7 @@ fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() 
         has_refusal(&cluster.servers[1], "raft").or_else(|_| has_refusal(&cluster.servers[2], "raft"))
     });
     cluster.servers[0].kill();
-    wait::hold("the sidecars wait for the recovered server", WATCH, || {
-        cluster.sidecars.iter().try_for_each(|sidecar| has_web(sidecar, &recovered))
-    });
+    wait::hold("the sidecars wait for the recovered server", WATCH, || sidecars_have_recovered_state(&cluster));
     cluster.servers[0].start();
     for round in 0..3 {
         for sidecar in &mut cluster.sidecars {
@@ -130,7 +149,7 @@ fn sidecars_follow_a_survivor_that_lagged_and_excluded_servers_change_nothing() 
         fill(&cluster.servers[0], &format!("new-{round}"), 1);
         cluster.sidecars.iter_mut().for_each(|sidecar| sidecar.signal(Signal::CONT));
         cluster.sidecars.iter().for_each(|sidecar| fill(sidecar, "by-sidecars", 3));
-        cluster.sidecars.iter().try_for_each(|sidecar| has_web(sidecar, &recovered)).unwrap();
+        sidecars_have_recovered_state(&cluster).unwrap();
     }
     has_voters(&cluster.servers[0], &["server-1"]).unwrap();
     has_folders(&cluster.servers[0], &["by-sidecars/", "new-0/", "new-1/", "new-2/"]).unwrap();
