@@ -10,6 +10,7 @@ mod copies;
 mod interleavings;
 mod key_writes;
 mod registry;
+mod resumption;
 mod stopping;
 
 use std::{

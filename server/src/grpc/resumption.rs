@@ -59,12 +59,15 @@ impl Inner {
         let lineage = self.reader.load().lineage();
         let ours = self.executor.consensus.server_ids();
         let has_common_server = ours.iter().any(|id| request.server_ids.contains(id));
+        // A server without epochs may only lag: it can have some once it has the watcher's index.
+        let is_comparable =
+            |position: &Position| !lineage.epochs.is_empty() || (position.epoch.is_some() && index > lineage.index);
         // Without epochs on one side, the servers stand for the lineage, and the stream waits until it has the index.
-        let Some(position) = request.position.filter(|_| !lineage.epochs.is_empty()) else {
+        let Some(position) = request.position.map(Position::from).filter(is_comparable) else {
             let resumption = if has_common_server { Resumption::Continued } else { Resumption::Diverged };
             return (!ours.is_empty()).then_some(resumption);
         };
-        match lineage.continuity(Position::from(position)) {
+        match lineage.continuity(position) {
             // After a restore, the indexes of all topics have grown, and the ring has no earlier changes.
             Continuity::Continues | Continuity::Restored => Some(Resumption::Continued),
             Continuity::Unknown => has_common_server.then_some(Resumption::Unverified),
