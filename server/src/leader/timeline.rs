@@ -8,24 +8,21 @@ use lictor_registry::{
     command::{Command, TimelineCommand},
     level::Feature,
     model::{Index, NodeName, timeline::Exclusions},
-    state::{Retention, State},
+    state::{GrowthMark, Retention, State},
     view::Reader,
 };
-use tokio::{
-    task::JoinError,
-    time::{sleep, timeout},
-};
+use tokio::{task::JoinError, time::timeout};
 
 use crate::raft::RaftNode;
 
-/// The time between two comparisons of the timeline with its limits.
+/// The longest time between two comparisons of the timeline with its limits.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
 /// The same without writes.
 const IDLE_PAUSE: Duration = Duration::from_secs(4);
-/// The pause ends this early once [`BUSY_COMMANDS`] commands are applied. Entries written between two comparisons
-/// exceed the limit, and the file keeps that size.
-const BUSY_PAUSE: Duration = Duration::from_millis(50);
-const BUSY_COMMANDS: u64 = 8;
+/// What one command records if it replaces a value of the usual maximum size.
+const LARGE_ENTRY_BYTES: u64 = 512 << 10;
+/// The most commands between two looks at the growth. The view keeps each awaited index until it has it.
+const MAX_UNSEEN_COMMANDS: u64 = 256;
 
 /// The keys that this server does not record. `None` if the timeline is disabled.
 pub fn exclusions(config: &Config) -> Option<Arc<Exclusions>> {
@@ -54,13 +51,13 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
         Retention { max_age: config.values.history_max_age, max_bytes: config.values.history_max_bytes as u64 };
     let stopping = tasks.stopping();
     tasks.spawn("expiry of the history", async move {
-        let mut checked = Index(0);
-        while stopping.run_until_cancelled(next_check(&reader, checked)).await.is_some() {
-            checked = reader.base().index();
+        let mut checked = GrowthMark::default();
+        while stopping.run_until_cancelled(next_check(&reader, checked, retention.slack_bytes())).await.is_some() {
+            let state = reader.base_with_keys();
+            checked = state.growth_mark();
             if !raft.is_leader() {
                 continue;
             }
-            let state = reader.base_with_keys();
             let expiry = tokio::task::spawn_blocking(move || state.expiry(retention, Time::now()));
             if let Some(expiry) = expiry.await?
                 && let Some(Err(error)) = stopping.run_until_cancelled(raft.propose(Command::Timeline(expiry))).await
@@ -72,38 +69,74 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
     });
 }
 
-/// Without a write after the index `checked`, only the age of entries can require an expiry.
-async fn next_check(reader: &Reader, checked: Index) {
+/// Without a write since `checked`, only the age of entries can require an expiry.
+///
+/// Entries beyond the limit are committed too, and the file keeps that size. So the pause ends as soon as the timeline may
+/// have grown by `slack_bytes`, whatever the rate of writes is.
+async fn next_check(reader: &Reader, checked: GrowthMark, slack_bytes: u64) {
     tokio::select! {
-        () = reader.reach(Index(checked.0.saturating_add(1))) => pause(reader).await,
+        () = reader.reach(Index(checked.index.0.saturating_add(1))) => {
+            let _ = timeout(EXPIRY_PAUSE, growth(reader, checked, slack_bytes)).await;
+        }
         () = next_tick(IDLE_PAUSE) => {}
     }
 }
 
-async fn pause(reader: &Reader) {
-    let busy = Index(reader.base().index().0.saturating_add(BUSY_COMMANDS));
-    sleep(BUSY_PAUSE).await;
-    let _ = timeout(EXPIRY_PAUSE.saturating_sub(BUSY_PAUSE), reader.reach(busy)).await;
+/// Returns when the timeline may have grown by `bytes`. It looks again when large entries could have added the rest.
+async fn growth(reader: &Reader, since: GrowthMark, bytes: u64) {
+    loop {
+        let now = reader.base_with_keys().growth_mark();
+        let Some(grown) = now.bytes_since(since).filter(|grown| *grown < bytes) else { return };
+        let commands = (bytes - grown).div_ceil(LARGE_ENTRY_BYTES).min(MAX_UNSEEN_COMMANDS);
+        reader.reach(Index(now.index.0.saturating_add(commands))).await;
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::state::StateWithKeys;
-    use lictor_registry::{command::KeyCommand, view};
-    use tokio::time::Instant;
+    use lictor_base::cluster::ClusterId;
+    use lictor_registry::{
+        command::{KeyCommand, KeyEntry},
+        state::StateWithKeys,
+        view,
+    };
+    use tokio::time::{Instant, sleep};
+    use uuid::Uuid;
 
     use super::*;
 
+    const SLACK_BYTES: u64 = 250_000;
+    const WRITE_TIME: Duration = Duration::from_millis(1);
+
+    fn apply(state: &mut StateWithKeys, command: &Command) {
+        state.apply(Index(state.index().0 + 1), Time(0), command);
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn many_writes_shorten_the_pause() {
-        for (index, expected) in [(1, EXPIRY_PAUSE), (100, BUSY_PAUSE)] {
+    async fn the_pause_ends_when_writes_have_filled_the_slack() {
+        // The first write has no former value.
+        for (value_bytes, expected) in [(100, WRITE_TIME + EXPIRY_PAUSE), (100_000, WRITE_TIME * 4)] {
             let (mut writer, reader) = view::new();
             let mut state = StateWithKeys::default();
-            state.apply(Index(index), Time(0), &Command::Key(KeyCommand::Delete("a".into())));
+            apply(&mut state, &Command::Identify(ClusterId(Uuid::from_u128(1))));
+            let lead = command(&state, &"server".into(), 1, Some(Arc::default())).unwrap();
+            apply(&mut state, &lead);
+            let checked = state.growth_mark();
 
+            let writes = async {
+                for number in 0..1000 {
+                    sleep(WRITE_TIME).await;
+                    let value = format!("{number:10}").repeat(value_bytes / 10).into();
+                    let entry = KeyEntry { key: "a".into(), value, flags: 0 };
+                    apply(&mut state, &Command::Key(KeyCommand::Set(entry)));
+                    writer.replace(state.clone());
+                }
+            };
             let start = Instant::now();
-            tokio::join!(pause(&reader), async { writer.replace(state) });
-            assert_eq!(start.elapsed(), expected);
+            tokio::select! {
+                () = next_check(&reader, checked, SLACK_BYTES) => assert_eq!(start.elapsed(), expected),
+                () = writes => panic!("no check with values of {value_bytes} bytes"),
+            }
         }
     }
 }

@@ -98,8 +98,8 @@ pub use self::{
     stored::Edit,
     tables::Table,
     timeline::{
-        AllKeys, Gap, GapReason, Incomplete, InstanceHealth, KeyDifference, KeyPage, PageLimits, Point, Retention,
-        Slot, StoredTimeline, VisibleKeys,
+        AllKeys, Gap, GapReason, GrowthMark, Incomplete, InstanceHealth, KeyDifference, KeyPage, PageLimits, Point,
+        Retention, Slot, StoredTimeline, VisibleKeys,
     },
     topic::{ChangedTopics, CoordinationIndexes, Indexes, Topic, common_prefix, for_each_woken},
     use_marks::UseMarks,

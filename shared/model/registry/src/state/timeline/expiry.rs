@@ -26,23 +26,51 @@ pub struct Retention {
     pub max_bytes: u64,
 }
 
+impl Retention {
+    /// The room that an expiry leaves below the size limit.
+    pub fn slack_bytes(self) -> u64 {
+        self.max_bytes / SIZE_SLACK_DIVISOR
+    }
+}
+
+/// Tells how much a timeline has grown between two states, without reading from the disk.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct GrowthMark {
+    /// The state's index.
+    pub index: Index,
+    appended_bytes: u64,
+    stored_at: Index,
+}
+
+impl GrowthMark {
+    /// `None` after a commit: only then do the entries of large deleted trees have a size.
+    pub fn bytes_since(self, earlier: Self) -> Option<u64> {
+        self.appended_bytes.checked_sub(earlier.appended_bytes).filter(|_| self.stored_at == earlier.stored_at)
+    }
+}
+
 impl StateWithKeys {
+    pub fn growth_mark(&self) -> GrowthMark {
+        let logs = &self.timeline.logs;
+        GrowthMark { index: self.index, appended_bytes: logs.appended_bytes, stored_at: logs.stored_at }
+    }
+
     /// The command that removes entries beyond the limits, if there are enough of them. Reads from the disk.
     pub fn expiry(&self, retention: Retention, now: Time) -> Option<TimelineCommand> {
         self.timeline.head.exclusions.as_ref()?;
         let by_age = Log::ALL.iter().filter_map(|log| Some((*log, self.too_old(*log, retention.max_age, now)?)));
-        let mut excesses = self.too_large(retention.max_bytes).into_iter().chain(by_age);
+        let mut excesses = self.too_large(retention).into_iter().chain(by_age);
         excesses.find_map(|(log, index)| Some(TimelineCommand::Expire(log, self.timeline.last_mark(log, index)?)))
     }
 
     /// Until the next commit, the sizes include expired entries. These are the oldest, so the result is the same
     /// without them.
-    fn too_large(&self, max_bytes: u64) -> Option<(Log, Index)> {
+    fn too_large(&self, retention: Retention) -> Option<(Log, Index)> {
         let logs = &self.timeline.logs;
         let total: u64 = Log::ALL.iter().map(|log| logs.bytes(*log)).sum();
-        let log = *Log::ALL.iter().max_by_key(|log| logs.bytes(**log)).filter(|_| total > max_bytes)?;
+        let log = *Log::ALL.iter().max_by_key(|log| logs.bytes(**log)).filter(|_| total > retention.max_bytes)?;
 
-        let mut excess = total - max_bytes + max_bytes / SIZE_SLACK_DIVISOR;
+        let mut excess = total - retention.max_bytes + retention.slack_bytes();
         let first_kept = logs.sizes(log).find(|(_, bytes)| {
             let is_kept = excess == 0;
             excess = excess.saturating_sub(*bytes);

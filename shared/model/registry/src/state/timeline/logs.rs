@@ -57,6 +57,8 @@ pub(in crate::state) struct Logs {
     recent: [Vector<Arc<Item>>; 2],
     /// Their estimated stored size in bytes, without that of trees.
     recent_bytes: [usize; 2],
+    /// The sum of that size over all entries that this process has appended.
+    pub(super) appended_bytes: u64,
     /// The index at which all entries were loaded into memory. A database of an earlier state does not match them.
     pub loaded: Index,
 }
@@ -166,7 +168,9 @@ impl Logs {
     pub(super) fn push(&mut self, entry: Entry) {
         let log = entry.log() as usize;
         let item = Item::Entry(entry);
-        self.recent_bytes[log] += item.bytes();
+        let bytes = item.bytes();
+        self.recent_bytes[log] += bytes;
+        self.appended_bytes += bytes as u64;
         self.recent[log].push_back(Arc::new(item));
     }
 

@@ -33,7 +33,7 @@ use lictor_base::time::Time;
 
 use self::logs::Logs;
 pub use self::{
-    expiry::Retention,
+    expiry::{GrowthMark, Retention},
     health::{InstanceHealth, Slot},
     logs::StoredTimeline,
     versions::{AllKeys, Gap, GapReason, Incomplete, KeyDifference, KeyPage, PageLimits, Point, VisibleKeys},

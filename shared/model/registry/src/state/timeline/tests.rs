@@ -438,6 +438,19 @@ fn steady_writes_stay_within_the_limits_and_keep_the_events() {
 }
 
 #[test]
+fn growth_counts_former_values_and_is_unknown_after_a_commit() {
+    let mut server = Server::new();
+    server.apply(&set("a", &"x".repeat(10_000)));
+    let mark = server.state.growth_mark();
+    server.apply(&set("a", "y"));
+    let grown = server.state.growth_mark().bytes_since(mark).unwrap();
+    assert!((10_000..10_200).contains(&grown), "{grown}");
+
+    server.commit();
+    assert_eq!(server.state.growth_mark().bytes_since(mark), None);
+}
+
+#[test]
 fn switching_it_off_removes_everything() {
     let mut server = Server::new();
     let before = server.apply(&set("a", "1"));
