@@ -1,4 +1,4 @@
-//! What a server that lags tells a watcher about its position.
+//! Tests the answer of a lagging server to a watcher that resumes.
 
 use futures_util::StreamExt;
 use lictor_proto::{

@@ -19,7 +19,7 @@ use crate::raft::RaftNode;
 const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
 /// The same without writes.
 const IDLE_PAUSE: Duration = Duration::from_secs(4);
-/// What one command records if it replaces a value of the usual maximum size.
+/// The size of the entry for a command that replaces a value of the usual maximum size.
 const LARGE_ENTRY_BYTES: u64 = 512 << 10;
 /// The most commands between two looks at the growth. The view keeps each awaited index until it has it.
 const MAX_UNSEEN_COMMANDS: u64 = 256;

@@ -33,7 +33,7 @@ impl Retention {
     }
 }
 
-/// Tells how much a timeline has grown between two states, without reading from the disk.
+/// Measures the growth of a timeline between two states, without reading from the disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct GrowthMark {
     /// The state's index.
