@@ -6,7 +6,7 @@ use lictor_tests::{
     agent::{Agent, texts},
     cluster::Cluster,
     former,
-    namespaces::{self, Network},
+    namespaces::{self, Network, Packets},
     wait,
 };
 use serde_json::{Value, json};
@@ -157,6 +157,40 @@ fn a_server_that_was_cut_off_takes_no_instance_away() {
         cluster.agents().try_for_each(|agent| agent.http().json("/v1/catalog/nodes?consistent").map(drop))?;
         finds(server, &[1, 2])
     });
+}
+
+#[test]
+fn a_result_from_before_the_outage_does_not_end_a_hint() {
+    if !namespaces::enter_test() {
+        return;
+    }
+    let network = Network::of(3);
+    let mut cluster = Cluster::start_on(&network.hosts, 1, 2, |agent| agent);
+    register_web(&cluster);
+    let [server] = &mut cluster.servers[..] else { unreachable!() };
+    let [asking, failing] = &cluster.sidecars[..] else { unreachable!() };
+    let port = server.ports.server;
+    let cut_from_server = |host| network.block(host, 0, Some(port), Packets::Dropped);
+
+    cut_from_server(1);
+    asking.wait_for_log("no leader is known: lookups use", LIMIT);
+    for (verb, expected) in [("fail", &[1][..]), ("pass", &[1, 2])] {
+        report(failing, verb);
+        wait::until("the server has the result", LIMIT, || finds(server, expected));
+    }
+
+    server.kill();
+    network.heal();
+    cut_from_server(2);
+    report(failing, "fail");
+    wait::until("the hint has arrived", LIMIT, || finds(asking, &[1]));
+
+    server.start();
+    wait::until("the view is current", LIMIT, || asking.http().json("/v1/catalog/nodes?consistent").map(drop));
+    wait::hold("the failed instance stays out", Duration::from_secs(3), || finds(asking, &[1]));
+    report(failing, "pass");
+    // Sooner than all hints end.
+    wait::until("its host has taken the hint back", LIMIT / 2, || finds(asking, &[1, 2]));
 }
 
 /// Lets the first sidecar's check fail without servers. The second sidecar uses hints, and the third does not.

@@ -37,7 +37,7 @@ const REACHABLE_OUTPUT: &str = "The servers have lost this agent, but the answer
 pub enum Hint {
     /// Its host has failed, left or moved, or the pool lacks it.
     HostGone,
-    /// Its own agent reports it as critical or deregistered.
+    /// Its own agent reports it as critical or deregistered. That counts until the agent takes it back.
     Reported,
     /// The servers have marked its host as failed, but the host is alive.
     Reachable,
@@ -63,7 +63,7 @@ pub enum HostCondition {
 pub struct Hints {
     /// By node name. The rows alone decide about other hosts.
     pub hosts: HashMap<Key, HostHint>,
-    /// The index of the view when a leader was found again. Later rows are newer than the hints against them.
+    /// The index of the view when a leader was found again. A later verdict about a host ends [`Hint::HostGone`].
     pub outage_end: Option<Index>,
 }
 
@@ -73,9 +73,7 @@ impl Hints {
         let liveness = state.liveness_of(node)?;
         match (self.condition_of(node)?, liveness.status == Status::Critical) {
             (HostCondition::Alive(_), true) => Some(Hint::Reachable),
-            (HostCondition::Gone, false) if !self.is_newer(node.modify_index.max(liveness.modify_index)) => {
-                Some(Hint::HostGone)
-            }
+            (HostCondition::Gone, false) if !self.has_newer_verdict(node, liveness) => Some(Hint::HostGone),
             _ => None,
         }
     }
@@ -91,11 +89,9 @@ impl Hints {
 
         let is_lost = liveness.status == Status::Critical;
         match condition.failure_of(instance) {
-            Some(Hint::HostGone) if is_lost => None,
-            Some(hint) if !self.is_outdated(hint, instance) => Some(Instance { hint: Some(hint), ..instance.clone() }),
-            // Even a report that may be outdated lets the servers' verdict stand.
-            None if is_lost => Some(as_reachable(instance)),
-            _ => None,
+            Some(Hint::HostGone) if is_lost || self.has_newer_verdict(&instance.node, liveness) => None,
+            Some(hint) => Some(Instance { hint: Some(hint), ..instance.clone() }),
+            None => is_lost.then(|| as_reachable(instance)),
         }
     }
 
@@ -104,18 +100,10 @@ impl Hints {
         Some(if node.address.parse() == Ok(host.address) { &host.condition } else { &HostCondition::Gone })
     }
 
-    /// Whether the servers have newer rows than a hint against the instance.
-    fn is_outdated(&self, hint: Hint, instance: &Instance) -> bool {
-        // The return of a host says nothing about its report.
-        let is_about_host = hint == Hint::HostGone;
-        let mut checks = instance.checks.iter().filter(|check| is_about_host || !check.is_liveness());
-        self.is_newer(instance.service.modify_index)
-            || (is_about_host && self.is_newer(instance.node.modify_index))
-            || checks.any(|check| self.is_newer(check.modify_index))
-    }
-
-    fn is_newer(&self, row: Index) -> bool {
-        self.outage_end.is_some_and(|end| row > end)
+    /// Whether the view has got a verdict about the host since the outage. The rows of its instances prove nothing: a result from
+    /// before the outage may reach the servers, or this view, long afterwards.
+    fn has_newer_verdict(&self, node: &Node, liveness: &Check) -> bool {
+        self.outage_end.is_some_and(|end| node.modify_index.max(liveness.modify_index) > end)
     }
 }
 

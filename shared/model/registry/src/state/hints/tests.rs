@@ -129,15 +129,17 @@ fn a_node_has_a_hint_only_if_gossip_contradicts_its_check() {
 }
 
 #[test]
-fn a_hint_ends_when_the_servers_have_newer_rows() {
+fn newer_rows_end_a_hint_only_by_a_verdict_about_a_gone_host() {
     let mut view = View::new();
     let index = Some(view.reader.load().index());
     view.reader.set_hints(hints("!-+", index));
-    for (node, id, expected) in [(0, SERF_HEALTH, "2"), (0, OWN, "02"), (1, SERF_HEALTH, "012")] {
+    for (node, id, expected) in [(0, SERF_HEALTH, "2"), (0, OWN, "2"), (1, OWN, "2"), (1, SERF_HEALTH, "12")] {
         view.apply(&check(node, id, Status::Critical));
         view.apply(&check(node, id, Status::Passing));
-        assert_eq!(view.trusted(), expected);
+        assert_eq!(view.trusted(), expected, "{id} of {node}");
     }
+    view.reader.set_hints(hints("+-+", index));
+    assert_eq!(view.trusted(), "012");
 }
 
 #[test]
