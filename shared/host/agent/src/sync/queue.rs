@@ -74,9 +74,13 @@ impl AntiEntropy {
         let periodic = now + self.agent.inner.sync_interval;
         self.next_full_comparison = local.next_output_due(now).map_or(periodic, |due| due.min(periodic));
 
-        // An expired delay stays if it counts failures.
-        self.delays.retain(|_, delay| delay.follows_failure() || delay.until > now);
-        self.queued.append(&mut local.groups_that_differ(base, now));
+        let mut differing = local.groups_that_differ(base, now);
+        self.delays.retain(|group, delay| {
+            let has_late_write_arrived = self.unanswered.contains_key(group) && differing.contains(group);
+            // An expired delay stays if it counts failures.
+            delay.follows_failure() || (delay.until > now && !has_late_write_arrived)
+        });
+        self.queued.append(&mut differing);
     }
 
     /// Takes groups from the queue until no further one may be written now.

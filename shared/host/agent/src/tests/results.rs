@@ -60,6 +60,26 @@ async fn a_dead_service_that_is_registered_again_is_still_deregistered() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_result_that_arrives_late_is_corrected_at_once() {
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    agent.register_check(check(&json!({"Name": "t", "TTL": "1h"})), &Credential::none()).await.unwrap();
+    registry.leads.store(false, Ordering::SeqCst);
+    for result in [Status::Passing, Status::Critical] {
+        agent.report(&"t".into(), result, "", &Credential::none()).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
+
+    registry.leads.store(true, Ordering::SeqCst);
+    let late =
+        Check { status: Status::Passing, ..Check::clone(registry.reader.base().node_check("here", "t").unwrap()) };
+    registry.apply(&foreign(None, vec![late]));
+    assert_eq!(status(&registry.reader.base(), "t"), Some(Status::Passing));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(status(&registry.reader.base(), "t"), Some(Status::Critical));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_change_of_output_alone_waits() {
     let registry = Registry::new();
     let (agent, _tasks) = started(&registry).await;
