@@ -371,7 +371,12 @@ fn a_host_that_is_gone_after_a_restore_does_not_stay_healthy() {
     for host in &hosts {
         put(&host.http(), "/v1/agent/service/register", &json!({"Name": "web"}));
     }
-    wait::until("the hosts in Consul", LIMIT, || has(&mirrored.consul.http(), "/v1/health/service/web?passing", 2));
+    wait::until("the hosts in Consul", LIMIT, || {
+        let consul = mirrored.consul.http();
+        has(&consul, "/v1/health/service/web?passing", 2)?;
+        // The leader may add a host's check after its services. Until then, it looks like an external node.
+        hosts.iter().try_for_each(|host| has(&consul, &format!("/v1/health/node/{}", host.name), 1))
+    });
     mirrored.kill_mirror();
     put(&hosts[0].http(), "/v1/agent/leave", &Value::Null);
     hosts[1].kill();
