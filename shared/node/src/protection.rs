@@ -3,10 +3,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use lictor_base::tasks::Tasks;
+use lictor_base::{tasks::Tasks, ticks::next_tick};
 use lictor_registry::{
     model::Status,
-    state::{Protection, State, Topic},
+    state::{Hint, Instance, Protection, State, Topic},
     view::Reader,
 };
 use lictor_telemetry::metrics::PROTECTED_INSTANCES;
@@ -21,7 +21,6 @@ pub(super) fn start(protection: Protection, reader: Reader, tasks: &Tasks) {
 }
 
 async fn watch(protection: Protection, reader: Reader) {
-    let topic = Topic::Status(Status::Critical);
     let mut protected = BTreeSet::new();
     loop {
         let state = reader.load_full();
@@ -46,8 +45,31 @@ async fn watch(protection: Protection, reader: Reader) {
 
         protected = current;
         tokio::time::sleep(MIN_INTERVAL).await;
-        reader.changed(&topic, state.index_of(&topic)).await;
+        next_change(&reader, &state).await;
     }
+}
+
+/// Waits until the protected instances may have changed. In a service with a failed host, healthy instances and hints count too.
+async fn next_change(reader: &Reader, state: &State) {
+    let critical = Topic::Status(Status::Critical);
+    let failed = state.all_instances().filter(|instance| is_on_failed_host(instance));
+    let services: BTreeSet<Topic> = failed.map(|instance| Topic::Service(instance.service.name.key())).collect();
+    if services.is_empty() {
+        reader.changed(&critical, state.index_of(&critical)).await;
+        return;
+    }
+
+    // A subscription would keep unused services in a partial copy.
+    let is_unchanged = |topic| reader.load().index_of(topic) == state.index_of(topic);
+    while services.iter().chain([&critical]).all(is_unchanged) {
+        next_tick(MIN_INTERVAL).await;
+    }
+}
+
+/// Whether the servers have marked its host as failed.
+fn is_on_failed_host(instance: &Instance) -> bool {
+    instance.hint == Some(Hint::Reachable)
+        || instance.checks.iter().any(|check| check.is_liveness() && check.status == Status::Critical)
 }
 
 /// The protected services and the number of their protected instances.
