@@ -531,8 +531,16 @@ impl Agent {
     /// # Errors
     /// The agent does not answer, or has another number.
     pub fn has_instances(&self, count: usize) -> Result<(), String> {
-        let found = self.gauge(r#"lictor_view_rows{kind="instances"}"#)?;
-        wait::ensure(found == count as u64, || format!("{found} instances"))
+        self.has_gauge(r#"lictor_view_rows{kind="instances"}"#, count as u64)
+    }
+
+    /// Checks the value of an [`Agent::gauge`].
+    ///
+    /// # Errors
+    /// The agent does not answer, lacks the metric, or has another value.
+    pub fn has_gauge(&self, name: &str, expected: u64) -> Result<(), String> {
+        let value = self.gauge(name)?;
+        wait::ensure(value == expected, || format!("{name} is {value}, not {expected}"))
     }
 
     /// The value of a metric with whole numbers. `name` includes its labels.

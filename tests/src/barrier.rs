@@ -48,6 +48,5 @@ fn is_member(agent: &Agent) -> Result<(), String> {
     }
     wait::ensure(missing.is_empty(), || format!("the catalog lacks {missing:?}"))?;
 
-    let unsent = agent.gauge("lictor_unsent_services")?;
-    wait::ensure(unsent == 0, || format!("{unsent} services are unsent"))
+    agent.has_gauge("lictor_unsent_services", 0)
 }

@@ -40,11 +40,6 @@ fn finds(host: &Agent, expected: &[u16]) -> Result<(), String> {
     wait::ensure(is_right, || format!("{} has {ports:?} in DNS and {ids:?} in HTTP", host.name))
 }
 
-fn has_gauge(host: &Agent, name: &str, expected: u64) -> Result<(), String> {
-    let value = host.gauge(name)?;
-    wait::ensure(value == expected, || format!("{name} is {value}"))
-}
-
 fn why(host: &Agent) -> String {
     host.http().json("/v1/lictor/why/web").unwrap().to_string()
 }
@@ -85,12 +80,12 @@ fn failed_instances_leave_the_lookups_of_other_hosts() {
     wait::until("a check has recovered", LIMIT, || finds(asking, &[1, 2, 4]));
     failing.http().put("/v1/agent/service/deregister/2", &Value::Null).unwrap();
     wait::until("a service is deregistered", LIMIT, || finds(asking, &[1, 4]));
-    wait::until("the metric has both, and the server", LIMIT, || has_gauge(asking, "lictor_doubted_instances", 3));
+    wait::until("the metric has both, and the server", LIMIT, || asking.has_gauge("lictor_doubted_instances", 3));
 
     cluster.servers[0].start();
     wait::until("the server has caught up", LIMIT, || {
         finds(asking, &[1, 4]).unwrap();
-        has_gauge(asking, "lictor_doubted_instances", 0)
+        asking.has_gauge("lictor_doubted_instances", 0)
     });
 }
 

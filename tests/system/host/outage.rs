@@ -299,16 +299,12 @@ fn instances_whose_nodes_vanish_together_are_served_where_that_is_wanted() {
 
     // Further instances change the share, but no check.
     let further = ["fourth", "fifth"];
-    let counts = |expected| {
-        let count = host.gauge("lictor_protected_instances")?;
-        wait::ensure(count == expected, || count.to_string())
-    };
     further.iter().for_each(|id| register(host, &json!({"ID": id, "Name": "web", "Port": 81})));
-    wait::until("too few have vanished", LIMIT, || counts(0));
+    wait::until("too few have vanished", LIMIT, || host.has_gauge("lictor_protected_instances", 0));
     for id in further {
         host.http().put(&format!("/v1/agent/service/deregister/{id}"), &Value::Null).unwrap();
     }
-    wait::until("they are served again", LIMIT, || counts(2));
+    wait::until("they are served again", LIMIT, || host.has_gauge("lictor_protected_instances", 2));
 
     for sidecar in &mut cluster.sidecars[1..] {
         sidecar.start();

@@ -87,8 +87,7 @@ fn cancelled_reads_end_at_the_server_and_disturb_no_other() {
     };
     let wait_for_reads = |expected| {
         wait::until("the server has the open reads", DETECTION_LIMIT, || {
-            let blocked = server.gauge("lictor_http_blocked_readers")?;
-            wait::ensure(blocked == expected, || format!("it has {blocked}, not {expected}"))
+            server.has_gauge("lictor_http_blocked_readers", expected)
         });
     };
 

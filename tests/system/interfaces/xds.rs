@@ -115,7 +115,7 @@ async fn an_unreachable_datacenter_has_no_empty_clusters() {
         remote.http().put("/v1/catalog/register", &body).unwrap();
     }
     wait::until("the copy has the instance", LIMIT, || {
-        wait::ensure(near.gauge("lictor_stale_copies")? == 0, || "it is stale".to_owned())?;
+        near.has_gauge("lictor_stale_copies", 0)?;
         let rows = near.http().json("/v1/health/service/copied?dc=dc2&stale")?;
         wait::ensure(rows[0].is_object(), || rows.to_string())
     });

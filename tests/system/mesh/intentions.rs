@@ -185,10 +185,7 @@ fn a_watch_of_a_destination_ignores_the_intentions_of_others() {
         let index = sidecar.http().get(path).unwrap().header("x-consul-index").unwrap().to_owned();
         let client = sidecar.http().with_time_out(LIMIT);
         let watch = thread::spawn(move || client.json(&format!("{path}&index={index}&wait=10m")));
-        wait::until("the watch waits", LIMIT, || {
-            let waiting = sidecar.gauge("lictor_http_blocked_readers")?;
-            wait::ensure(waiting == 1, || waiting.to_string())
-        });
+        wait::until("the watch waits", LIMIT, || sidecar.has_gauge("lictor_http_blocked_readers", 1));
 
         intend(server, "web", "other", action);
         wait_for_decision(sidecar, "web", "other", action == "allow");
