@@ -4,6 +4,7 @@ use std::{thread, time::Duration};
 
 use lictor_tests::{
     agent::{Agent, texts},
+    binary,
     cluster::Cluster,
     former,
     namespaces::{self, Network, Packets},
@@ -113,6 +114,30 @@ fn after_a_power_loss_lookups_have_the_running_hosts() {
     wait::until("the successor is not ready", LIMIT, || finds(asking, &[1]));
     report(deploying, "pass");
     wait::until("it stands in for its predecessor", LIMIT, || finds(asking, &[1, 2]));
+}
+
+#[test]
+fn the_count_of_protected_instances_follows_hints() {
+    let protect = |agent: Agent| agent.argument("-hcl=discovery_protection {}");
+    let mut cluster = Cluster::init_with(&binary::path("lictor"), 1, 3, protect);
+    register_web(&cluster);
+    let [asking, vanishing @ ..] = &mut cluster.sidecars[..] else { unreachable!() };
+    let serves = |ports: &[u16], protected| {
+        finds(asking, ports)?;
+        asking.has_gauge("lictor_protected_instances", protected)
+    };
+    vanishing.iter_mut().for_each(Agent::kill);
+    wait::until("both vanished hosts are protected", LIMIT, || serves(&[1, 2, 3], 2));
+
+    // From here on, no row of the view changes.
+    cluster.servers[0].kill();
+    vanishing[0].start();
+    wait::until("one missing host is no mass failure", LIMIT, || serves(&[1, 2], 0));
+    vanishing[1].start();
+    wait::until("gossip reaches both", LIMIT, || serves(&[1, 2, 3], 0));
+
+    vanishing.iter_mut().for_each(Agent::kill);
+    wait::until("both are protected again", LIMIT, || serves(&[1, 2, 3], 2));
 }
 
 #[test]
