@@ -1,6 +1,6 @@
 //! Hosts tell each other of failures while the servers are gone, and lose no healthy instance when they return.
 
-use std::{thread, time::Duration};
+use std::{fs, thread, time::Duration};
 
 use lictor_tests::{
     agent::{Agent, texts},
@@ -126,6 +126,16 @@ fn the_count_of_protected_instances_follows_hints() {
         finds(asking, ports)?;
         asking.has_gauge("lictor_protected_instances", protected)
     };
+    // A host that is killed before it has stored the others cannot join them without the server.
+    let address = asking.address(asking.ports.serf_lan).to_string();
+    for host in &*vanishing {
+        wait::until("the members are stored", LIMIT, || {
+            let file = host.data_directory().join("gossip/lan.members");
+            let members = fs::read_to_string(file).map_err(|error| error.to_string())?;
+            wait::ensure(members.contains(&address), || members.clone())
+        });
+    }
+
     vanishing.iter_mut().for_each(Agent::kill);
     wait::until("both vanished hosts are protected", LIMIT, || serves(&[1, 2, 3], 2));
 
