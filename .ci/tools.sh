@@ -2,7 +2,7 @@
 
 # Everything that is kept between runs. Each program from conda-forge has a directory of its own there.
 CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/lictor-ci
-export PATH=$CACHE/cargo-nextest/bin:$CACHE/mdbook/bin:$PATH:$CACHE/vault/bin:$CACHE/nomad/bin:$CACHE/traefik/bin:$CACHE/seaweedfs/bin:$CACHE/links
+export PATH=$CACHE/cargo/bin:$PATH:$CACHE/vault/bin:$CACHE/nomad/bin:$CACHE/traefik/bin:$CACHE/seaweedfs/bin:$CACHE/links
 PATH=$CACHE/kubernetes-server/bin:$CACHE/kubernetes-client/bin:$CACHE/kubernetes-helm/bin:$PATH:$CACHE/etcd/bin:$CACHE/coredns/bin
 # Programs that use Consul and that Debian lacks.
 INTEGRATIONS=(vault=2.0.1 nomad=1.11.3 traefik=3.7.1)
@@ -14,10 +14,12 @@ SEAWEEDFS=4.18
 KUBERNETES=(kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0 etcd=3.4.16)
 COREDNS=1.8.4
 # The linker for macOS, from PyPI.
-ZIG=(ziglang==0.15.2 cargo-zigbuild==0.24.1)
-MDBOOK=0.5.2
-NEXTEST=0.9.132
-CARGO_DENY=0.19.0
+ZIG=(ziglang==0.17.1 cargo-zigbuild==0.25.1)
+# Programs from crates.io.
+MDBOOK=0.5.4
+NEXTEST=0.9.155
+CARGO_DENY=0.22.3
+CARGO_FUZZ=0.13.2
 
 # Installs Debian packages without starting their daemons: tests start what they need.
 debian_packages() {
@@ -39,18 +41,19 @@ conda_package() {
     command -v micromamba >/dev/null && micromamba create -y -q -p "$CACHE/${1%=*}" -c conda-forge "$1"
 }
 
-# Compiles a program without optimization: optimizing would take longer than all its uses here.
-cargo_package() {
-    CARGO_PROFILE_DEV_DEBUG=false cargo install --debug --locked --quiet "$@"
+# cargo_tool NAME VERSION [ARGUMENT...]: installs a program, unless that version is there. Optimizing it would take longer than all its uses.
+cargo_tool() {
+    CARGO_PROFILE_DEV_DEBUG=false cargo install --debug --locked --quiet --root "$CACHE/cargo" "$1@$2" "${@:3}"
 }
+
+target_directory() { cargo metadata --no-deps --format-version 1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'; }
 
 build_tools() {
     { cc --version && make --version; } >/dev/null 2>&1 || debian_packages gcc libc6-dev make
     cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
     cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
     command -v rsync >/dev/null || debian_packages rsync
-    cargo nextest show-config version >/dev/null 2>&1 || conda_package cargo-nextest=$NEXTEST ||
-        cargo_package cargo-nextest --version $NEXTEST
+    cargo nextest show-config version >/dev/null 2>&1 || cargo_tool cargo-nextest $NEXTEST
     cargo --version
 }
 
@@ -95,8 +98,6 @@ test_tools() {
     if [ -x "$CACHE/prometheus/bin/prometheus" ] || conda_package prometheus=$PROMETHEUS; then
         mkdir -p "$CACHE/links" && ln -sf ../prometheus/bin/prometheus "$CACHE/links/prometheus-upstream"
     fi
-    [ "$(mdbook --version 2>/dev/null)" = "mdbook v$MDBOOK" ] || conda_package mdbook=$MDBOOK ||
-        cargo_package mdbook --no-default-features --version $MDBOOK
 }
 
 # What `tests/kubernetes/on-a-node` needs in addition to `test_tools`. Only the tier `release` runs it.

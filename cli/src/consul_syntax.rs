@@ -156,7 +156,7 @@ fn translated_arguments(words: &[OsString], command: &Command) -> Vec<OsString> 
 /// The matching flag of the command, the name used for it, and its value if that is in the same word.
 fn known_flag<'w, 'c>(word: &'w OsStr, command: &'c Command) -> Option<(&'c Arg, &'w str, Option<OsString>)> {
     let flag = word.to_str()?.strip_prefix('-')?;
-    let flag = flag.strip_prefix('-').unwrap_or(flag);
+    let flag = flag.trim_prefix('-');
     let (name, value) = flag.split_once('=').map_or((flag, None), |(name, value)| (name, Some(value.into())));
     let is_called = |argument: &&Arg| {
         argument.get_long() == Some(name) || argument.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))

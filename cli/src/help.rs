@@ -79,7 +79,7 @@ fn commands(line: &Command) -> String {
 }
 
 fn row(command: &Command) -> Vec<String> {
-    let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+    let about = command.get_about().map_or_default(ToString::to_string);
     vec![format!("  {:<14}", command.get_name()), about]
 }
 

@@ -247,7 +247,7 @@ fn encode(finished: FinishedSpan) -> Span {
     Span {
         trace_id: finished.span_context.trace.to_be_bytes().into(),
         span_id: finished.span_context.span.to_be_bytes().into(),
-        parent_span_id: finished.parent.map(|parent| parent.to_be_bytes().into()).unwrap_or_default(),
+        parent_span_id: finished.parent.map_or_default(|parent| parent.to_be_bytes().into()),
         flags: SAMPLED | HAS_IS_REMOTE | if finished.has_remote_parent { IS_REMOTE } else { 0 },
         name: finished.name.into_owned(),
         kind: kind.into(),
@@ -255,7 +255,7 @@ fn encode(finished: FinishedSpan) -> Span {
         end_time_unix_nano: unix_ns(finished.ended),
         attributes: finished.attributes.into_iter().map(|(key, value)| attribute(key, value)).collect(),
         links: finished.links.into_iter().map(link).collect(),
-        status: Some(finished.failure.map(failed).unwrap_or_default()),
+        status: Some(finished.failure.map_or_default(failed)),
         ..Span::default()
     }
 }

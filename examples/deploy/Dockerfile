@@ -6,7 +6,7 @@
 # The first image is compatible with Consul's official image: it has the same commands, variables and directories
 # (cli/src/linux_parts/container.rs). For images from existing binaries see examples/multi-dc/Dockerfile.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update -q && apt-get install -q -y --no-install-recommends busybox-static ca-certificates python3
 WORKDIR /source
 COPY . .

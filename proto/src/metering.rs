@@ -4,7 +4,6 @@
 //! so that one counts until the response has ended.
 
 use std::{
-    convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -59,13 +58,13 @@ impl<S: NamedService, P> NamedService for Metered<S, P> {
 
 impl<S, P: Policy> Service<Request<Body>> for Metered<S, P>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = !, Future: Send + 'static>,
 {
     type Response = S::Response;
-    type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Infallible>;
+    type Error = !;
+    type Future = BoxFuture<Self::Response, !>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.service.poll_ready(cx)
     }
 

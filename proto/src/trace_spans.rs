@@ -5,7 +5,6 @@
 //! call ends when the stream begins.
 
 use std::{
-    convert::Infallible,
     fmt::Display,
     sync::Arc,
     task::{Context, Poll},
@@ -106,15 +105,15 @@ where
         + Service<
             Request<Q>,
             Response = Response<tonic::body::Body>,
-            Error = Infallible,
-            Future = BoxFuture<Response<tonic::body::Body>, Infallible>,
+            Error = !,
+            Future = BoxFuture<Response<tonic::body::Body>, !>,
         >,
 {
     type Response = S::Response;
-    type Error = Infallible;
+    type Error = !;
     type Future = S::Future;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.service.poll_ready(cx)
     }
 

@@ -9,7 +9,8 @@ use protox::{
 
 const PACKAGE: &str = "lictor.internal.v1.";
 /// The released levels with the CRC-32 of their lines.
-const RELEASED: [(&str, u32); 4] = [("1", 0xdd0c_6c1b), ("2", 0xcd72_2559), ("3", 0x0b1c_56aa), ("4", 0x69b2_0464)];
+const RELEASED: [(&str, u32); 5] =
+    [("1", 0xdd0c_6c1b), ("2", 0xcd72_2559), ("3", 0x0b1c_56aa), ("4", 0x69b2_0464), ("5", 0x1c6d_679e)];
 
 /// The level and the item of each line.
 fn lines() -> impl Iterator<Item = (&'static str, &'static str)> {

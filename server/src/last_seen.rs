@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// Consul's name, which its instructions for this case mention.
 const FILE: &str = "server_metadata.json";
 /// The longest time between two notes.
-const INTERVAL_MAX: Duration = Duration::from_secs(3600);
+const INTERVAL_MAX: Duration = Duration::from_hours(1);
 
 #[derive(Serialize, Deserialize)]
 struct Note {

@@ -37,7 +37,7 @@ impl RemoteDatacenterClient {
 
     /// The client for a server, which expects certificates with the datacenter's server name, and the server's cluster.
     fn client(&self, server: &str, datacenter: &str) -> (Arc<Client>, Option<ClusterId>) {
-        let members = self.wan.as_ref().map(Pool::members).unwrap_or_default();
+        let members = self.wan.as_ref().map_or_default(Pool::members);
         let cluster = cluster_at(&members, server, datacenter);
         let destination = (datacenter.to_lowercase(), cluster);
         let mut clients = self.clients.lock();
@@ -69,7 +69,7 @@ fn cluster_at(members: &[Member], server: &str, datacenter: &str) -> Option<Clus
 /// Adds [`CLUSTER_HEADER`] to a response that lacks it.
 pub(crate) fn name_cluster(fetched: &mut Fetched, cluster: Option<ClusterId>) {
     fetched.headers.entry(CLUSTER_HEADER).or_insert_with(|| {
-        let id = cluster.map(|id| id.to_string()).unwrap_or_default();
+        let id = cluster.map_or_default(|id| id.to_string());
         id.try_into().expect("an ID has only digits, letters and hyphens")
     });
 }

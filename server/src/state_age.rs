@@ -18,7 +18,7 @@ use crate::raft::RaftNode;
 /// Contains milliseconds since 1970.
 pub const FILE: &str = "last-contact";
 /// The time between two writes while there is a leader.
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_mins(1);
 /// A smaller advance of the time is not written.
 const PRECISION_MS: u64 = 1000;
 /// A time that lies further in the future shows that the clock was set back.

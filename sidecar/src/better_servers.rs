@@ -1,6 +1,6 @@
 //! Decides when a sidecar leaves a server whose stream is still open, because the router's probes have found better ones.
 
-use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_backend::forward::{BETTER_SERVER_AGE, ProbeResult, Router};
 use lictor_proto::client::Progress;
@@ -69,7 +69,7 @@ impl Comparison {
 
     /// Makes the router probe the servers whenever no leader has been heard, or the view has fallen behind: the followed server may have
     /// failed, lag, or be cut off from the majority, or the cluster may have been recovered without it.
-    async fn recheck_when_old(&self) -> Infallible {
+    async fn recheck_when_old(&self) -> ! {
         sleep(self.silence / 4).await;
         loop {
             let until_silent = self.silence.saturating_sub(self.contact.contact().silence);

@@ -21,9 +21,9 @@ pub const EVERYTHING_INSTANCES: u64 = 20_000;
 /// It returns to that only when there are fewer than this, so that it does not switch often.
 const EVERYTHING_AGAIN_INSTANCES: u64 = 16_000;
 /// An unused copy is dropped after this time.
-const UNUSED_LIMIT: Duration = Duration::from_secs(72 * 3600);
+const UNUSED_LIMIT: Duration = Duration::from_hours(72);
 /// An unused copy of a service or node that does not exist is dropped after this time.
-const MISSING_LIMIT: Duration = Duration::from_secs(3600);
+const MISSING_LIMIT: Duration = Duration::from_hours(1);
 
 /// Limits on the copies of a partial view.
 #[derive(Clone, Copy, Debug)]

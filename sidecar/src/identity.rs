@@ -6,10 +6,7 @@
 //!
 //! The file `cluster-id` keeps a restarted sidecar from joining another cluster while its own servers run.
 
-use std::{
-    convert::Infallible,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use lictor_base::{
     cluster::{ClusterId, OwnCluster},
@@ -98,7 +95,7 @@ pub fn store_cluster(directory: PathBuf, cluster: OwnCluster, tasks: &Tasks) {
                 drop(tokio::task::spawn_blocking(move || save(id)).await);
             }
             if stopping.run_until_cancelled(changes.changed()).await.is_none() {
-                return Ok::<(), Infallible>(());
+                return Ok::<(), !>(());
             }
         }
     });

@@ -34,7 +34,7 @@ const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The shortest time between two writes, unless the file is invalid or the agent stops.
 const SPACING: Duration = Duration::from_secs(30);
 /// The longest time without a write while a leader is known.
-const REFRESH: Duration = Duration::from_secs(300);
+const REFRESH: Duration = Duration::from_mins(5);
 /// The pause before an invalid file is rewritten, as a multiple of the previous write's duration.
 const INVALIDATION_PAUSE_FACTOR: u32 = 20;
 /// The delay before the first check, and after a check that wrote nothing.
@@ -223,7 +223,7 @@ impl StateSaver {
     }
 
     /// Runs until `stopping`, then writes a last time. Errors are logged and the write is retried.
-    pub async fn run(mut self, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
+    pub async fn run(mut self, stopping: CancellationToken) -> Result<(), !> {
         let mut check_at = Instant::now() + CHECK_INTERVAL;
         let mut not_before = Instant::now();
         loop {

@@ -16,7 +16,7 @@
 //!   for some services and nodes (`subscriptions`). At each heartbeat, `copy_policy` decides by its mode and the
 //!   registry's size, unless a reader needs everything or the server reports no size.
 
-use std::{collections::BTreeSet, convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::forward::{AskError, Router, SpareConnections};
@@ -60,7 +60,7 @@ const MIN_WORKING_STREAM: Duration = Duration::from_secs(1);
 const LOST_QUORUM: Duration = Duration::from_secs(10);
 /// How long recovered servers may be away before the sidecar returns to those that the recovery has excluded. It covers a
 /// reboot, and lets an operator choose the excluded servers after all.
-const EXCLUSION: Duration = Duration::from_secs(300);
+const EXCLUSION: Duration = Duration::from_mins(5);
 /// Log an error after more than this many consecutive streams whose servers were behind the view, and again after as
 /// many more.
 const BEHIND_STREAMS: u32 = 8;
@@ -327,7 +327,7 @@ impl StreamTask {
         }
     }
 
-    async fn follow_stream(&mut self, server: SocketAddr) -> Result<Infallible, StreamEnd> {
+    async fn follow_stream(&mut self, server: SocketAddr) -> Result<!, StreamEnd> {
         self.decoder.begin();
         if !self.policy.copies_everything {
             let Unsupported = self.follow_subscriptions(server).await?;
@@ -335,7 +335,7 @@ impl StreamTask {
         self.follow_everything(server).await
     }
 
-    async fn follow_everything(&mut self, server: SocketAddr) -> Result<Infallible, StreamEnd> {
+    async fn follow_everything(&mut self, server: SocketAddr) -> Result<!, StreamEnd> {
         let is_resumable =
             !self.needs_whole_state && !self.decoder.needs_reload && !self.decoder.writer.state().is_partial();
         let resume = if is_resumable { self.decoder.index() } else { Index(0) };
@@ -376,7 +376,7 @@ impl StreamTask {
             resume_index: resume.0,
             protocol_version: PROTOCOL_VERSION,
             server_ids: self.server_ids.ids(),
-            node_id: self.settings.node_id.map(|id| id.as_bytes().to_vec().into()).unwrap_or_default(),
+            node_id: self.settings.node_id.map_or_default(|id| id.as_bytes().to_vec().into()),
             position: Some(self.decoder.writer.state().position().into()),
             has_sparse_view: true,
         }

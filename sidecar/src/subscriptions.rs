@@ -29,7 +29,7 @@ use crate::{
 };
 
 /// The time between two searches for unused copies.
-pub(super) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+pub(super) const SWEEP_INTERVAL: Duration = Duration::from_mins(1);
 /// The time between two searches while the copies may have too many instances.
 const CROWDED_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The length of the queue for requests. The next request contains everything that has accumulated.

@@ -6,27 +6,51 @@ use std::{
     fs::{self, File},
     path::{Path, PathBuf},
     process::Command,
+    sync::LazyLock,
 };
 
-use crate::command::succeeded;
+use serde::Deserialize;
+
+use crate::{command::succeeded, source};
 
 /// The binaries, each in the package of the same name.
 const BINARIES: [&str; 4] = ["lictor", "lictor-sidecar", "hello", "hello-client"];
 /// Variables that `cargo run` sets and that must not reach the build:
-/// build scripts that watch them (ring's does) would run again each time.
+/// build scripts that watch them (that of aws-lc-sys does) would run again each time.
 const VARIABLES_OF_CARGO: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_"];
 
-/// The directory of this profile's binaries: `target/debug` or `target/release`.
+/// Environment variable with Cargo's target directory. `tests/run` sets it, so that Cargo is asked once for all tests.
+pub(crate) const TARGET: &str = "LICTOR_TARGET_DIR";
+
+/// The directory of the binaries under test, such as `target/debug`.
+///
+/// A command such as the campaign lies beside the binaries of its profile. Tests use those of the profile `dev`.
 pub fn directory() -> PathBuf {
-    let test = env::current_exe().unwrap_or_else(|error| panic!("the path of the test program: {error}"));
-    // A test runs from target/PROFILE/deps, a binary of this package from target/PROFILE.
-    let directory = test.parent().unwrap_or(Path::new("."));
-    if directory.ends_with("deps") { directory.parent().unwrap_or(directory).into() } else { directory.into() }
+    let own = env::current_exe().unwrap_or_else(|error| panic!("the path of this program: {error}"));
+    match own.parent() {
+        Some(profile) if profile.parent() == Some(target()) => profile.into(),
+        _ => target().join("debug"),
+    }
 }
 
-/// The target directory.
-pub(crate) fn target() -> PathBuf {
-    directory().parent().map(Path::to_owned).unwrap_or_default()
+/// Cargo's target directory.
+pub fn target() -> &'static Path {
+    static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
+        let directory = env::var_os(TARGET).map_or_else(ask_for_target, PathBuf::from);
+        directory.canonicalize().unwrap_or(directory)
+    });
+    &DIRECTORY
+}
+
+fn ask_for_target() -> PathBuf {
+    #[derive(Deserialize)]
+    struct Metadata {
+        target_directory: PathBuf,
+    }
+
+    let metadata = succeeded(cargo().current_dir(source::root()).args(["metadata", "--no-deps", "--format-version=1"]));
+    let metadata: Metadata = serde_json::from_str(&metadata).unwrap_or_else(|error| panic!("cargo metadata: {error}"));
+    metadata.target_directory
 }
 
 /// Waits until no other thread or process prepares `directory`. The lock ends when the file is dropped.
@@ -106,6 +130,6 @@ fn build_in(directory: &Path, binaries: &[&str]) {
     if profile == "dev" {
         cargo.args(["--package", "lictor-features"]);
     }
-    cargo.args(["--profile", profile]).arg("--target-dir").arg(directory.parent().unwrap_or(directory));
+    cargo.args(["--profile", profile]).arg("--target-dir").arg(target());
     succeeded(&mut cargo);
 }

@@ -5,8 +5,8 @@ use std::{env, fs, path::PathBuf, process::Command};
 
 use crate::{binary, command::attempt, skips::skip};
 
-/// The commit of the previous release, 0.4.0. `.ci/allowed-skips` reads this line.
-pub const COMMIT: &str = "daafad2ec3ad680dabd01dca3331c570573d8a72";
+/// The commit of the previous release, 0.5.0. `.ci/allowed-skips` reads this line.
+pub const COMMIT: &str = "a3f08a564e2420ff2ec9b7e0b229685881d1d1ba";
 /// Environment variable with the path of a program to use instead.
 pub(crate) const OVERRIDE: &str = "LICTOR_FORMER";
 

@@ -1,7 +1,7 @@
 //! Prepares the system tests and the manual of the previous release, which `tests/run former` runs against the current programs.
 //!
-//! A test takes the programs that lie above its own. So the release's target directory gets its tests, and the current `lictor` and
-//! `lictor-sidecar`. It keeps its examples, as clients that were not upgraded.
+//! The release's target directory gets the current `lictor` and `lictor-sidecar`. It keeps its examples, as clients that were not
+//! upgraded. It also gets the tests, because those of 0.5.0 take the programs above their own folder `deps`.
 
 use std::{
     fs, io,
@@ -31,7 +31,8 @@ pub fn prepare() -> Result<PathBuf, String> {
     let arranged = arrange(&list, &programs).and_then(|list| fs::write(directory.join("tests.json"), list));
     arranged.map_err(|error| format!("{}: {error}", directory.display()))?;
 
-    attempt(Command::new(programs.join("prepare")).arg("programs").env(former::OVERRIDE, own_program))?;
+    let mut prepare = Command::new(programs.join("prepare"));
+    attempt(prepare.arg("programs").env(former::OVERRIDE, own_program).env(binary::TARGET, former::output()))?;
     Ok(directory)
 }
 

@@ -224,7 +224,7 @@ async fn writes_go_to_the_leader_and_are_seen_at_once() {
     let nobody = Credential::none();
     // The sidecar may be following the former leader.
     let replicate = async {
-        for next in 21.. {
+        for next in 21..u64::MAX {
             until("replicated", || leader.store.apply_to(Index(next)).is_some()).await;
         }
     };

@@ -38,7 +38,7 @@ use crate::endpoint::Endpoint;
 pub use crate::{endpoint::AddressError, transport_error::TransportError};
 
 /// Default timeout of a request. The slowest request is a graceful leave.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// Maximum size of a response body in bytes. A longer one is an error.
 const BODY_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Size of the chunks in which a file is sent, in bytes.

@@ -3,7 +3,7 @@
 //! Every replica follows Kubernetes. It takes the lock only with a current inventory, and gives it up if it loses the API server. So
 //! another replica takes over, or else `doctor` finds the lock free.
 
-use std::{collections::BTreeSet, convert::Infallible, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use lictor_base::text::beginning;
 use lictor_doctor::kubernetes::{MAX_PROBLEMS, SyncReport};
@@ -130,7 +130,7 @@ impl Replica<'_> {
     }
 
     /// Writes, also after failures of the catalog, until the lock or the API server is lost.
-    async fn hold(&mut self, session: &Session, cluster_id: &str) -> anyhow::Result<Infallible> {
+    async fn hold(&mut self, session: &Session, cluster_id: &str) -> anyhow::Result<!> {
         loop {
             let problem = match self.source.outage() {
                 Some(outage) if outage.since.elapsed() >= OUTAGE_LIMIT => {

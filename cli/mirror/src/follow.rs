@@ -8,7 +8,7 @@
 //! The lineages of the registries are read after the items and after each batch of writes ([`crate::memory::lineage`]). So the
 //! journal never describes a later state than its positions, and [`crate::memory::review`] can tell whether it still holds.
 
-use std::{collections::HashMap, convert::Infallible, mem, sync::Arc, time::Duration};
+use std::{collections::HashMap, mem, sync::Arc, time::Duration};
 
 use anyhow::bail;
 use lictor_base::backoff::Backoff;
@@ -121,7 +121,7 @@ impl<D: Domain> Follower<D> {
     ///
     /// # Errors
     /// [`Replaced`]. All other errors are reported, and the pass is repeated.
-    pub async fn run(mut self) -> anyhow::Result<Infallible> {
+    pub async fn run(mut self) -> anyhow::Result<!> {
         let mut indexes = Pair::default();
         let mut retry = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {

@@ -130,7 +130,7 @@ async fn put(to: &Registry, change: &Change<'_>, item: &Item) -> anyhow::Result<
     let fields = item.fields();
     let value = BASE64_STANDARD.decode(fields.get("Value").and_then(Value::as_str).unwrap_or_default())?;
     let index = change.present.map_or("0", |present| present.handle.as_str());
-    let flags = fields.get("Flags").map(Value::to_string).unwrap_or_default();
+    let flags = fields.get("Flags").map_or_default(Value::to_string);
 
     let query = path(change.name).pair("cas", index).pair("flags", &flags);
     Ok(to.put_bytes(query, value).await?.trim_ascii() == b"true")

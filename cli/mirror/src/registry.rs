@@ -153,7 +153,7 @@ impl Registry {
     pub async fn servers(&self) -> anyhow::Result<Servers> {
         let path = "/v1/operator/raft/configuration";
         let configuration: Option<Configuration> = self.read(Query::new(path)).await?;
-        let servers = configuration.map(|configuration| configuration.servers).unwrap_or_default();
+        let servers = configuration.map_or_default(|configuration| configuration.servers);
         if servers.is_empty() {
             bail!("{}: no servers at {}; is this the HTTP address of an agent?", self.side, self.agent.url(path));
         }

@@ -37,7 +37,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 struct Spawner<'a> {
     directory: &'a Directory,
     shared: Shared,
-    tasks: JoinSet<anyhow::Result<std::convert::Infallible>>,
+    tasks: JoinSet<anyhow::Result<!>>,
 }
 
 impl Visitor for Spawner<'_> {

@@ -93,7 +93,7 @@ fn script(shell: Shell, program: &str) -> Vec<u8> {
 }
 
 fn own_shell() -> anyhow::Result<Shell> {
-    let shell = env::var_os("SHELL").map(PathBuf::from).unwrap_or_default();
+    let shell = env::var_os("SHELL").map_or_default(PathBuf::from);
     match shell.file_name().and_then(|name| name.to_str()) {
         Some("bash") => Ok(Shell::Bash),
         Some("zsh") => Ok(Shell::Zsh),

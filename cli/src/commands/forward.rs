@@ -37,7 +37,7 @@ Examples:
 
 const MAX_CONNECTIONS: usize = 4096;
 /// The time for the proxy's response. It may try several instances.
-const RESPONSE_LIMIT: Duration = Duration::from_secs(60);
+const RESPONSE_LIMIT: Duration = Duration::from_mins(1);
 const MESSAGE_BYTES: usize = 64 << 10;
 
 /// Flags of `forward`.

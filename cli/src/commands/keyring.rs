@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn generated_key_is_valid() {
         let mut out = Vec::new();
-        generate(&mut out).unwrap();
+        assert_eq!(generate(&mut out).unwrap(), ExitCode::SUCCESS);
         let text = String::from_utf8(out).unwrap();
         assert!(GossipKey::parse(&text).is_ok() && text.ends_with('\n'));
     }

@@ -95,7 +95,8 @@ mod tests {
             quiet,
             paths: vec![file],
         };
-        run(flags, &mut out, &mut warnings).map_err(|error| format!("{error:#}"))?;
+        let code = run(flags, &mut out, &mut warnings).map_err(|error| format!("{error:#}"))?;
+        assert_eq!(code, ExitCode::SUCCESS);
         out.extend(warnings);
         Ok(String::from_utf8(out).unwrap())
     }

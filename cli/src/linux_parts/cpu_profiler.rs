@@ -107,7 +107,7 @@ fn source_locations(address: u64) -> Vec<SourceLocation> {
 
 fn source_location(symbol: &Symbol) -> Option<SourceLocation> {
     let name = symbol.name()?;
-    let file = symbol.filename().map(|file| file.to_string_lossy().into_owned()).unwrap_or_default();
+    let file = symbol.filename().map_or_default(|file| file.to_string_lossy().into_owned());
     Some(SourceLocation {
         // The alternate format omits the symbol's hash.
         function: format!("{name:#}"),

@@ -27,7 +27,7 @@ pub const CONNECTIONS_MAX: usize = 512;
 /// line gets an error response, and the connection is closed.
 pub const LINE_MAX_BYTES: usize = 8 * 1024;
 /// Timeout for receiving a line and sending its response. It also closes idle connections.
-pub const IDLE_LIMIT: Duration = Duration::from_secs(300);
+pub const IDLE_LIMIT: Duration = Duration::from_mins(5);
 
 /// The command line of the service.
 #[derive(clap::Args, Clone, Debug)]
@@ -127,7 +127,7 @@ async fn answer_line(stream: &mut BufReader<TcpStream>, line: &mut Vec<u8>, inst
     if (&mut *stream).take(most).read_until(b'\n', line).await? == 0 {
         return Ok(false);
     }
-    let text = line.strip_suffix(b"\n").map_or(&line[..], |text| text.strip_suffix(b"\r").unwrap_or(text));
+    let text = line.strip_suffix(b"\n").map_or(&line[..], |text| text.trim_suffix(b"\r"));
     if text.len() > LINE_MAX_BYTES {
         let refusal = format!("error: the line is longer than {LINE_MAX_BYTES} bytes\n");
         stream.get_mut().write_all(refusal.as_bytes()).await?;

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    convert::Infallible,
     net::Ipv6Addr,
     pin::Pin,
     task::{Context, Poll, ready},
@@ -65,7 +64,7 @@ fn next(mut tracker: ChangeTracker) -> BoxFuture<'static, (Option<Change<Instanc
 }
 
 impl Stream for Discover {
-    type Item = Result<Change<InstanceKey, Channel>, Infallible>;
+    type Item = Result<Change<InstanceKey, Channel>, !>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let (change, tracker) = ready!(self.next.as_mut().poll(context));

@@ -1,6 +1,6 @@
 //! Connects to an agent with TLS.
 //!
-//! It names its provider, `ring`, and so depends neither on the application's default provider nor on tonic's features.
+//! It names its provider, aws-lc-rs, and so depends neither on the application's default provider nor on tonic's features.
 
 use std::{
     fs, io,
@@ -13,6 +13,13 @@ use futures_util::{FutureExt, future::BoxFuture};
 use hyper_util::rt::TokioIo;
 use rustls::{
     ClientConfig, RootCertStore,
+    crypto::{
+        CryptoProvider,
+        aws_lc_rs::{
+            self,
+            kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768},
+        },
+    },
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
 };
 use tokio::net::TcpStream;
@@ -55,10 +62,12 @@ impl TlsSettings {
             (None, None) => None,
             _ => return Err(ConfigError::IncompleteClientCertificate),
         };
-        #[allow(deprecated, reason = "agents have only this provider, which lacks post-quantum algorithms")]
-        let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+        // As in agents. The default order costs a round trip with an agent that lacks the first group.
+        let kx_groups = vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1];
+        let provider = CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() };
+        let builder = ClientConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
+            .expect("the provider has the default versions")
             .with_root_certificates(self.roots()?);
         let Some((chain, path)) = identity else { return Ok(builder.with_no_client_auth()) };
 

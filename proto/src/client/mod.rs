@@ -215,7 +215,7 @@ impl Client {
 
     /// What arrives on the connection that streams at `server` use.
     pub fn progress(&self, server: &str) -> Arc<Progress> {
-        self.connection(server).map(|connection| connection.progress.clone()).unwrap_or_default()
+        self.connection(server).map_or_default(|connection| connection.progress.clone())
     }
 
     /// Closes the connections to all other servers, after their open calls.

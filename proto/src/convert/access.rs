@@ -97,7 +97,7 @@ impl From<&AccessToken> for internal::AccessToken {
             grants: Some((&token.grants).into()),
             local: token.is_local,
             auth_method: token.auth_method.to_string(),
-            invitee: token.invitee.as_ref().map(|invitee| invitee.node().map(ToString::to_string).unwrap_or_default()),
+            invitee: token.invitee.as_ref().map(|invitee| invitee.node().map_or_default(ToString::to_string)),
             expires_ms: token.expires.map(|time| time.0),
             created_ms: token.created.0,
             created_ns: token.beyond_ms.created_ns,

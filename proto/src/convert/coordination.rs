@@ -25,7 +25,7 @@ impl From<&KeyValue> for internal::KeyValue {
             key: row.key.to_string(),
             value: row.value.clone(),
             flags: row.flags,
-            session: row.session.map(encode_id).unwrap_or_default(),
+            session: row.session.map_or_default(encode_id),
             lock_index: row.lock_index,
             create_index: row.create_index.0,
             modify_index: row.modify_index.0,

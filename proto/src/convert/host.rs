@@ -67,8 +67,8 @@ impl From<&Host> for internal::Host {
         };
         Self {
             id: Some(id.into()),
-            node_id: node_id.map(encode_id).unwrap_or_default(),
-            invitation: invitation.map(encode_id).unwrap_or_default(),
+            node_id: node_id.map_or_default(encode_id),
+            invitation: invitation.map_or_default(encode_id),
             address: encode_address(*address),
             tokens: tokens.iter().map(Into::into).collect(),
             status: Some(status),
@@ -105,10 +105,10 @@ impl From<&HostClaim> for internal::HostClaim {
         let Applicant { name, node_id, address, token } = applicant;
         Self {
             name: name.to_string(),
-            node_id: node_id.map(encode_id).unwrap_or_default(),
+            node_id: node_id.map_or_default(encode_id),
             address: encode_address(*address),
-            token: token.map(encode_digest).unwrap_or_default(),
-            invitation: invitation.map(encode_id).unwrap_or_default(),
+            token: token.map_or_default(encode_digest),
+            invitation: invitation.map_or_default(encode_id),
             agent_token: Some(agent_token.into()),
             dns_token: dns_token.as_ref().map(Into::into),
         }

@@ -28,7 +28,7 @@ pub fn decode_epoch(number: u64) -> Option<EpochId> {
 
 /// The bytes of a cluster's ID in messages; empty for `None`.
 pub fn encode_cluster(cluster: Option<ClusterId>) -> Bytes {
-    cluster.map(|cluster| encode_id(cluster.0)).unwrap_or_default()
+    cluster.map_or_default(|cluster| encode_id(cluster.0))
 }
 
 /// Decodes the bytes from [`encode_cluster`].

@@ -63,7 +63,7 @@ impl From<&Node> for internal::Node {
     fn from(node: &Node) -> Self {
         Self {
             name: node.name.to_string(),
-            id: node.id.map(encode_id).unwrap_or_default(),
+            id: node.id.map_or_default(encode_id),
             address: node.address.to_string(),
             tagged_addresses: texts(&node.tagged_addresses),
             meta: texts(&node.meta),
@@ -220,7 +220,7 @@ impl TryFrom<internal::Service> for Service {
             weights: Weights { passing: weights.passing, warning: weights.warning },
             drain_weight: service.drain_weight,
             enable_tag_override: service.enable_tag_override,
-            mesh: service.mesh.map(|mesh| MeshFields::from(mesh).into()).unwrap_or_default(),
+            mesh: service.mesh.map_or_default(|mesh| MeshFields::from(mesh).into()),
             origin: origin(service.origin, "Service.origin")?,
             sent_empty: SentEmpty(service.sent_empty),
             create_index: Index(service.create_index),
@@ -370,7 +370,7 @@ impl TryFrom<internal::Check> for Check {
             kind: check.kind.into(),
             interval: check.interval.into(),
             timeout: check.timeout.into(),
-            definition: check.definition.map(|definition| CheckDefinition::from(definition).into()).unwrap_or_default(),
+            definition: check.definition.map_or_default(|definition| CheckDefinition::from(definition).into()),
             runs: check.runs.map(|definition| Box::new(definition.into())),
             origin: origin(check.origin, "Check.origin")?,
             since: Time(check.since_ms),

@@ -61,7 +61,7 @@ impl v1::Node {
         let texts = |(key, value): (&SmolStr, &SmolStr)| (key.to_string(), value.to_string());
         Self {
             name: node.name.to_string(),
-            id: node.id.map(|id| id.to_string()).unwrap_or_default(),
+            id: node.id.map_or_default(|id| id.to_string()),
             address: node.address.to_string(),
             tagged_addresses: node.tagged_addresses.iter().map(texts).collect(),
             meta: node.meta.iter().map(texts).collect(),
@@ -78,7 +78,7 @@ impl From<&KeyValue> for v1::KeyValue {
             key: row.key.to_string(),
             value: row.value.clone(),
             flags: row.flags,
-            session: row.session.map(|id| id.to_string()).unwrap_or_default(),
+            session: row.session.map_or_default(|id| id.to_string()),
             lock_index: row.lock_index,
             create_index: row.create_index.0,
             modify_index: row.modify_index.0,

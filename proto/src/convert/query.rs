@@ -22,7 +22,7 @@ impl From<&PreparedQuery> for internal::PreparedQuery {
         Self {
             id: encode_id(query.id),
             name: query.name.to_string(),
-            session: query.session.map(encode_id).unwrap_or_default(),
+            session: query.session.map_or_default(encode_id),
             template,
             token: query.token.0.to_string(),
             service: Some((&query.service).into()),

@@ -39,7 +39,7 @@ impl From<internal::Sender> for Sender {
 
 impl From<&Author> for internal::Author {
     fn from(Author { cause, token, sender }: &Author) -> Self {
-        Self { cause: *cause as u32, token: token.map(encode_id).unwrap_or_default(), sender: Some(sender.into()) }
+        Self { cause: *cause as u32, token: token.map_or_default(encode_id), sender: Some(sender.into()) }
     }
 }
 
@@ -51,7 +51,7 @@ impl TryFrom<internal::Author> for Author {
             // A sidecar of a later release may know more causes, and its writes must still be applied.
             cause: Cause::from_number(author.cause).unwrap_or(Cause::Request),
             token: decode_optional_id(&author.token, "Author.token")?,
-            sender: author.sender.map(Into::into).unwrap_or_default(),
+            sender: author.sender.map_or_default(Into::into),
         })
     }
 }
@@ -61,7 +61,7 @@ pub(super) fn encode_mark(mark: Mark) -> Option<internal::Mark> {
 }
 
 pub(super) fn decode_mark(mark: Option<internal::Mark>) -> Mark {
-    mark.map(|mark| Mark { index: Index(mark.index), time: Time(mark.time_ms) }).unwrap_or_default()
+    mark.map_or_default(|mark| Mark { index: Index(mark.index), time: Time(mark.time_ms) })
 }
 
 impl From<&Scope> for internal::Scope {
@@ -212,7 +212,7 @@ impl From<&Version> for internal::KeyVersion {
             Past::Row(row) => Some(internal::FormerKey {
                 value: row.value.clone(),
                 flags: row.flags,
-                session: row.session.map(encode_id).unwrap_or_default(),
+                session: row.session.map_or_default(encode_id),
                 lock_index: row.lock_index,
                 create_index: row.create_index.0,
                 modify_index: row.modify_index.0,

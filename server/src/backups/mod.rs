@@ -33,7 +33,7 @@ const MAX_SAVES: usize = 4;
 /// Number of pieces or parts prepared in advance.
 const READ_AHEAD: usize = 2;
 /// Timeout for the next piece of an upload, and for the first piece of a download.
-const PIECE_LIMIT: Duration = Duration::from_secs(60);
+const PIECE_LIMIT: Duration = Duration::from_mins(1);
 
 /// Saves and restores archives on a server.
 pub struct ArchiveService {
@@ -116,7 +116,7 @@ impl ArchiveService {
     }
 
     fn manifest(&self) -> Manifest {
-        let servers = self.consensus.report(true).map(|report| report.servers).unwrap_or_default();
+        let servers = self.consensus.report(true).map_or_default(|report| report.servers);
         let servers = servers.into_iter().map(|server| Server {
             suffrage: u32::from(!server.voter),
             id: server.node_id.to_string(),

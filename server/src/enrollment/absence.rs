@@ -16,7 +16,7 @@ use lictor_registry::{
 use crate::raft::{ProposeError, RaftNode};
 
 /// The time between two sweeps. A short limit shortens it.
-const PAUSE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_mins(1);
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// A leader acts only on an absence in this many sweeps in a row. So a reboot causes no write, and hosts have time to
 /// return after a restore or an outage of the whole cluster.

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use aws_lc_rs::{digest, hkdf};
 use bytes::Bytes;
 use lictor_base::text::hex;
 use lictor_net::tls;
@@ -19,14 +20,13 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PKCS_ECDSA_P256_SHA256, PublicKeyData, SanType, SerialNumber, SignatureAlgorithm, date_time_ymd,
 };
-use ring::{digest, hkdf};
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use time::OffsetDateTime;
 
 /// How long a certificate is valid. A sidecar renews it after half of this time.
-pub const LIFETIME: Duration = Duration::from_secs(72 * 3600);
+pub const LIFETIME: Duration = Duration::from_hours(72);
 /// Tolerates clocks that are behind that of the server.
-const CLOCK_SKEW: Duration = Duration::from_secs(60);
+const CLOCK_SKEW: Duration = Duration::from_mins(1);
 /// Separates this use of the secret from any other.
 const PURPOSE: &[u8] = b"lictor: CA of sidecars' certificates, Ed25519";
 /// The encoding of an Ed25519 private key without its last 32 bytes, the key itself (RFC 8410, section 7).
@@ -194,10 +194,7 @@ impl PublicKeyData for PublicKey {
 
 #[cfg(test)]
 mod tests {
-    use ring::{
-        rand::SystemRandom,
-        signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _},
-    };
+    use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _};
     use webpki::EndEntityCert;
 
     use super::*;
@@ -207,9 +204,7 @@ mod tests {
     }
 
     fn request(dns_names: &[&str]) -> CertificateRequest {
-        let random = SystemRandom::new();
-        let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random).unwrap();
-        let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, key.as_ref(), &random).unwrap();
+        let key = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).unwrap();
         let dns_names = dns_names.iter().map(|name| (*name).into()).collect();
         let public_key = key.public_key().as_ref().to_vec();
         CertificateRequest { node: "Host-A".into(), public_key, dns_names, ip_addresses: vec![[10, 0, 0, 7].into()] }

@@ -156,7 +156,7 @@ impl EnrollmentService {
     /// The fingerprint of the current CA; empty until there is one.
     pub fn fingerprint(&self) -> Bytes {
         let current = self.current.borrow();
-        current.as_ref().map(|authority| authority.fingerprint()).unwrap_or_default()
+        current.as_ref().map_or_default(|authority| authority.fingerprint())
     }
 
     /// Issues a certificate, and settings if there is an introduction or an invitation.

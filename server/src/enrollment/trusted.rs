@@ -6,7 +6,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::time::Instant;
 
 /// How long a replaced CA is accepted. Connected sidecars renew their certificates within seconds.
-const GRACE: Duration = Duration::from_secs(300);
+const GRACE: Duration = Duration::from_mins(5);
 /// The most former CAs.
 const MAX_FORMER: usize = 4;
 

@@ -90,7 +90,7 @@ impl EncodedPartCache {
         }
         // Not under the lock, because a large service would delay all streams.
         let part: EncodedPart =
-            state.part(&key.topic, since).map(|part| encode_part(&part.for_host(node))).unwrap_or_default().into();
+            state.part(&key.topic, since).map_or_default(|part| encode_part(&part.for_host(node))).into();
         self.recent().insert(key, &part);
         part
     }

@@ -41,10 +41,7 @@ impl EncodedState {
 
     /// The records that only the host of `node` gets, after the others.
     pub fn private_pieces(&self, node: &Key) -> Vec<Vec<Bytes>> {
-        self.private_checks
-            .get(node)
-            .map(|checks| encode(checks.iter().cloned().map(Record::Check)))
-            .unwrap_or_default()
+        self.private_checks.get(node).map_or_default(|checks| encode(checks.iter().cloned().map(Record::Check)))
     }
 }
 

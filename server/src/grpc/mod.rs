@@ -465,7 +465,7 @@ impl Inner {
             cluster: encode_cluster(self.cluster.get()),
             level: state.level().0,
             resumption: resumption.into(),
-            sidecar_authority: self.enrollment.as_ref().map(|service| service.fingerprint()).unwrap_or_default(),
+            sidecar_authority: self.enrollment.as_ref().map_or_default(|service| service.fingerprint()),
             server_authorities: self.enrollment.as_ref().map_or(0, |service| service.server_authorities_fingerprint()),
         }
     }

@@ -12,7 +12,6 @@
 //! Handlers find the [`Peer`] in their request. Permissions to read or write particular data are checked in `access`.
 
 use std::{
-    convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -141,21 +140,21 @@ where
     S: Service<
             http::Request<B>,
             Response = http::Response<tonic::body::Body>,
-            Error = Infallible,
-            Future = BoxFuture<http::Response<tonic::body::Body>, Infallible>,
+            Error = !,
+            Future = BoxFuture<http::Response<tonic::body::Body>, !>,
         >,
 {
     type Response = S::Response;
-    type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Infallible>;
+    type Error = !;
+    type Future = BoxFuture<Self::Response, !>;
 
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.service.poll_ready(cx)
     }
 
     fn call(&mut self, mut request: http::Request<B>) -> Self::Future {
         if let Some(policy) = &self.policy {
-            let peer = request.extensions().get::<ConnectInfo>().map(|info| info.seen.peer()).unwrap_or_default();
+            let peer = request.extensions().get::<ConnectInfo>().map_or_default(|info| info.seen.peer());
             if let Err(status) = policy.check(request.uri().path(), &peer) {
                 return Box::pin(async move { Ok(status.into_http()) });
             }

@@ -2,7 +2,6 @@
 //! have passed to this server, and they would write to the wrong registry or take its indexes for their own.
 
 use std::{
-    convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -32,7 +31,7 @@ impl<S> SameLineage<S> {
     fn check<B>(&self, request: &http::Request<B>) -> Result<(), Status> {
         if let Err(other) = self.inner.cluster.check(origin::cluster(request.headers())) {
             let peer = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote);
-            refusals::report(Protocol::Rpc, peer.map(|peer| peer.ip().to_string()).unwrap_or_default(), other);
+            refusals::report(Protocol::Rpc, peer.map_or_default(|peer| peer.ip().to_string()), other);
             return Err(Status::new(OTHER_CLUSTER, other.to_string()));
         }
         // It has no data, and tells a sidecar that servers with another lineage have a leader.
@@ -72,15 +71,15 @@ where
     S: Service<
             http::Request<B>,
             Response = http::Response<tonic::body::Body>,
-            Error = Infallible,
-            Future = BoxFuture<http::Response<tonic::body::Body>, Infallible>,
+            Error = !,
+            Future = BoxFuture<http::Response<tonic::body::Body>, !>,
         >,
 {
     type Response = S::Response;
-    type Error = Infallible;
+    type Error = !;
     type Future = S::Future;
 
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), !>> {
         self.service.poll_ready(context)
     }
 

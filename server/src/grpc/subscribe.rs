@@ -148,7 +148,7 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    async fn run(mut self) -> Result<std::convert::Infallible, StreamEnd> {
+    async fn run(mut self) -> Result<!, StreamEnd> {
         let mut has_changes = false;
         loop {
             self.send_changes(mem::take(&mut has_changes)).await?;
@@ -263,7 +263,7 @@ impl Subscriber {
         state: &State,
         mut changed: BTreeSet<Topic>,
     ) -> Result<bool, StreamEnd> {
-        let common = self.common_part(state).map(|part| encode_part(&part)).unwrap_or_default();
+        let common = self.common_part(state).map_or_default(|part| encode_part(&part));
         let mut has_parts = !common.is_empty();
         self.add_part(event, &common).await?;
 

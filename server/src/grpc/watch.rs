@@ -52,7 +52,7 @@ pub const STALL_LIMIT: Duration = Duration::from_secs(20);
 /// The length of the queue for heartbeats and whole states.
 const QUEUED_MESSAGES: usize = 2;
 /// A whole state that takes longer goes on, but no longer keeps other streams waiting.
-const INIT_TURN: Duration = Duration::from_secs(120);
+const INIT_TURN: Duration = Duration::from_mins(2);
 
 /// The time of the heartbeat after the current one.
 pub(super) fn next_heartbeat(interval: Duration) -> Instant {
@@ -247,7 +247,7 @@ struct HeartbeatTask {
 }
 
 impl HeartbeatTask {
-    async fn run(mut self) -> Result<std::convert::Infallible, StreamEnd> {
+    async fn run(mut self) -> Result<!, StreamEnd> {
         loop {
             self.send_heartbeat_if_due().await?;
             match timeout_at(self.heartbeat_at, self.init_requests.recv()).await {

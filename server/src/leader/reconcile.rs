@@ -34,7 +34,7 @@ use uuid::Uuid;
 /// How long the leader waits for a node that is in the catalog but not in the pool.
 const DISCOVERY_GRACE: Duration = Duration::from_secs(15);
 /// The same in a cluster that has replaced the expected one. Its hosts first need new certificates, and ask for them every 30 seconds.
-const SUCCESSION_GRACE: Duration = Duration::from_secs(60);
+const SUCCESSION_GRACE: Duration = Duration::from_mins(1);
 
 /// The rows of a renamed node that one command moves. The size of a command is limited to 8
 /// MiB, and few nodes have this many rows.

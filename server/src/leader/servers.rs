@@ -21,7 +21,7 @@ const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
 /// How long a server must have been gone before it is removed, if its removal does not improve
 /// fault tolerance. Long enough for a host to restart, because its vote is still useful.
-const DEAD_AFTER: Duration = Duration::from_secs(10 * 60);
+const DEAD_AFTER: Duration = Duration::from_mins(10);
 
 /// Why a change is rejected before Raft receives it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -17,7 +17,7 @@ use crate::{backups::ArchiveService, consensus::Consensus, raft::Initiator};
 /// The time between two checks of the servers' levels.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The longest time after a failed attempt, which may have written an archive.
-const MAX_PAUSE: Duration = Duration::from_secs(60);
+const MAX_PAUSE: Duration = Duration::from_mins(1);
 
 /// Finishes upgrades, one attempt at a time.
 pub struct Upgrades {

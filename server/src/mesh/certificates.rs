@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::digest;
 use lictor_base::{
     text::hex,
     time::{Time, moment},
@@ -16,7 +17,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose,
     SanType, SerialNumber,
 };
-use ring::digest;
 use smol_str::SmolStr;
 use time::OffsetDateTime;
 
@@ -29,7 +29,7 @@ use crate::enrollment::authority::PublicKey;
 /// Tolerates clocks that are behind that of the server, in milliseconds.
 const CLOCK_SKEW_MS: u64 = 60_000;
 /// How long peers that know only the former root accept new leaves.
-const CROSS_SIGNATURE_LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
+const CROSS_SIGNATURE_LIFE: Duration = Duration::from_hours(7 * 24);
 /// A peer that has missed more rotations refuses new leaves. TLS libraries limit the length of a chain.
 const MAX_CROSS_SIGNATURES: usize = 3;
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// After its snapshot, a server that confirms no further entry for this long no longer holds the log.
-const STALL_LIMIT: Duration = Duration::from_secs(60);
+const STALL_LIMIT: Duration = Duration::from_mins(1);
 
 /// The servers that are catching up.
 #[derive(Default)]

@@ -20,7 +20,7 @@ use tokio::{
 use super::{RaftSettings, data_dir::LevelFile, environment, format::LevelClaim};
 
 /// How long the claim of a silent peer is kept.
-const RETENTION: Duration = Duration::from_secs(3600);
+const RETENTION: Duration = Duration::from_hours(1);
 /// How long a heartbeat waits for the level's file, so that on a sound disk its response already has the new level.
 const QUICK_STORE: Duration = Duration::from_millis(50);
 

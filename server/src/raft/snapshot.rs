@@ -74,7 +74,7 @@ impl From<FrameError> for SnapshotError {
 
 /// Writes the beginning of a snapshot. The records follow.
 pub(super) fn begin<W: Write>(output: W, meta: &SnapshotMeta) -> io::Result<FrameWriter<W>> {
-    let header = postcard::to_stdvec(&format::SnapshotMeta::from(meta)).map_err(io::Error::other)?;
+    let header = postcard::to_vec(&format::SnapshotMeta::from(meta)).map_err(io::Error::other)?;
     FrameWriter::begin(output, FORMAT, &header)
 }
 

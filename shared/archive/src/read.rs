@@ -2,6 +2,7 @@
 
 use std::io::{self, BufReader, Read};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use flate2::bufread::GzDecoder;
 use lictor_base::text::hex;
 use lictor_proto::frames::Frames;
@@ -9,7 +10,6 @@ use lictor_registry::{
     model::Index,
     state::{MAX_SAVED_INDEX, Record},
 };
-use ring::digest::{Context, SHA256};
 
 use super::{
     ArchiveError, Entry, FORMAT, FORMAT_NAME, FORMAT_VERSION, META, Manifest, STATE, SUMS, consul, kind, tar_stream,

@@ -3,11 +3,11 @@
 
 use std::io::{self, Write};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use flate2::{Compression, write::GzEncoder};
 use lictor_base::{text::hex, time::Time};
 use lictor_proto::frames;
 use lictor_registry::state::StateWithKeys;
-use ring::digest::{Context, SHA256};
 
 use super::{FORMAT, FORMAT_NAME, FORMAT_VERSION, META, Manifest, STATE, SUMS, consul, tar_stream};
 

@@ -33,7 +33,7 @@ async fn watch(backend: Arc<dyn Backend>) {
         if contact.known_leader {
             let since = lost_at.take();
             if is_reported {
-                let without_leader = since.map(|since| since.elapsed()).unwrap_or_default();
+                let without_leader = since.map_or_default(|since| since.elapsed());
                 tracing::info!(?without_leader, "a leader is known again");
             }
         } else {

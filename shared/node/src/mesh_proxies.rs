@@ -3,7 +3,7 @@
 //! A proxy calls the HTTP interface within this process, with the present token of its registration. So it has no right that
 //! `lictor connect proxy` would lack.
 
-use std::{collections::BTreeMap, convert::Infallible, io, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -53,7 +53,7 @@ pub(crate) fn start(names: &[SmolStr], http: &Arc<Context>, notices: &Notices, t
         proxies.running.clear();
         proxies.engine.shutdown().await;
         drop(proxies);
-        Ok::<(), Infallible>(())
+        Ok::<(), !>(())
     });
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Keeps a small file up to date for the next start of this node. A failed write does not stop the node.
 
-use std::{convert::Infallible, io, path::PathBuf, time::Duration};
+use std::{io, path::PathBuf, time::Duration};
 
 use futures_util::future::OptionFuture;
 use lictor_base::tasks::Tasks;
@@ -40,7 +40,7 @@ impl<T: Send + Sync + 'static> NoteFile<T> {
                     }
                 }
                 if is_last {
-                    return Ok::<_, Infallible>(());
+                    return Ok::<_, !>(());
                 }
 
                 tokio::select! {

@@ -17,7 +17,7 @@ use super::{
 };
 
 /// Interval between full comparisons of the agent's services with the registry, if there is no other reason for one.
-const SYNC_INTERVAL: Duration = Duration::from_secs(60);
+const SYNC_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Fails if the settings ask for something that this program cannot do.
 pub(super) fn check_supported(config: &Config) -> Result<(), RoleError> {

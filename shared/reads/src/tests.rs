@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use crate::{Caller, Follower, Missing, Mode, Pace, Question, Reads, Resolution, Settings};
 
-const MAX_STALE: Duration = Duration::from_secs(3600);
+const MAX_STALE: Duration = Duration::from_hours(1);
 const WEB: &str = r#"[{"Node": {"Node": "n"}, "Service": {"ID": "web", "Service": "web"}}]"#;
 
 /// Returns these statuses and indexes in turn, each with an empty list.

@@ -34,7 +34,7 @@ pub(super) fn record_members(enrolled: &mut Enrolled, pool: &Pool, datacenter: &
 /// Replaces as few as possible, because each change is written to the disk.
 fn neighbors(known: &[SocketAddr], alive: &[SocketAddr]) -> Vec<SocketAddr> {
     let (kept, gone): (Vec<_>, Vec<_>) = known.iter().partition(|address| alive.contains(address));
-    let new = alive.iter().filter(|address| !known.contains(address)).choose_multiple(&mut rand::rng(), NEIGHBORS);
+    let new = alive.iter().filter(|address| !known.contains(address)).sample(&mut rand::rng(), NEIGHBORS);
     let mut chosen: Vec<_> = kept.into_iter().chain(new).chain(gone).take(NEIGHBORS).copied().collect();
     chosen.sort();
     chosen

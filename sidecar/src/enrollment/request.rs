@@ -2,6 +2,10 @@
 
 use std::{fmt::Display, net::SocketAddr, time::Duration};
 
+use aws_lc_rs::{
+    rand::SystemRandom,
+    signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair},
+};
 use lictor_acl::{AuthoritiesProof, Credential, invitation::Invitation};
 use lictor_backend::forward::{AskError, DenialCause};
 use lictor_base::text_file;
@@ -12,10 +16,6 @@ use lictor_proto::{
     internal::{self, EnrollRequest, NodeSettings, ProveAuthoritiesRequest, enroll_reply::Reply},
 };
 use lictor_registry::model::SecretDigest;
-use ring::{
-    rand::SystemRandom,
-    signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair},
-};
 use rustls_pki_types::CertificateDer;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -28,7 +28,7 @@ use super::{
 /// Time limit for the response of a server. It may have to ask the issuer of introductions.
 pub const RESPONSE_LIMIT: Duration = Duration::from_secs(10);
 /// A larger difference from the server's clock is logged.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
+const CLOCK_TOLERANCE: Duration = Duration::from_mins(1);
 
 /// Why no certificate was issued.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -85,7 +85,8 @@ impl Requester<'_> {
     /// The CAs of the first server that proves that it has this token. The server is not verified, and learns no secret.
     pub async fn proven_authorities(&self, token: &Credential) -> Option<Vec<CertificateDer<'static>>> {
         let client = Client::secured(Tls::open(&self.config.tls).ok()?, &self.config.datacenter);
-        let nonce = ring::rand::generate::<[u8; AuthoritiesProof::NONCE_BYTES]>(&SystemRandom::new()).ok()?.expose();
+        let nonce =
+            aws_lc_rs::rand::generate::<[u8; AuthoritiesProof::NONCE_BYTES]>(&SystemRandom::new()).ok()?.expose();
         let token_digest = SecretDigest::of(token.expose()).0.to_vec().into();
         let request = ProveAuthoritiesRequest { token_digest, nonce: nonce.to_vec().into() };
 
@@ -111,12 +112,12 @@ impl Requester<'_> {
         let (key, public_key) = new_key()?;
         let message = EnrollRequest {
             node: config.node_name.clone(),
-            node_id: self.node_id.map(|id| id.as_bytes().to_vec()).unwrap_or_default().into(),
+            node_id: self.node_id.map_or_default(|id| id.as_bytes().to_vec()).into(),
             public_key: public_key.into(),
             dns_names: requested.dns_names.clone(),
             ip_addresses: requested.ip_addresses.iter().map(ToString::to_string).collect(),
             introduction,
-            invitation: invitation.map(|own| own.secret.expose().to_owned()).unwrap_or_default(),
+            invitation: invitation.map_or_default(|own| own.secret.expose().to_owned()),
         };
 
         let tls = Tls::open_issued(&config.tls, certificates).map_err(RequestError::failed)?;
@@ -243,11 +244,9 @@ fn read_introduction(token: &IntroToken) -> Result<String, RequestError> {
 
 /// Creates a private key (PKCS #8) and its public key, a point on P-256.
 fn new_key() -> Result<(Vec<u8>, Vec<u8>), RequestError> {
-    let random = SystemRandom::new();
-    let algorithm = &ECDSA_P256_SHA256_ASN1_SIGNING;
-    let key = EcdsaKeyPair::generate_pkcs8(algorithm, &random)
-        .map_err(|_| RequestError::failed("cannot create a key: no random numbers"))?;
-    let pair = EcdsaKeyPair::from_pkcs8(algorithm, key.as_ref(), &random).map_err(RequestError::failed)?;
+    let failed = |_| RequestError::failed("cannot create a key");
+    let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING).map_err(failed)?;
+    let key = pair.to_pkcs8v1().map_err(failed)?;
     Ok((key.as_ref().to_vec(), pair.public_key().as_ref().to_vec()))
 }
 

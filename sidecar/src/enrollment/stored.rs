@@ -9,11 +9,11 @@ use std::{
     path::Path,
 };
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lictor_acl::{Credential, Membership, invitation::Invitation};
 use lictor_net::tls::{Issued, OwnCertificate};
 use lictor_sys::{durable_files, timed_files};
-use ring::digest::{SHA256, digest};
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use serde_json::Value;

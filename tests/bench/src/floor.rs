@@ -5,7 +5,6 @@
 //! separate process of this program, so that its CPU time is measured separately.
 
 use std::{
-    convert::Infallible,
     env, io,
     net::{TcpStream, UdpSocket},
     path::Path,
@@ -130,7 +129,7 @@ async fn http(port: u16, bytes: usize) -> io::Result<()> {
         tokio::spawn(async move {
             let service = service_fn(move |_| {
                 let answer = answer(body.clone());
-                async move { Ok::<_, Infallible>(answer) }
+                async move { Ok::<_, !>(answer) }
             });
             // A client that disconnects is not an error.
             let connection = http1::Builder::new()

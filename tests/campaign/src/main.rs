@@ -99,7 +99,7 @@ struct Options {
     #[arg(long, default_value_t = 10, value_name = "MINUTES")]
     shrink: u32,
     /// Directory for the logs and schedules of failed runs
-    #[arg(long, default_value_os_t = binary::directory().with_file_name("tmp").join("campaign"))]
+    #[arg(long, default_value_os_t = binary::target().join("tmp/campaign"))]
     output: PathBuf,
 }
 

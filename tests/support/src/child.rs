@@ -3,11 +3,12 @@
 use std::{env, ffi::OsStr, process::Command};
 
 /// The variables that a child inherits: where programs and files are, and whether a panic prints its stack.
-const INHERITED: [&str; 10] = [
+const INHERITED: [&str; 11] = [
     "CARGO_HOME",
     "DOCKER_HOST",
     "HOME",
     "LD_LIBRARY_PATH",
+    "LICTOR_TARGET_DIR",
     "LLVM_PROFILE_FILE",
     "PATH",
     "RUSTUP_HOME",

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::signature::Ed25519KeyPair;
 use lictor_tests::{agent::Agent, cluster::Cluster, http::Answer, mocks::web::Web, wait};
-use ring::signature::Ed25519KeyPair;
 use serde_json::{Value, json};
 
 use super::jwt::{jwt, jwt_with, key, key_set, pem};

@@ -113,9 +113,11 @@ fn the_tag_follows_the_body_and_all_instances_stay_healthy() {
 }
 
 #[test]
-fn servers_of_the_previous_release_get_the_tag_of_a_file_and_requests_are_refused() {
+fn a_cluster_at_level_4_gets_the_tag_of_a_file_and_requests_are_refused() {
     let Some(former) = former::find() else { return };
-    let mut cluster = Cluster::init_with(&former, 1, 1, |agent| agent.of_program(&former).with_config_directory());
+    let mut cluster = Cluster::init_with(&former, 1, 1, |agent| {
+        agent.of_program(&former).argument("-hcl=upgrade { hold = true }").with_config_directory()
+    });
     upgrade(&mut cluster.sidecars[0]);
     cluster.settle();
     let (address, is_primary) = database();
@@ -133,6 +135,7 @@ fn servers_of_the_previous_release_get_the_tag_of_a_file_and_requests_are_refuse
 
     upgrade(&mut cluster.servers[0]);
     cluster.settle();
+    cluster.servers[0].http().require("POST", "/v1/lictor/upgrade/finish", b"").unwrap();
     is_primary.store(false, SeqCst);
     wait_for(&cluster.servers[0], "/v1/health/checks/db", r#""Tagging":{"Tag":"primary","Result":"critical"}"#);
     has_in_dns(&cluster.servers[0], "primary.db", 0).unwrap();

@@ -2,7 +2,7 @@
 
 use std::{fmt::Debug, fs, time::Duration};
 
-use lictor_client::{Config, Endpoints, KeyChange, KeySnapshot, Keys, Service, State, WatchedKeys};
+use lictor_client::{Config, Endpoints, KeyChange, KeySnapshot, Keys, Service, WatchedKeys};
 use lictor_tests::{agent::Agent, cluster::Cluster, former, wait};
 use rustix::process::Signal;
 use serde_json::json;
@@ -158,7 +158,7 @@ fn endpoints_follow_another_datacenter_and_a_query() {
 }
 
 #[test]
-fn an_older_agent_gives_a_reason_and_no_local_instances_until_its_upgrade() {
+fn watches_continue_through_the_upgrade_of_their_agent() {
     let Some(former) = former::find() else { return };
     let mut server = Agent::server("server", 1).of_program(&former).started();
     let runtime = Runtime::new().unwrap();
@@ -169,18 +169,16 @@ fn an_older_agent_gives_a_reason_and_no_local_instances_until_its_upgrade() {
 
     let agent = client(&server);
     wait_for_instances(&agent.watch(Service::named("web").in_datacenter("dc1")), &["near"]);
-    let remote = agent.watch(Service::named("web").in_datacenter("dc2"));
     let queried = agent.watch(Service::from_query("web"));
-    for (watch, reason) in [(&remote, "another datacenter (upgrade it"), (&queried, "a prepared query (upgrade it")] {
-        let refused = until(watch, |current| has_trouble(current.trouble.as_ref(), reason));
-        assert_eq!((refused.state, refused.instances.len()), (State::NotKnown, 0));
-    }
+    wait_for_instances(&queried, &["near"]);
     let keys = agent.watch_keys(Keys::with_prefix("app/"));
-    assert!(until(&keys, |current| has_trouble(current.trouble.as_ref(), "keys (upgrade it")).snapshot.is_none());
+    snapshot_with(&keys, 0);
 
     server.kill();
     server.upgrade();
     server.start();
-    wait_for_instances(&queried, &["near"]);
-    snapshot_with(&keys, 0);
+    server.http().put("/v1/kv/app/a", &json!(1)).unwrap();
+    register(&server, "next");
+    wait_for_instances(&queried, &["near", "next"]);
+    snapshot_with(&keys, 1);
 }

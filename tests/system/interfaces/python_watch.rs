@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use lictor_tests::{agent::Agent, child, cluster::Cluster, former, process::Process, python, tier, wait};
+use lictor_tests::{agent::Agent, child, cluster::Cluster, process::Process, python, tier, wait};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -111,26 +111,6 @@ fn the_python_example_follows_another_datacenter_and_a_query() {
     queried.expect("@ dc2");
     queried.expect(&far);
     assert!(!remote.process.output().contains("/near"), "{}", remote.process.output());
-}
-
-#[tier(programs)]
-#[test]
-fn the_python_example_names_what_an_older_agent_lacks() {
-    let Some(former) = former::find() else { return };
-    let agent = Agent::dev("older").of_program(&former).started();
-    register(&agent, "near", 81);
-    Watch::start("local", &agent, &["hello"]).expect("= AVAILABLE");
-
-    for (name, arguments, reason) in [
-        ("keys", &["--prefix="][..], "the agent cannot watch keys (upgrade it"),
-        ("query", &["--query=hello"], "the agent cannot watch a prepared query (upgrade it"),
-        ("remote", &["hello", "--datacenter=dc2"], r#"this agent serves "dc1", not "dc2""#),
-    ] {
-        let mut process = Watch::start(name, &agent, arguments).process;
-        assert_eq!(process.wait(SEEN_LIMIT).code(), Some(1), "{name}");
-        assert!(process.log().contains(reason) && !process.log().contains("Traceback"), "{}", process.log());
-        assert_eq!(process.output(), "", "{name}");
-    }
 }
 
 fn register(agent: &Agent, id: &str, port: u16) {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use lictor_tests::{binary, child, process::Process, python, tier};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use rustix::process::Signal;
 
 use super::{

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, thread};
 
 use lictor_tests::{agent::texts, cluster::Cluster, wait};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 
 use super::{LIMIT, authorized, cluster, intend, token, token_of_rules, wait_for_decision, with_token};

@@ -59,7 +59,7 @@ fn faults_of_sidecars_reach_the_leader() {
         ("warning settings odd", "dns_config.only_passing = false (true)"),
         ("warning clock odd", " s ahead"),
         ("warning silent tokenless", ""),
-        ("warning versions old", "(0.4.0)"),
+        ("warning versions old", "(0.5.0)"),
     ];
     doctor::wait_for(&server, &expected);
 

@@ -94,7 +94,7 @@ fn drains_hold_during_an_upgrade() {
     );
     wait_for_ports(&new, "web", &[1]);
     wait_for_output(&new, "", "drain -service=web -force -reason=test", &["no traffic"]);
-    wait_for_output(&old, "", "operator upgrade status", &["0.5.0"]);
+    wait_for_output(&old, "", "operator upgrade status", &["0.6.0"]);
     crate::servers::upgrade::upgrade(&mut server);
     wait_for_ports(&old, "web", &[]);
     put(&old, "/v1/agent/check/warn/service:web", &Value::Null);

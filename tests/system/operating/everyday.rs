@@ -297,15 +297,6 @@ fn a_service_whose_name_fits_in_no_path_is_drained_and_removed() {
 }
 
 #[test]
-fn an_agent_that_cannot_drain_such_a_name_drains_no_part_of_the_host() {
-    let Some(former) = former::find() else { return };
-    let cluster = Cluster::init_with(&former, 1, 0, |agent| agent.of_program(&former));
-    register_all(&cluster, &[("a", "api", ""), ("a", "web/../db", ""), ("b", "db", "")]);
-    expect(&cluster, "drain -node=a -reason=kernel -force", 1, r#"the name "web/../db" cannot be part of a URL"#);
-    expect(&cluster, "drain -list", 0, "There are no drains");
-}
-
-#[test]
 fn keys_with_odd_names_are_exported_deleted_and_imported_exactly() {
     let cluster = Cluster::init(1, 0);
     let http = cluster.servers[0].http();

@@ -5,7 +5,7 @@ use std::{
     env,
 };
 
-use lictor_tests::{binary, source, tier};
+use lictor_tests::{binary, tier};
 use serde_json::{Value, json};
 
 fn cargo(arguments: &[&str]) -> String {
@@ -150,12 +150,12 @@ fn the_demo_and_the_tests_of_each_crate_share_the_build_of_the_workspace() {
 
 #[tier(quick)]
 #[test]
-fn aws_lc_is_nowhere() {
-    // The file has the crates of all platforms, also those that were never downloaded.
-    let lock = std::fs::read_to_string(source::root().join("Cargo.lock")).unwrap();
-    assert!(lock.contains("name = \"ring\""));
-    let found: Vec<&str> = lock.lines().filter(|line| line.starts_with("name = \"aws-lc")).collect();
-    assert!(found.is_empty(), "two TLS providers panic at the first handshake; use ring alone: {found:?}");
+fn one_library_has_all_cryptography() {
+    let linked = tree("lictor");
+    assert!(linked.contains("aws-lc-rs"));
+    for other in ["ring", "openssl-sys", "sha2", "hmac", "aes-gcm", "rsa", "p256"] {
+        assert!(!linked.contains(other), "use aws-lc-rs alone: see `cargo tree -p lictor -i {other}`");
+    }
 }
 
 /// Whether a licence expression (SPDX; a slash is the old form of OR) permits a choice of only allowed licences.

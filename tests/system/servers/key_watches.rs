@@ -9,7 +9,7 @@ use lictor_proto::v1::{
 use lictor_tests::{agent::Agent, cluster::Cluster, former, wait};
 use serde_json::json;
 use tokio::{runtime::Runtime, time::timeout};
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -79,16 +79,12 @@ fn a_watch_continues_through_the_loss_of_the_leader_and_reports_the_loss_of_all_
 }
 
 #[test]
-fn a_server_of_the_previous_release_is_named_as_the_reason() {
+fn keys_are_watched_before_and_after_the_upgrade_of_the_server() {
     let Some(former) = former::find() else { return };
     let mut server = Agent::server("server", 1).of_program(&former).started();
     let sidecar = Agent::sidecar("host").joining([&server.ports]).started();
     server.http().put("/v1/kv/app/a", &json!(1)).unwrap();
-    let refusal = Watch::start(&sidecar).next_set().unwrap_err();
-    assert!(
-        refusal.code() == Code::FailedPrecondition && refusal.message().contains("upgrade all servers"),
-        "{refusal}"
-    );
+    assert_eq!(Watch::start(&sidecar).next_set().unwrap(), ("whole", 1, 0));
 
     server.kill();
     server.upgrade();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, command::succeeded, former, wait};
+use lictor_tests::{agent::Agent, binary, child, cluster::Cluster, command::succeeded, wait};
 use rustix::process::Signal;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -90,12 +90,4 @@ fn the_gate_stops_a_rollout_that_cuts_a_host_off() {
             wait::ensure(found.starts_with(expected), || found)
         });
     }
-}
-
-#[test]
-fn the_gate_is_not_passed_by_a_release_that_ignores_it() {
-    let Some(former) = former::find() else { return };
-    let agent = Agent::dev("former").of_program(&former).started();
-    let found = ready_with(&agent, &["-synced", "-wait=30s"]);
-    assert!(found.starts_with("1 ") && found.contains("ignores -synced"), "{found}");
 }

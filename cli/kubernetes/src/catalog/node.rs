@@ -20,7 +20,7 @@ use crate::{
 
 /// The UID of the namespace `kube-system`. It tells two clusters apart that were given the same name.
 const CLUSTER_ID_META: &str = "external-k8s-cluster-id";
-const LIST_LIMIT: Duration = Duration::from_secs(60);
+const LIST_LIMIT: Duration = Duration::from_mins(1);
 /// Room for about a million instances.
 const MAX_LIST_BYTES: usize = 1 << 30;
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use lictor_base::text::hex;
 use lictor_registry::{command::sizes::PORTS, model::Status};
-use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 use super::{
     annotations::DefaultPort,

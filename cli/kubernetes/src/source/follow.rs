@@ -6,7 +6,6 @@
 use std::{
     cell::RefCell,
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     time::Duration,
 };
 
@@ -82,7 +81,7 @@ impl Source {
         self.outages.borrow().values().min_by_key(|outage| outage.since).cloned()
     }
 
-    pub async fn run(&self) -> Infallible {
+    pub async fn run(&self) -> ! {
         tokio::select! {
             never = self.follow::<Service>() => never,
             never = self.follow::<EndpointSlice>() => never,
@@ -90,7 +89,7 @@ impl Source {
         }
     }
 
-    async fn follow<T: Object>(&self) -> Infallible {
+    async fn follow<T: Object>(&self) -> ! {
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         let mut status = StatusLog::default();
         loop {
@@ -108,7 +107,7 @@ impl Source {
         }
     }
 
-    async fn list_and_watch<T: Object>(&self, status: &mut StatusLog) -> Result<Infallible, ApiError> {
+    async fn list_and_watch<T: Object>(&self, status: &mut StatusLog) -> Result<!, ApiError> {
         let mut version = self.list::<T>().await?;
         loop {
             let earliest_next = Instant::now() + FIRST_PAUSE;

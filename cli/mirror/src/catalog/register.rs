@@ -83,7 +83,7 @@ async fn read_node(registry: &Registry, name: &str) -> anyhow::Result<(Value, Ve
     if fits_in_path(name) {
         let mut entry: Value = registry.read(Query::of("/v1/catalog/node", name)).await?.unwrap_or_default();
         let checks = registry.read(Query::of("/v1/health/node", name)).await?.unwrap_or_default();
-        return Ok((entry.get_mut("Node").map(Value::take).unwrap_or_default(), checks));
+        return Ok((entry.get_mut("Node").map_or_default(Value::take), checks));
     }
 
     let is_own = |row: &Value| row["Node"] == name;
@@ -193,7 +193,7 @@ fn service_of(check: &Change<'_>) -> String {
 }
 
 fn row(layout: &Layout, change: &Change<'_>, target: Target) -> Map<String, Value> {
-    change.wanted.map(|wanted| layout.written(wanted, change.present, target)).unwrap_or_default()
+    change.wanted.map_or_default(|wanted| layout.written(wanted, change.present, target))
 }
 
 fn service(change: &Change<'_>, id: &str, target: Target) -> Value {

@@ -4,7 +4,7 @@
 //! reads of the lineage have reached the same one if neither has happened in between ([`is_uninterrupted`]). A loop
 //! uses no other responses: the servers may have lost their content already.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use lictor_registry::lineage::{Continuity, EpochCause, Lineage, Position};
 use tokio::{sync::watch, time::sleep};
@@ -79,7 +79,7 @@ pub fn last_interruption(lineage: &Lineage) -> u64 {
 ///
 /// Their blocking queries may not return: the index that they wait for can be from another lineage. And a journal
 /// needs a new position before the registry forgets the epoch of its last one.
-pub async fn watch(registries: &Pair<Registry>, interruptions: &watch::Sender<()>) -> Infallible {
+pub async fn watch(registries: &Pair<Registry>, interruptions: &watch::Sender<()>) -> ! {
     let mut earlier = Positions::default();
     loop {
         // The loops report the failures of the registries.

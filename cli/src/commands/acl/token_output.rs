@@ -7,7 +7,7 @@ use std::{
 };
 
 use lictor_sys::files;
-use rand::Rng;
+use rand::RngExt;
 
 /// A temporary file next to `path` that replaces it. Removed when dropped before that.
 pub struct TokenOutput {

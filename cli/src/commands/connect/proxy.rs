@@ -40,7 +40,7 @@ const MAX_CONNECTIONS: u64 = 65_536;
 /// The descriptors for the ports, the log and the requests to the agent.
 const RESERVED_DESCRIPTORS: u64 = 128;
 /// Longer than any blocking query of the proxy, which sets its own limits.
-const REQUEST_LIMIT: Duration = Duration::from_secs(600);
+const REQUEST_LIMIT: Duration = Duration::from_mins(10);
 
 /// Flags of `connect proxy`.
 #[derive(Args, Debug)]
@@ -171,7 +171,7 @@ impl ProxyFlags {
             |upstream: &UpstreamSettings| UpstreamSettings { datacenter: datacenter.clone(), ..upstream.clone() };
         let (host, port) = self.service_addr.clone().unwrap_or_default();
         Registration {
-            address: self.listen.map(|address| address.ip().to_string()).unwrap_or_default(),
+            address: self.listen.map_or_default(|address| address.ip().to_string()),
             port: self.listen.map_or(0, |address| address.port()),
             proxy: ProxySettings {
                 destination_service_name: service,

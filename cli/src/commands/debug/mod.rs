@@ -45,7 +45,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum duration of a profile, in seconds.
 const PROFILE_MAX_SECONDS: u64 = 300;
 /// Additional time for a profile: the agent resolves symbols after sampling.
-const SYMBOLIZATION_TIME: Duration = Duration::from_secs(60);
+const SYMBOLIZATION_TIME: Duration = Duration::from_mins(1);
 
 const EXAMPLES: &str = "\
 profile.prof covers the whole capture, but at most five minutes; open it with `go tool pprof` or speedscope. Profiles
@@ -171,7 +171,7 @@ fn output(named: Option<&str>) -> anyhow::Result<PathBuf> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).context("the clock is before 1970")?;
         return Ok(format!("lictor-debug-{}", now.as_secs()).into());
     };
-    let path = Path::new(named.strip_suffix(".tar.gz").unwrap_or(named));
+    let path = Path::new(named.trim_suffix(".tar.gz"));
     match path.file_name() {
         Some(name) if name.len() <= bundle::NAME_MAX_BYTES => Ok(path.into()),
         Some(_) => bail!("-output: the file name has more than {} bytes", bundle::NAME_MAX_BYTES),

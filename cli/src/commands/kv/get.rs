@@ -90,10 +90,11 @@ pub async fn run(flags: GetFlags, out: &mut impl io::Write) -> anyhow::Result<Ex
     if !flags.recurse {
         let Some(entry) = found.first() else { bail!("Error! No key exists at: {}", flags.key) };
         if flags.detailed {
-            return print_detailed(&flags, entry, out);
+            print_detailed(&flags, entry, out)?;
+        } else {
+            out.write_all(&value(&flags, entry)?)?;
+            writeln!(out)?;
         }
-        out.write_all(&value(&flags, entry)?)?;
-        writeln!(out)?;
         return Ok(ExitCode::SUCCESS);
     }
 
@@ -134,7 +135,7 @@ fn value(flags: &GetFlags, entry: &Entry) -> anyhow::Result<Vec<u8>> {
     if flags.base64 { Ok(entry.encoded().into()) } else { entry.value() }
 }
 
-fn print_detailed(flags: &GetFlags, entry: &Entry, out: &mut impl Write) -> anyhow::Result<ExitCode> {
+fn print_detailed(flags: &GetFlags, entry: &Entry, out: &mut impl Write) -> anyhow::Result<()> {
     let session = entry.session.as_deref().filter(|session| !session.is_empty()).unwrap_or("-");
     let rows: Vec<Vec<String>> = [
         ("CreateIndex", entry.create_index.to_string()),
@@ -143,10 +144,10 @@ fn print_detailed(flags: &GetFlags, entry: &Entry, out: &mut impl Write) -> anyh
         ("LockIndex", entry.lock_index.to_string()),
         ("ModifyIndex", entry.modify_index.to_string()),
         ("Session", session.into()),
-        ("Value", String::from_utf8_lossy(&value(flags, entry)?).into_owned()),
+        ("Value", String::from_utf8_lossy_owned(value(flags, entry)?)),
     ]
     .map(|(name, value)| vec![name.into(), value])
     .into();
     write!(out, "{}", table::lines(&rows, "      "))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// Longer than the agent waits for the leader, which saves the whole registry.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(11 * 60);
+const FINISH_TIMEOUT: Duration = Duration::from_mins(11);
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -90,7 +90,7 @@ pub async fn run(command: UpgradeCommand, out: &mut impl io::Write) -> anyhow::R
         }
     };
 
-    let others = flags.http.datacenter.as_ref().map(|name| format!("or those of {name:?} ")).unwrap_or_default();
+    let others = flags.http.datacenter.as_ref().map_or_default(|name| format!("or those of {name:?} "));
     let stale_may_help = matches!(command, UpgradeCommand::Status(_)) && !flags.http.stale;
     let answer: Value = answer.map_err(|error| match &error {
         ClientError::Status { reason, .. } if stale_may_help && NO_LEADER.begins(reason) => {

@@ -32,7 +32,7 @@ pub struct ExtractFlags {
 /// The file is not a valid snapshot or has no such key, or `out` cannot be written to.
 pub async fn run(flags: &ExtractFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     let local = flags.source.fetch().await?;
-    let prefix = flags.kv.strip_prefix('/').unwrap_or(&flags.kv);
+    let prefix = flags.kv.trim_prefix('/');
     let file = &flags.source;
 
     let mut keys = Vec::new();

@@ -206,7 +206,7 @@ pub(super) fn size(bytes: usize) -> String {
         unit = larger;
     }
     let text = format!("{value:.1}");
-    format!("{}{unit}", text.strip_suffix(".0").unwrap_or(&text))
+    format!("{}{unit}", text.trim_suffix(".0"))
 }
 
 #[cfg(test)]

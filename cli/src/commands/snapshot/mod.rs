@@ -21,7 +21,7 @@ use clap::Subcommand;
 use lictor_archive::{ArchiveError, Entry, Manifest};
 
 /// Time limit for an upload or download of the registry.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+const TRANSFER_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]

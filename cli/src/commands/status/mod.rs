@@ -162,7 +162,7 @@ pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result
         services.retain(|service| service.name.to_lowercase() == name.to_lowercase());
         let Some(service) = services.first() else {
             explain_empty_list(&agent);
-            let suffix = flags.http.datacenter.map(|name| format!(".service.{name}.consul")).unwrap_or_default();
+            let suffix = flags.http.datacenter.map_or_default(|name| format!(".service.{name}.consul"));
             bail!("No service {name:?} was found (see: lictor why {})", shell_word(&format!("{name}{suffix}")));
         };
         failing_checks.retain(|check| service.is_concerned(&check.node, &check.service_name));

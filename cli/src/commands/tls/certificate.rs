@@ -210,7 +210,8 @@ pub mod tests {
     pub fn made(arguments: &[&str], directory: &Path) -> Result<String, String> {
         let line = Line::try_parse_from([&["create"], arguments].concat()).map_err(|error| error.to_string())?;
         let mut out = Vec::new();
-        create_in(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
+        let code = create_in(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
+        assert_eq!(code, ExitCode::SUCCESS);
         Ok(String::from_utf8(out).unwrap())
     }
 

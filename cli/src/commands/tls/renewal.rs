@@ -155,7 +155,8 @@ mod tests {
         let line =
             Line::try_parse_from([&["renew".to_owned()], arguments].concat()).map_err(|error| error.to_string())?;
         let mut out = Vec::new();
-        create_in(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
+        let code = create_in(&line.flags, directory, &mut out).map_err(|error| format!("{error:#}"))?;
+        assert_eq!(code, ExitCode::SUCCESS);
         Ok(String::from_utf8(out).unwrap())
     }
 

@@ -149,7 +149,7 @@ fn text(why: &WhyRow) -> String {
 }
 
 fn describe(reason: &Reason, indent: &str) -> Vec<String> {
-    let since = reason.since.as_ref().map(|since| format!(" (since {since}, {})", relative(since))).unwrap_or_default();
+    let since = reason.since.as_ref().map_or_default(|since| format!(" (since {since}, {})", relative(since)));
     let output = reason.output.lines().take(OUTPUT_LINES).map(|line| format!("{indent}  | {line}"));
     let more =
         (reason.output.lines().count() > OUTPUT_LINES).then(|| format!("{indent}  | ... (-format=json has the rest)"));

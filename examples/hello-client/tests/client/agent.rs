@@ -2,7 +2,6 @@
 //! and blocking queries. It keeps its port when it is stopped and restarted.
 
 use std::{
-    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
@@ -105,7 +104,7 @@ async fn respond(
     request: Request<Incoming>,
     mut answer: watch::Receiver<Answer>,
     queries: Queries,
-) -> Result<Response<Full<Bytes>>, Infallible> {
+) -> Result<Response<Full<Bytes>>, !> {
     let query = request.uri().to_string();
     queries.lock().unwrap().push((Instant::now(), query.clone()));
     let index = query.split_once("index=").unwrap().1.split('&').next().unwrap().parse::<u64>().unwrap();

@@ -24,13 +24,13 @@ use tokio_stream::StreamExt;
 use super::{BucketError, Refusal, signing::signed_headers};
 
 /// Time limit of a request that changes the bucket. It may carry a part, or assemble all parts.
-const WRITE_LIMIT: Duration = Duration::from_secs(120);
+const WRITE_LIMIT: Duration = Duration::from_mins(2);
 /// Time limit for a page of a list, and for each piece of a download.
 const READ_LIMIT: Duration = Duration::from_secs(30);
 /// Size limit of a response that is not a file.
 const BODY_BYTES_MAX: usize = 16 << 20;
 /// Credentials are looked up again after this time, long before temporary ones expire.
-const SESSION_AGE_MAX: Duration = Duration::from_secs(60);
+const SESSION_AGE_MAX: Duration = Duration::from_mins(1);
 
 /// The HTTP transport for one bucket. Clones share their state.
 #[derive(Clone)]
@@ -199,7 +199,7 @@ fn is_region(text: &str) -> bool {
 pub(super) fn address(bucket_url: &str, request: &Uri) -> Result<Uri, BucketError> {
     let path = request.path().trim_end_matches('/');
     // Not every service reads a plus sign as a space.
-    let query = request.query().map(|query| format!("?{}", query.replace('+', "%20"))).unwrap_or_default();
+    let query = request.query().map_or_default(|query| format!("?{}", query.replace('+', "%20")));
     let url = Url::parse(&format!("{bucket_url}{path}{query}")).ok();
     let invalid = || BucketError::Settings(format!("{bucket_url:?} is no URL (check the endpoint and the region)"));
     url.and_then(|url| url.as_str().parse().ok()).ok_or_else(invalid)

@@ -28,11 +28,11 @@ use crate::raft::RaftNode;
 const PAUSE: Duration = Duration::from_millis(250);
 /// The shortest and the longest pause after a failure.
 const MIN_RETRY_PAUSE: Duration = Duration::from_secs(1);
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
+const MAX_RETRY_PAUSE: Duration = Duration::from_mins(1);
 /// The time between two checks of the free space of the data directory.
 const SPACE_INTERVAL: Duration = Duration::from_secs(10);
 /// Time limit of one backup.
-const LIMIT: Duration = Duration::from_secs(3600);
+const LIMIT: Duration = Duration::from_hours(1);
 
 /// Starts the task if backups are configured.
 ///

@@ -31,7 +31,7 @@ use super::next_restore;
 use crate::raft::RaftNode;
 
 /// How long a blocking query waits for a change.
-const WAIT: Duration = Duration::from_secs(60);
+const WAIT: Duration = Duration::from_mins(1);
 /// The longest delay before something that has failed is tried again.
 const PAUSE: Duration = Duration::from_secs(5);
 

@@ -163,6 +163,20 @@ fn a_rotation_keeps_both_roots_for_two_lives_unless_it_distrusts() {
 }
 
 #[test]
+fn a_given_key_has_a_kind_that_every_release_can_sign_with() {
+    for (algorithm, expected) in [
+        (&rcgen::PKCS_ECDSA_P256_SHA256, Some(("ec", 256))),
+        (&rcgen::PKCS_ECDSA_P384_SHA384, Some(("ec", 384))),
+        (&rcgen::PKCS_RSA_SHA256, Some(("rsa", 2048))),
+        (&rcgen::PKCS_ECDSA_P521_SHA512, None),
+        (&rcgen::PKCS_ED25519, None),
+    ] {
+        let key = SigningKey::parse(&Secret::new(KeyPair::generate_for(algorithm).unwrap().serialize_pem()));
+        assert_eq!(key.ok().map(|key| (key.kind, key.bits)), expected, "{algorithm:?}");
+    }
+}
+
+#[test]
 fn no_root_ends_before_its_leaves_and_a_peer_may_miss_two_rotations() {
     let mut cluster = Cluster::new(CaSettings::default());
     cluster.change(&CaSettings { leaf_life: Some(Duration::from_secs(3600)), ..CaSettings::default() }, None);

@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::LogId;
 
+pub(crate) type EncodeError = postcard::SerializerError<!, !>;
+pub(crate) type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, !>;
+
 /// Room for a message with one small entry.
 const USUAL_BYTES: usize = 512;
 
@@ -72,7 +75,7 @@ pub(crate) fn encode_request(
     sender: &Sender,
     levels: LevelClaim,
     stamp: Stamp,
-) -> postcard::Result<Bytes> {
+) -> Result<Bytes, EncodeError> {
     encode(&(target, body, sender, levels, stamp))
 }
 
@@ -80,33 +83,35 @@ pub(crate) fn encode_response(
     body: &impl Serialize,
     committed: Option<LogId>,
     levels: LevelClaim,
-) -> postcard::Result<Bytes> {
+) -> Result<Bytes, EncodeError> {
     encode(&(body, committed, levels))
 }
 
-fn encode(message: &impl Serialize) -> postcard::Result<Bytes> {
-    postcard::to_io(message, Vec::with_capacity(USUAL_BYTES)).map(Bytes::from)
+fn encode(message: &impl Serialize) -> Result<Bytes, EncodeError> {
+    postcard::serialize_with_flavor(message, Vec::with_capacity(USUAL_BYTES)).map(Bytes::from)
 }
 
 /// The target of a request. It can be decoded even if the rest has another format.
-pub(crate) fn decode_target(request: &[u8]) -> postcard::Result<u64> {
+pub(crate) fn decode_target(request: &[u8]) -> Result<u64, DecodeError> {
     postcard::from_bytes(request)
 }
 
-pub(crate) fn decode_request<T: DeserializeOwned>(request: &[u8]) -> postcard::Result<(T, Trailer<Sender>)> {
+pub(crate) fn decode_request<T: DeserializeOwned>(request: &[u8]) -> Result<(T, Trailer<Sender>), DecodeError> {
     let ((_target, body), rest) = postcard::take_from_bytes::<(u64, T)>(request)?;
     let (trailer, rest) = decode_trailer(rest)?;
     let stamp = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
     Ok((body, Trailer { stamp, ..trailer }))
 }
 
-pub(crate) fn decode_response<T: DeserializeOwned>(response: &[u8]) -> postcard::Result<(T, Trailer<Option<LogId>>)> {
+pub(crate) fn decode_response<T: DeserializeOwned>(
+    response: &[u8],
+) -> Result<(T, Trailer<Option<LogId>>), DecodeError> {
     let (body, rest) = postcard::take_from_bytes(response)?;
     Ok((body, decode_trailer(rest)?.0))
 }
 
 /// Decodes the parts that requests and responses share, and returns the remaining bytes.
-fn decode_trailer<T: DeserializeOwned>(bytes: &[u8]) -> postcard::Result<(Trailer<T>, &[u8])> {
+fn decode_trailer<T: DeserializeOwned>(bytes: &[u8]) -> Result<(Trailer<T>, &[u8]), DecodeError> {
     if bytes.is_empty() {
         return Ok((Trailer { log: None, levels: LevelClaim::implied(ClusterLevel::V1), stamp: None }, bytes));
     }

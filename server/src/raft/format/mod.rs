@@ -13,8 +13,8 @@ mod tests;
 
 pub(super) use self::{
     envelope::{
-        LevelClaim, Sender, Stamp, Trailer, decode_request, decode_response, decode_target, encode_request,
-        encode_response,
+        DecodeError, LevelClaim, Sender, Stamp, Trailer, decode_request, decode_response, decode_target,
+        encode_request, encode_response,
     },
     messages::{
         AppendRequest, AppendResponse, SnapshotOpening, TransferRequest, TransferResponse, VoteRequest, VoteResponse,

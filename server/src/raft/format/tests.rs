@@ -80,7 +80,7 @@ fn recorded(name: &str) -> Vec<u8> {
 
 /// Checks that the value has the recorded bytes, and returns them decoded.
 fn decoded<T: Serialize + DeserializeOwned>(name: &str, value: &T) -> T {
-    assert_eq!(postcard::to_stdvec(value).unwrap(), recorded(name), "{name}");
+    assert_eq!(postcard::to_vec(value).unwrap(), recorded(name), "{name}");
     postcard::from_bytes(&recorded(name)).unwrap()
 }
 

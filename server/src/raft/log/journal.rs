@@ -263,12 +263,11 @@ impl Journal {
     /// of this commit would wait for all deletions.
     fn remove_purged_segment(&mut self) -> io::Result<()> {
         let upto = self.metadata.purged.map(|id| id.index());
-        let purged = {
-            let mut entry_index = self.entry_index.lock();
-            let oldest = entry_index.segments.front();
-            let purged = oldest.is_some_and(|info| info.number != self.newest.number && info.highest <= upto);
-            if purged { entry_index.segments.pop_front() } else { None }
-        };
+        let purged = self
+            .entry_index
+            .lock()
+            .segments
+            .pop_front_if(|info| info.number != self.newest.number && info.highest <= upto);
         match purged {
             // Sync after each deletion, so that a power loss cannot bring back segments with a gap between them.
             Some(purged) => self.disk.remove(purged.number).and_then(|()| self.disk.sync_names()),
@@ -466,7 +465,7 @@ fn encode<T: Serialize>(buffer: &mut Vec<u8>, kind: RecordKind, value: &T) -> io
 }
 
 fn serialize<T: Serialize>(buffer: &mut Vec<u8>, value: &T) -> io::Result<()> {
-    postcard::to_io(value, buffer).map(drop).map_err(io::Error::other)
+    postcard::to_extend(value, buffer).map_err(io::Error::other)
 }
 
 fn number(content: &[u8]) -> io::Result<u64> {

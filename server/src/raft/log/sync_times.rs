@@ -8,7 +8,7 @@ const SLOW: Duration = Duration::from_millis(400);
 const SLOW_IN_A_ROW: u32 = 3;
 const HANGING: Duration = Duration::from_secs(5);
 /// Without further commits, slow ones count for this long.
-const MEMORY: Duration = Duration::from_secs(300);
+const MEMORY: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskFault {

@@ -70,11 +70,11 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const SNAPSHOT_PROBE_LIMIT: Duration = Duration::from_secs(6);
 const LONGEST_SNAPSHOT_PROBE_LIMIT: Duration = Duration::from_secs(96);
 /// The time for a peer to take a piece of a snapshot, and to install all of them. A dead peer is detected much earlier.
-const SNAPSHOT_STEP_LIMIT: Duration = Duration::from_secs(600);
+const SNAPSHOT_STEP_LIMIT: Duration = Duration::from_mins(10);
 /// Chunks of a snapshot that are read ahead of the network.
 const PIECES_AHEAD: usize = 4;
 /// How long gRPC is used for a peer that does not support direct connections.
-const FALLBACK_DURATION: Duration = Duration::from_secs(60);
+const FALLBACK_DURATION: Duration = Duration::from_mins(1);
 /// The most cached connections. A cluster never has that many servers.
 const MAX_CHANNELS: usize = 64;
 

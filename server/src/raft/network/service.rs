@@ -5,7 +5,6 @@
 
 use std::{
     borrow::Cow,
-    convert::Infallible,
     fmt::{self, Display},
     sync::Arc,
     task::{Context, Poll},
@@ -161,7 +160,7 @@ impl Server {
 
     fn describe(&self, request: &[u8]) -> Result<Bytes, Status> {
         let ((), trailer) = self.read(request)?;
-        let peer = trailer.log.map(|sender| sender.address).unwrap_or_default();
+        let peer = trailer.log.map_or_default(|sender| sender.address);
         // The sender decides. The operator of this server must see the reason too.
         if let Err(error) = self.levels.check(trailer.levels, &peer) {
             refusals::report_too_old(&peer, error);
@@ -285,7 +284,7 @@ impl Server {
     }
 
     fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<(T, Trailer<Sender>), Status> {
-        let malformed = |error: postcard::Error| Status::invalid_argument(format!("a Raft message: {error}"));
+        let malformed = |error: format::DecodeError| Status::invalid_argument(format!("a Raft message: {error}"));
         let target = format::decode_target(request).map_err(malformed)?;
         if target != self.id {
             let reason = format!("wrong Raft ID: the request is for {target}, this server is {}", self.id);
@@ -382,10 +381,10 @@ where
     B::Error: Into<StdError> + Send + 'static,
 {
     type Response = http::Response<tonic::body::Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Infallible>;
+    type Error = !;
+    type Future = BoxFuture<Self::Response, !>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

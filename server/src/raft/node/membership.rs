@@ -15,7 +15,7 @@ use super::{MembershipError, RaftNode, report::matched};
 use crate::raft::{ServerAddress, TypeConfig};
 
 /// The time limit for a new server to catch up, and for a majority to agree on a change.
-const CHANGE_LIMIT: Duration = Duration::from_secs(60);
+const CHANGE_LIMIT: Duration = Duration::from_mins(1);
 /// A new server has caught up when it lacks at most this many entries, and this many bytes of the log at the start of the wait.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 const CAUGHT_UP_BYTES: u64 = 64 << 10;

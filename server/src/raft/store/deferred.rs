@@ -112,7 +112,7 @@ impl Segment for DeferredFile {
 #[cfg(test)]
 mod tests {
 
-    use rand::{Rng, SeedableRng, rngs::SmallRng};
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
     use parking_lot::Mutex;
 

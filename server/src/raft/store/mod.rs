@@ -447,7 +447,7 @@ fn write(transaction: &WriteTransaction, new: &Stored, old: &StateWithKeys) -> R
 }
 
 fn encoded(value: &impl Serialize) -> Result<Vec<u8>, Failure> {
-    postcard::to_stdvec(value).map_err(|error| Failure::Damaged(error.to_string()))
+    postcard::to_vec(value).map_err(|error| Failure::Damaged(error.to_string()))
 }
 
 /// `None` before the first commit.

@@ -15,7 +15,7 @@ use lictor_registry::{
     },
     state::{Retention, Topic},
 };
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
 
 use super::*;

@@ -37,7 +37,7 @@ impl CountedBackend {
 
     async fn fetch(&self, fetch: Fetch, by: &Credential) -> Result<Response, BackendError> {
         let path = fetch.path_and_query.split('?').next().unwrap_or_default();
-        let key = path.strip_prefix("/v1/kv/").map(decode_path).unwrap_or_default();
+        let key = path.strip_prefix("/v1/kv/").map_or_default(decode_path);
         let token = self.authority.accessor(&fetch.token);
         let is_read = fetch.method == "GET";
         let sent = fetch.body.len();

@@ -12,7 +12,7 @@ use crate::PoolSize;
 /// The pause after the second failure in a row.
 const FIRST_PAUSE: Duration = Duration::from_secs(2);
 /// Failures are forgotten this long after their pause.
-const FORGET_AFTER: Duration = Duration::from_secs(60);
+const FORGET_AFTER: Duration = Duration::from_mins(1);
 
 /// Shared by all clients of a sidecar.
 pub struct HandshakeBackoff {

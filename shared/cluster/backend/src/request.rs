@@ -19,7 +19,7 @@ use crate::{
 /// Timeout of a change of the servers: the leader may have to wait for an election or for a quorum.
 const CHANGE_LIMIT: Duration = Duration::from_secs(30);
 /// Timeout of [`Request::FinishUpgrade`]: the leader first writes an archive of the whole registry.
-const FINISH_LIMIT: Duration = Duration::from_secs(600);
+const FINISH_LIMIT: Duration = Duration::from_mins(10);
 
 /// A request to the servers. The methods of `dyn Backend` below describe each one.
 #[derive(Debug)]

@@ -41,7 +41,7 @@ pub use self::{
 };
 
 /// Time limit of a lookup with all its requests, pages and retries.
-const LOOKUP_LIMIT: Duration = Duration::from_secs(60);
+const LOOKUP_LIMIT: Duration = Duration::from_mins(1);
 
 /// A supported provider.
 struct ProviderKind {

@@ -17,7 +17,7 @@ use crate::Symptom;
 /// The endpoint that takes checkups.
 pub const CHECKUP_PATH: &str = "/v1/lictor/doctor/checkup";
 /// An unchanged checkup is sent again after this time at the latest.
-pub const REPEAT: Duration = Duration::from_secs(60);
+pub const REPEAT: Duration = Duration::from_mins(1);
 /// A checkup is forgotten after this many of its agent's intervals.
 const LIFETIME_INTERVALS: f64 = 2.5;
 /// An older checkup is forgotten in any case.

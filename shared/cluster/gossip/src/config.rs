@@ -103,8 +103,8 @@ impl Timing {
             gossip: Duration::from_millis(200),
             push_pull: Duration::from_secs(30),
             reconnect: Duration::from_secs(30),
-            reap: Duration::from_secs(72 * 60 * 60),
-            reap_left: Duration::from_secs(24 * 60 * 60),
+            reap: Duration::from_hours(72),
+            reap_left: Duration::from_hours(24),
             leave: Duration::from_secs(5),
         }
     }
@@ -131,8 +131,8 @@ impl Timing {
             gossip: Duration::from_millis(50),
             push_pull: Duration::from_secs(5),
             reconnect: Duration::from_secs(1),
-            reap: Duration::from_secs(72 * 60 * 60),
-            reap_left: Duration::from_secs(24 * 60 * 60),
+            reap: Duration::from_hours(72),
+            reap_left: Duration::from_hours(24),
             leave: Duration::from_secs(2),
         }
     }

@@ -120,7 +120,7 @@ fn median(latest_s: &[f64]) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use foca_rand::{RngExt, SeedableRng, rngs::SmallRng};
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
     use super::*;
 

@@ -20,9 +20,9 @@
 
 use std::{borrow::Cow, sync::Arc};
 
+use aws_lc_rs::aead::{Aad, Nonce};
 use lictor_telemetry::metrics::GossipDrop;
 use parking_lot::Mutex;
-use ring::aead::{Aad, Nonce};
 
 use super::keyring::Keyring;
 

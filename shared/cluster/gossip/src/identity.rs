@@ -6,8 +6,10 @@
 use std::{net::SocketAddr, time::Duration};
 
 use bytes::{Buf, BufMut};
-use foca::{Codec, Header, Message, PostcardCodec};
-use serde::{Deserialize, Serialize};
+use foca::{Codec, Header, Message};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::wire;
 
 /// The largest accepted generation: 48 bits of milliseconds, the year 10889. A peer that sends a larger one is broken,
 /// and following it would leave no room for the next generation.
@@ -47,7 +49,7 @@ impl Identity {
 }
 
 /// Smaller clock differences are not reported.
-const TOLERATED_CLOCK_DIFFERENCE: Duration = Duration::from_secs(60);
+const TOLERATED_CLOCK_DIFFERENCE: Duration = Duration::from_mins(1);
 
 /// Whether a member can have this address: it has a port and is neither unspecified nor multicast.
 pub(super) fn is_reachable(address: SocketAddr) -> bool {
@@ -86,32 +88,50 @@ impl foca::Identity for Identity {
     }
 }
 
-/// Foca's postcard codec, which also rejects invalid identities before they reach the member list.
+/// Encodes foca's packets with postcard, and rejects invalid identities before they reach the member list.
 #[derive(Debug)]
 pub(super) struct CheckedCodec;
 
-/// Why a packet's header or update was rejected.
+/// Why a packet's header or update was rejected, or not written.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CodecError {
     #[error("not a member update: {0}")]
-    Format(#[from] postcard::Error),
+    Format(#[from] wire::FormatError),
     #[error("invalid member address {0}")]
     Implausible(SocketAddr),
+    #[error("the packet is full")]
+    Full,
 }
 
 fn plausible(identity: &Identity) -> Result<(), CodecError> {
     if identity.is_plausible() { Ok(()) } else { Err(CodecError::Implausible(identity.address)) }
 }
 
+fn put(value: &impl Serialize, mut packet: impl BufMut) -> Result<(), CodecError> {
+    let bytes = wire::encode(value);
+    if bytes.len() > packet.remaining_mut() {
+        return Err(CodecError::Full);
+    }
+    packet.put_slice(&bytes);
+    Ok(())
+}
+
+/// Foca passes a packet in one chunk.
+fn take<T: DeserializeOwned>(mut packet: impl Buf) -> Result<T, CodecError> {
+    let (value, rest) = postcard::take_from_bytes(packet.chunk())?;
+    packet.advance(packet.chunk().len() - rest.len());
+    Ok(value)
+}
+
 impl Codec<Identity> for CheckedCodec {
     type Error = CodecError;
 
     fn encode_header(&mut self, header: &Header<Identity>, buf: impl BufMut) -> Result<(), CodecError> {
-        Ok(PostcardCodec.encode_header(header, buf)?)
+        put(header, buf)
     }
 
     fn decode_header(&mut self, buf: impl Buf) -> Result<Header<Identity>, CodecError> {
-        let header: Header<Identity> = PostcardCodec.decode_header(buf)?;
+        let header: Header<Identity> = take(buf)?;
         plausible(&header.src)?;
         match &header.message {
             Message::PingReq { target: other, .. }
@@ -130,11 +150,11 @@ impl Codec<Identity> for CheckedCodec {
     }
 
     fn encode_member(&mut self, member: &foca::Member<Identity>, buf: impl BufMut) -> Result<(), CodecError> {
-        Ok(PostcardCodec.encode_member(member, buf)?)
+        put(member, buf)
     }
 
     fn decode_member(&mut self, buf: impl Buf) -> Result<foca::Member<Identity>, CodecError> {
-        let member: foca::Member<Identity> = PostcardCodec.decode_member(buf)?;
+        let member: foca::Member<Identity> = take(buf)?;
         plausible(member.id())?;
         Ok(member)
     }

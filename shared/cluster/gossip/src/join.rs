@@ -23,7 +23,7 @@ use super::{
 
 /// How long a sidecar's servers may be silent before it changes to a cluster that has not replaced them. It covers a reboot, or
 /// a short partition.
-const SERVER_GRACE_PERIOD: Duration = Duration::from_secs(300);
+const SERVER_GRACE_PERIOD: Duration = Duration::from_mins(5);
 
 /// What an address knows of a running cluster.
 struct ServingPool {

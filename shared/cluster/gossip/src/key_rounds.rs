@@ -78,7 +78,7 @@ pub(super) enum KeyExchangeError {
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
-    Decode(#[from] postcard::Error),
+    Decode(#[from] wire::FormatError),
     #[error(transparent)]
     Keyring(#[from] KeyringError),
 }

@@ -12,13 +12,13 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use base64::{Engine, engine::general_purpose::STANDARD};
-use lictor_sys::durable_files;
-use parking_lot::Mutex;
-use ring::{
+use aws_lc_rs::{
     aead::{AES_128_GCM, AES_256_GCM, LessSafeKey, UnboundKey},
     rand::{SecureRandom, SystemRandom},
 };
+use base64::{Engine, engine::general_purpose::STANDARD};
+use lictor_sys::durable_files;
+use parking_lot::Mutex;
 
 use super::limits::MAX_KEYS;
 

@@ -5,7 +5,6 @@
 //! started by this node is a short task; their numbers are limited.
 
 use std::{
-    convert::Infallible,
     io,
     net::SocketAddr,
     sync::{Arc, Weak},
@@ -182,7 +181,7 @@ async fn exchange(shared: &Arc<Shared>, address: SocketAddr, request: Request) {
 }
 
 /// Passes each change of the node's cluster to the protocol.
-async fn publish_cluster(shared: Arc<Shared>, cluster: OwnCluster) -> Result<(), Infallible> {
+async fn publish_cluster(shared: Arc<Shared>, cluster: OwnCluster) -> Result<(), !> {
     let stopping = shared.tasks.stopping();
     let mut changes = cluster.changes();
     loop {
@@ -229,7 +228,7 @@ async fn run_packets(shared: Arc<Shared>, socket: Arc<PacketSocket>) -> io::Resu
 }
 
 /// Accepts streams, up to the limit on concurrent ones.
-async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), Infallible> {
+async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), !> {
     let stopping = shared.tasks.stopping();
     let permits = Arc::new(Semaphore::new(MAX_ACCEPTED_STREAMS));
     let shares = Capacity::new(ExceededLimit::GossipConnections, usize::MAX, MAX_ACCEPTED_STREAMS / 2);

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-const REAP: Duration = Duration::from_secs(72 * 60 * 60);
+const REAP: Duration = Duration::from_hours(72);
 
 fn record(name: &str, port: u16, generation: u64) -> Record {
     let address = SocketAddr::from(([127, 0, 0, 1], port));

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use foca_rand::{RngExt, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{
     config::{PoolConfig, Timing},

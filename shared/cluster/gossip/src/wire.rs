@@ -57,17 +57,20 @@ pub(super) enum Reply {
     Refused(String),
 }
 
+/// Why bytes are not the encoding of the expected type.
+pub(super) type FormatError = postcard::DeserializerError<postcard::UnexpectedEnd, !>;
+
 /// Why a message is invalid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DecodeError {
     #[error("the frame is damaged: {0}")]
-    Format(#[from] postcard::Error),
+    Format(#[from] FormatError),
     #[error(transparent)]
     Record(#[from] super::member::RecordError),
 }
 
 pub(super) fn encode<M: Serialize>(message: &M) -> Vec<u8> {
-    postcard::to_allocvec(message).expect("plain data in memory always encodes")
+    postcard::to_vec(message).expect("plain data in memory always encodes")
 }
 
 pub(super) fn decode<M: DeserializeOwned + ContainsPoolState>(payload: &[u8]) -> Result<M, DecodeError> {

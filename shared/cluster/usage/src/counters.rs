@@ -33,7 +33,7 @@ pub(crate) const MAX_PROXIED: usize = 1024;
 /// The longest key prefix, in bytes.
 pub(crate) const PREFIX_BYTES: usize = 128;
 /// The period of lookup rates.
-const LOOKUP_PERIOD: Duration = Duration::from_secs(60);
+const LOOKUP_PERIOD: Duration = Duration::from_mins(1);
 /// The period of costs.
 const COST_PERIOD: Duration = Duration::from_secs(15);
 

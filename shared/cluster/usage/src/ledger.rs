@@ -37,7 +37,7 @@ const MAX_INTERVAL_MS: usize = 40_000;
 /// A host without a report for this long no longer reports.
 const OVERDUE: Duration = MAX_REPORT_INTERVAL.saturating_mul(2);
 /// The time between two searches for rows to forget.
-const SWEEP_PAUSE: Duration = Duration::from_secs(60);
+const SWEEP_PAUSE: Duration = Duration::from_mins(1);
 
 /// What the leader knows about some lookups of a host.
 #[derive(Clone, Copy, Debug)]
@@ -300,6 +300,6 @@ impl Reports<'_> {
     /// The description of a token; empty unless `is_readable`.
     pub(crate) fn description(&self, token: Option<uuid::Uuid>, is_readable: bool) -> String {
         let token = token.filter(|_| is_readable).and_then(|accessor| self.state.access_token(accessor));
-        token.map(|token| token.description.to_string()).unwrap_or_default()
+        token.map_or_default(|token| token.description.to_string())
     }
 }

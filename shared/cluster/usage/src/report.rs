@@ -13,9 +13,9 @@ pub const REPORT_PATH: &str = "/v1/lictor/usage/report";
 /// The name under which a proxy counts that follows all services.
 pub const ALL_SERVICES: &str = "*";
 /// The longest time between two reports of an agent without news.
-pub const MAX_REPORT_INTERVAL: Duration = Duration::from_secs(60);
+pub const MAX_REPORT_INTERVAL: Duration = Duration::from_mins(1);
 /// How long a lookup is remembered.
-pub(crate) const RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+pub(crate) const RETENTION: Duration = Duration::from_hours(7 * 24);
 
 /// How a lookup has reached an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema)]

@@ -198,7 +198,7 @@ impl<K: Clone + Eq + Hash, const N: usize> Table<K, N> {
 mod tests {
     use super::*;
 
-    const PERIOD: Duration = Duration::from_secs(60);
+    const PERIOD: Duration = Duration::from_mins(1);
 
     #[test]
     fn only_a_whole_reading_visits_keys_whose_rates_have_faded() {

@@ -21,7 +21,7 @@ use crate::{
     *,
 };
 
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 /// The host `a` runs `shop`, `b` runs `db` and `idle`, and `c` nothing. Only `a` counts.
 struct World {

@@ -72,7 +72,7 @@ fn ranked<K: ToString>(sums: Sums<'_, K>, total: Cost, limit: usize, describe: i
         let mut cost = Cost::default();
         by_host.values().for_each(|part| cost += *part);
         let node = by_host.iter().max_by(|one, other| one.1.load().total_cmp(&other.1.load()));
-        let node = node.map(|(node, _)| (*node).to_owned()).unwrap_or_default();
+        let node = node.map_or_default(|(node, _)| (*node).to_owned());
         let share = cost.load() / total.load().max(f32::MIN_POSITIVE);
         Entry { name: name.to_string(), description: describe(&name), node, cost, share }
     };

@@ -52,7 +52,7 @@ pub fn name_in_query(target: &str) -> Option<String> {
 
 /// The key that a user means in a command or a watch, where a leading slash is ignored.
 pub fn key_of_argument(argument: &str) -> &str {
-    argument.strip_prefix('/').unwrap_or(argument)
+    argument.trim_prefix('/')
 }
 
 /// Checks a path with an optional query string, in which each name is escaped as one segment.

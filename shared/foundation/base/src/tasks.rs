@@ -4,7 +4,7 @@
 //! resolves and `main` exits with that error. Short tasks (one connection, one request) use [`Tasks::spawn_short`];
 //! they only have to end before the shutdown completes.
 
-use std::{convert::Infallible, fmt::Display, future::Future, pin::Pin, sync::mpsc, thread, time::Duration};
+use std::{fmt::Display, future::Future, pin::Pin, sync::mpsc, thread, time::Duration};
 
 use tokio::sync::{oneshot, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -132,7 +132,7 @@ impl Tasks {
         let stopping = self.stopping();
         self.spawn(name, async move {
             stopping.run_until_cancelled(task).await;
-            Ok::<(), Infallible>(())
+            Ok::<(), !>(())
         });
     }
 

@@ -2,7 +2,7 @@
 
 /// The longest beginning of a text that has at most this many bytes and ends with a whole character.
 pub fn beginning(text: &str, bytes: usize) -> &str {
-    (0..=bytes.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+    &text[..text.floor_char_boundary(bytes)]
 }
 
 /// The text as one word of a shell.

@@ -4,13 +4,9 @@ use std::{fs, io, path::Path};
 
 /// Converts UTF-16 to UTF-8, and removes a byte-order mark. Other content stays as it is, even if it is not UTF-8.
 pub fn to_utf8(content: Vec<u8>) -> Vec<u8> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units).into_bytes()
-    };
     match content.as_slice() {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le_lossy(rest).into_bytes(),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be_lossy(rest).into_bytes(),
         [0xef, 0xbb, 0xbf, rest @ ..] => rest.to_vec(),
         _ => content,
     }

@@ -290,7 +290,7 @@ impl Tail {
     /// The bytes kept, as text. Invalid UTF-8 becomes U+FFFD.
     pub fn text(&self) -> String {
         let (first, second) = self.bytes.as_slices();
-        String::from_utf8_lossy(&[first, second].concat()).into_owned()
+        String::from_utf8_lossy_owned([first, second].concat())
     }
 
     /// As [`Tail::text`]. If bytes were dropped, the first line reports how many were kept, in Consul's format.

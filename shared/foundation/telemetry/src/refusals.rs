@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::metrics::CLUSTER_REFUSALS;
 
 /// The time between two log lines about the same peer.
-const LOG_INTERVAL: Duration = Duration::from_secs(600);
+const LOG_INTERVAL: Duration = Duration::from_mins(10);
 /// The most peers that are logged within that time.
 const MAX_PEERS: usize = 256;
 

@@ -1,6 +1,6 @@
 //! Timers of checks: TTLs that expire, and services that are deregistered after being critical for too long.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use lictor_base::time::Time;
 use tokio::time::Instant;
@@ -11,7 +11,7 @@ use super::Agent;
 /// Minimum interval between two passes, so that one pass handles deadlines that are close together.
 const SPACING: Duration = Duration::from_millis(50);
 /// Maximum interval between two passes.
-const SLEEP_MAX: Duration = Duration::from_secs(3600);
+const SLEEP_MAX: Duration = Duration::from_hours(1);
 
 /// One reading of both clocks. Timers use the monotonic one, and only the wall clock means something to the next process.
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ impl Moment {
 }
 
 /// Runs until the agent stops.
-pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), Infallible> {
+pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), !> {
     loop {
         let now = Instant::now();
         let ticked = agent.inner.local().tick(now);

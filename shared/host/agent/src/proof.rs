@@ -12,10 +12,10 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::hmac;
 use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD as BASE64};
 use lictor_acl::{Authority, Credential};
 use lictor_registry::model::{Check, CheckDefinition};
-use ring::hmac;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use uuid::Uuid;

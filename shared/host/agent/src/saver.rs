@@ -38,7 +38,7 @@ const SAVE_AHEAD_LIMIT: Duration = Duration::from_secs(1);
 const SAVE_LIMIT: Duration = Duration::from_secs(20);
 const LAST_SAVE_LIMIT: Duration = Duration::from_secs(5);
 /// How long outdated lines stay in the file. They may have the tokens of deregistered services.
-const COMPACTION_DELAY: Duration = Duration::from_secs(60);
+const COMPACTION_DELAY: Duration = Duration::from_mins(1);
 
 /// Distinguishes a crash of the agent, which containers outlive, from a reboot.
 static BOOT: LazyLock<Option<u32>> =

@@ -24,7 +24,7 @@ const WITHOUT_LEADER: Duration = Duration::from_secs(30);
 /// The same after a denial. A new or restored registry lacks the servers' secret for a moment.
 const WITHOUT_PERMISSION: Duration = Duration::from_secs(5);
 /// The longest time that a change of only the output is not reported.
-const OUTPUT_DELAY: Duration = Duration::from_secs(60);
+const OUTPUT_DELAY: Duration = Duration::from_mins(1);
 
 /// Starts again, without any check, whenever the settings change.
 pub(crate) async fn run(agentless: Arc<Agentless>, tasks: Tasks) {

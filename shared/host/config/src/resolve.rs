@@ -29,15 +29,15 @@ use crate::sections::{
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
-const PROTECTION_WINDOW: Duration = Duration::from_secs(60);
+const PROTECTION_WINDOW: Duration = Duration::from_mins(1);
 /// Maximum length of a node name, in bytes. Names that do not fit into
 /// a DNS label (RFC 1035, section 2.3.4) cannot be looked up over DNS.
 const NAME_BYTES_MAX: usize = 128;
-pub(super) const LOG_ROTATE_AFTER: Duration = Duration::from_secs(24 * 3600);
+pub(super) const LOG_ROTATE_AFTER: Duration = Duration::from_hours(24);
 /// The file name that Consul's own tools expect in a log directory.
 const LOG_FILE_NAME: &str = "consul.log";
 const RAFT_MULTIPLIER_MAX: u32 = 10;
-const REJOIN_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+const REJOIN_AGE_MAX: Duration = Duration::from_hours(7 * 24);
 
 pub(super) type Resolved<T> = Result<T, ConfigError>;
 

@@ -8,7 +8,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     time::Duration,
 };
 
@@ -36,7 +35,7 @@ const RECONNECT_MAX: Duration = Duration::from_secs(1);
 /// The interval of further attempts for containers that could not be inspected or registered, or have just changed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between two inspections of all containers.
-const LIST_INTERVAL: Duration = Duration::from_secs(60);
+const LIST_INTERVAL: Duration = Duration::from_mins(1);
 /// Maximum number of concurrent inspections. One waits while the engine works on its container.
 const CONCURRENT_INSPECTIONS_MAX: usize = 32;
 
@@ -116,7 +115,7 @@ impl Inspections {
 }
 
 impl Reconciler<'_> {
-    async fn follow(&mut self) -> Result<Infallible, EngineError> {
+    async fn follow(&mut self) -> Result<!, EngineError> {
         let engine = Engine { socket: Socket::select(self.settings.socket.clone())?.into() };
         let mut events = engine.events().await?;
         let mut inspections = Inspections::default();

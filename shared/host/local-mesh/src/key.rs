@@ -1,40 +1,25 @@
 //! The key of a leaf, on P-256. It never leaves this host, except to a caller with the permission.
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use ring::{
+use aws_lc_rs::{
+    encoding::{AsDer, EcPrivateKeyRfc5915Der},
     error::Unspecified,
-    rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair},
 };
-
-/// In `ECPrivateKey` of RFC 5915: the version, and the head of the private scalar.
-const SCALAR_HEAD: [u8; 5] = [2, 1, 1, 4, 32];
-/// What follows the scalar: the curve's name, and the head of the public point.
-const POINT_HEAD: [u8; 17] = [0xa0, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7, 0xa1, 68, 3, 66, 0];
-const SEQUENCE_HEAD: [u8; 2] = [0x30, 119];
-const PEM_LINE_BYTES: usize = 48;
+use pem::{EncodeConfig, LineEnding, Pem};
 
 pub(crate) struct NewKey {
     /// An uncompressed point.
     pub public: Vec<u8>,
-    /// PEM of SEC 1, as Consul's clients expect it. `ring` writes only PKCS #8.
+    /// PEM of SEC 1, as Consul's clients expect it.
     pub private: String,
 }
 
 pub(crate) fn generate() -> Result<NewKey, Unspecified> {
-    let random = SystemRandom::new();
-    let pkcs8 = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, &random)?;
-    let pkcs8 = pkcs8.as_ref();
-    let public =
-        EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8, &random)?.public_key().as_ref().to_vec();
-
-    let start = pkcs8.windows(SCALAR_HEAD.len()).position(|bytes| bytes == SCALAR_HEAD).ok_or(Unspecified)?;
-    let scalar = pkcs8.get(start..start + SCALAR_HEAD.len() + 32).ok_or(Unspecified)?;
-    let der = [&SEQUENCE_HEAD, scalar, &POINT_HEAD, &public].concat();
-
-    let lines: Vec<String> = der.chunks(PEM_LINE_BYTES).map(|line| BASE64_STANDARD.encode(line)).collect();
-    let private = format!("-----BEGIN EC PRIVATE KEY-----\n{}\n-----END EC PRIVATE KEY-----\n", lines.join("\n"));
-    Ok(NewKey { public, private })
+    let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_ASN1_SIGNING)?;
+    let der: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der()?;
+    let block = Pem::new("EC PRIVATE KEY", der.as_ref());
+    let private = pem::encode_config(&block, EncodeConfig::new().set_line_ending(LineEnding::LF));
+    Ok(NewKey { public: pair.public_key().as_ref().to_vec(), private })
 }
 
 #[cfg(test)]
@@ -46,7 +31,9 @@ mod tests {
         let key = super::generate().unwrap();
         let der = PrivateKeyDer::from_pem_slice(key.private.as_bytes()).unwrap();
         assert!(matches!(der, PrivateKeyDer::Sec1(_)));
-        let parsed = rustls::crypto::ring::sign::any_supported_type(&der).unwrap();
+        // With the curve's name, without which Go and Envoy refuse it, and with the public key.
+        assert_eq!(der.secret_der().len(), 121);
+        let parsed = rustls::crypto::aws_lc_rs::sign::any_supported_type(&der).unwrap();
         assert!(parsed.public_key().unwrap().ends_with(&key.public));
     }
 }

@@ -27,10 +27,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How long a caller with [`Patience::Brief`] waits for such a renewal.
 const BRIEF_LIMIT: Duration = Duration::from_secs(1);
 /// Renewals that have failed for this long are a finding.
-const FAILING_AFTER: Duration = Duration::from_secs(60);
+const FAILING_AFTER: Duration = Duration::from_mins(1);
 /// A failure is forgotten after this time. It is above the longest blocking query, so nobody follows that leaf.
-const FAILURE_MEMORY: Duration = Duration::from_secs(15 * 60);
-const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
+const FAILURE_MEMORY: Duration = Duration::from_mins(15);
+const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 
 /// How long a caller waits for a renewal while the former leaf still serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer timeouts are shortened to this, so that no deadline overflows.
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(3600);
+const LONGEST_TIMEOUT: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Plan {

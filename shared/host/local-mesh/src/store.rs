@@ -8,9 +8,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use aws_lc_rs::digest;
 use lictor_base::text::hex;
 use lictor_sys::{durable_files, timed_files};
-use ring::digest;
 
 use crate::Leaf;
 

@@ -16,7 +16,7 @@ const UNCHANGED_PAUSE: Duration = Duration::from_millis(20);
 /// The pause after the first failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 /// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(180);
+const PAUSE_MAX: Duration = Duration::from_mins(3);
 
 /// Why a query has no usable response.
 #[derive(Debug, thiserror::Error)]

@@ -346,7 +346,7 @@ impl Envelope {
         match fit(&self, answer, limit) {
             Ok(message) => Some(message),
             Err(error) => {
-                let question = self.query.as_ref().map(ToString::to_string).unwrap_or_default();
+                let question = self.query.as_ref().map_or_default(ToString::to_string);
                 tracing::warn!(%error, question, "DNS: cannot encode response");
                 self.metadata.authoritative = false;
                 self.refuse(ResponseCode::ServFail)

@@ -14,7 +14,7 @@ const MAX_STRING_BYTES: usize = 255;
 
 /// Parses a host name: labels separated by dots, with an optional trailing dot. Labels may contain any bytes.
 pub(super) fn host_name(text: &str) -> Option<Name> {
-    let text = text.strip_suffix('.').unwrap_or(text);
+    let text = text.trim_suffix('.');
     if text.is_empty() { Some(Name::root()) } else { append(Name::root(), text) }
 }
 

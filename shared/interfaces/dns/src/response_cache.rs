@@ -38,7 +38,7 @@ use lictor_registry::{
     state::{Instance, State, Topic},
 };
 use lictor_usage::{Interface, Tally, Usage};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use smol_str::SmolStr;
 
 use super::{
@@ -142,7 +142,7 @@ impl Rows {
                 Self::Service { instances: state.instances(&name).map(Arc::downgrade).collect(), name }
             }
             AnswerSource::Node(name) => {
-                let node = state.node(&name).map(Arc::downgrade).unwrap_or_default();
+                let node = state.node(&name).map_or_default(Arc::downgrade);
                 Self::Node { name, node }
             }
             AnswerSource::State => Self::State,

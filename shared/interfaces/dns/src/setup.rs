@@ -46,7 +46,7 @@ impl Setup {
             }
             // A DHCP client empties the file while the network is down, which is when the cache is needed.
             let of_same_file = former.filter(|former| former.settings.recursors_file == empty_file);
-            name_servers = of_same_file.map(|former| former.name_servers.clone()).unwrap_or_default();
+            name_servers = of_same_file.map_or_default(|former| former.name_servers.clone());
         }
 
         let mut settings = loaded.settings.clone();

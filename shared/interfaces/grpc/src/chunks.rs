@@ -47,7 +47,7 @@ impl<R: Row> Part<R> {
 
     /// The datacenter of the rows. Empty in all parts except the last.
     pub fn datacenter(&self) -> String {
-        self.trailer.as_ref().map(|trailer| trailer.datacenter.to_string()).unwrap_or_default()
+        self.trailer.as_ref().map_or_default(|trailer| trailer.datacenter.to_string())
     }
 }
 

@@ -184,8 +184,7 @@ impl ServersWatch {
             let report =
                 self.registry.reads().backend.servers(true, &self.authorization.authority.own_credential()).await;
             let servers = report
-                .map(|report| servers(&self.registry.reads().reader.load(), &report.servers, self.in_wan))
-                .unwrap_or_default();
+                .map_or_default(|report| servers(&self.registry.reads().reader.load(), &report.servers, self.in_wan));
             if servers != self.sent && !servers.is_empty() {
                 return Ok(servers);
             }

@@ -1,7 +1,7 @@
 //! A watch of keys. It compares the latest version of the node's shared copy with the version that it has sent, and so queues
 //! nothing for a slow watcher.
 
-use std::{convert::Infallible, mem};
+use std::mem;
 
 use lictor_proto::{
     metering,
@@ -61,7 +61,7 @@ impl KeyWatch {
         Self { subscription, authorization, sender, resume, started: Instant::now(), sent: None }
     }
 
-    pub async fn run(mut self) -> Result<Infallible, CloseReason> {
+    pub async fn run(mut self) -> Result<!, CloseReason> {
         let access = self.authorization.changes();
         let mut next_heartbeat = self.send_heartbeat().await?;
         loop {
@@ -154,7 +154,7 @@ impl KeyWatch {
         }
 
         let next = Instant::now() + HEARTBEAT;
-        let position = self.sent.as_ref().map(position_of).unwrap_or_default();
+        let position = self.sent.as_ref().map_or_default(position_of);
         let freshness = Some(self.subscription.contact(self.sent.as_ref()).into());
         self.send(position, Event::Heartbeat(v1::Heartbeat { freshness })).await?;
         Ok(next)

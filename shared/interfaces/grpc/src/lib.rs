@@ -35,7 +35,7 @@ mod subject;
 mod tests;
 mod xds;
 
-use std::{convert::Infallible, error::Error, sync::Arc, time::Duration};
+use std::{error::Error, sync::Arc, time::Duration};
 
 use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
@@ -193,7 +193,7 @@ async fn listen(
 }
 
 /// Reports the registry as serving from the time the view has content until the node stops.
-async fn report_health(health: HealthReporter, reader: Reader, stopping: CancellationToken) -> Result<(), Infallible> {
+async fn report_health(health: HealthReporter, reader: Reader, stopping: CancellationToken) -> Result<(), !> {
     health.set_service_status(REGISTRY, ServingStatus::NotServing).await;
     if stopping.run_until_cancelled(reader.reach(Index(1))).await.is_some() {
         health.set_service_status(REGISTRY, ServingStatus::Serving).await;

@@ -3,7 +3,7 @@
 //! The watch asks the common lookup again after each change. While the lookup has no answer, the watcher keeps its set, and the
 //! heartbeats state the age of that set.
 
-use std::{convert::Infallible, pin::pin, sync::Arc};
+use std::{pin::pin, sync::Arc};
 
 use futures_util::FutureExt;
 use lictor_net::limits::Claimant;
@@ -45,7 +45,7 @@ enum Currency {
 }
 
 impl Lookup {
-    pub async fn watch(self, mut outbox: Outbox<ServiceSelection>) -> Result<Infallible, CloseReason> {
+    pub async fn watch(self, mut outbox: Outbox<ServiceSelection>) -> Result<!, CloseReason> {
         let mut currency = Currency::NoSet;
         loop {
             let Answer { resolution, index, outdated } = self.wait(self.ask(), &mut outbox, currency).await?;

@@ -40,7 +40,7 @@ impl SentSet<v1::Instance> {
     pub fn of_lookup(known: &Known, state: v1::ServiceState, datacenter: &str, before: Option<&Self>) -> Self {
         let mut served: Vec<_> = known.served().map(|candidate| &candidate.instance).collect();
         served.sort_by_cached_key(|instance| (instance.node.name.key(), instance.service.id.key()));
-        let previous = before.map(|before| before.content.clone()).unwrap_or_default();
+        let previous = before.map_or_default(|before| before.content.clone());
         let content = Arc::new(Content::of_instances(served.into_iter(), &previous));
 
         let admitted = vec![true; content.entries.len()];

@@ -5,7 +5,6 @@
 //! set are kept per watch. A watcher that accepts nothing for [`STALL_LIMIT`] receives an error and its stream ends.
 
 use std::{
-    convert::Infallible,
     pin::Pin,
     sync::{Arc, OnceLock},
     task::{Context, Poll},
@@ -128,7 +127,7 @@ pub(crate) fn spawn_stream<T, F>(
 ) -> Events<T>
 where
     T: Send + 'static,
-    F: Future<Output = Result<Infallible, CloseReason>> + Send,
+    F: Future<Output = Result<!, CloseReason>> + Send,
 {
     let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
     let final_status = Arc::new(OnceLock::new());
@@ -201,7 +200,7 @@ struct Watch<S: Selection> {
 }
 
 impl<S: Selection> Watch<S> {
-    async fn run(mut self) -> Result<Infallible, CloseReason> {
+    async fn run(mut self) -> Result<!, CloseReason> {
         let topic = self.feed.subject.topic();
         let reader = self.reads.reader.clone();
         let waiting = reader.wait_for(&topic);

@@ -242,9 +242,8 @@ impl From<Failure> for Answer {
         let mut message = failure.to_string();
         if message.len() > TEXT_BYTES {
             // The end often has the limit or the remedy.
-            let boundary = |from| (from..message.len()).find(|at| message.is_char_boundary(*at)).unwrap_or_default();
-            let start = &message[..boundary(TEXT_BYTES / 2)];
-            let end = &message[boundary(message.len() - TEXT_BYTES / 2)..];
+            let start = &message[..message.ceil_char_boundary(TEXT_BYTES / 2)];
+            let end = &message[message.ceil_char_boundary(message.len() - TEXT_BYTES / 2)..];
             message = format!("{start}...{end}");
         }
         if message.is_empty() {

@@ -60,7 +60,7 @@ impl Default for Fixture {
             consul_metrics: ConsulMetrics::default(),
             debug_config: serde_json::Map::new(),
         };
-        let max_stale = Duration::from_secs(72 * 3600);
+        let max_stale = Duration::from_hours(72);
         let leader_wait = Duration::ZERO;
         let reads = lictor_reads::Settings { max_stale, leader_wait, ..lictor_reads::Settings::new(NODE, "dc1") };
         Self { http, reads, profiler: None }

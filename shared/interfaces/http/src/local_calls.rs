@@ -68,7 +68,7 @@ impl HttpInterface {
             let (path, query) = target.split_once('?').unwrap_or((&target, ""));
             let found = self.router.find(&method, path)?;
             let query = Query::parse(query);
-            let token = token.or(&query.filled("token").map(Credential::new).unwrap_or_default());
+            let token = token.or(&query.filled("token").map_or_default(Credential::new));
             let body_stream =
                 route::streams_body(found.endpoint).then(|| ByteStream::new(stream::iter([Ok(body.clone())])));
 

@@ -15,9 +15,9 @@ use lictor_registry::{
 use super::Failure;
 
 /// The default duration of a blocking query.
-pub const DEFAULT_WAIT: Duration = Duration::from_secs(5 * 60);
+pub const DEFAULT_WAIT: Duration = Duration::from_mins(5);
 /// The maximum duration of a blocking query.
-pub const LONGEST_WAIT: Duration = Duration::from_secs(10 * 60);
+pub const LONGEST_WAIT: Duration = Duration::from_mins(10);
 
 /// The parameters of every read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ pub fn switch(query: &Query, name: &str) -> Result<bool, Failure> {
 /// 400 if the value is no such duration.
 pub fn lifetime(query: &Query, name: &str, default: Duration) -> Result<Duration, Failure> {
     let Some(text) = query.get(name) else { return Ok(default) };
-    let allowed = Duration::from_secs(1)..=Duration::from_secs(8760 * 3600);
+    let allowed = Duration::from_secs(1)..=Duration::from_hours(365 * 24);
     let invalid = || format!("Invalid duration {text:?}: use one from 1s to 8760h, in the units s, m and h");
     duration::parse(text).ok().filter(|own| allowed.contains(own)).ok_or_else(|| Failure::BadRequest(invalid()))
 }

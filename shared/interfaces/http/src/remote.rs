@@ -50,9 +50,9 @@ use crate::{
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the history and for keys of this datacenter, because a large listing waits for its turn among the
 /// scans. A server that does not respond at all is abandoned sooner.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
+const SCAN_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for saving or restoring a snapshot.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_mins(2);
 /// Size limit in bytes of a snapshot to restore in another datacenter. It must fit into one message between servers.
 const RESTORE_BYTES: usize = 15 << 20;
 const SNAPSHOT: &str = "/v1/snapshot";

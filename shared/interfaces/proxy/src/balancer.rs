@@ -132,13 +132,13 @@ pub(crate) struct RetryBudget {
 
 impl RetryBudget {
     pub fn earn(&self) {
-        _ = self.debt.fetch_update(Relaxed, Relaxed, |debt| debt.checked_sub(1));
+        _ = self.debt.try_update(Relaxed, Relaxed, |debt| debt.checked_sub(1));
     }
 
     /// Returns whether a request may be repeated.
     pub fn spend(&self) -> bool {
         let add = |debt| Some(debt + REQUESTS_PER_RETRY).filter(|debt| *debt <= RETRY_BURST * REQUESTS_PER_RETRY);
-        self.debt.fetch_update(Relaxed, Relaxed, add).is_ok()
+        self.debt.try_update(Relaxed, Relaxed, add).is_ok()
     }
 }
 

@@ -19,7 +19,7 @@ const MAX_ATTEMPTS: usize = 16;
 /// An instance that has just refused a connection gets only one of the first attempts.
 const ATTEMPTS_WITH_AVOIDED: usize = 3;
 /// Longer times in metadata count as this.
-const LONGEST_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+const LONGEST_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
 pub(crate) struct Call {
     pub shared: Arc<Shared>,

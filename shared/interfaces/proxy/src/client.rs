@@ -1,7 +1,6 @@
 //! Serves the HTTP connection of a client, with HTTP/1 or with HTTP/2 without TLS.
 
 use std::{
-    convert::Infallible,
     pin::pin,
     sync::{
         Arc,
@@ -43,7 +42,7 @@ use crate::{
 };
 
 /// A connection without requests is closed after one to two times this duration. Most clients close theirs earlier.
-const IDLE_LIMIT: Duration = Duration::from_secs(300);
+const IDLE_LIMIT: Duration = Duration::from_mins(5);
 const MAX_STREAMS: u32 = 1024;
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
 /// What an open request counts against its client's memory. Its buffers reach several times that while a peer stalls.
@@ -166,7 +165,7 @@ impl Client {
         self: Arc<Self>,
         request: Request<Incoming>,
         permit: Arc<ConnectionPermit>,
-    ) -> Result<Response<ResponseBody>, Infallible> {
+    ) -> Result<Response<ResponseBody>, !> {
         let number = self.requests.fetch_add(1, Relaxed) + 1;
         let version = request.version();
         let is_grpc = headers::is_grpc(&request);

@@ -48,7 +48,7 @@ const EXPIRES_AFTER: Duration = Duration::from_secs(5);
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(30);
 const RESOLVE_LIMIT: Duration = Duration::from_secs(3);
 /// How long an unused route with instances is kept.
-const RETENTION: Duration = Duration::from_secs(3600);
+const RETENTION: Duration = Duration::from_hours(1);
 
 /// The routes by the host name that clients use.
 #[derive(Default)]

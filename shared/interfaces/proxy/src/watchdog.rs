@@ -46,11 +46,11 @@ impl Watchdog {
     /// Never returns.
     pub async fn run(&self, before_round: impl Fn()) {
         let mut watched = Vec::new();
-        for round in 0_u64.. {
+        for round in (0..QUIET_ROUNDS).cycle() {
             sleep(INTERVAL).await;
             before_round();
             watched.append(&mut self.0.lock());
-            watched.retain_mut(|connection| connection.examine(round % QUIET_ROUNDS == 0));
+            watched.retain_mut(|connection| connection.examine(round == 0));
         }
     }
 }

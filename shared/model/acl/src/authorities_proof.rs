@@ -1,6 +1,6 @@
 //! Lets a server prove its CAs to a host that trusts none of them, by the secret of that host's token.
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 
 /// Separates this use of a secret from any other.
 const PROOF_PURPOSE: &[u8] = b"lictor: CAs of the servers";

@@ -6,8 +6,8 @@
 
 use std::str::FromStr;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use ring::digest::{SHA256, digest};
 
 use crate::Credential;
 

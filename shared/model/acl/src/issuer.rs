@@ -1,18 +1,18 @@
 //! For tests: an issuer that signs JWTs with each of the algorithms.
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "for tests only")]
 
-use base64::{
-    Engine,
-    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
-};
-use ring::{
+use aws_lc_rs::{
     rand::SystemRandom,
     rsa::PublicKeyComponents,
     signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair},
 };
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use serde_json::{Value, json};
 
-/// An RSA key for these tests only; `ring` cannot generate one.
+/// An RSA key for these tests only. Generating one takes long.
 const RSA: &[u8] = include_bytes!("issuer/rsa.pkcs8");
 /// The DER prefix of each key type, which precedes the key itself (RFC 5480, RFC 8410).
 const P256: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
@@ -39,18 +39,11 @@ pub struct Issuer {
 impl Issuer {
     /// Creates an issuer for this algorithm. Its key is new, except for RSA.
     pub fn of(algorithm: &'static str) -> Self {
-        let random = SystemRandom::new();
-        let elliptic = |kind| {
-            let document = EcdsaKeyPair::generate_pkcs8(kind, &random).unwrap();
-            EcdsaKeyPair::from_pkcs8(kind, document.as_ref(), &random).unwrap()
-        };
+        let elliptic = |kind| EcdsaKeyPair::generate(kind).unwrap();
         let pair = match algorithm {
             "ES256" => Pair::P256(elliptic(&signature::ECDSA_P256_SHA256_FIXED_SIGNING)),
             "ES384" => Pair::P384(elliptic(&signature::ECDSA_P384_SHA384_FIXED_SIGNING)),
-            "EdDSA" => {
-                let document = Ed25519KeyPair::generate_pkcs8(&random).unwrap();
-                Pair::Ed25519(Ed25519KeyPair::from_pkcs8(document.as_ref()).unwrap())
-            }
+            "EdDSA" => Pair::Ed25519(Ed25519KeyPair::generate().unwrap()),
             _ => Pair::Rsa(Box::new(RsaKeyPair::from_pkcs8(RSA).unwrap())),
         };
         Self { pair, algorithm }
@@ -58,7 +51,7 @@ impl Issuer {
 
     /// Creates an issuer for `ES256` with this private key (PKCS #8).
     pub fn with_key(key: &[u8]) -> Self {
-        let pair = EcdsaKeyPair::from_pkcs8(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, key, &SystemRandom::new());
+        let pair = EcdsaKeyPair::from_pkcs8(&signature::ECDSA_P256_SHA256_FIXED_SIGNING, key);
         Self { pair: Pair::P256(pair.unwrap()), algorithm: "ES256" }
     }
 
@@ -81,8 +74,8 @@ impl Issuer {
             Pair::P256(pair) | Pair::P384(pair) => pair.sign(&random, message).unwrap().as_ref().to_vec(),
             Pair::Ed25519(pair) => pair.sign(message).as_ref().to_vec(),
             Pair::Rsa(pair) => {
-                let mut signature = vec![0; pair.public().modulus_len()];
-                let padding: &dyn signature::RsaEncoding = match self.algorithm {
+                let mut signature = vec![0; pair.public_modulus_len()];
+                let padding: &'static dyn signature::RsaEncoding = match self.algorithm {
                     "RS384" => &signature::RSA_PKCS1_SHA384,
                     "RS512" => &signature::RSA_PKCS1_SHA512,
                     "PS256" => &signature::RSA_PSS_SHA256,
@@ -118,7 +111,7 @@ impl Issuer {
         };
         match &self.pair {
             Pair::Rsa(pair) => {
-                let PublicKeyComponents { n, e } = PublicKeyComponents::<Vec<u8>>::from(pair.public());
+                let PublicKeyComponents { n, e } = PublicKeyComponents::<Vec<u8>>::from(pair.public_key());
                 json!({"kty": "RSA", "kid": id, "n": text(&n), "e": text(&e)})
             }
             Pair::P256(pair) => point("P-256", pair),

@@ -7,11 +7,11 @@
 
 use std::{collections::BTreeMap, ops::Bound};
 
+use aws_lc_rs::digest;
 use lictor_registry::{
     model::{EntryId, EntryKind, timeline::Scope},
     state::{Topic, common_prefix},
 };
-use ring::digest;
 use smol_str::SmolStr;
 
 use super::{Denial, Level, Resource, Rules, rules::add};

@@ -136,7 +136,7 @@ impl<'a> QueryRow<'a> {
         Self {
             id: query.id,
             name: &query.name,
-            session: query.session.map(|session| session.to_string()).unwrap_or_default(),
+            session: query.session.map_or_default(|session| session.to_string()),
             token: if shows_token { &query.token.0 } else { query.token.redacted() },
             template: template.unwrap_or(TemplateRow {
                 remove_empty_tags: query.service.sent_empty.has(SentEmpty::REMOVES_EMPTY_TAGS),
@@ -342,7 +342,7 @@ fn validate_query(query: &PreparedQuery, has_no_session: bool) -> Result<(), Bod
     }
     if !query.dns_ttl.is_empty() {
         let failed = |problem: &dyn Display| invalid(&format!("Bad DNS TTL '{}': {problem}", query.dns_ttl));
-        let positive = query.dns_ttl.strip_prefix('-').unwrap_or(&query.dns_ttl);
+        let positive = query.dns_ttl.trim_prefix('-');
         let ttl = duration::parse(positive).map_err(|error| failed(&error))?;
         if positive.len() < query.dns_ttl.len() && !ttl.is_zero() {
             return Err(failed(&"must be >= 0"));

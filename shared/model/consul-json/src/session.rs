@@ -18,11 +18,11 @@ use super::parse_or_null;
 use crate::{AccessControlled, BodyError};
 
 const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
-const MAX_LOCK_DELAY: Duration = Duration::from_secs(60);
+const MAX_LOCK_DELAY: Duration = Duration::from_mins(1);
 /// A shorter delay is a number of seconds, as in Consul.
 const MIN_LOCK_DELAY: Duration = Duration::from_micros(1);
 const MIN_TTL: Duration = Duration::from_secs(10);
-const MAX_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+const MAX_TTL: Duration = Duration::from_hours(24);
 
 /// The created object.
 #[derive(Serialize, JsonSchema)]

@@ -14,8 +14,8 @@ use serde_json::Map;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-const HOUR: Duration = Duration::from_secs(3600);
-const YEAR: Duration = Duration::from_secs(8760 * 3600);
+const HOUR: Duration = Duration::from_hours(1);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 /// Members of Consul's configuration that tune what Lictor does not have.
 const WITHOUT_EFFECT: [&str; 5] =
     ["csrmaxpersecond", "csrmaxconcurrent", "rotationperiod", "disablecrosssigning", "skipvalidate"];

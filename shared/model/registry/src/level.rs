@@ -13,7 +13,7 @@ use smol_str::SmolStr;
 use crate::model::NodeName;
 
 /// The first release with each level.
-const RELEASES: [&str; 5] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
+const RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
 
 /// A level. Another node may name a higher one than [`Self::SUPPORTED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

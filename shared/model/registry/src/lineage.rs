@@ -12,8 +12,8 @@
 
 use std::{fmt, num::NonZeroU64, sync::Arc};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use lictor_base::cluster::ClusterId;
-use ring::digest::{Context, SHA256};
 use serde::{Deserialize, Serialize};
 
 use crate::model::Index;

@@ -6,7 +6,7 @@ use lictor_doctor::{Symptom, SymptomKind};
 use lictor_gossip::{MemberStatus, Pool};
 
 /// How long a rejection is reported. It spans several attempts to join.
-const RECENT: Duration = Duration::from_secs(120);
+const RECENT: Duration = Duration::from_mins(2);
 
 pub(super) fn symptom(pool: &Pool) -> Option<Symptom> {
     // Copying the members of a large pool takes time.

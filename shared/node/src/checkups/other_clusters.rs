@@ -8,7 +8,7 @@ use lictor_http::Context;
 use lictor_telemetry::refusals;
 
 /// How long a refusal is reported. It spans several attempts of a peer that keeps trying.
-const RECENT: Duration = Duration::from_secs(120);
+const RECENT: Duration = Duration::from_mins(2);
 /// The shorter time for a live member: it has changed to this cluster, or is refused again very soon.
 const RECENT_FOR_MEMBERS: Duration = Duration::from_secs(15);
 

@@ -185,6 +185,6 @@ impl Hosts {
         }
         // The view has the failures of this host as pending commands.
         let report = member.tags.get(tags::FAILURES).filter(|_| Key::new(&member.name) != self.own);
-        HostCondition::Alive(report.map(|report| tag::read(report)).unwrap_or_default())
+        HostCondition::Alive(report.map_or_default(|report| tag::read(report)))
     }
 }

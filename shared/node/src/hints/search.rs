@@ -2,7 +2,6 @@
 //! would take the others for gone.
 
 use std::{
-    convert::Infallible,
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
@@ -18,7 +17,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// Tries random addresses of `missing` while it has any.
-pub(super) async fn run(pool: &Pool, missing: &watch::Sender<Vec<IpAddr>>) -> Infallible {
+pub(super) async fn run(pool: &Pool, missing: &watch::Sender<Vec<IpAddr>>) -> ! {
     // The catalog has no ports of gossip. A join target without a port means this one, too.
     let port = pool.own().address.port();
     let mut changes = missing.subscribe();
@@ -33,7 +32,7 @@ pub(super) async fn run(pool: &Pool, missing: &watch::Sender<Vec<IpAddr>>) -> In
         }
 
         let addresses = addresses.into_iter().map(|address| SocketAddr::new(address, port));
-        let some = addresses.choose_multiple(&mut rand::rng(), ADDRESSES_PER_ROUND);
+        let some = addresses.sample(&mut rand::rng(), ADDRESSES_PER_ROUND);
         if pool.join_without_servers(some).await {
             tracing::info!(members = 1, pool = "LAN", "joined");
         }

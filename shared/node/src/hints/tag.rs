@@ -29,8 +29,8 @@ pub(super) fn read(tag: &str) -> BTreeSet<InstanceDigest> {
             bytes.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect()
         }
         None => {
-            let digest = |digits| u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
-            tag.as_bytes().chunks_exact(DIGITS).filter_map(digest).collect()
+            let digest = |digits: &[u8; DIGITS]| u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
+            tag.as_bytes().as_chunks().0.iter().filter_map(digest).collect()
         }
     };
     digests.into_iter().take(MAX_DIGESTS).map(InstanceDigest).collect()

@@ -113,7 +113,7 @@ fn remove_all_but(path: &Path, keep: usize) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let file = entry?.path();
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let time = name.strip_prefix(&before).and_then(|rest| rest.strip_suffix(&after)).and_then(|t| t.parse().ok());
+        let time = name.strip_circumfix(&before, &after).and_then(|t| t.parse().ok());
         old.extend(time.map(|time| (time, file)));
     }
 

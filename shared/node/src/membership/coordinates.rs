@@ -3,7 +3,7 @@
 //! Each write goes through Raft and on to all sidecars. So after the first write of a node, its pauses are so long that the rate of
 //! the whole datacenter does not depend on its size, up to 600 nodes.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::Backend;
@@ -20,7 +20,7 @@ const WRITES_PER_SECOND: f64 = 64.0;
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(15);
 /// The average interval after the first write grows with the pool, up to the longest.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(3);
-const LONGEST_INTERVAL: Duration = Duration::from_secs(1800);
+const LONGEST_INTERVAL: Duration = Duration::from_mins(30);
 /// Smaller movements are not written, in seconds.
 const MIN_MOVEMENT_S: f64 = 100e-6;
 /// Smaller changes of the error estimate are not written.
@@ -34,7 +34,7 @@ pub(crate) fn start(node: NodeName, pool: Pool, backend: Arc<dyn Backend>, autho
         let mut pause = first_interval(pool.member_count()).mul_f64(rand::random_range(1.0..2.0));
         loop {
             tokio::select! {
-                () = stopping.cancelled() => return Ok::<(), Infallible>(()),
+                () = stopping.cancelled() => return Ok::<(), !>(()),
                 () = tokio::time::sleep(pause) => {}
             }
 

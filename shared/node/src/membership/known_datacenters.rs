@@ -14,7 +14,7 @@ use crate::NoteFile;
 
 const FILE: &str = "wan.datacenters";
 /// The time until a failed write is repeated.
-const INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Duration = Duration::from_mins(1);
 
 /// Since when each datacenter is missing; `None` if the pool has one of its servers.
 type Content = BTreeMap<String, Option<Time>>;

@@ -7,7 +7,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -94,7 +93,7 @@ fn save_on_change(file: PathBuf, pool: Pool, tasks: &Tasks) {
             }
 
             tokio::select! {
-                () = stopping.cancelled() => return Ok::<(), Infallible>(()),
+                () = stopping.cancelled() => return Ok::<(), !>(()),
                 () = tokio::time::sleep(PAUSE_PER_ADDRESS * u32::try_from(stored.len()).unwrap_or(u32::MAX)) => {}
             }
             tokio::select! {

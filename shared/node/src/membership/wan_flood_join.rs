@@ -6,7 +6,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     net::SocketAddr,
     time::Duration,
 };
@@ -37,7 +36,7 @@ pub(crate) fn start(datacenter: String, lan: Pool, wan: Pool, tasks: &Tasks) {
             lan.borrow_and_update();
             wan.borrow_and_update();
             let Some(complete) = stopping.run_until_cancelled(flood.round()).await else {
-                return Ok::<(), Infallible>(());
+                return Ok::<(), !>(());
             };
 
             if complete {

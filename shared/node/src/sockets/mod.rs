@@ -157,7 +157,7 @@ impl Serving {
         if let Some(late) = &config.late_addresses {
             // First, so that an address that appears in between is not missed.
             self.empty_templates = Part::LateAddress.faults(late.missing());
-            let mut added = late.listen(config).as_ref().map(Port::of).unwrap_or_default();
+            let mut added = late.listen(config).as_ref().map_or_default(Port::of);
             added.retain(|port| !self.known.contains(port));
             self.known.extend(added.clone());
             ports.extend(added);

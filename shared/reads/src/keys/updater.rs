@@ -1,6 +1,6 @@
 //! The task that keeps a copy of keys up to date, with the token of any of its subscribers.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use lictor_acl::Rights;
@@ -26,7 +26,7 @@ const PACE: Duration = Duration::from_millis(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The time for a response without a wait. A page waits for its turn among the scans.
-const ANSWER_LIMIT: Duration = Duration::from_secs(60);
+const ANSWER_LIMIT: Duration = Duration::from_mins(1);
 /// The time for a response after the wait. A silent server may go unnoticed for the sum of both.
 const AFTER_WAIT_LIMIT: Duration = Duration::from_secs(5);
 /// How long the view may take to get the tokens and policies that a server has.
@@ -80,7 +80,7 @@ impl Updater {
         }
     }
 
-    async fn follow(&self, memory: &Capacity, claimant: Claimant) -> Result<Infallible, KeyWatchError> {
+    async fn follow(&self, memory: &Capacity, claimant: Claimant) -> Result<!, KeyWatchError> {
         let keys = KeySet::empty(&self.subject);
         let memory = memory.take(claimant, 0)?;
         let mut received = Received { keys, cursor: None, generation: 0, fingerprint: None, memory };

@@ -1,6 +1,6 @@
 //! The task that keeps a [`CachedService`] up to date, with blocking queries of `/v1/health/service/NAME`.
 
-use std::{convert::Infallible, mem, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, Credential, Resource};
 use lictor_backend::{Backend, BackendError};
@@ -72,7 +72,7 @@ impl Reads {
 }
 
 impl Updater {
-    async fn follow_for(&self, token: Credential) -> Infallible {
+    async fn follow_for(&self, token: Credential) -> ! {
         let RemoteService { datacenter, service } = &self.name;
         let mut follower = Follower::new(self.backend.clone(), self.name.fetch("", token), SUBSCRIBED);
         loop {
@@ -85,7 +85,7 @@ impl Updater {
         }
     }
 
-    async fn follow_for_all(&self, recheck: &Notify) -> Infallible {
+    async fn follow_for_all(&self, recheck: &Notify) -> ! {
         let RemoteService { datacenter, service } = &self.name;
         let mut follower = self.follower(self.authority.own().default.clone());
         let mut stale_gauge = None;

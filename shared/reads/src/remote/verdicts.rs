@@ -22,7 +22,7 @@ impl Verdict {
 
     /// The verdicts on the rows of a response, in their order. It never ends.
     pub fn of_rows(headers: &HeaderMap) -> impl Iterator<Item = Self> {
-        let digits = headers.get(HEADER).map(HeaderValue::as_bytes).unwrap_or_default();
+        let digits = headers.get(HEADER).map_or_default(HeaderValue::as_bytes);
         digits.iter().map(|digit| Self(digit & 3)).chain(std::iter::repeat(Self::default()))
     }
 }

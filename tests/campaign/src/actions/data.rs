@@ -108,9 +108,8 @@ pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed 
         super::gather(installation)?;
     }
     installation.was_rebuilt = true;
-    // As with the Helm chart. The previous release lacks the setting.
-    let awaits_restore =
-        installation.schedule.has(Feature::AccessControl) && !installation.schedule.has(Feature::PreviousRelease);
+    // As with the Helm chart.
+    let awaits_restore = installation.schedule.has(Feature::AccessControl);
     roll_back(installation, datacenter, saved, |installation| {
         installation.kill(&servers);
         installation.timeline().record_ongoing(Trouble::Procedure(datacenter), now(), FAILURE_DETECTION);

@@ -45,8 +45,8 @@ pub fn shut_down(installation: &mut Installation, step: Step) -> Performed {
     installation.wait_for_exit(at)?;
     installation.nodes[at].fault = Some(Fault::Killed);
 
-    // Below level 5, this would end the host.
-    if variant(step, &[false, true]) && !installation.schedule.has(Feature::PreviousRelease) {
+    // This must not end the host.
+    if variant(step, &[false, true]) {
         let name = &installation.nodes[at].name;
         let deployment = json!({"Node": name, "Address": format!("{name}.example")});
         // The servers may have a fault.

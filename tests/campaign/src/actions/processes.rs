@@ -110,10 +110,6 @@ pub fn second_start(installation: &mut Installation, step: Step) -> Performed {
     for_intact_targets(installation, step, |installation, at| {
         installation.wait_for_http(at)?;
         let node = &installation.nodes[at];
-        // The sidecars of 0.4.0 take no lock.
-        if node.runs_previous_release {
-            return Ok(());
-        }
         let command = [vec!["timeout".into(), "30".into()], installation.command(node)?].concat();
         match attempt(&mut node.command(&command, &installation.clock_of(node)?)) {
             Err(error) if error.contains("in use") => Ok(()),

@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::{Workload, caller::Caller, locked, registrations::TTL};

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use serde_json::json;
 
 use super::{Workload, caller::Caller, locked, taken};

@@ -8,7 +8,7 @@ use std::{
 };
 
 use lictor_tests::wait;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use super::{Workload, caller::Caller, history::agents_of, locked, registrations::TTL};

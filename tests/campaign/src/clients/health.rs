@@ -4,7 +4,7 @@
 use std::{sync::Mutex, time::Duration};
 
 use lictor_tests::agent::texts;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Workload, caller::Caller, locked, taken};
 use crate::{

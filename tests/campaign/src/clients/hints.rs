@@ -108,9 +108,7 @@ impl Workload for Hints {
         let is_power_loss = timeline.is_power_loss();
         for lookup in taken(&self.lookups) {
             let has_restarted = !timeline.has_run(lookup.agent, Span { to: lookup.span.to, ..Span::ALWAYS });
-            // A sidecar of 0.4.0 knows only the failures that its process has seen.
-            let has_returned =
-                is_power_loss && has_restarted && !installation.nodes[lookup.agent].runs_previous_release;
+            let has_returned = is_power_loss && has_restarted;
             for owner in (0..timeline.members.len()).filter(|owner| !timeline.members[*owner].is_server) {
                 let has_steady = lookup.ids.contains(&steady(owner));
                 let has_failed = lookup.failing.contains(&owner) && lookup.ids.contains(&blinking(owner));

@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::{Workload, caller::Caller, locked, taken};

@@ -18,7 +18,7 @@ use lictor_proto::v1::{
     KeyValue, Position, WatchKeysRequest, WatchKeysResponse, registry_client::RegistryClient, watch_keys_request,
     watch_keys_response::Event,
 };
-use rand::Rng;
+use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::{
@@ -110,9 +110,7 @@ impl Workload for KeyWatches {
     fn converged(&self, installation: &Installation) -> Result<(), Violation> {
         for Attached { agent, subject, watcher } in locked(&self.attached).iter() {
             let node = &installation.nodes[*agent];
-            // The previous release lacks the call, also as a sidecar's server.
-            let is_older = node.runs_previous_release || !installation.older_servers(node.datacenter).is_empty();
-            if node.has_left || is_older {
+            if node.has_left {
                 continue;
             }
 

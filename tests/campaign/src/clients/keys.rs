@@ -8,7 +8,7 @@ use lictor_linear::{
     checker::{Verdict, check},
     history::{self, Action, Operation, Outcome, State},
 };
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{
     Workload,

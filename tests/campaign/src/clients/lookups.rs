@@ -4,7 +4,7 @@
 use std::{collections::HashMap, sync::Mutex};
 
 use lictor_tests::{dns, http};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Workload, caller::Caller, locked, taken};
 use crate::{

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use super::{

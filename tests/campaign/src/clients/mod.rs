@@ -60,7 +60,7 @@ pub enum Kind {
     Transactions,
     /// Sessions that compete for a lock
     Locks,
-    /// Services and TTL checks at every agent, some with `Tag` (those not with previous-release)
+    /// Services and TTL checks at every agent, some with `Tag`
     Registrations,
     /// Lookups by HTTP, DNS and the service proxy
     Lookups,
@@ -88,7 +88,7 @@ pub enum Kind {
     Calls,
     /// Instances that fail and recover, and the content of lookups while servers are away and after a power loss
     Hints,
-    /// Numbered writes, and reads whose stated age must account for the missing ones (not with previous-release)
+    /// Numbered writes, and reads whose stated age must account for the missing ones
     Ages,
     /// Transactions and deletions in a folder, and its watchers with `lictor.v1`
     KeyWatches,
@@ -102,8 +102,6 @@ impl Kind {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
             Self::Mesh => schedule.has(Feature::Mesh),
-            // 0.4.0 states the time since a heartbeat.
-            Self::Ages => !schedule.has(Feature::PreviousRelease),
             _ => true,
         }
     }
@@ -195,7 +193,7 @@ impl Shared {
             seed: schedule.seed,
             datacenters: schedule.datacenters.len(),
             restricts_dns: !schedule.has(Feature::InitFiles),
-            has_tag_checks: !schedule.has(Feature::PreviousRelease) && !programs.lacks_levels,
+            has_tag_checks: !programs.lacks_levels,
             pauses: [READS_PER_SECOND, writes].map(|rate| Duration::from_secs_f64(agents as f64 / rate)),
             mirrored: OnceLock::new(),
             is_paused: AtomicBool::new(true),

@@ -4,7 +4,7 @@
 use std::sync::Mutex;
 
 use lictor_tests::dns;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use serde_json::json;
 
 use super::{Workload, caller::Caller, locked, taken};

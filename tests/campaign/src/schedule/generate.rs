@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::SmallRng,
     seq::{IndexedRandom, SliceRandom},
 };
@@ -55,7 +55,7 @@ impl Schedule {
         let possible: Vec<_> = possible
             .filter(|action| ![Action::Heal, Action::Calm].contains(action) && action.fits(&schedule))
             .collect();
-        let mut actions: Vec<Action> = possible.choose_multiple(random, ACTIONS).copied().collect();
+        let mut actions: Vec<Action> = possible.sample(random, ACTIONS).copied().collect();
         // A power loss has a round of its own.
         let loses_power = actions.contains(&Action::PowerOn);
         actions.retain(|action| *action != Action::PowerOn);
@@ -64,7 +64,7 @@ impl Schedule {
             [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock, Action::RotateMeshRoot];
         actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
         if schedule.has(Feature::InitFiles) {
-            actions.extend(LIFECYCLE.choose_multiple(random, ACTIONS / 2).filter(|action| action.fits(&schedule)));
+            actions.extend(LIFECYCLE.sample(random, ACTIONS / 2).filter(|action| action.fits(&schedule)));
         }
         if schedule.has(Feature::PreviousRelease) {
             // Until then, the program under test does not run.

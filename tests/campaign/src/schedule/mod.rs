@@ -94,7 +94,7 @@ pub enum Feature {
     Invitations,
     /// Servers run the unchanged files of `lictor init`, and no agent gets a further token. Implies what these files have
     InitFiles,
-    /// The servers have the mesh's switch (not with previous-release or fake-clocks)
+    /// The servers have the mesh's switch (not with fake-clocks)
     Mesh,
 }
 
@@ -131,8 +131,8 @@ impl Feature {
             Self::FakeClocks => !schedule.has(Self::Tls),
             // After a jump of its clock, a server would be too old to rejoin.
             Self::CurrentConsul => !schedule.has(Self::FakeClocks),
-            // 0.4.0 refuses the switch, and leaves are certificates, too.
-            Self::Mesh => !schedule.has(Self::PreviousRelease) && !schedule.has(Self::FakeClocks),
+            // Leaves are certificates, too.
+            Self::Mesh => !schedule.has(Self::FakeClocks),
             _ => true,
         }
     }

@@ -1,8 +1,8 @@
 //! The fuzz targets: each module has a function `run` that
 //! accepts any bytes and panics if Lictor violates an invariant.
 //!
-//! The fuzzer's binaries (`tests/fuzz/fuzz_targets`, a separate workspace because it needs a
-//! nightly compiler) only call these functions. `tests/corpus.rs` calls them with the saved
+//! The fuzzer's binaries (`tests/fuzz/fuzz_targets`, which `tests/fuzz/run` runs) only
+//! call these functions. `tests/corpus.rs` calls them with the saved
 //! corpus (`tests/fuzz/corpus`) in every test run, so add every finding to the corpus.
 
 #![forbid(unsafe_code)]

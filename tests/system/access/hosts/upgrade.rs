@@ -1,4 +1,4 @@
-//! Hosts and invitations of the previous release. With a hold, its new clusters have level 3, and only descriptions for them.
+//! Hosts and invitations of the previous release.
 
 use lictor_tests::{
     agent::{Agent, texts},
@@ -37,8 +37,7 @@ fn hosts_and_invitations_go_forth_back_and_forth_without_an_operator() {
 
     switch(&mut cluster, Agent::upgrade);
     let [_, during] = invite(&cluster, &[]);
-    let note = ["acl", "token", "update", "-accessor-id", &id, "-description=keep it"];
-    assert!(attempt(&mut cluster.files().admin(&note)).unwrap_err().contains("until the upgrade"));
+    admin(&cluster, &["acl", "token", "update", "-accessor-id", &id, "-description=keep it"]);
     cluster.sidecars.push(cluster.files().host("held", &before).started());
     assert_eq!(listed(&cluster, "/Node"), ["held", "sidecar-1", "sidecar-2"]);
 
@@ -49,7 +48,6 @@ fn hosts_and_invitations_go_forth_back_and_forth_without_an_operator() {
         attempt(&mut cluster.files().admin(&["operator", "upgrade", "finish"]))
     });
 
-    admin(&cluster, &note);
     cluster.sidecars.push(cluster.files().host("old", &before).of_program(&former).started());
     off.start();
     cluster.sidecars.push(off);

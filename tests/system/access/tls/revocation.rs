@@ -6,11 +6,11 @@ use std::{
     thread,
 };
 
+use aws_lc_rs::signature::Ed25519KeyPair;
 use lictor_acl::Credential;
 use lictor_proto::client::Client as RpcClient;
 use lictor_registry::command::Command;
 use lictor_tests::{agent::Agent, stop::Stop, wait};
-use ring::signature::Ed25519KeyPair;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{HOLD, LIMIT, operate, upgrade, wait_for_status};
 
-const TOO_OLD: &str = "too old for its cluster, which needs level 5 (Lictor 0.5.0)";
+const TOO_OLD: &str = "too old for its cluster, which needs level 6 (Lictor 0.6.0)";
 
 fn copy(from: &Path, to: &Path) {
     succeeded(child::command("cp").arg("--archive").args([from, to]));
@@ -25,10 +25,10 @@ fn the_level_rises_after_the_last_server_and_then_refuses_the_older_program() {
     }
     cluster.servers[2].kill();
     copy(&data, &old_disk);
-    wait_for_status(&cluster, &["Level: 4", "waits for server-3 (no answer)", "no server has upgrade.hold"]);
+    wait_for_status(&cluster, &["Level: 5", "waits for server-3 (no answer)", "no server has upgrade.hold"]);
     cluster.servers[2].upgrade();
     cluster.servers[2].start();
-    wait_for_status(&cluster, &["Level: 5", "complete", "not possible"]);
+    wait_for_status(&cluster, &["Level: 6", "complete", "not possible"]);
 
     let server = &mut cluster.servers[2];
     server.kill();
@@ -47,7 +47,7 @@ fn the_level_rises_after_the_last_server_and_then_refuses_the_older_program() {
 
     upgrade(&mut cluster.servers[2]);
     cluster.settle();
-    assert!(fs::read_to_string(data.join("server.json")).unwrap().contains(r#""level": 5"#));
+    assert!(fs::read_to_string(data.join("server.json")).unwrap().contains(r#""level": 6"#));
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn a_new_cluster_has_its_level_at_once_and_adds_no_older_server() {
     let Some(former) = former::find() else { return };
     let server = Agent::server("new", 1).started();
     let status = || server.http().json("/v1/lictor/upgrade").unwrap();
-    assert_eq!([&status()["Level"], &status()["Snapshot"]], [&json!(5), &json!(null)]);
+    assert_eq!([&status()["Level"], &status()["Snapshot"]], [&json!(6), &json!(null)]);
 
     let mut old = Agent::server("old", 3).of_program(&former).joining([&server.ports]);
     old.start();
@@ -66,7 +66,7 @@ fn a_new_cluster_has_its_level_at_once_and_adds_no_older_server() {
 
     upgrade(&mut old);
     wait::until("the server is added", LIMIT, || {
-        wait::ensure(status()["Agents"][1]["Level"] == 5, || status().to_string())
+        wait::ensure(status()["Agents"][1]["Level"] == 6, || status().to_string())
     });
 }
 
@@ -80,7 +80,7 @@ fn the_level_rises_only_with_an_archive_that_the_older_program_can_restore() {
     upgrade(&mut cluster.servers[0]);
     doctor::wait_for(&cluster.servers[0], &[("warning upgrade", "cannot save the current state")]);
     assert!(operate(&cluster, "finish").unwrap_err().contains("nothing was changed"));
-    wait_for_status(&cluster, &["Level: 4", "Going back: possible"]);
+    wait_for_status(&cluster, &["Level: 5", "Going back: possible"]);
 
     fs::remove_file(&archives).unwrap();
     let archive = archives.join("1.snap");
@@ -100,7 +100,7 @@ fn a_finish_without_one_server_leaves_nothing() {
     let mut cluster = Cluster::init_with(&binary::path("lictor"), 3, 0, |agent| {
         if agent.name == "server-3" { agent } else { agent.argument(format!("-hcl={HOLD}")) }
     });
-    wait_for_status(&cluster, &["Level: 4", "held", "some servers lack upgrade.hold"]);
+    wait_for_status(&cluster, &["Level: 5", "held", "some servers lack upgrade.hold"]);
     let leader = cluster.leader();
     let follower = if leader == 2 { 1 } else { 2 };
     cluster.servers[follower].kill();
@@ -108,7 +108,7 @@ fn a_finish_without_one_server_leaves_nothing() {
     let refusal = operate(&cluster, "finish").unwrap_err();
     assert!(refusal.contains(&cluster.servers[follower].name), "{refusal}");
     assert!(!cluster.servers[leader].data_directory().join("before-upgrade/1.snap").exists());
-    wait_for_status(&cluster, &["Level: 4", "Going back: possible"]);
+    wait_for_status(&cluster, &["Level: 5", "Going back: possible"]);
 }
 
 #[cfg(debug_assertions)]
@@ -119,12 +119,12 @@ fn an_interrupted_rise_is_completed_despite_the_hold() {
         agent.set_environment(&[("LICTOR_FAIL_POINT", "level-stored:1".into())]);
         agent.argument(format!("-hcl={HOLD}"))
     });
-    wait_for_status(&cluster, &["Level: 4", "held"]);
+    wait_for_status(&cluster, &["Level: 5", "held"]);
     operate(&cluster, "finish").unwrap_err();
 
     let server = &mut cluster.servers[0];
     assert!(!server.wait_for_end().success());
     server.set_environment(&[]);
     server.start();
-    wait_for_status(&cluster, &["Level: 5", "complete"]);
+    wait_for_status(&cluster, &["Level: 6", "complete"]);
 }

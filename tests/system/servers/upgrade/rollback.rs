@@ -14,7 +14,7 @@ use super::{
 
 /// A server that has missed this many entries needs a snapshot.
 const SNAPSHOT_ENTRIES: u64 = 40;
-const POSSIBLE: &str = "Going back: possible: every agent can return to 0.4.0";
+const POSSIBLE: &str = "Going back: possible: every agent can return to 0.5.0";
 
 #[derive(Clone, Copy)]
 enum Direction {
@@ -40,7 +40,7 @@ fn a_held_upgrade_is_rolled_back_repeated_and_finished() {
     installation.exercise(1, 2, "waits for server-3 (older release)");
     installation.switch_server(2, Direction::Forth);
     installation.switch_sidecars(Direction::Forth);
-    wait_for_status(&installation.cluster, &["Level: 4", "held", POSSIBLE, "sidecar-2 sidecar alive 0.5.0"]);
+    wait_for_status(&installation.cluster, &["Level: 5", "held", POSSIBLE, "sidecar-2 sidecar alive 0.6.0"]);
     doctor::wait_for(&installation.cluster.sidecars[0], &[("warning upgrade server-3", "upgrade.hold")]);
 
     installation.switch_sidecars(Direction::Back);
@@ -59,7 +59,7 @@ fn a_held_upgrade_is_rolled_back_repeated_and_finished() {
     installation.switch_sidecars(Direction::Back);
     installation.verify();
     for server in &installation.cluster.servers {
-        assert_eq!(server.gauge("lictor_raft_cluster_level"), Ok(5), "{}", server.name);
+        assert_eq!(server.gauge("lictor_raft_cluster_level"), Ok(6), "{}", server.name);
     }
 }
 
@@ -93,7 +93,7 @@ impl Installation {
     fn exercise(&mut self, new: usize, old: usize, obstacle: &str) {
         for (leader, other) in [(new, old), (old, new)] {
             self.lead(leader);
-            wait_for_status(&self.cluster, &["Level: 4", obstacle, POSSIBLE, " true server-2 "]);
+            wait_for_status(&self.cluster, &["Level: 5", obstacle, POSSIBLE, " true server-2 "]);
             let refusal = operate(&self.cluster, "finish").unwrap_err();
             assert!(refusal.contains("Not finished: the upgrade waits for"), "{refusal}");
 

@@ -11,7 +11,7 @@ pub fn upstream(text: &str) -> Result<UpstreamSettings, String> {
     let address = socket_address(address, Ipv4Addr::LOCALHOST)?;
     let (name, kind) = match name.strip_suffix(".query") {
         Some(query) => (query, "prepared_query"),
-        None => (name.strip_suffix(".service").unwrap_or(name), "service"),
+        None => (name.trim_suffix(".service"), "service"),
     };
     Ok(UpstreamSettings {
         destination_type: kind.into(),

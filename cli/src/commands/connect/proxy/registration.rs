@@ -1,6 +1,6 @@
 //! The registration of a proxy with `-register`. Its check fails if the proxy ends without removing it.
 
-use std::{convert::Infallible, net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use anyhow::Context;
 use lictor_api_client::{
@@ -55,7 +55,7 @@ impl OwnRegistration {
     }
 
     /// Sends the heartbeats, and registers again if the agent has lost the registration.
-    pub async fn keep(&self) -> Infallible {
+    pub async fn keep(&self) -> ! {
         let heartbeat = Query::of("/v1/agent/check/pass", &self.check_id);
         loop {
             sleep(HEARTBEAT_INTERVAL).await;

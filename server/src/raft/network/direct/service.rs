@@ -20,7 +20,7 @@ use crate::raft::network::{Method, service::Server};
 const MAX_REQUESTS: usize = 64;
 /// A connection without requests is closed after this time, because its peer may have disappeared. A leader sends
 /// heartbeats much more often, and other peers connect again.
-const IDLE_LIMIT: Duration = Duration::from_secs(60);
+const IDLE_LIMIT: Duration = Duration::from_mins(1);
 /// The time between two signs of life. It is well below the limit of a vote.
 const SIGN_INTERVAL: Duration = Duration::from_millis(150);
 /// A connection rests after this time without requests. It is above the shortest interval of heartbeats.

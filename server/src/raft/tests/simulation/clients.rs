@@ -11,7 +11,7 @@ use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry},
     model::Index,
 };
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::time::{sleep, timeout};
 use turmoil::net::TcpStream;
 

@@ -8,7 +8,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::{Mutex, MutexGuard};
-use rand::Rng;
+use rand::RngExt;
 
 use super::shared_state;
 use crate::raft::log::{
@@ -75,7 +75,7 @@ impl PoweredDisk {
 
     /// Kills the server: cuts and restores the power. In some cases only the process is killed:
     /// nothing is lost now, but unsynced data may still be lost later.
-    pub fn lose_power(&self, random: &mut impl Rng) {
+    pub fn lose_power(&self, random: &mut impl RngExt) {
         let mut supply = self.lock();
         let outcome = random.random_range(0..4);
         let mut cut = |disk: &FaultyDisk, outcome| match outcome {

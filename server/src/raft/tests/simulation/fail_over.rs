@@ -13,7 +13,7 @@ use super::{
 
 /// The lease that every server has granted when the leader dies.
 const LEASE: Duration = Duration::from_millis(800);
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 const VALUE_BYTES: u32 = 60_000;
 
 fn start(seed: u64, servers: usize, tick_ms: u64) -> Sim<'static> {

@@ -19,7 +19,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     rngs::SmallRng,
     seq::{IteratorRandom, SliceRandom},
 };
@@ -173,7 +173,7 @@ impl Faults {
     }
 
     fn some(&mut self, count: usize) -> BTreeSet<usize> {
-        (0..self.servers).choose_multiple(&mut self.random, count).into_iter().collect()
+        (0..self.servers).sample(&mut self.random, count).into_iter().collect()
     }
 
     fn begin(&mut self, sim: &mut Sim<'_>) {

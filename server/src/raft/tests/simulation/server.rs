@@ -265,7 +265,7 @@ async fn write(node: &RaftNode, command: &[u8]) -> Answer {
 
 /// Sends a frame.
 pub(super) async fn send<T: Serialize>(stream: &mut TcpStream, value: &T) -> io::Result<()> {
-    let bytes = postcard::to_stdvec(value).map_err(io::Error::other)?;
+    let bytes = postcard::to_vec(value).map_err(io::Error::other)?;
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_le_bytes()[..], &bytes].concat()).await
 }

@@ -7,7 +7,7 @@ use std::{cell::RefCell, collections::BTreeSet, path::Path, time::Duration};
 
 use lictor_base::time::Time;
 use lictor_registry::view::Reader;
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tempfile::TempDir;
 
 use super::{disk::PoweredDisk, oracles::Oracles};

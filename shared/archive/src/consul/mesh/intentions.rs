@@ -6,10 +6,10 @@ use std::{
     sync::Arc,
 };
 
+use aws_lc_rs::digest::{SHA256, digest};
 use lictor_base::time::{moment, parse_moment};
 use lictor_mesh::{Action, Intention, Legacy, Source, Sources, WILDCARD, check_service_name};
 use lictor_registry::model::{ConfigEntry, ConsulRecord, EntryId, EntryKind, Index, Key, Meta};
-use ring::digest::{SHA256, digest};
 use smol_str::SmolStr;
 use uuid::Uuid;
 

@@ -121,7 +121,7 @@ pub fn binding_rule(value: &[u8], archive: Index) -> ConvertedRecords {
         selector: row.selector.0,
         bind,
         bind_name: row.bind_name.0,
-        template_variable: row.bind_vars.map(|variables| variables.name.0).unwrap_or_default(),
+        template_variable: row.bind_vars.map_or_default(|variables| variables.name.0),
         create_index: index(row.create_index, archive),
         modify_index: index(row.modify_index, archive),
     })))

@@ -58,7 +58,7 @@ pub fn write(
 
 fn node_row(node: &Node) -> RegisterRow {
     RegisterRow {
-        id: node.id.map(Text::from).unwrap_or_default(),
+        id: node.id.map_or_default(Text::from),
         node: Text(node.name.0.clone()),
         address: Text(node.address.clone()),
         tagged_addresses: map(&node.tagged_addresses, node.sent_empty.has(SentEmpty::TAGGED_ADDRESSES)),

@@ -32,7 +32,7 @@ fn key_row(row: &KeyValue) -> KeyRow {
         key: Bytes::copy_from_slice(row.key.as_bytes()),
         value: (!row.value.is_empty()).then(|| row.value.clone()),
         flags: row.flags,
-        session: row.session.map(Text::from).unwrap_or_default(),
+        session: row.session.map_or_default(Text::from),
         lock_index: row.lock_index,
         create_index: row.create_index.0,
         modify_index: row.modify_index.0,

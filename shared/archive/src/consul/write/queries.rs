@@ -29,7 +29,7 @@ fn query_row(query: &PreparedQuery) -> QueryRow {
     QueryRow {
         id: query.id.into(),
         name: Text(query.name.clone()),
-        session: query.session.map(Text::from).unwrap_or_default(),
+        session: query.session.map_or_default(Text::from),
         token: Text(query.token.0.clone()),
         template: template.unwrap_or_default(),
         service: service_row(&query.service),

@@ -111,7 +111,7 @@ impl DatacenterConnection {
                 Ok(answered) => {
                     // After an answer from old data, the next request tries a random server.
                     let is_old = answered.as_ref().is_ok_and(|fetched| !contact_of(&fetched.headers).is_current());
-                    *self.preferred() = Some(server).filter(|_| !is_old);
+                    *self.preferred() = (!is_old).then_some(server);
                     return Ok(answered);
                 }
                 Err(unanswered) => unanswered,

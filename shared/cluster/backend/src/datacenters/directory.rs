@@ -15,7 +15,7 @@ pub(super) struct Directory {
 impl Directory {
     /// Creates a directory of the servers in this pool.
     pub fn of_pool(pool: Option<Pool>) -> Self {
-        Self { pool: pool.clone(), ..Self::new(move || pool.as_ref().map(Pool::members).unwrap_or_default()) }
+        Self { pool: pool.clone(), ..Self::new(move || pool.as_ref().map_or_default(Pool::members)) }
     }
 
     /// Creates a directory of the servers among these members.
@@ -25,7 +25,7 @@ impl Directory {
 
     /// Whether this server knows the datacenter only from before its start.
     pub fn is_missing(&self, datacenter: &str) -> bool {
-        let missing = self.pool.as_ref().map(Pool::missing_datacenters).unwrap_or_default();
+        let missing = self.pool.as_ref().map_or_default(Pool::missing_datacenters);
         missing.keys().any(|name| name.eq_ignore_ascii_case(datacenter))
     }
 

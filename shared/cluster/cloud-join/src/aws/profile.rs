@@ -91,7 +91,7 @@ fn access_key(values: &Values) -> Option<Credentials> {
 fn section(text: &str, name: &str) -> Option<Values> {
     let is_header = |line: &&str| {
         let title = line.strip_prefix('[').and_then(|rest| rest.split_once(']'));
-        title.is_some_and(|(title, _)| title.strip_prefix("profile ").unwrap_or(title).trim() == name)
+        title.is_some_and(|(title, _)| title.trim_prefix("profile ").trim() == name)
     };
     let mut lines = text.lines().map(str::trim);
     lines.find(is_header)?;

@@ -1,11 +1,11 @@
 //! Signs requests with AWS Signature Version 4.
 
+use aws_lc_rs::{digest, hmac};
 use http::{HeaderName, header::AUTHORIZATION};
 use lictor_base::{
     text::hex,
     time::{Time, moment},
 };
-use ring::{digest, hmac};
 
 use super::credentials::Credentials;
 use crate::client::Request;

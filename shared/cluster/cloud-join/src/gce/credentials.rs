@@ -3,12 +3,12 @@
 
 use std::path::PathBuf;
 
+use aws_lc_rs::{rand::SystemRandom, rsa::KeyPair, signature::RSA_PKCS1_SHA256};
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use http::{HeaderName, Method};
 use lictor_base::text_file::to_utf8;
 use lictor_base::{query, time::Time};
 use lictor_sys::user::{HOME_VARIABLE, SETTINGS_DIRECTORY};
-use ring::{rand::SystemRandom, rsa::KeyPair, signature::RSA_PKCS1_SHA256};
 use rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
 use serde::Deserialize;
 use serde_json::json;
@@ -119,7 +119,7 @@ fn assertion(account: &str, key: &str, key_id: Option<&str>, audience: &str) -> 
     let part = |part: &serde_json::Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
     let text = format!("{}.{}", part(&header), part(&claims));
 
-    let mut signature = vec![0; key.public().modulus_len()];
+    let mut signature = vec![0; key.public_modulus_len()];
     let signed = key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature);
     signed.map_err(|_| "private_key: cannot sign")?;
     Ok(format!("{text}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))

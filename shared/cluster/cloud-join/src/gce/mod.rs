@@ -67,11 +67,11 @@ impl Gce {
     /// The filter of the request, which keeps responses small. The API has refused filters by tag, so [`Self::matches`]
     /// selects those.
     fn filter(&self) -> String {
-        self.label.as_ref().map(|(key, value)| format!("(labels.{key}=\"{value}\")")).unwrap_or_default()
+        self.label.as_ref().map_or_default(|(key, value)| format!("(labels.{key}=\"{value}\")"))
     }
 
     fn has_zone(&self, scope: &str) -> bool {
-        let zone = scope.strip_prefix("zones/").unwrap_or(scope);
+        let zone = scope.trim_prefix("zones/");
         self.zones.as_ref().is_none_or(|pattern| pattern.is_match(zone))
     }
 

@@ -4,7 +4,7 @@
 //! [`Relay`] is foca's broadcast handler. It passes each received item to the protocol, which merges it and, if it is
 //! new, queues it again for others. A new kind of item is a new variant; nodes that do not know it drop it.
 
-use std::{convert::Infallible, net::SocketAddr, sync::mpsc};
+use std::{net::SocketAddr, sync::mpsc};
 
 use foca::{BroadcastHandler, Incarnation, Invalidates};
 use serde::{Deserialize, Serialize};
@@ -112,9 +112,9 @@ impl Relay {
 
 impl BroadcastHandler<Identity> for Relay {
     type Key = Key;
-    type Error = Infallible;
+    type Error = !;
 
-    fn receive_item(&mut self, data: &[u8], sender: Option<&Identity>) -> Result<Option<Key>, Infallible> {
+    fn receive_item(&mut self, data: &[u8], sender: Option<&Identity>) -> Result<Option<Key>, !> {
         let Some(item) = Broadcast::decode(data) else { return Ok(None) };
         if sender.is_none() {
             return Ok(Some(item.key()));

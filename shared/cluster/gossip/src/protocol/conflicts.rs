@@ -24,7 +24,7 @@ const NODE_ID_TAG: &str = "id";
 /// the news of a failure takes to spread.
 const LOG_AFTER: Duration = Duration::from_secs(15);
 /// A conflict is over if it was not seen for this long. Table exchanges and join retries are more frequent.
-const FORGET_AFTER: Duration = Duration::from_secs(600);
+const FORGET_AFTER: Duration = Duration::from_mins(10);
 /// Limit on the number of conflicts kept; further ones are not logged.
 const MAX_CONFLICTS: usize = 1024;
 
@@ -89,7 +89,7 @@ impl Protocol {
                  name (-node)"
             )
         } else {
-            let id = claimant.tags.get(NODE_ID_TAG).map(String::as_str).unwrap_or_default();
+            let id = claimant.tags.get(NODE_ID_TAG).map_or_default(String::as_str);
             format!(
                 "the node ID {id} of {name:?} at {address} is in use by the alive member {:?} at {holder}; was a data \
                  directory copied? give one of them another (node-id, or an empty data directory)",

@@ -10,7 +10,7 @@ use crate::identity::CheckedCodec;
 /// A node without any packet for so long is isolated. A member usually gets three in a second.
 const SILENCE: Duration = Duration::from_secs(4);
 /// The time that the table needs to become right again, in addition to one probe of each member.
-const REPAIR: Duration = Duration::from_secs(60);
+const REPAIR: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Isolation {

@@ -30,12 +30,12 @@ use std::{
 };
 
 use foca::{AccumulatingRuntime, Codec, Foca, OwnedNotification, State, Timer};
-use foca_rand::{RngExt, SeedableRng, rngs::SmallRng};
 use lictor_base::{coordinate::Coordinate, time::Time};
 use lictor_telemetry::metrics::{
     GOSSIP_DROPPED, GOSSIP_HEALTH, GossipDrop,
     consul::{MEMBER_FAILED, MEMBER_JOIN, MEMBER_LEFT, MEMBER_UPDATE},
 };
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use self::{
     broadcast::{Broadcast, Relay},
@@ -205,7 +205,7 @@ impl Protocol {
         let name = config.name.clone();
         let mut tags = config.tags.clone();
         if let Some(cluster) = &config.cluster {
-            tags.insert(tags::CLUSTER.into(), cluster.get().map(|id| id.to_string()).unwrap_or_default());
+            tags.insert(tags::CLUSTER.into(), cluster.get().map_or_default(|id| id.to_string()));
         }
         let own = Record { name, identity, tags, revision: 1, facts: DepartureFacts::default(), age_s: 0 };
         protocol.broadcast(&Broadcast::describing(&own));

@@ -8,8 +8,8 @@
 
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use foca::{Member as Update, State};
-use ring::digest::{Context, SHA256};
 
 use super::{Presence, Protocol};
 use crate::{

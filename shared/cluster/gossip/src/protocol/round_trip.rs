@@ -8,9 +8,9 @@ use std::{
     time::Duration,
 };
 
-use foca_rand::RngExt;
 use lictor_base::coordinate::Coordinate;
 use lictor_telemetry::metrics::consul::COORDINATE_ADJUSTMENT;
+use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
 use super::{Presence, Protocol};

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use foca_rand::{RngExt, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::{
     config::Timing,
@@ -255,8 +255,8 @@ fn a_healed_partition_merges() {
     for seed in 0..5 {
         let mut network = Network::started(seed, 6);
         network.until("all see all", 5 * SECOND, Network::is_whole);
-        for node in 0..3 {
-            network.nodes[node].side = 1;
+        for node in &mut network.nodes[..3] {
+            node.side = 1;
         }
         network.until("each side fails the other", 30 * SECOND, |network| {
             (0..3).all(|one| {
@@ -267,8 +267,8 @@ fn a_healed_partition_merges() {
             })
         });
         network.pass(60 * SECOND);
-        for node in 0..3 {
-            network.nodes[node].side = 0;
+        for node in &mut network.nodes[..3] {
+            node.side = 0;
         }
         network.until("they merge", 60 * SECOND, Network::is_whole);
         network.pass(30 * SECOND);

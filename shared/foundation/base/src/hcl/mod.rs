@@ -76,7 +76,7 @@ pub fn parse_commented_json(text: &str) -> Result<Value, SyntaxError> {
 
 /// Parses JSON, with the same type of errors.
 pub fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
-    serde_json::from_str(text.strip_prefix('\u{feff}').unwrap_or(text)).map_err(|error| {
+    serde_json::from_str(text.trim_prefix('\u{feff}')).map_err(|error| {
         let message = error.to_string();
         // The message ends in the position, which `SyntaxError` has already.
         let problem = message.rsplit_once(" at line ").map_or(message.as_str(), |(problem, _)| problem);

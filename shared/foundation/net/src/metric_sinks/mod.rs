@@ -7,7 +7,7 @@
 mod connection;
 mod lines;
 
-use std::{convert::Infallible, io, time::Duration};
+use std::{io, time::Duration};
 
 use lictor_telemetry::metrics::{Series, UNREACHABLE_SINKS, consul::Naming};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -40,11 +40,11 @@ struct Pace {
 }
 
 /// Reports the metrics of `read`, which have Consul's names, to the sinks. Never returns.
-pub async fn report(sinks: Vec<Sink>, naming: Naming, read: impl Fn() -> Vec<Series> + Send) -> Infallible {
+pub async fn report(sinks: Vec<Sink>, naming: Naming, read: impl Fn() -> Vec<Series> + Send) -> ! {
     report_at(PACE, sinks, naming, read).await
 }
 
-async fn report_at(pace: Pace, sinks: Vec<Sink>, naming: Naming, read: impl Fn() -> Vec<Series> + Send) -> Infallible {
+async fn report_at(pace: Pace, sinks: Vec<Sink>, naming: Naming, read: impl Fn() -> Vec<Series> + Send) -> ! {
     let mut links: Vec<Link> = sinks.into_iter().map(Link::new).collect();
     let mut changes = Changes::default();
     let mut ticks = interval(pace.interval);

@@ -14,7 +14,7 @@ fn sink(address: Address) -> Sink {
 }
 
 /// Starts reporting one gauge.
-fn start(sinks: Vec<Sink>) -> JoinHandle<Infallible> {
+fn start(sinks: Vec<Sink>) -> JoinHandle<!> {
     let pace = Pace { interval: Duration::from_millis(10), retry: Duration::from_millis(50) };
     tokio::spawn(report_at(pace, sinks, Naming::default(), || vec![Series::gauge("consul.g", "G.", 7.0)]))
 }

@@ -86,7 +86,7 @@ pub fn literal_ip(host: &str) -> Option<IpAddr> {
 
 /// The host without the brackets of an IPv6 address.
 pub(super) fn bare(host: &str) -> &str {
-    host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
+    host.strip_circumfix('[', ']').unwrap_or(host)
 }
 
 /// An address is not of the form `host:port`.

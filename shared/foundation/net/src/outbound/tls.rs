@@ -1,8 +1,7 @@
 //! The client side of TLS. Certificates are verified against the system's root
 //! certificates, or accepted unconditionally.
 //!
-//! The root certificates are loaded for the first TLS connection and not reloaded. Only ring is used: with a second
-//! crypto provider in the process, handshakes would panic.
+//! The root certificates are loaded for the first TLS connection and not reloaded.
 
 use std::{io, net::Ipv4Addr, sync::Arc};
 

@@ -100,7 +100,7 @@ impl HttpUrl {
     }
 
     fn with_target(&self, path: &str, query: Option<&str>) -> Result<Self, UrlError> {
-        let query = query.map(|query| format!("?{query}")).unwrap_or_default();
+        let query = query.map_or_default(|query| format!("?{query}"));
         Self::parse(&format!("{}://{}{path}{query}", self.scheme(), self.authority))
     }
 

@@ -77,7 +77,7 @@ pub fn listed_servers(text: &str) -> Vec<ScopedAddress> {
 
 /// Reads a file of names or addresses, in UTF-8 or UTF-16, with any line ends. Its comments may have other encodings.
 pub fn read_text(path: &Path) -> io::Result<String> {
-    Ok(String::from_utf8_lossy(&read_text_bytes(path)?).into_owned())
+    Ok(String::from_utf8_lossy_owned(read_text_bytes(path)?))
 }
 
 /// As [`read_text`], but keeps the bytes that are not UTF-8.

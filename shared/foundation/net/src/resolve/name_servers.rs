@@ -88,7 +88,7 @@ impl NameServers {
 
     /// The names to try, as in resolv.conf(5).
     fn candidates(&self, text: &str) -> Vec<Name> {
-        let labels = text.strip_suffix('.').unwrap_or(text).split('.').map(str::as_bytes);
+        let labels = text.trim_suffix('.').split('.').map(str::as_bytes);
         let Ok(name) = Name::from_labels(labels) else { return Vec::new() };
         if text.ends_with('.') {
             return vec![name];

@@ -298,7 +298,8 @@ fn server(
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, TlsError> {
     let builder = ServerConfig::builder_with_provider(provider());
-    let builder = builder.with_protocol_versions(versions(interface.min_version)).expect("ring has both versions");
+    let builder =
+        builder.with_protocol_versions(versions(interface.min_version)).expect("the provider has both versions");
     let verifies = verifier.is_some();
     let builder = match verifier {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
@@ -336,8 +337,9 @@ fn rpc_client(
     let verifier = ServerVerifier { accepted, algorithms: provider.signature_verification_algorithms };
 
     let builder = ClientConfig::builder_with_provider(provider);
-    let builder =
-        builder.with_protocol_versions(versions(settings.internal_rpc.min_version)).expect("ring has both versions");
+    let builder = builder
+        .with_protocol_versions(versions(settings.internal_rpc.min_version))
+        .expect("the provider has both versions");
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match own {
         None => builder.with_no_client_auth(),

@@ -52,7 +52,7 @@ impl OwnCertificate {
 
 /// Tells the CAs of sidecars apart. It is a hint, not a proof.
 pub fn fingerprint(authority: &[u8]) -> [u8; 8] {
-    let digest = ring::digest::digest(&ring::digest::SHA256, authority);
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, authority);
     std::array::from_fn(|index| digest.as_ref()[index])
 }
 

@@ -1,4 +1,4 @@
-//! TLS with rustls and ring, between nodes and on the interfaces for clients.
+//! TLS with rustls and aws-lc-rs, between nodes and on the interfaces for clients.
 //!
 //! - `settings` holds the configuration, `files` reads certificates and keys, and
 //!   `configs` builds the rustls configurations.
@@ -45,7 +45,17 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use lictor_base::tasks::Tasks;
 use parking_lot::Mutex;
-use rustls::{ServerConfig, crypto::CryptoProvider, pki_types::CertificateDer};
+use rustls::{
+    ServerConfig,
+    crypto::{
+        CryptoProvider,
+        aws_lc_rs::{
+            self,
+            kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768},
+        },
+    },
+    pki_types::CertificateDer,
+};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -66,10 +76,14 @@ pub use self::{
 use crate::limits;
 pub use tokio_rustls::client::TlsStream;
 
-/// The cryptography of all TLS connections. `ring` builds for every platform with only a C compiler.
+/// The cryptography of all TLS connections.
+///
+/// A post-quantum key exchange comes first. The default of rustls continues with P-384, which is slower than X25519,
+/// and costs a round trip with most peers that lack the first one.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    let kx_groups = vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() })
 }
 
 /// A port that may use TLS.

@@ -54,7 +54,7 @@ pub struct PeerCell(Arc<OnceLock<(Peer, Option<u64>)>>);
 impl PeerCell {
     /// The peer; [`Peer::Plain`] before the handshake.
     pub fn peer(&self) -> Peer {
-        self.0.get().map(|(peer, _)| peer.clone()).unwrap_or_default()
+        self.0.get().map_or_default(|(peer, _)| peer.clone())
     }
 
     /// Tells verified nodes with their own certificates apart, within this process.

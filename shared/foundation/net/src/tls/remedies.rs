@@ -5,9 +5,9 @@ use std::io;
 use rustls::{AlertDescription, CertificateError, Error};
 
 const ALGORITHMS: &str = "check that the peer requires no client certificate, and has TLS 1.3, or TLS 1.2 with ECDHE \
-                          and AES-GCM or ChaCha20; replace a key on P-521 with one on P-256 or P-384";
-const SIGNATURES: &str = "check that the certificates are signed with SHA-256 or SHA-384, and that their keys are RSA \
-                          with 2048 to 8192 bits, P-256, P-384 or Ed25519";
+                          and AES-GCM or ChaCha20";
+const SIGNATURES: &str = "check that the certificates are signed with SHA-256, SHA-384 or SHA-512, and that their keys are RSA \
+                          with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519";
 const ISSUER: &str = "add its CA to the trusted certificates";
 const NAME: &str = "use a name in its subjectAltName, or issue it again with this one";
 const VERSION: &str = "only certificates of version 3 are supported: issue it again with a subjectAltName";

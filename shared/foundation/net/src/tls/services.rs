@@ -10,15 +10,15 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
-    crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime},
     server::ParsedCertificate,
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-/// Signatures that ring cannot verify. They are offered if any server is accepted.
-const UNVERIFIABLE_SCHEMES: [SignatureScheme; 3] =
-    [SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::RSA_PKCS1_SHA1, SignatureScheme::ECDSA_SHA1_Legacy];
+/// Signatures that rustls cannot verify. They are offered if any server is accepted.
+const UNVERIFIABLE_SCHEMES: [SignatureScheme; 2] =
+    [SignatureScheme::RSA_PKCS1_SHA1, SignatureScheme::ECDSA_SHA1_Legacy];
 
 /// A client's certificate chain and its key.
 pub(crate) type Identity = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -46,7 +46,7 @@ pub(crate) fn client_config(trusted: Trusted, identity: Option<&Identity>) -> Re
     let mut config = match identity {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
-            let own = CertifiedKey::new(chain.clone(), ring::sign::any_supported_type(key)?);
+            let own = CertifiedKey::new(chain.clone(), aws_lc_rs::sign::any_supported_type(key)?);
             match own.keys_match() {
                 // The server verifies the certificate. Those of Kubernetes users often have version 1.
                 Ok(()) | Err(Error::InvalidCertificate(_)) => {}
@@ -158,7 +158,7 @@ mod tests {
     use super::*;
     use crate::tls::remedies;
 
-    /// A key with one scheme, whose signatures ring does not accept.
+    /// A key with one scheme, whose signatures are wrong.
     #[derive(Clone, Debug)]
     struct UnverifiableKey(SignatureScheme);
 
@@ -196,7 +196,7 @@ mod tests {
             (&TLS13, Trusted::Any, SignatureScheme::ECDSA_NISTP521_SHA512, "connected"),
             (&TLS12, verifying(), SignatureScheme::ECDSA_NISTP256_SHA256, "BadSignature (check that"),
             (&TLS13, verifying(), SignatureScheme::ECDSA_NISTP256_SHA256, "BadSignature (check that"),
-            (&TLS13, verifying(), SignatureScheme::ECDSA_NISTP521_SHA512, "replace a key on P-521"),
+            (&TLS12, verifying(), SignatureScheme::ECDSA_SHA1_Legacy, "check that the peer requires"),
         ] {
             let key = CertifiedKey::new(vec![certificate.clone()], Arc::new(UnverifiableKey(scheme)));
             let server = ServerConfig::builder_with_provider(crate::tls::provider());

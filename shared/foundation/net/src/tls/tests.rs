@@ -127,9 +127,37 @@ async fn certificate_identifies_the_peer() {
     }
 }
 
-#[test]
-fn the_first_key_exchange_is_x25519() {
-    assert_eq!(provider().kx_groups[0].name(), rustls::NamedGroup::X25519);
+#[tokio::test]
+async fn the_key_exchange_is_post_quantum_unless_the_peer_lacks_it() {
+    use rustls::{HandshakeKind, NamedGroup};
+
+    let made = rcgen::generate_simple_self_signed(["peer".into()]).unwrap();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(made.cert.der().clone()).unwrap();
+    let with = |kx_groups| Arc::new(CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() });
+    let classical = with(vec![X25519, SECP256R1, SECP384R1]);
+
+    for (client, server, group, kind) in [
+        (provider(), provider(), NamedGroup::X25519MLKEM768, HandshakeKind::Full),
+        (provider(), classical.clone(), NamedGroup::X25519, HandshakeKind::Full),
+        (classical, provider(), NamedGroup::X25519, HandshakeKind::Full),
+        (with(vec![SECP384R1]), provider(), NamedGroup::secp384r1, HandshakeKind::Full),
+        (provider(), with(vec![SECP256R1]), NamedGroup::secp256r1, HandshakeKind::FullWithHelloRetryRequest),
+    ] {
+        let client = rustls::ClientConfig::builder_with_provider(client).with_safe_default_protocol_versions().unwrap();
+        let client = client.with_root_certificates(roots.clone()).with_no_client_auth();
+        let key = made.signing_key.serialize_der().try_into().unwrap();
+        let server = rustls::ServerConfig::builder_with_provider(server).with_safe_default_protocol_versions().unwrap();
+        let server = server.with_no_client_auth().with_single_cert(vec![made.cert.der().clone()], key).unwrap();
+
+        let (ours, theirs) = connection().await;
+        let connect = tokio_rustls::TlsConnector::from(Arc::new(client)).connect("peer".try_into().unwrap(), ours);
+        let (connected, _accepted) =
+            tokio::join!(connect, tokio_rustls::TlsAcceptor::from(Arc::new(server)).accept(theirs));
+        let (_, session) = connected.unwrap().into_inner();
+        assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), group);
+        assert_eq!(session.handshake_kind(), Some(kind), "{group:?}");
+    }
 }
 
 #[tokio::test]

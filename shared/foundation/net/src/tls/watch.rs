@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::{OwnCertificate, Tls, configs::CertificateInUse};
 
 /// Interval between checks of the files.
-const POLL_INTERVAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_mins(1);
 const DAY_S: i64 = 86_400;
 /// How long before its expiry a certificate is reported, once a day.
 const WARN_BEFORE_S: i64 = 30 * DAY_S;
@@ -23,7 +23,7 @@ pub(super) fn start(tls: Arc<Tls>, tasks: &Tasks) {
     }
 }
 
-async fn run(tls: Arc<Tls>, stopping: CancellationToken) -> Result<(), std::convert::Infallible> {
+async fn run(tls: Arc<Tls>, stopping: CancellationToken) -> Result<(), !> {
     let mut reported = ReportedCertificates::default();
     loop {
         let certificates = tls.certificates();

@@ -24,7 +24,7 @@ pub(crate) fn read(path: &str) -> String {
     if !IS_LINUX {
         return String::new();
     }
-    fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+    fs::read(path).map_or_default(String::from_utf8_lossy_owned)
 }
 
 /// The operating system and the machine.

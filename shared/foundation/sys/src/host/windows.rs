@@ -17,7 +17,7 @@ pub fn name() -> String {
     // SAFETY: the buffer has the given length.
     let found =
         check(unsafe { GetComputerNameExW(ComputerNamePhysicalDnsHostname, name.as_mut_ptr(), &raw mut length) });
-    found.map(|()| String::from_utf16_lossy(&name[..length as usize])).unwrap_or_default()
+    found.map_or_default(|()| String::from_utf16_lossy(&name[..length as usize]))
 }
 
 /// The path must be a directory. There are no inodes.

@@ -35,7 +35,7 @@ mod tests {
     fn this_process_is_described() {
         let process = current();
         assert!(process.resident_bytes > 1 << 20, "{process:?}");
-        assert!(process.uptime() < Duration::from_secs(24 * 3600), "{process:?}");
+        assert!(process.uptime() < Duration::from_hours(24), "{process:?}");
         assert_eq!([std::process::id(), 0, 1 << 30].map(may_run_this_program), [true, false, false]);
     }
 }

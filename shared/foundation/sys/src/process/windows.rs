@@ -19,7 +19,7 @@ use crate::win32::{check, owned, size};
 
 const STACK_BYTES: usize = 8 << 20;
 /// From 1601, where Windows begins to count, to 1970.
-const UNIX_EPOCH: Duration = Duration::from_secs(11_644_473_600);
+const UNIX_EPOCH: Duration = Duration::from_hours(134774 * 24);
 const MAX_PATH_UNITS: u32 = 32_768;
 
 /// The first thread of a process may have only 1 MiB.

@@ -28,7 +28,7 @@ use crate::process::run_main;
 /// Windows ignores the name of a service that has its own process.
 const NAME: &str = "lictor";
 /// How long the manager should wait for a stop.
-const STOP_HINT: Duration = Duration::from_secs(60);
+const STOP_HINT: Duration = Duration::from_mins(1);
 
 pub const QUERY_STATE: Option<super::QueryState> = Some(query_state);
 

@@ -262,7 +262,7 @@ impl Durations {
 
         let add_squares = |bits| Some((f64::from_bits(bits) + seconds * seconds * f64::from(times)).to_bits());
         // Cannot fail, because the closure always returns a value.
-        let _ = self.squares.fetch_update(Relaxed, Relaxed, add_squares);
+        let _ = self.squares.try_update(Relaxed, Relaxed, add_squares);
 
         let index = self.recorded.fetch_add(1, Relaxed) % RECENT as u64;
         self.recent[index as usize].store((seconds as f32).to_bits(), Relaxed);

@@ -31,7 +31,7 @@ use crate::CONCURRENT_REQUESTS_MAX;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Keeps hanging checks from holding all turns.
-const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_TIMEOUT: Duration = Duration::from_mins(1);
 /// A run is overdue when it has waited for its whole interval, and at least this long.
 const MIN_OVERDUE: Duration = Duration::from_secs(5);
 /// The open runs of each pool, in all and for one service. A run cannot be interrupted, so a fair order alone would leave it

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A restart in place that takes longer counts as a shutdown.
-const RESTART_LIMIT: Duration = Duration::from_secs(60);
+const RESTART_LIMIT: Duration = Duration::from_mins(1);
 
 impl LocalTable {
     /// Whether the journal lacks a change.

@@ -440,7 +440,7 @@ impl LocalTable {
 
     fn row(&self, registration: &CheckRegistration, origin: Origin) -> Check {
         let service = self.services.get(&registration.service_id.key());
-        let service_name = service.map(|service| service.name.clone()).unwrap_or_default();
+        let service_name = service.map_or_default(|service| service.name.clone());
         Check { node: self.node.name.clone(), service_name, origin, ..registration.row() }
     }
 

@@ -26,7 +26,6 @@ mod write;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     mem,
     sync::atomic::Ordering,
     time::Duration,
@@ -58,7 +57,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SECRET_WAIT: Duration = Duration::from_secs(5);
 
 /// Runs until the agent stops.
-pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), Infallible> {
+pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(), !> {
     let mut anti_entropy = AntiEntropy::new(agent);
     tokio::select! {
         () = stopping.cancelled() => {}

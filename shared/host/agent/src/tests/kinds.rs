@@ -350,7 +350,7 @@ async fn alias_has_the_status_of_its_target() {
         let node = Node { name: "there".into(), address: "10.0.0.1".into(), ..Node::default() };
         let instance = Service { id: service.into(), name: service.into(), ..Service::default() };
         let service = (!service.is_empty()).then_some(instance);
-        let service_id = service.as_ref().map(|service| service.id.clone()).unwrap_or_default();
+        let service_id = service.as_ref().map_or_default(|service| service.id.clone());
         let check =
             Check { id: id.into(), name: id.into(), status, service_id, output: "out".into(), ..Check::default() };
         let registration = Registration { node, service, checks: vec![check], skip_node_update: false };

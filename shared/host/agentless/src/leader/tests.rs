@@ -29,7 +29,7 @@ use crate::{
     registrations::{Registrations, deregister_service},
 };
 
-const OUTPUT_DELAY: Duration = Duration::from_secs(300);
+const OUTPUT_DELAY: Duration = Duration::from_mins(5);
 
 #[derive(Default)]
 struct Checker {

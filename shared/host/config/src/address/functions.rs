@@ -211,7 +211,7 @@ fn sorted(mut found: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, Templ
         let key = key.trim().to_lowercase();
         let (backwards, name) = match key.strip_prefix('-') {
             Some(name) => (true, name),
-            None => (false, key.strip_prefix('+').unwrap_or(&key)),
+            None => (false, key.trim_prefix('+')),
         };
         let compare: fn(&Interface, &Interface) -> Ordering = match name {
             "address" => |a, b| a.address.cmp(&b.address),

@@ -43,7 +43,7 @@ pub fn expand(text: &str, interfaces: &[Interface]) -> Result<String, ExpandErro
             expanded.truncate(expanded.trim_end().len());
         }
         expanded += &value;
-        rest = behind.strip_prefix("}}").unwrap_or(behind);
+        rest = behind.trim_prefix("}}");
         if template.ends_with(" -") {
             rest = rest.trim_start();
         }

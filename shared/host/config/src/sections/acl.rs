@@ -66,7 +66,7 @@ pub(crate) fn acl(given: &Partial, datacenter: &str, node_name: &str, is_server:
     let primary = given.primary_datacenter.clone().unwrap_or_default().to_lowercase();
     let is_secondary = !primary.is_empty() && !primary.eq_ignore_ascii_case(datacenter);
     let replicates_tokens = given.acl_token_replication.unwrap_or(false);
-    let secret = |given: &Option<SmolStr>| given.as_deref().map(Credential::new).unwrap_or_default();
+    let secret = |given: &Option<SmolStr>| given.as_deref().map_or_default(Credential::new);
     Ok(Acl {
         settings: Settings {
             enabled,

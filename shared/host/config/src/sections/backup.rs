@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 
 use crate::{error::ConfigError, host::Host, layer::Partial, resolve::Resolved};
 
-const INTERVAL: Duration = Duration::from_secs(3600);
+const INTERVAL: Duration = Duration::from_hours(1);
 /// The names of backups have whole seconds.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const RETAIN: usize = 48;

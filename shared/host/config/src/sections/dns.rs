@@ -111,7 +111,7 @@ impl Default for Settings {
             recursors: Vec::new(),
             recursors_file: None,
             // RFC 8767, section 5, suggests one to three days.
-            recursor_max_stale: Duration::from_secs(24 * 3600),
+            recursor_max_stale: Duration::from_hours(24),
             zone_files: BTreeMap::new(),
             hosts_file: None,
             recursion_networks: ["127.0.0.0/8", "::1/128"].iter().filter_map(|text| text.parse().ok()).collect(),
@@ -169,7 +169,7 @@ pub struct InvalidDomain(String);
 
 /// Parses a domain name and converts it to lower case; a trailing dot is optional.
 pub fn domain(text: &str) -> Result<Name, InvalidDomain> {
-    let mut labels = text.strip_suffix('.').unwrap_or(text).split('.');
+    let mut labels = text.trim_suffix('.').split('.');
     let name = labels.try_fold(Name::root(), |name, label| name.append_label(label.as_bytes()));
     name.map(|name| name.to_lowercase()).map_err(|_| InvalidDomain(text.into()))
 }

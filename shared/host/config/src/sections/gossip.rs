@@ -7,12 +7,12 @@ use lictor_gossip::GossipKey;
 use crate::{error::ConfigError, layer::Partial};
 
 /// Consul's defaults.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
-const LEFT_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const RECONNECT_TIMEOUT: Duration = Duration::from_hours(72);
+const LEFT_TIMEOUT: Duration = Duration::from_hours(24);
 /// If a larger share of the nodes fails within 10 seconds, the cause is probably not the nodes themselves.
 const FAILING_NODES_SHARE: f64 = 0.2;
 /// With a shorter timeout, a member disconnected while another one left could reintroduce that one.
-const LEFT_TIMEOUT_MIN: Duration = Duration::from_secs(3600);
+const LEFT_TIMEOUT_MIN: Duration = Duration::from_hours(1);
 
 /// The settings of the gossip pools.
 #[derive(Clone, Debug, PartialEq)]

@@ -132,7 +132,7 @@ pub(crate) fn rpc_rate(given: &Partial) -> Resolved<Option<Rate>> {
 pub(crate) fn rpc_timeouts(given: &Partial) -> Timeouts {
     let default = Timeouts::default();
     // A longer time would overflow a deadline.
-    let longest = Duration::from_secs(365 * 24 * 3600);
+    let longest = Duration::from_hours(365 * 24);
     Timeouts {
         hold: given.rpc_hold_timeout.unwrap_or(default.hold).min(longest),
         response: given.rpc_client_timeout.filter(|limit| !limit.is_zero()).unwrap_or(default.response).min(longest),

@@ -52,7 +52,7 @@ pub enum InvalidForward {
 
 /// Parses `IP:PORT`. A port alone, or one of `localhost`, is on 127.0.0.1.
 pub fn parse_address(text: &str) -> Result<SocketAddr, InvalidForward> {
-    let port = text.strip_prefix("localhost:").unwrap_or(text).parse().ok();
+    let port = text.trim_prefix("localhost:").parse().ok();
     let address = port.map(|port| SocketAddr::new(DEFAULT_ADDRESS.ip(), port)).or_else(|| text.parse().ok());
     address.filter(|address| address.port() != 0).ok_or_else(|| InvalidForward::Address(text.into()))
 }
@@ -60,7 +60,7 @@ pub fn parse_address(text: &str) -> Result<SocketAddr, InvalidForward> {
 /// Turns the short or full name of a service or a query into a host name for the proxy.
 pub fn parse_name(text: &str) -> Result<String, InvalidForward> {
     let name = text.trim_end_matches('.').to_ascii_lowercase();
-    let name = name.strip_suffix(SHORT_SUFFIX).unwrap_or(&name);
+    let name = name.trim_suffix(SHORT_SUFFIX);
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if !is_plain || name.is_empty() || dns::domain(name).is_err() || name.parse::<IpAddr>().is_ok() {
         return Err(InvalidForward::Name(text.into()));

@@ -542,7 +542,7 @@ settings! {
         });
         /// The time window for `threshold`.
         protection_window: Option<Duration>, "discovery_protection.window", TIME, RESTART, of(|_| {
-            with("discovery_protection {}").protection.map(|protection| time(protection.window)).unwrap_or_default()
+            with("discovery_protection {}").protection.map_or_default(|protection| time(protection.window))
         });
         /// Services of other datacenters, each as `DATACENTER:SERVICE`. The agent caches their instances for the time
         /// when the other datacenter is unreachable.

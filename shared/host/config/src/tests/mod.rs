@@ -573,7 +573,7 @@ fn gossip_encryption_follows_the_settings() {
     let key = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=";
     let usual = load(&["-dev"]).unwrap().gossip;
     assert!(usual.key.is_none() && usual.verify_incoming && usual.verify_outgoing && usual.keeps_keyring);
-    assert_eq!(usual.reconnect_timeout, Duration::from_secs(72 * 3600));
+    assert_eq!(usual.reconnect_timeout, Duration::from_hours(72));
     let flags = ["-dev", "-encrypt", key, "-disable-keyring-file", "-hcl=encrypt_verify_incoming = false"];
     let gossip = load(&flags).unwrap().gossip;
     assert_eq!(gossip.key.unwrap().reveal(), key);
@@ -598,12 +598,8 @@ fn a_log_file_is_named_as_consul_names_it() {
     for (given, expected) in [("/l/", "/l/consul.log"), ("/l/agent", "/l/agent.log"), ("/l/agent.txt", "/l/agent.txt")]
     {
         let config = load(&["-dev", "-log-file", given]).unwrap();
-        let expected = LogFile {
-            path: expected.into(),
-            rotate_bytes: 0,
-            rotate_after: Duration::from_secs(24 * 3600),
-            keep: None,
-        };
+        let expected =
+            LogFile { path: expected.into(), rotate_bytes: 0, rotate_after: Duration::from_hours(24), keep: None };
         assert_eq!(config.log.file, Some(expected));
     }
     let config = load(&["-dev", "-log-file=/l/", "-log-rotate-max-files=-1", "-log-rotate-duration=0s"]).unwrap();

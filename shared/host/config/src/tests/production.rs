@@ -39,7 +39,7 @@ fn a_servers_directory() {
     let file = LogFile {
         path: "/var/log/registry/consul.log".into(),
         rotate_bytes: 100 << 20,
-        rotate_after: Duration::from_secs(24 * 3600),
+        rotate_after: Duration::from_hours(24),
         keep: Some(7),
     };
     assert_eq!(config.log, Log { level: "warn".into(), json: true, file: Some(file), syslog: None });

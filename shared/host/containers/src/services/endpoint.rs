@@ -120,7 +120,10 @@ impl<'a> Endpoints<'a> {
         // Other hosts would connect to themselves.
         let is_private = address.is_some_and(|address| address.is_loopback())
             && !self.node_address.is_some_and(|node| node.is_loopback());
-        Some(Endpoint { address, port: binding.host_port.parse().ok()? }).filter(|_| !is_private)
+        if is_private {
+            return None;
+        }
+        Some(Endpoint { address, port: binding.host_port.parse().ok()? })
     }
 }
 

@@ -104,7 +104,7 @@ fn declare<'a>(
     variables: &PortVariables<'_, 'a>,
 ) -> Result<DeclaredService<'a>, DeclarationError> {
     let value = |key: &str| variables.get(key).map(|variable| variable.value);
-    let mut tags = value("tags").map(split_tags).unwrap_or_default();
+    let mut tags = value("tags").map_or_default(split_tags);
     tags.extend(port.is_udp.then(|| "udp".into()));
     Ok(DeclaredService {
         name,

@@ -8,7 +8,7 @@ use std::{
 
 use lictor_reads::{Candidate, Known, Standing};
 use lictor_registry::state::Instance;
-use rand::{Rng, rngs::SmallRng};
+use rand::{RngExt, rngs::SmallRng};
 use smol_str::SmolStr;
 
 #[derive(Debug)]

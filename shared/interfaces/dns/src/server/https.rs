@@ -3,7 +3,6 @@
 //! A query is the body of a `POST`, or the parameter `dns` of a `GET`. A connection is closed when it is idle.
 
 use std::{
-    convert::Infallible,
     net::IpAddr,
     sync::{
         Arc,
@@ -67,7 +66,7 @@ pub(super) async fn serve(
                 Err(_) => refusal((StatusCode::TOO_MANY_REQUESTS, "too many open queries: wait for their responses")),
             };
             drop(request_in_progress);
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         }
     });
 

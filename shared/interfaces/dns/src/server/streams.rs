@@ -28,7 +28,7 @@ use crate::{
 /// Timeout for the next query on a plain connection.
 const IDLE_PLAIN: Duration = Duration::from_secs(10);
 /// Timeout for the next query on an encrypted connection, which costs more to replace.
-pub(super) const IDLE_ENCRYPTED: Duration = Duration::from_secs(60);
+pub(super) const IDLE_ENCRYPTED: Duration = Duration::from_mins(1);
 /// Timeout for the rest of a query after its length, and for the client to read a response.
 pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Limit on queries of one connection that wait for other servers. Above it, the connection is not read.

@@ -16,7 +16,7 @@ use super::{
     test_registry::{World, register},
 };
 
-const LIMIT: Duration = Duration::from_secs(60);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// Subscribes to a cluster for each number, whose name ends with `suffix`.
 fn numbered(numbers: Range<usize>, suffix: &str) -> DeltaDiscoveryRequest {

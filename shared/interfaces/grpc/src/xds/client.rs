@@ -30,7 +30,7 @@ impl Default for ClientSettings {
 
 impl From<Client> for ClientSettings {
     fn from(client: Client) -> Self {
-        let fields = client.metadata.map(|metadata| metadata.fields).unwrap_or_default();
+        let fields = client.metadata.map_or_default(|metadata| metadata.fields);
         let kind = |name: &str| fields.get(name).and_then(|value| value.kind.clone());
         let text = |kind| match kind {
             Some(Kind::StringValue(text)) => Some(text),

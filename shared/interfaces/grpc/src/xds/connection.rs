@@ -1,7 +1,5 @@
 //! An open stream of the discovery API. Its first request decides which session serves it.
 
-use std::convert::Infallible;
-
 use lictor_net::limits::Claimant;
 use lictor_proto::{connection::ConnectInfo, metering::Meter};
 use lictor_registry::{model::Index, state::Topic, view::Reader};
@@ -55,7 +53,7 @@ pub(super) async fn start<V: Variant>(
 }
 
 impl<V: Variant> Connection<V> {
-    async fn serve(mut self) -> Result<Infallible, CloseReason> {
+    async fn serve(mut self) -> Result<!, CloseReason> {
         let first = next_request::<V>(&mut self.requests).await?;
         let client = first.client.clone().map(ClientSettings::from).filter(|client| client.is_of_mesh);
         let Some((client, host)) = client.zip(self.service.mesh.clone()) else {

@@ -5,7 +5,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::Arc,
     time::Duration,
 };
@@ -50,7 +49,7 @@ const PACE: Duration = Duration::from_millis(5);
 const CONTACT_PAUSE: Duration = Duration::from_millis(500);
 
 /// Serves a client outside the mesh.
-pub(super) async fn serve<V: Variant>(connection: Connection<V>, first: XdsRequest) -> Result<Infallible, CloseReason> {
+pub(super) async fn serve<V: Variant>(connection: Connection<V>, first: XdsRequest) -> Result<!, CloseReason> {
     let Connection { service, authorization, meter, claimant, requests, sender } = connection;
     let mut session = Session {
         reads: service.registry.reads().clone(),
@@ -96,7 +95,7 @@ struct Watched {
 }
 
 impl<V: Variant> Session<V> {
-    async fn run(mut self) -> Result<Infallible, CloseReason> {
+    async fn run(mut self) -> Result<!, CloseReason> {
         let reader = self.reads.reader.clone();
         let access = self.authorization.changes();
         let mut watched = self.watched().map_err(CloseReason::Refused)?;

@@ -175,7 +175,11 @@ impl<V: Clone> BoundedCache<V> {
                 return;
             }
             let mut shard = self.lock((first + step) % SHARDS);
-            while self.bytes.load(Relaxed) > self.limits.bytes && self.evict_one(&mut shard) {}
+            while self.bytes.load(Relaxed) > self.limits.bytes {
+                if !self.evict_one(&mut shard) {
+                    break;
+                }
+            }
         }
     }
 

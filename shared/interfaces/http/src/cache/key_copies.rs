@@ -56,7 +56,7 @@ const MAX_COPIES: usize = 128;
 const READS_BEFORE_COPY: u32 = 3;
 const READS_WINDOW: Duration = Duration::from_secs(10);
 /// The time after which an unused copy is dropped when the next query ends.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The time allowed for the first response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const PACE: Pace = Pace {

@@ -43,7 +43,7 @@ pub struct AgentlessCheckRow {
 
 impl From<CheckState> for AgentlessCheckRow {
     fn from(check: CheckState) -> Self {
-        let (problem, remedy) = check.obstacle.map(problem_and_remedy).unwrap_or_default();
+        let (problem, remedy) = check.obstacle.map_or_default(problem_and_remedy);
         Self {
             node: check.node.to_string(),
             check_id: check.id.to_string(),

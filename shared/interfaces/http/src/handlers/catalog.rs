@@ -137,7 +137,7 @@ pub(crate) async fn node_services(context: &Context, request: &Request) -> Resul
     of_node(context, request, |state, rows, name| {
         let row = |node| NodeServiceListRow::new(node, visible_services(state, rows, name), context.datacenter());
         let node = visible_node(state, rows, name);
-        rows.value(&node.map(|node| row(node)).unwrap_or_default())
+        rows.value(&node.map_or_default(|node| row(node)))
     })
     .await
 }

@@ -122,7 +122,7 @@ impl<'a> AuthorRow<'a> {
         }
         let node = author.sender.node.as_str();
         let node = if rights.allow(Resource::Node, Level::Read, node) { node } else { "" };
-        let address = author.sender.address.map(|address| address.to_string()).unwrap_or_default();
+        let address = author.sender.address.map_or_default(|address| address.to_string());
         Self { cause, accessor_id: author.token, description, node, address }
     }
 }

@@ -228,7 +228,7 @@ fn checks(fields: &mut Fields<'_>) -> Result<Vec<Check>, DefinitionError> {
 }
 
 pub(super) fn check(mut fields: Fields<'_>) -> Result<Check, DefinitionError> {
-    let formatted = |span: Option<std::time::Duration>| span.map(duration::show).unwrap_or_default().into();
+    let formatted = |span: Option<std::time::Duration>| span.map_or_default(duration::show).into();
     let check = Check {
         node: fields.text("node")?.into(),
         id: fields.text("checkid")?.into(),

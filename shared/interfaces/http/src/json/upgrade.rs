@@ -174,7 +174,7 @@ impl<'a> UpgradeRow<'a> {
             state,
             summary,
             rollback_to,
-            unconfirmed: rollback_to.map(|release| upgrade.unconfirmed(release)).unwrap_or_default(),
+            unconfirmed: rollback_to.map_or_default(|release| upgrade.unconfirmed(release)),
             snapshot: archived.map(|rise| SnapshotRow { server: &rise.server, path: &rise.archive }),
             agents: upgrade.agents(),
         }

@@ -331,8 +331,7 @@ fn reasons(instance: &Instance, standing: Standing, facts: &Explanation) -> Vec<
 
 /// The flags that select the service in another command.
 fn selector_flags(facts: &Explanation) -> String {
-    let datacenter =
-        facts.datacenter.as_ref().map(|name| format!(" -datacenter={}", shell_word(name))).unwrap_or_default();
+    let datacenter = facts.datacenter.as_ref().map_or_default(|name| format!(" -datacenter={}", shell_word(name)));
     format!("-service={}{datacenter}", shell_word(&facts.service))
 }
 

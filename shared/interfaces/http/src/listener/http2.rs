@@ -6,7 +6,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     net::IpAddr,
     pin::Pin,
     sync::Arc,
@@ -92,7 +91,7 @@ fn admit(
     request: hyper::Request<Incoming>,
     peer: Option<IpAddr>,
     activity: Activity,
-) -> impl Future<Output = Result<hyper::Response<WatchedBody>, Infallible>> + use<> {
+) -> impl Future<Output = Result<hyper::Response<WatchedBody>, !>> + use<> {
     let in_progress = activity.mark(false);
     let is_head = request.method() == Method::HEAD;
     let (lease, response) = match server.context.memory.stream(Claimant::client(peer), &request) {

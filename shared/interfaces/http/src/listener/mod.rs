@@ -25,7 +25,6 @@ pub mod spans;
 pub mod timeout_stream;
 
 use std::{
-    convert::Infallible,
     future::poll_fn,
     io,
     net::IpAddr,
@@ -80,7 +79,7 @@ const HEAD_BYTES: usize = 64 * 1024;
 /// Limit on the path and query string of a request, in bytes. It leaves room for long keys.
 const TARGET_BYTES: usize = 16 * 1024;
 /// How long a connection may at least be idle between two requests. Common clients keep theirs for 90 seconds.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(2);
 /// Timeout for the rest of a request's head after its first byte.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the client to read data of a response.
@@ -196,7 +195,7 @@ impl Server {
                     tokio::task::yield_now().await;
                 }
                 let response = server.handle_request(request, peer, is_tls).await;
-                Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, in_progress)))
+                Ok::<_, !>(response.map(|body| ResponseBody::new(body, in_progress)))
             }
         });
 

@@ -1,6 +1,6 @@
 //! Tells a client that its connection exceeds a limit.
 
-use std::{convert::Infallible, io, time::Duration};
+use std::{io, time::Duration};
 
 use http::{Response, StatusCode, header};
 use hyper::service::service_fn;
@@ -46,7 +46,7 @@ async fn send_rejection(mut stream: Stream, full: Exhausted) -> io::Result<()> {
     {
         let response = move |_| async move {
             let response = Response::builder().status(status).header(header::CONTENT_TYPE, TEXT);
-            Ok::<_, Infallible>(response.header(header::RETRY_AFTER, 1).body(message.to_owned()).unwrap_or_default())
+            Ok::<_, !>(response.header(header::RETRY_AFTER, 1).body(message.to_owned()).unwrap_or_default())
         };
         let serving = http2::builder(STREAMS).serve_connection(TokioIo::new(Paced::new(stream)), service_fn(response));
         return serving.await.map_err(io::Error::other);

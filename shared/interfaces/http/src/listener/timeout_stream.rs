@@ -286,7 +286,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for TimeoutStream<S> {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use bytes::Bytes;
     use futures_util::{StreamExt, stream};
@@ -332,14 +331,14 @@ mod tests {
     /// Serves one connection that answers each request with this body, and returns the client's end of it.
     fn serve<B>(limits: Timeouts, body: impl Fn() -> B + Send + 'static) -> DuplexStream
     where
-        B: Body<Data = Bytes, Error = Infallible> + Send + Unpin + 'static,
+        B: Body<Data = Bytes, Error = !> + Send + Unpin + 'static,
     {
         let (ours, theirs) = duplex(64);
         let phase = RequestPhase::default();
         let ours = TokioIo::new(TimeoutStream::new(ours, limits, phase.clone()));
         let service = service_fn(move |_| {
             let response = Response::new(ResponseBody::new(body(), phase.begin()));
-            async { Ok::<_, Infallible>(response) }
+            async { Ok::<_, !>(response) }
         });
         tokio::spawn(http1::Builder::new().serve_connection(ours, service));
         theirs

@@ -165,7 +165,7 @@ async fn a_repeated_default_read_has_one_barrier_and_the_current_rows() {
     assert_eq!(reply.header("x-consul-effective-consistency"), Some("stale"));
     assert_eq!(reply.header("x-consul-knownleader"), Some("false"));
 
-    server.backend.lose_leader(Duration::from_secs(100 * 3600));
+    server.backend.lose_leader(Duration::from_hours(100));
     let before = server.backend.barriers();
     assert_eq!(server.get("/v1/health/service/a").await.status, StatusCode::INTERNAL_SERVER_ERROR);
     assert_eq!(server.backend.barriers(), before + 1);

@@ -17,7 +17,7 @@ use super::{
 };
 
 /// How often the end of the leaf is compared with the clock, which may jump.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+const EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Keeps `service.tls` current. Never returns.
 pub(super) async fn follow(service: &Service) {

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// How long a query blocks. So a changed or ended token takes effect within about this time.
-const WAIT: Duration = Duration::from_secs(60);
+const WAIT: Duration = Duration::from_mins(1);
 /// The time for a response, in addition to [`WAIT`].
 const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);

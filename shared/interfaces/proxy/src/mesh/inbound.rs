@@ -50,7 +50,7 @@ struct Counted<'a>(&'a OpenConnections);
 
 impl OpenConnections {
     fn add(&self, max: u64) -> Result<Counted<'_>, Refusal> {
-        let added = self.0.fetch_update(Relaxed, Relaxed, |open| (open < max).then(|| open + 1));
+        let added = self.0.try_update(Relaxed, Relaxed, |open| (open < max).then(|| open + 1));
         added.map(|_| Counted(self)).map_err(Refusal::Full)
     }
 }

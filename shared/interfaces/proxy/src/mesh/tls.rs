@@ -15,7 +15,7 @@ use lictor_mesh::ServiceUri;
 use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, RootCertStore, ServerConfig, WantsVerifier,
     client::Resumption,
-    crypto::ring::Ticketer,
+    crypto::aws_lc_rs::Ticketer,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
     server::NoServerSessionStorage,
     sign::{CertifiedKey, SingleCertAndKey},

@@ -59,8 +59,7 @@ struct Loan {
 impl Loan {
     fn take(endpoint: &Arc<Endpoint>, client: ClientId) -> (Self, Group) {
         let Groups { lent, idle } = &mut *endpoint.pool.http2.0.lock();
-        let (group, loans) =
-            lent.entry(client).or_insert_with(|| (idle.pop().map(|(group, _)| group).unwrap_or_default(), 0));
+        let (group, loans) = lent.entry(client).or_insert_with(|| (idle.pop().map_or_default(|(group, _)| group), 0));
         *loans += 1;
         (Self { endpoint: endpoint.clone(), client }, group.clone())
     }

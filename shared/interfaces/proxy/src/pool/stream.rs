@@ -144,7 +144,7 @@ impl Body for StreamBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.remaining.map(SizeHint::with_exact).unwrap_or_default()
+        self.remaining.map_or_default(SizeHint::with_exact)
     }
 }
 

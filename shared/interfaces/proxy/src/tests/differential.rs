@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use h2::Reason;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 
 use super::{
     peers::{Abort, End, Peer, Protocol, peer},

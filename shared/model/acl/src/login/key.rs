@@ -1,8 +1,8 @@
 //! The public keys of an auth method, from PEM or a JSON Web Key Set (RFC 7517), and the signature algorithms (RFC
 //! 7518, section 3). Algorithms with a shared secret (HS256 and similar) and `none` are not supported.
 
+use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use ring::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
 use rustls::{
     pki_types::{CertificateDer, SubjectPublicKeyInfoDer, pem::PemObject},
     server::ParsedCertificate,

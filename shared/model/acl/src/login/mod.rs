@@ -15,9 +15,6 @@
 //! endpoints. No JWT causes a panic, and nothing in it is trusted before the signature is verified, except the choice
 //! of the key.
 //!
-//! JWTs are verified with `ring` directly. `jsonwebtoken` needs `aws-lc-rs` or a second set of cryptographic libraries.
-//! It would replace only the splitting of a token, because keys and leeways follow Consul's rules.
-//!
 //! Sources: RFC 7515 (signatures), 7517 (keys), 7518 (algorithms), 7519 (claims), 8037 (Ed25519), 8725 (security
 //! considerations); OpenID Connect Discovery 1.0; Kubernetes' API reference, "TokenReview" and "ServiceAccount";
 //! Consul's documentation, "JWT Auth Method", "Kubernetes Auth Method", "OIDC and JWT claim processing", "Binding

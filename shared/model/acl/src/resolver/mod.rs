@@ -17,6 +17,7 @@ mod remote_tokens;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use lictor_base::time::Time;
 use lictor_net::limits::Claimant;
 use lictor_registry::{
@@ -28,7 +29,6 @@ use lictor_registry::{
 };
 use parking_lot::Mutex;
 use smol_str::SmolStr;
-use subtle::ConstantTimeEq;
 use uuid::Uuid;
 
 pub use self::remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource, TokenSourceError};
@@ -434,7 +434,8 @@ impl Authority {
     fn is_recovery(&self, credential: &Credential) -> bool {
         let own = self.own.load();
         // The comparison takes constant time. Texts of different lengths are not equal.
-        !own.recovery.is_none() && bool::from(own.recovery.expose().as_bytes().ct_eq(credential.expose().as_bytes()))
+        !own.recovery.is_none()
+            && verify_slices_are_equal(own.recovery.expose().as_bytes(), credential.expose().as_bytes()).is_ok()
     }
 
     fn is_down(&self, settings: &Settings) -> bool {

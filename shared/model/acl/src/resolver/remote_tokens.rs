@@ -39,7 +39,7 @@ const DNS_PAUSE: Duration = Duration::from_millis(500);
 /// How long a server waits for the initial tokens. A leader without access control never creates them.
 const INITIAL_TOKENS_LIMIT: Duration = Duration::from_secs(2);
 /// A token that is unused for this long is forgotten, but not while it cannot be requested again.
-const UNUSED_LIMIT: Duration = Duration::from_secs(600);
+const UNUSED_LIMIT: Duration = Duration::from_mins(10);
 /// Limit on the cached tokens. The least recently used one makes room.
 const MAX_TOKENS: usize = 16 * 1024;
 

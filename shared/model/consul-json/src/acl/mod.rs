@@ -4,6 +4,7 @@ mod body;
 
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use lictor_acl::{Replication, Rights, Settings, Template, implied_policies};
 use lictor_base::time::{Time, precise_moment};
@@ -13,7 +14,6 @@ use lictor_registry::{
     },
     state::State,
 };
-use ring::digest::{SHA256, digest};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;

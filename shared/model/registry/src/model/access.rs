@@ -3,11 +3,10 @@
 
 use std::{fmt, sync::Arc};
 
+use aws_lc_rs::{constant_time::verify_slices_are_equal, digest};
 use lictor_base::time::Time;
-use ring::digest;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
-use subtle::ConstantTimeEq;
 use uuid::{Uuid, uuid};
 
 use super::{Capitals, Index, Invitee};
@@ -48,7 +47,7 @@ impl SecretDigest {
 
     /// Whether this is the digest of `secret`. Runs in constant time.
     pub fn is_of(&self, secret: &str) -> bool {
-        self.0.ct_eq(&Self::of(secret).0).into()
+        verify_slices_are_equal(&self.0, &Self::of(secret).0).is_ok()
     }
 }
 

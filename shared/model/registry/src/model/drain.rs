@@ -72,7 +72,7 @@ pub struct Drain {
 
 impl Drain {
     /// The duration of a drain that names none.
-    pub const DEFAULT_DURATION: Duration = Duration::from_secs(30 * 60);
+    pub const DEFAULT_DURATION: Duration = Duration::from_mins(30);
 
     /// The ID of the check by which a drain takes this instance out of traffic.
     pub fn check_id(service_id: &str) -> CheckId {
@@ -88,7 +88,7 @@ impl Check {
 
     /// Whether it stands for a drain. The servers keep such a check, not the node's agent.
     pub fn is_drain(&self) -> bool {
-        let service_id = self.id.strip_prefix(SERVICE_MAINTENANCE).and_then(|rest| rest.strip_suffix(DRAIN_SUFFIX));
+        let service_id = self.id.strip_circumfix(SERVICE_MAINTENANCE, DRAIN_SUFFIX);
         service_id.is_some_and(|id| Key::compare(id, &self.service_id).is_eq())
     }
 }

@@ -419,7 +419,7 @@ pub struct CheckDefinition {
 }
 
 /// Minimum of `deregister_critical_service_after`, as in Consul.
-const REMOVAL_DELAY_MIN: Duration = Duration::from_secs(60);
+const REMOVAL_DELAY_MIN: Duration = Duration::from_mins(1);
 
 impl CheckDefinition {
     /// How long the check must be critical before the service is deregistered; at least one minute. `None`: never.

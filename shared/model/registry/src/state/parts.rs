@@ -208,9 +208,7 @@ impl State {
             CommonTables::Queries => self.indexes.queries.max(self.indexes.queries_gone),
             CommonTables::Access => self.indexes.access,
             CommonTables::Mesh => self.indexes.mesh,
-            CommonTables::Autopilot => {
-                self.autopilot.as_ref().map(|autopilot| autopilot.modify_index).unwrap_or_default()
-            }
+            CommonTables::Autopilot => self.autopilot.as_ref().map_or_default(|autopilot| autopilot.modify_index),
         };
         CommonTables::all().map(index).fold(self.indexes.restored, Index::max)
     }

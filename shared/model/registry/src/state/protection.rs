@@ -116,7 +116,7 @@ mod tests {
         model::{Check, Index, Node, SERF_HEALTH, Service},
     };
 
-    const HALF: Protection = Protection { threshold: 0.5, window: Duration::from_secs(60) };
+    const HALF: Protection = Protection { threshold: 0.5, window: Duration::from_mins(1) };
 
     /// An instance on its own node: its status, and when its node vanished, in seconds.
     type Placed = (Status, Option<u64>);

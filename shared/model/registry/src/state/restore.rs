@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Maximum time between two parts of a restore.
-pub const RESTORE_LIMIT: Duration = Duration::from_secs(5 * 60);
+pub const RESTORE_LIMIT: Duration = Duration::from_mins(5);
 /// The highest accepted index of a saved state, which leaves room for later indexes.
 pub const MAX_SAVED_INDEX: Index = Index(1 << 62);
 

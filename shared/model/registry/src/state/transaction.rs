@@ -130,7 +130,7 @@ impl State {
             Operation::CheckSession(key, session) => {
                 let row = self.keys.rows.get(key).ok_or(OperationFailure::SessionOfMissingKey(key))?;
                 if row.session.unwrap_or_default() != *session {
-                    let holder = row.session.map(|id| id.to_string()).unwrap_or_default();
+                    let holder = row.session.map_or_default(|id| id.to_string());
                     let wanted = if session.is_nil() { String::new() } else { session.to_string() };
                     return Err(OperationFailure::WrongSession { key, holder, wanted });
                 }

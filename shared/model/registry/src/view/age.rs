@@ -23,7 +23,7 @@ pub enum Age {
 
 impl Age {
     /// Stands for an unknown age where a format has only numbers: 100 years. Clients in Go overflow at 292.
-    const UNKNOWN_AS_NUMBER: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+    const UNKNOWN_AS_NUMBER: Duration = Duration::from_hours(36500 * 24);
 
     /// The age for a header, a message or a metric.
     pub fn reported(self) -> Duration {
@@ -119,8 +119,7 @@ impl AgeTracker {
     }
 
     fn settle(&mut self, reached: u64) {
-        while let Some(first) = self.waiting.front().copied().filter(|first| first.index <= reached) {
-            self.waiting.pop_front();
+        while let Some(first) = self.waiting.pop_front_if(|first| first.index <= reached) {
             self.accept(first);
         }
     }

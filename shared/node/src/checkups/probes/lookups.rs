@@ -52,7 +52,7 @@ impl Probes {
             ));
         }
 
-        let accessor = self.context.authority.accessor(&token).map(|id| format!(" {id}")).unwrap_or_default();
+        let accessor = self.context.authority.accessor(&token).map_or_default(|id| format!(" {id}"));
         let remedy = "Give the token the templated policy builtin/dns, or set acl.tokens.dns to one that has it. An invited host gets one with `lictor invite -node=NAME`";
         let symptom = Symptom::error(SymptomKind::Lookup, "DNS finds no service with its token", remedy);
         Some(symptom.with(format!("the token{accessor} {problem}")))

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 pub use self::servers::ConnectionProbe;
 
 const SHORTEST_INTERVAL: Duration = Duration::from_secs(10);
-const LONGEST_INTERVAL: Duration = Duration::from_secs(300);
+const LONGEST_INTERVAL: Duration = Duration::from_mins(5);
 /// Between these, the interval grows with the pool, so that the servers' load stays the same.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_secs(1);
 /// A probe runs this many times as often until it succeeds. In a large pool, whose servers may be overloaded, only until

@@ -16,7 +16,7 @@ use lictor_registry::{
     state::{Hints, Instance, State},
     view::{self, Contact, Reader, Writer},
 };
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::IteratorRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IteratorRandom};
 use tokio::time::Instant;
 
 use super::*;
@@ -195,7 +195,7 @@ impl World {
         if self.has_leader {
             self.reconcile();
             // The other hosts have older copies if an outage follows.
-            for number in (0..self.hosts.len()).choose_multiple(&mut self.random, 3) {
+            for number in (0..self.hosts.len()).sample(&mut self.random, 3) {
                 self.send_copy(number);
             }
         }

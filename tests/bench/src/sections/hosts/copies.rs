@@ -8,7 +8,7 @@ use std::{
 
 use hickory_proto::rr::RecordType;
 use lictor_tests::{agent::Agent, cluster::Cluster, dns::Transport, http::Client, large::connection::Connection};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 
 use crate::{

@@ -90,7 +90,7 @@ async fn connect_all(numbers: Range<usize>, directory: &Path) -> Vec<TlsStream<T
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(&pem).expect("a certificate")).expect("a valid certificate");
     let config = ClientConfig::builder_with_provider(lictor_net::tls::provider());
-    let config = config.with_safe_default_protocol_versions().expect("ring has both versions");
+    let config = config.with_safe_default_protocol_versions().expect("the provider has both versions");
     let connector = TlsConnector::from(Arc::new(config.with_root_certificates(roots).with_no_client_auth()));
     let mut open = Vec::with_capacity(numbers.len());
     for number in numbers {

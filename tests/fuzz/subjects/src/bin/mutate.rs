@@ -15,7 +15,7 @@ use std::{
 };
 
 use lictor_subjects::ALL;
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// Maximum number of mutations of one input.
 const CHANGES: usize = 8;

@@ -54,7 +54,7 @@ mod tests {
         macos::note_start();
         for process in [super::current(), macos::current()] {
             assert!(process.resident_bytes > 1 << 20 && process.open_files >= 3, "{process:?}");
-            assert!(process.uptime() < Duration::from_secs(24 * 3600), "{process:?}");
+            assert!(process.uptime() < Duration::from_hours(24), "{process:?}");
         }
         assert!(macos::current().processor > Duration::ZERO);
     }

@@ -16,7 +16,7 @@ use tokio::{
 use super::*;
 
 /// Longer than any test runs.
-const LIMIT: Duration = Duration::from_secs(3600);
+const LIMIT: Duration = Duration::from_hours(1);
 /// Deadline for events that should happen immediately.
 const PATIENCE: Duration = Duration::from_secs(30);
 const FINE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nfine\n";

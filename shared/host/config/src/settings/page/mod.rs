@@ -179,7 +179,7 @@ fn refused(page: &mut String) {
     for (key, reason) in keys::REFUSED {
         let flag = format!("-{}", key.replace('_', "-"));
         let flag = REFUSED_FLAGS.iter().find(|refused| **refused == flag);
-        let flag = flag.map(|flag| format!("<br>`{flag}`")).unwrap_or_default();
+        let flag = flag.map_or_default(|flag| format!("<br>`{flag}`"));
         let _ = writeln!(page, "| `{key}`{flag} | {reason} |");
     }
     page.push('\n');

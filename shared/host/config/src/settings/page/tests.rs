@@ -232,7 +232,7 @@ fn every_flag_is_named_and_its_default_is_that_of_its_row() {
         let Some(name) = argument.get_long() else { continue };
         let aliases = argument.get_visible_aliases().unwrap_or_default();
         flags.extend([name].into_iter().chain(aliases).map(|name| format!("-{name}")));
-        let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
+        let help = argument.get_help().map_or_default(ToString::to_string);
         let default = help.split_once("[default: ").and_then(|(_, rest)| rest.strip_suffix(']'));
         let Some(row) = rows().find(|row| row.flag == format!("-{name}")) else { continue };
         if let Some(default) = default.filter(|default| !default.contains(' ') && !default.starts_with("-a")) {

@@ -15,7 +15,7 @@ mod listeners;
 mod rbac;
 mod tls;
 
-use std::{collections::HashSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use lictor_acl::{Level, Resource};
@@ -68,7 +68,7 @@ pub(super) async fn serve<V: Variant>(
     host: MeshHost,
     id: String,
     first: XdsRequest,
-) -> Result<Infallible, CloseReason> {
+) -> Result<!, CloseReason> {
     let mut session = Session {
         reads: connection.service.registry.reads().clone(),
         connection,
@@ -113,7 +113,7 @@ struct Session<V: Variant> {
 }
 
 impl<V: Variant> Session<V> {
-    async fn run(&mut self) -> Result<Infallible, CloseReason> {
+    async fn run(&mut self) -> Result<!, CloseReason> {
         let reader = self.reads.reader.clone();
         // Every change of a registration shows in the view of this node, also without servers.
         let own_node = reader.wait_for(&Topic::Node(self.host.agent.node().name.key()));

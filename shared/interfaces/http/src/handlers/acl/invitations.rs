@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::{done, read_acl, require_enabled, write};
 use crate::{Context, Failure, answer::Answer, params::lifetime, remote, route::Request};
 
-const DEFAULT_TTL: Duration = Duration::from_secs(3600);
+const DEFAULT_TTL: Duration = Duration::from_hours(1);
 const MAX_DESCRIPTION_BYTES: usize = 1024;
 pub(super) const NO_DESCRIPTIONS: &str =
     "Invitations cannot have other descriptions until the upgrade of the servers is finished";

@@ -27,7 +27,7 @@ use super::{builtin, done, new_secret, read_acl, require_enabled, require_primar
 use crate::{Context, Failure, answer::Answer, read::Rows, remote, route::Request, versions::AclObject};
 
 /// Minimum lifetime of a token that expires, as in Consul.
-pub(crate) const MIN_LIFETIME: Duration = Duration::from_secs(60);
+pub(crate) const MIN_LIFETIME: Duration = Duration::from_mins(1);
 
 pub(crate) async fn tokens(context: &Context, request: &Request) -> Result<Answer, Failure> {
     let id = |name: &str| request.query.filled(name).and_then(|text| Uuid::try_parse(text).ok());

@@ -49,7 +49,7 @@ const CONTENT_HASH: HeaderName = HeaderName::from_static("x-consul-contenthash")
 
 /// The members of a pool; empty for the WAN pool if this node is not in it.
 pub(crate) async fn members(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let members = context.pool(wants_wan(request)).map(Pool::members).unwrap_or_default();
+    let members = context.pool(wants_wan(request)).map_or_default(Pool::members);
     let rows = Rows::for_request(request, Some(&schema::MEMBER))?;
     Ok(rows.mark_filtered(rows.list(members.iter().map(MemberRow::new))))
 }

@@ -86,7 +86,7 @@ fn parse_point(text: &str, now: Time) -> Option<Point> {
         return Some(Point::Time(time));
     }
     // `duration` reads a negative one as zero, which would mean now.
-    let text = text.strip_prefix('-').unwrap_or(text);
+    let text = text.trim_prefix('-');
     let ago = match text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()) {
         Some(days) => Duration::from_secs(u64::from(days) * 24 * 60 * 60),
         None => duration::parse(text).ok()?,

@@ -81,5 +81,5 @@ impl HostTokenRow {
 }
 
 fn or_empty(value: Option<impl ToString>) -> String {
-    value.map(|value| value.to_string()).unwrap_or_default()
+    value.map_or_default(|value| value.to_string())
 }

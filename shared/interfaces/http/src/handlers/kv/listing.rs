@@ -26,9 +26,9 @@ const PIECE_BYTES: usize = 512 << 10;
 /// A longer response is streamed, in bytes.
 pub(crate) const MAX_WHOLE_BYTES: usize = 4 << 20;
 /// The time in which the client must take the next piece.
-pub(crate) const PIECE_LIMIT: Duration = Duration::from_secs(60);
+pub(crate) const PIECE_LIMIT: Duration = Duration::from_mins(1);
 /// The time in which the client must take all pieces.
-const STREAM_LIMIT: Duration = Duration::from_secs(10 * 60);
+const STREAM_LIMIT: Duration = Duration::from_mins(10);
 
 /// The form of a listing's entries.
 #[derive(Clone)]

@@ -16,7 +16,7 @@ use tokio::{task::JoinHandle, time::Instant};
 use super::issuer_client::{IssuerClient, IssuerError};
 
 /// How old keys may be before a login fetches them again. After that, a key that the issuer has removed is invalid.
-const MAX_AGE: Duration = Duration::from_secs(600);
+const MAX_AGE: Duration = Duration::from_mins(10);
 /// The minimum time between the end of a request and the next request.
 const MIN_INTERVAL: Duration = Duration::from_secs(5);
 

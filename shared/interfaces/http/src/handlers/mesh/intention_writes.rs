@@ -147,7 +147,7 @@ async fn edit(
         let old = context.reader.load().config_entry(new_id.kind, destination).cloned();
         let (id, expected) = old.as_ref().map_or((&new_id, Index(0)), |old| (&old.id, old.modify_index));
 
-        let mut sources = old.as_deref().map(Sources::of).unwrap_or_default();
+        let mut sources = old.as_deref().map_or_default(Sources::of);
         change(&mut sources)?;
         let mut content = None;
         if !sources.sources.is_empty() {

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Time limit of another datacenter, whose server asks every member.
-const REMOTE_TIMEOUT: Duration = Duration::from_secs(60);
+const REMOTE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The size limit of its response, in bytes.
 const REMOTE_BYTES: usize = 1 << 20;
 
@@ -89,7 +89,7 @@ pub(crate) async fn keyring(context: &Context, request: &Request) -> Result<Answ
 
 /// The other datacenters that have a running server.
 fn other_datacenters(context: &Context) -> BTreeSet<String> {
-    let members = context.wan.as_ref().map(Pool::members).unwrap_or_default();
+    let members = context.wan.as_ref().map_or_default(Pool::members);
     let alive = members.iter().filter(|member| member.status == MemberStatus::Alive);
     alive.filter_map(tags::datacenter).filter(|name| !context.is_own_datacenter(name)).map(str::to_owned).collect()
 }

@@ -55,7 +55,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
     });
     let members = members.collect();
 
-    let levels = report.as_ref().map(upgrade::for_doctor).unwrap_or_default();
+    let levels = report.as_ref().map_or_default(upgrade::for_doctor);
     let diagnosis = scans::run(request.claimant, || {
         let mut symptoms = unparsable_policies(context, &state, &request.caller.rights);
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));

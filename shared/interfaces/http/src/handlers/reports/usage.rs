@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How far back missing names are listed by default.
-const MISSING_PERIOD: Duration = Duration::from_secs(3600);
+const MISSING_PERIOD: Duration = Duration::from_hours(1);
 
 /// The response of the server that has the reports; `None` if that is this one.
 async fn from_leader(context: &Context, request: &Request) -> Result<Option<Answer>, Failure> {

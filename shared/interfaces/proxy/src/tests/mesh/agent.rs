@@ -21,7 +21,7 @@ pub const DOMAIN: &str = "test.consul";
 pub const ROOTS: &str = "/v1/agent/connect/ca/roots";
 pub const INTENTIONS: &str = "/v1/connect/intentions/match";
 pub const AUTHORIZE: &str = "/v1/agent/connect/authorize";
-pub const HOUR: Duration = Duration::from_secs(3600);
+pub const HOUR: Duration = Duration::from_hours(1);
 
 pub fn uri(service: &str) -> String {
     format!("spiffe://{DOMAIN}/ns/default/dc/dc1/svc/{service}")

@@ -14,7 +14,7 @@ use lictor_registry::{
     },
     state::AccessRow,
 };
-use rand::{Rng, rngs::StdRng};
+use rand::{RngExt, rngs::StdRng};
 use uuid::Uuid;
 
 /// The number of values that [`kind`] returns.
@@ -111,7 +111,7 @@ impl Generator {
     }
 
     fn node(&mut self) -> Node {
-        let id = Some(self.id()).filter(|_| self.pick(&[true, false]));
+        let id = self.pick(&[true, false]).then(|| self.id());
         Node { name: self.node_name(), id, address: self.pick(&["1", "1", "2"]).into(), ..Node::default() }
     }
 
@@ -144,7 +144,7 @@ impl Generator {
         Registration {
             node: self.node(),
             skip_node_update: self.pick(&[true, false]),
-            service: Some(self.service()).filter(|_| self.pick(&[true, false])),
+            service: self.pick(&[true, false]).then(|| self.service()),
             checks: (0..self.below(2)).map(|_| self.check()).collect(),
         }
     }

@@ -5,9 +5,9 @@ mod kubernetes;
 mod published_keys;
 mod rules;
 
+use aws_lc_rs::hmac;
 use lictor_base::time::Time;
 use proptest::prelude::*;
-use ring::hmac;
 use serde_json::{Value, json};
 
 use super::*;
@@ -329,7 +329,7 @@ fn methods_that_could_not_work_are_refused() {
         (json!({"JWTValidationPubKeys": [pem], "ClockSkewLeeway": "10"}), "missing unit"),
         (json!({"JWTValidationPubKeys": [pem], "ClockSkewLeeway": true}), "invalid duration"),
     ] {
-        let found = Jwt::parse(&config.to_string()).err().map(|error| error.to_string()).unwrap_or_default();
+        let found = Jwt::parse(&config.to_string()).err().map_or_default(|error| error.to_string());
         assert!(found.contains(expected) && expected.is_empty() == found.is_empty(), "{config}: {found}");
     }
 }

@@ -1,6 +1,6 @@
 //! The names of instances in gossip. Agents of different releases compare them, so the hashed texts never change.
 
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::model::{Key, Node, Service};
 

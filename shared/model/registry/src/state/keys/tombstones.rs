@@ -22,9 +22,9 @@ use super::{MAX_EXPIRED_PER_COMMAND, MAX_REMEMBERED, time_after};
 use crate::{level::Feature, model::Index, state::State};
 
 /// How long the name of a deleted key is remembered: Consul's `tombstone_ttl`.
-const TOMBSTONE_TTL: Duration = Duration::from_secs(15 * 60);
+const TOMBSTONE_TTL: Duration = Duration::from_mins(15);
 /// How often a folder with a merged tombstone is checked for content. The expiry of its last key does that too.
-const FOLDER_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+const FOLDER_TTL: Duration = Duration::from_hours(24);
 
 /// The innermost folder of a key or a prefix, which may be the whole text.
 fn folder_of(text: &str) -> &str {

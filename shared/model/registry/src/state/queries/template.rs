@@ -180,7 +180,7 @@ fn part(inside: &str) -> Result<Part<'static>, PlaceholderError> {
         other => {
             let unknown = || PlaceholderError::Unknown(other.into());
             let call = other.strip_prefix("match").map(str::trim_start);
-            let argument = call.and_then(|call| call.strip_prefix('(')?.strip_suffix(')'));
+            let argument = call.and_then(|call| call.strip_circumfix('(', ')'));
             let number = argument.and_then(|text| text.trim().parse::<i64>().ok()).ok_or_else(unknown)?;
             Ok(Part::Group(usize::try_from(number).ok()))
         }

@@ -40,7 +40,7 @@ impl State {
         let at = Mark { index: self.index, time: changes.time };
         let author = changes.author.clone();
         let token = author.token.and_then(|accessor| self.access_token(accessor));
-        Stamp { at, author, description: token.map(|token| shortened(&token.description)).unwrap_or_default() }
+        Stamp { at, author, description: token.map_or_default(|token| shortened(&token.description)) }
     }
 
     fn append(&mut self, log: Log, content: Content, changes: &Changes) {
@@ -148,7 +148,7 @@ impl State {
         };
 
         let old = self.config_entry(id.kind, &id.name);
-        let detail = old.map(|old| shortened(&old.content)).unwrap_or_default();
+        let detail = old.map_or_default(|old| shortened(&old.content));
         let event = Event { action: action(old.is_some(), exists), detail, ..Event::default() };
         match id.kind {
             EntryKind::ServiceIntentions => Event { kind: EventKind::Intentions, name: id.name.0.clone(), ..event },
@@ -269,7 +269,7 @@ impl State {
 
         let action = action(old.is_some(), new_name.is_some());
         let (old_name, detail) = old.unwrap_or_default();
-        let id = id.map(|id| id.to_string().into()).unwrap_or_default();
+        let id = id.map_or_default(|id| id.to_string().into());
         let name = new_name.unwrap_or(&old_name);
         self.record(Event { kind, action, id, name: shortened(name), detail, ..Event::default() }, changes);
     }

@@ -9,7 +9,7 @@ use rcgen::{
 };
 use rustls::{
     ALL_VERSIONS, RootCertStore, ServerConfig,
-    crypto::ring,
+    crypto::aws_lc_rs,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     server::WebPkiClientVerifier,
     sign::{CertifiedKey, SingleCertAndKey},
@@ -70,7 +70,7 @@ impl Certificates {
 
     pub(super) fn acceptor(&self, certificate: Certificate, handshake: Handshake) -> TlsAcceptor {
         let (certificate, key) = self.pair(certificate);
-        let own = CertifiedKey::new(vec![certificate], ring::sign::any_supported_type(&key).unwrap());
+        let own = CertifiedKey::new(vec![certificate], aws_lc_rs::sign::any_supported_type(&key).unwrap());
         let provider = lictor_net::tls::provider();
         let verifier = match handshake {
             Handshake::AsksForCertificate => {
