@@ -4,11 +4,11 @@ use std::fs;
 
 use lictor_tests::{source, tier};
 
-/// The section *Upgrade* of the newest release, in one line.
+/// The section *Upgrade* of the newest release, in one line. It is empty if the release needs no step.
 fn upgrade_steps(changelog: &str) -> String {
     let heading = concat!(env!("CARGO_PKG_VERSION"), " ");
     let release = changelog.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
-    let steps = release.split("\n### ").find_map(|section| section.strip_prefix("Upgrade\n")).unwrap();
+    let steps = release.split("\n### ").find_map(|section| section.strip_prefix("Upgrade\n")).unwrap_or_default();
     Vec::from_iter(steps.split_whitespace()).join(" ")
 }
 
@@ -22,8 +22,10 @@ fn each_listed_test_has_its_reason_and_its_step() {
         assert!(!fields.contains(&""), "a field is empty: {line}");
         match fields[..] {
             [_, "version" | "internals", _] => {}
-            [_, "corrected" | "security", _, step] => assert!(steps.contains(step), "*Upgrade* lacks the step: {line}"),
-            _ => panic!("not one of the four forms: {line}"),
+            [_, "corrected" | "security" | "improved", _, step] => {
+                assert!(steps.contains(step), "*Upgrade* lacks the step: {line}")
+            }
+            _ => panic!("not one of the five forms: {line}"),
         }
     }
 }
