@@ -41,18 +41,21 @@ update_results() {
     cp "$records/files" "$results/files"
 }
 
-# forget_results FILE
+# forget_results FILE [ADDED]: removes the lines of a file from the results, to which it adds those of another.
 forget_results() {
-    comm -23 <(sort -u "$results/passed") <(sort -u "$1") >"$results/passed.$$"
+    comm -23 <(sort -u "$results/passed" "${@:2}") <(sort -u "$1") >"$results/passed.$$"
     mv "$results/passed.$$" "$results/passed"
 }
 
 # Adds the lines of `$records/ran`, except for failures, which are in `$records/unpassed`, and skips.
 keep_results() {
-    # Another run may have begun with other files meanwhile.
-    ! cmp -s "$records/files" "$results/files" || cat "$records/ran" >>"$results/passed"
     sed -E 's/^[^ ]* ([^ ]*): .*/\1/' "$records/skipped" | grep -Fwf - "$records/ran" >>"$records/unpassed" || true
-    forget_results "$records/unpassed"
+    if cmp -s "$records/files" "$results/files"; then
+        forget_results "$records/unpassed" "$records/ran"
+    else
+        # Another run has begun with other files.
+        forget_results "$records/unpassed"
+    fi
 }
 
 # Copies the lines of its input that have no result.

@@ -8,8 +8,10 @@ use x509_parser::{prelude::FromDer, public_key::RSAPublicKey};
 
 /// Above the text of the largest key.
 const MAX_PEM_BYTES: usize = 16 << 10;
-/// The sizes with which the servers of every release can sign.
+/// Above an elliptic key that names its curve, and below one that spells out the curve's parameters.
+const MAX_EC_BYTES: usize = 200;
 const RSA_BITS: [u32; 3] = [2048, 3072, 4096];
+const MIN_RSA_EXPONENT: u64 = 65537;
 
 pub(super) struct SigningKey {
     pub pem: Secret,
@@ -29,22 +31,24 @@ impl SigningKey {
 
     /// The error does not quote the text.
     pub fn parse(pem: &Secret) -> Result<Self, CaError> {
-        let remedy = "give an unencrypted key in PEM: P-256, P-384, or RSA with 2048, 3072 or 4096 bits";
+        let remedy =
+            "give an unencrypted key in PEM: P-256 or P-384 with its public key, or RSA with 2048, 3072 or 4096 bits";
         Self::read(pem).ok_or_else(|| CaError::Invalid(format!("the private key cannot be used ({remedy})")))
     }
 
+    /// Takes only the usual forms. A server of 0.5.0 reads no others, and would replace the root.
     fn read(pem: &Secret) -> Option<Self> {
         let text = pem.text().filter(|text| text.len() <= MAX_PEM_BYTES)?;
-        let pair = KeyPair::try_from(&PrivateKeyDer::from_pem_slice(text.as_bytes()).ok()?).ok()?;
+        let der = PrivateKeyDer::from_pem_slice(text.as_bytes()).ok()?;
+        let pair = KeyPair::try_from(&der).ok()?;
+        let is_usual_ec = der.secret_der().len() <= MAX_EC_BYTES && der.secret_der().ends_with(pair.der_bytes());
 
-        // Every TLS library verifies the signatures of these.
-        let (kind, bits) = if pair.is_compatible(&rcgen::PKCS_ECDSA_P256_SHA256) {
+        let (kind, bits) = if pair.is_compatible(&rcgen::PKCS_ECDSA_P256_SHA256) && is_usual_ec {
             ("ec", 256)
-        } else if pair.is_compatible(&rcgen::PKCS_ECDSA_P384_SHA384) {
+        } else if pair.is_compatible(&rcgen::PKCS_ECDSA_P384_SHA384) && is_usual_ec {
             ("ec", 384)
         } else {
-            let (_, public) = RSAPublicKey::from_der(pair.der_bytes()).ok()?;
-            ("rsa", RSA_BITS.into_iter().find(|&bits| bits as usize == public.key_size())?)
+            ("rsa", rsa_bits(pair.der_bytes())?)
         };
         Some(Self { pem: pem.clone(), kind, bits, pair })
     }
@@ -52,6 +56,16 @@ impl SigningKey {
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.der_bytes() == other.der_bytes()
     }
+}
+
+/// The size of a usual RSA key. Some generators make a modulus with one bit less.
+fn rsa_bits(public: &[u8]) -> Option<u32> {
+    let (_, key) = RSAPublicKey::from_der(public).ok()?;
+    if key.try_exponent().ok()? < MIN_RSA_EXPONENT {
+        return None;
+    }
+    let bytes = key.modulus.trim_prefix(&[0]).len();
+    RSA_BITS.into_iter().find(|&bits| bits as usize == 8 * bytes)
 }
 
 impl PublicKeyData for SigningKey {

@@ -33,6 +33,8 @@ use std::{
 };
 
 use clap::Parser;
+#[cfg(test)]
+use lictor_features as _;
 use lictor_tests::binary;
 
 use crate::{

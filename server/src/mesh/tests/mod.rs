@@ -174,6 +174,13 @@ fn a_given_key_has_a_kind_that_every_release_can_sign_with() {
         let key = SigningKey::parse(&Secret::new(KeyPair::generate_for(algorithm).unwrap().serialize_pem()));
         assert_eq!(key.ok().map(|key| (key.kind, key.bits)), expected, "{algorithm:?}");
     }
+
+    // SEC 1 on P-256, as `openssl ec -no_public` writes it.
+    let curve = [0xa0, 10, 6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7];
+    let without_public = [&[0x30, 49, 2, 1, 1, 4, 32][..], &[7; 32], &curve].concat();
+    let without_public = pem::encode(&pem::Pem::new("EC PRIVATE KEY", without_public));
+    assert!(KeyPair::from_pem(&without_public).is_ok());
+    assert!(SigningKey::parse(&Secret::new(without_public)).is_err());
 }
 
 #[test]

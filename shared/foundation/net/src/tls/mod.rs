@@ -79,7 +79,7 @@ pub use tokio_rustls::client::TlsStream;
 /// The cryptography of all TLS connections.
 ///
 /// A post-quantum key exchange comes first. The default of rustls continues with P-384, which is slower than X25519,
-/// and costs a round trip with most peers that lack the first one.
+/// and costs a round trip with servers that lack the first one and follow the client's order.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     let kx_groups = vec![X25519MLKEM768, X25519, SECP256R1, SECP384R1];

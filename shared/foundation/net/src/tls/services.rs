@@ -196,7 +196,7 @@ mod tests {
             (&TLS13, Trusted::Any, SignatureScheme::ECDSA_NISTP521_SHA512, "connected"),
             (&TLS12, verifying(), SignatureScheme::ECDSA_NISTP256_SHA256, "BadSignature (check that"),
             (&TLS13, verifying(), SignatureScheme::ECDSA_NISTP256_SHA256, "BadSignature (check that"),
-            (&TLS12, verifying(), SignatureScheme::ECDSA_SHA1_Legacy, "check that the peer requires"),
+            (&TLS13, verifying(), SignatureScheme::ED448, "check that the peer requires"),
         ] {
             let key = CertifiedKey::new(vec![certificate.clone()], Arc::new(UnverifiableKey(scheme)));
             let server = ServerConfig::builder_with_provider(crate::tls::provider());

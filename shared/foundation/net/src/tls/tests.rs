@@ -135,13 +135,16 @@ async fn the_key_exchange_is_post_quantum_unless_the_peer_lacks_it() {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(made.cert.der().clone()).unwrap();
     let with = |kx_groups| Arc::new(CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() });
-    let classical = with(vec![X25519, SECP256R1, SECP384R1]);
+    assert_eq!(provider().kx_groups[1].name(), NamedGroup::X25519);
+    let classical = with(vec![X25519, SECP256R1]);
 
     for (client, server, group, kind) in [
         (provider(), provider(), NamedGroup::X25519MLKEM768, HandshakeKind::Full),
         (provider(), classical.clone(), NamedGroup::X25519, HandshakeKind::Full),
         (classical, provider(), NamedGroup::X25519, HandshakeKind::Full),
         (with(vec![SECP384R1]), provider(), NamedGroup::secp384r1, HandshakeKind::Full),
+        // A server of rustls ranks P-384 above X25519, whatever the order.
+        (with(vec![X25519, SECP384R1]), provider(), NamedGroup::secp384r1, HandshakeKind::FullWithHelloRetryRequest),
         (provider(), with(vec![SECP256R1]), NamedGroup::secp256r1, HandshakeKind::FullWithHelloRetryRequest),
     ] {
         let client = rustls::ClientConfig::builder_with_provider(client).with_safe_default_protocol_versions().unwrap();
