@@ -176,7 +176,7 @@ fn watches_continue_through_the_upgrade_of_their_agent() {
 
     server.kill();
     server.upgrade();
-    server.start();
+    let server = server.started();
     server.http().put("/v1/kv/app/a", &json!(1)).unwrap();
     register(&server, "next");
     wait_for_instances(&queried, &["near", "next"]);

@@ -5,7 +5,11 @@ use std::time::Duration;
 use lictor_tests::{agent::Agent, cluster::Cluster, command::attempt, doctor, former, wait};
 use serde_json::json;
 
-use super::{LIMIT, active_root, authorized, intend, tls::Leaf, wait_for_decision};
+use super::{
+    LIMIT, active_root, authorized, intend,
+    tls::{Leaf, Roots},
+    wait_for_decision,
+};
 
 /// What a migration from Consul leaves in the files. Only a server with the switch reads it.
 const OF_CONSUL: &str = r#"
@@ -103,13 +107,14 @@ fn the_mesh_needs_the_switch_and_the_level_but_no_upgraded_sidecar() {
     intend(server, "*", "db", "allow");
     intend(server, "cron", "db", "deny");
 
-    // The older sidecar skips these rows, also in the copy that it stores.
+    // The older sidecar gets a leaf from the upgraded server, and follows the intentions.
     cluster.sidecars[0].http().put("/v1/agent/service/register", &json!({"Name": "db", "Port": 1})).unwrap();
     restart(&mut cluster.sidecars[0], |_| ());
     cluster.settle();
     let host = &cluster.sidecars[0];
     assert_eq!(host.dns().ports("db.service.consul"), Ok(vec![1]));
-    assert!(authorized(&host.http(), "web", "db").is_err());
+    wait_for_decision(host, "web", "db", true);
+    Roots::read(host).unwrap().verify(&Leaf::read(&host.http(), "db").unwrap()).unwrap();
 
     restart(&mut cluster.sidecars[0], Agent::upgrade);
     cluster.settle();
