@@ -300,6 +300,7 @@ async fn an_empty_failover_of_older_servers_counts_only_with_a_leader() {
 
 #[test]
 fn a_recorded_failover_keeps_its_form() {
-    let recorded = include_str!("../recorded/0.4.0/failover.json");
-    lictor_backend::json_call::assert_round_trip::<crate::FailoverRequest>(recorded);
+    for recorded in [include_str!("../recorded/0.4.0/failover.json"), include_str!("../recorded/0.5.0/failover.json")] {
+        lictor_backend::json_call::assert_round_trip::<crate::FailoverRequest>(recorded);
+    }
 }

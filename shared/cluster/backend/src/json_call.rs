@@ -136,5 +136,9 @@ mod tests {
         USAGE_REPORT.assert_matches(include_str!("../recorded/0.4.0/usage-report.txt"));
         CHECKUP.assert_matches(include_str!("../recorded/0.4.0/checkup.txt"));
         assert_round_trip::<Vec<Option<lictor_acl::TokenRows>>>(include_str!("../recorded/0.4.0/tokens.json"));
+
+        USAGE_REPORT.assert_matches(include_str!("../recorded/0.5.0/usage-report.txt"));
+        CHECKUP.assert_matches(include_str!("../recorded/0.5.0/checkup.txt"));
+        assert_round_trip::<Vec<Option<lictor_acl::TokenRows>>>(include_str!("../recorded/0.5.0/tokens.json"));
     }
 }

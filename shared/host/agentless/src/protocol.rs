@@ -241,6 +241,11 @@ mod tests {
         Heartbeat::CALL.assert_matches(include_str!("../recorded/0.4.0/heartbeat.txt"));
         CreateNode::CALL.assert_matches(include_str!("../recorded/0.4.0/create-node.txt"));
         List::CALL.assert_matches(include_str!("../recorded/0.4.0/list.txt"));
+
+        Poll::CALL.assert_matches(include_str!("../recorded/0.5.0/poll.txt"));
+        Heartbeat::CALL.assert_matches(include_str!("../recorded/0.5.0/heartbeat.txt"));
+        CreateNode::CALL.assert_matches(include_str!("../recorded/0.5.0/create-node.txt"));
+        List::CALL.assert_matches(include_str!("../recorded/0.5.0/list.txt"));
     }
 
     #[test]

@@ -70,3 +70,11 @@ impl Signer {
         Ok(COPY.encode_response(&Some(MeshCopy { index, ca, entries, intermediate })))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn recorded_messages_keep_their_form() {
+        super::COPY.assert_matches(include_str!("../recorded/0.5.0/copy.txt"));
+    }
+}

@@ -93,3 +93,11 @@ impl Signer {
         Ok(SIGN.encode_response(&signed))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn recorded_messages_keep_their_form() {
+        super::SIGN.assert_matches(include_str!("../recorded/0.5.0/sign.txt"));
+    }
+}

@@ -110,5 +110,6 @@ mod tests {
     #[test]
     fn recorded_messages_keep_their_form() {
         super::CALL.assert_matches(include_str!("../../../recorded/0.4.0/silent-agents.txt"));
+        super::CALL.assert_matches(include_str!("../../../recorded/0.5.0/silent-agents.txt"));
     }
 }
