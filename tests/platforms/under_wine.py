@@ -171,6 +171,8 @@ class Service(Case):
         [sidecar] = until("the sidecar is alone", lambda: len(found := processes("-node=desk")) == 1 and found)
         os.kill(sidecar, signal.SIGKILL)
         until("the process has ended", lambda: not processes("-node=desk"))
+        # Wine's server has copies of its sockets and locks, and closes them later.
+        until("its ports are free", lambda: not run("ss", "-Htuln", "src", "127.0.0.1:8301"))
         self.create(name, flags)
 
     def test_failed_start(self):
