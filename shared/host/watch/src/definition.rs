@@ -157,7 +157,7 @@ mod tests {
             (json!({"type": "nodes", "args": ["x"], "stat": "any"}), "unknown key \"stat\" (did you mean \"state\"?)"),
             (
                 json!({"type": "nodes", "http_handler_config": {"path": "a"}}),
-                "http_handler_config: path: invalid URL \"a\"",
+                "http_handler_config: path: invalid URL (example",
             ),
         ] {
             let error = Definition::from_file(&value).unwrap_err().explain();

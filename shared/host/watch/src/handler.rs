@@ -46,8 +46,8 @@ pub struct Post {
 /// Why a [`Post`] cannot be created. It contains no password and no value of a header.
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidPost {
-    #[error("invalid URL {url:?} (example: http://127.0.0.1:9000/changes): {cause}")]
-    Url { url: String, cause: UrlError },
+    #[error("invalid URL (example: http://127.0.0.1:9000/changes): {0}")]
+    Url(UrlError),
     #[error("invalid HTTP method {0:?}")]
     Method(String),
     #[error("invalid header name {0:?}")]
@@ -75,8 +75,8 @@ pub enum HandlerError {
 pub enum SendError {
     #[error(transparent)]
     Request(#[from] RequestError),
-    #[error("Unexpected response code: {status} ({})", String::from_utf8_lossy(.body).trim())]
-    Status { status: u16, body: Bytes },
+    #[error("Unexpected response code: {status} ({body})")]
+    Status { status: u16, body: String },
 }
 
 impl Handler {
@@ -86,8 +86,8 @@ impl Handler {
             Self::Program(command) => {
                 let finished = lictor_process::run(command, process_input(change), OUTPUT_BYTES_MAX).await;
                 let finished = finished.map_err(HandlerError::Process)?;
-                let program = without_passwords(&format!("{command:?}"));
-                tracing::debug!(program, output = %finished.output, "watch handler finished");
+                let program = Vec::from_iter(command.iter().map(|word| without_passwords(word)));
+                tracing::debug!(?program, output = %finished.output, "watch handler finished");
                 ensure_success(finished.status)
             }
             Self::Server(post) => post.send(change, outbound).await,
@@ -133,7 +133,7 @@ fn describe_exit(status: &ExitStatus) -> String {
 impl Post {
     /// Creates a POST request to an `http://` or `https://` URL.
     pub fn new(url: &str) -> Result<Self, InvalidPost> {
-        let url = HttpUrl::parse(url).map_err(|cause| InvalidPost::Url { url: without_passwords(url), cause })?;
+        let url = HttpUrl::parse(url).map_err(InvalidPost::Url)?;
         let mut headers = HeaderMap::new();
         headers.insert(USER_AGENT, HeaderValue::from_static("Lictor Watch"));
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -191,6 +191,7 @@ impl Post {
         }
         let body = Limited::new(response.into_body(), ERROR_BODY_BYTES_MAX).collect().await;
         let body = body.map_or_else(|_| Bytes::new(), http_body_util::Collected::to_bytes);
+        let body = self.url.hide_query_in(String::from_utf8_lossy(&body).trim().into());
         Err(SendError::Status { status: status.as_u16(), body })
     }
 }
@@ -278,13 +279,26 @@ mod tests {
         let bound = TcpSocket::new_v4().unwrap();
         bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = bound.local_addr().unwrap();
-        let handler = Handler::Server(Box::new(Post::new(&format!("http://user:5ecret@{address}/a")).unwrap()));
+        let handler =
+            Handler::Server(Box::new(Post::new(&format!("http://user:5ecret@{address}/a?k=5ecret")).unwrap()));
         let refused = handler.handle(&change, &outbound).await.unwrap_err().to_string();
         let expected = format!(
-            "Error posting the change with index 42: Post \"http://user:***@{address}/a\": dial tcp {address}: connect: \
+            "Error posting the change with index 42: Post \"http://user:***@{address}/a?k=***\": dial tcp {address}: connect: \
              connection refused"
         );
         assert_eq!(refused, expected);
+    }
+
+    #[tokio::test]
+    async fn a_query_that_the_server_repeats_is_not_shown() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let post = Post::new(&format!("http://{}/a?key=5ecret", listener.local_addr().unwrap())).unwrap();
+        let change = Change { index: 42, document: "111".into() };
+        let outbound = Outbound::default();
+        let server = respond(&listener, "HTTP/1.1 404 Not Found\r\n\r\nCannot POST /a?key=5ecret");
+        let (_, sent) = tokio::join!(server, post.send(&change, &outbound));
+        let error = sent.unwrap_err().to_string();
+        assert!(error.ends_with("404 (Cannot POST /a?key=***)"), "{error}");
     }
 
     #[test]
@@ -292,7 +306,9 @@ mod tests {
         for url in ["http://127.0.0.1:1/a/b?c", "http://127.0.0.1:1", "https://a/b"] {
             assert!(Post::new(url).is_ok(), "{url}");
         }
-        for invalid in ["127.0.0.1:1", "unix:///a", "http:///b", "ftp://a/", "", "/a", "ftp://a:5ecret@b/"] {
+        for invalid in
+            ["127.0.0.1:1", "unix:///a", "http:///b", "ftp://a/", "", "/a", "ftp://a:5ecret@b/", "a:5ecret@b?k=5ecret"]
+        {
             let error = Post::new(invalid).unwrap_err().to_string();
             assert!(!error.contains("5ecret"), "{error}");
         }

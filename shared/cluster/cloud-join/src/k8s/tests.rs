@@ -211,7 +211,7 @@ async fn expired_tokens_are_read_again() {
     fs::write(folder.path().join("token"), "old-5ecre7\n").unwrap();
     let source = source("provider=k8s", &[("KUBECONFIG", &path), ("KUBERNETES_SERVICE_HOST", "127.0.0.1")]);
     let error = source.addresses(&mock.client()).await.unwrap_err().to_string();
-    assert!(error.ends_with("pods?limit=250\": 401: Unauthorized") && !error.contains("5ecre7"), "{error}");
+    assert!(error.ends_with("pods?limit=***\": 401: Unauthorized") && !error.contains("5ecre7"), "{error}");
     fs::write(folder.path().join("token"), "new-5ecre7\n").unwrap();
     assert_eq!(source.addresses(&mock.client()).await.unwrap(), ["10.0.0.1"]);
 }

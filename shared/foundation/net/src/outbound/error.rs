@@ -49,7 +49,7 @@ pub struct RequestError {
 }
 
 impl RequestError {
-    /// `url` must not show a password.
+    /// `url` must not show a password or the values of its query.
     pub fn new(method: &Method, url: &dyn Display, reason: &dyn Display) -> Self {
         Self { method: method.clone(), url: url.to_string(), reason: reason.to_string() }
     }

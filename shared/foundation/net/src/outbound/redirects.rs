@@ -33,7 +33,7 @@ impl Outbound {
     /// response.
     ///
     /// # Errors
-    /// The error has the last URL without its password.
+    /// The error has the last URL without its secrets.
     pub fn request_following<'a>(
         &'a self,
         first: &'a HttpRequest,

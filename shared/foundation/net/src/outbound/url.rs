@@ -1,4 +1,5 @@
-//! URLs of outgoing requests. Passwords are sent as Basic authorization and never displayed.
+//! URLs of outgoing requests. Passwords are sent as Basic authorization and never displayed, and neither are the
+//! values of a query, which is where many services take their keys.
 
 use std::{fmt, ops::Range, str::FromStr};
 
@@ -6,7 +7,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use hickory_resolver::proto::rr::Name;
 use http::{HeaderValue, Uri, uri::Authority};
 use lictor_base::query::decode_bytes;
-use percent_encoding::{AsciiSet, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Replaces a password in messages, as in Go's client.
 const HIDDEN: &str = "***";
@@ -15,8 +16,10 @@ const HIDDEN: &str = "***";
 const ENCODED_IN_QUERY: &AsciiSet = &AsciiSet::EMPTY.add(b' ').add(b'"').add(b'<').add(b'>');
 /// The characters that are percent-encoded in a path, as in Go.
 const ENCODED_IN_PATH: &AsciiSet = &ENCODED_IN_QUERY.add(b'\\').add(b'^').add(b'`').add(b'{').add(b'|').add(b'}');
+/// The characters that servers percent-encode in the value of a parameter (RFC 3986, 2.3).
+const ENCODED_IN_VALUE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// An `http://` or `https://` URL. `Display` and `Debug` hide its password.
+/// An `http://` or `https://` URL. `Display` and `Debug` hide its password and the values of its query.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HttpUrl {
     uri: Uri,
@@ -24,7 +27,7 @@ pub struct HttpUrl {
     /// The host to connect to.
     host: String,
     port: u16,
-    /// The original URL without its password.
+    /// The original URL without its secrets.
     redacted: String,
 }
 
@@ -32,7 +35,7 @@ pub struct HttpUrl {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("parse {text:?}: {problem}")]
 pub struct UrlError {
-    /// Without its password.
+    /// Without its secrets.
     text: String,
     problem: String,
 }
@@ -40,12 +43,12 @@ pub struct UrlError {
 impl HttpUrl {
     pub fn parse(text: &str) -> Result<Self, UrlError> {
         if !has_scheme(text, "://") {
-            let example = without_passwords(&format!("http://{text}"));
+            let example = without_query_values(&without_logins(&format!("http://{text}")));
             let problem = format!("missing protocol scheme (try {example:?})");
             return Err(UrlError { text: example["http://".len()..].into(), problem });
         }
 
-        let redacted = without_passwords(text);
+        let redacted = without_query_values(&without_logins(text));
         let invalid = |problem: &dyn fmt::Display| UrlError { text: redacted.clone(), problem: problem.to_string() };
         let uri = Uri::from_str(&encoded(text)).map_err(|error| invalid(&error))?;
         let default_port = match uri.scheme_str() {
@@ -66,6 +69,25 @@ impl HttpUrl {
         // The zone of an IPv6 address follows an encoded percent sign (RFC 6874).
         let host = authority.host().replacen("%25", "%", 1);
         Ok(Self { uri, authority, host, port, redacted })
+    }
+
+    /// Hides the parameters of this URL's query where a text repeats them, as the pages of redirects and errors do.
+    pub fn hide_query_in(&self, mut text: String) -> String {
+        for parameter in self.uri.query().unwrap_or_default().split('&').filter(|parameter| !parameter.is_empty()) {
+            let Some((name, value)) = name_and_value(parameter) else {
+                // A word alone, such as `ready`, may also be a part of the answer.
+                for separator in ['?', '&'] {
+                    text = text.replace(&format!("{separator}{parameter}"), &format!("{separator}{HIDDEN}"));
+                }
+                continue;
+            };
+
+            text = text.replace(parameter, &format!("{name}={HIDDEN}"));
+            // A redirect to a login page has the URL as the value of a parameter.
+            let nested = utf8_percent_encode(value, ENCODED_IN_VALUE);
+            text = text.replace(&format!("{name}%3D{nested}"), &format!("{name}%3D{HIDDEN}"));
+        }
+        text
     }
 
     /// Sets the port unless the URL names one.
@@ -241,9 +263,36 @@ fn without_dots(path: &str) -> String {
     format!("/{}", segments.join("/"))
 }
 
-/// Replaces the passwords of all URLs in a text: `http://user:***@host/`, as in error messages of Go's client. If a URL
-/// is malformed, this may hide more than the password.
+/// Replaces the passwords of all URLs in a text, also those that a query may have: `http://user:***@host/?key=***`. A URL
+/// ends at white space. If it is malformed, this may hide more.
 pub fn without_passwords(text: &str) -> String {
+    let mut redacted = String::with_capacity(text.len());
+    for piece in without_logins(text).split_inclusive(char::is_whitespace) {
+        let word = piece.trim_end();
+        let (before, url) = word.split_at(word.find("://").unwrap_or(word.len()));
+        redacted.extend([before, &without_query_values(url), &piece[word.len()..]]);
+    }
+    redacted
+}
+
+/// Replaces the values in the query of one URL. A fragment counts as a part of the last value, which may contain `#`.
+fn without_query_values(url: &str) -> String {
+    let Some((address, query)) = url.split_once('?') else { return url.into() };
+    let hide = |parameter: &str| match name_and_value(parameter) {
+        Some((name, _)) => format!("{name}={HIDDEN}"),
+        None if parameter.is_empty() => String::new(),
+        None => HIDDEN.into(),
+    };
+    format!("{address}?{}", query.split('&').map(hide).collect::<Vec<_>>().join("&"))
+}
+
+/// `None` for a parameter without a value. It may be a key itself, and end with the padding of Base64.
+fn name_and_value(parameter: &str) -> Option<(&str, &str)> {
+    parameter.split_once('=').filter(|(_, value)| value.contains(|character| character != '='))
+}
+
+/// Replaces the password before the host of each URL in a text, as in error messages of Go's client.
+fn without_logins(text: &str) -> String {
     let mut redacted = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("://") {
@@ -282,7 +331,16 @@ mod tests {
     #[test]
     fn passwords_are_hidden_in_any_text() {
         for (text, expected) in [
-            ("http://user:secret@host/a?b", "http://user:***@host/a?b"),
+            ("http://user:secret@host/a?b=secret", "http://user:***@host/a?b=***"),
+            ("http://host?a=secret&b=se=cr?et;c=d&&e=sec#ret", "http://host?a=***&b=***&&e=***"),
+            ("http://host/?secret&c2VjcmV0cw==", "http://host/?***&***"),
+            ("http://host/?next=http://u:secret@b/?k=secret", "http://host/?next=***"),
+            ("http://user:sec?ret@host/?a=secret", "http://user:***@host/?a=***"),
+            (
+                "why? see\thttp://a/?b=secret\u{a0}or s3://c?d=secret\n",
+                "why? see\thttp://a/?b=***\u{a0}or s3://c?d=***\n",
+            ),
+            ("http://host/?", "http://host/?"),
             ("http://user:se:cr@et@host/", "http://user:***@host/"),
             ("http://:secret@host/", "http://:***@host/"),
             ("http://user:@host/", "http://user:***@host/"),
@@ -331,6 +389,8 @@ mod tests {
             ("u:secret@a", "parse \"u:***@a\": missing protocol scheme (try \"http://u:***@a\")"),
             ("", "parse \"\": missing protocol scheme (try \"http://\")"),
             ("ftp://u:secret@a/", "parse \"ftp://u:***@a/\": unsupported protocol scheme \"ftp\" (use http or https)"),
+            ("a/?k=secret", "parse \"a/?k=***\": missing protocol scheme (try \"http://a/?k=***\")"),
+            ("http://a b/?k=a secret", "parse \"http://a b/?k=***\": "),
             ("http://a:99999/", "parse \"http://a:99999/\": invalid port \":99999\" after host"),
             ("http://u:sec/ret@a", "parse \"http://u:***@a\": "),
             ("http:///a", "parse \"http:///a\": "),
@@ -339,6 +399,20 @@ mod tests {
         ] {
             let error = HttpUrl::parse(text).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_repeated_query_is_hidden() {
+        let url = HttpUrl::parse("http://a/b?ready&key=se/cret&v=1").unwrap();
+        assert_eq!(format!("{url} {url:?}"), r#"http://a/b?***&key=***&v=*** "http://a/b?***&key=***&v=***""#);
+        for (text, expected) in [
+            ("Cannot GET /b?ready&key=se/cret&v=1", "Cannot GET /b?***&key=***&v=***"),
+            ("<a href='/b/?key=se/cret&amp;v=1'>", "<a href='/b/?key=***&amp;v=***'>"),
+            ("/login?next=%2Fb%3Fkey%3Dse%2Fcret", "/login?next=%2Fb%3Fkey%3D***"),
+            ("1 of 1 ready", "1 of 1 ready"),
+        ] {
+            assert_eq!(url.hide_query_in(text.into()), expected);
         }
     }
 
@@ -374,7 +448,10 @@ mod tests {
             ("#f", "http://u:***@a:1/b/c/d?q"),
             ("a b", "http://u:***@a:1/b/c/a b"),
         ] {
-            assert_eq!(base.join(location).unwrap().to_string(), expected, "{location}");
+            let next = base.join(location).unwrap();
+            let (address, query) = expected.split_once('?').unzip();
+            assert_eq!(next.to_string().split('?').next(), address.or(Some(expected)), "{location}");
+            assert_eq!(next.uri.query(), query, "{location}");
         }
         assert!(base.join("ftp://a/").is_err());
     }

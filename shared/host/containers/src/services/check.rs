@@ -97,7 +97,7 @@ impl<'a> DeclaredCheck<'a> {
         let invalid = |remedy| Err(DeclarationError::InvalidValue { label: label.into(), value: value.into(), remedy });
         match (kind, boolean::parse(value)) {
             (CheckType::Http | CheckType::Https, _) if !value.starts_with('/') => {
-                return invalid("give a path, such as /health");
+                return Err(DeclarationError::NotAPath(label.into()));
             }
             (CheckType::Tcp | CheckType::Grpc, None) => return invalid("give true or false"),
             (CheckType::Tcp | CheckType::Grpc, Some(false)) => return Ok(()),

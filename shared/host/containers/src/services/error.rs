@@ -19,6 +19,9 @@ pub enum DeclarationError {
     Command(String),
     #[error("{label}: invalid value {value:?} ({remedy})")]
     InvalidValue { label: String, value: String, remedy: &'static str },
+    /// Omits the value, which may be a URL with a password or a key.
+    #[error("{0} does not begin with / (give a path, such as /health)")]
+    NotAPath(String),
     #[error("{0} and {1} both declare a check (remove one)")]
     TwoChecks(String, String),
     #[error("{0} needs a check (add lictor.check.http, tcp, grpc or ttl)")]

@@ -255,7 +255,7 @@ fn mistakes_are_explained() {
         (web("lictor.check.http=/ lictor.check.expect_body=("), "is no valid regular expression"),
         (web("lictor.check.tcp=1 lictor.check.expect_body=UP"), "need an HTTP check"),
         (web("lictor.check.htpt=/"), "lictor.check.htpt is unknown"),
-        (web("lictor.check.http=http://127.0.0.9/"), "invalid value \"http://127.0.0.9/\" (give a path"),
+        (web("lictor.check.http=http://127.0.0.9/"), "lictor.check.http does not begin with / (give a path"),
         (web("lictor.check.tcp=127.0.0.9:1"), "lictor.check.tcp: invalid value \"127.0.0.9:1\" (give true or false)"),
         (web("lictor.check.tcp=true lictor.check.http=/"), "lictor.check.http and lictor.check.tcp both declare"),
         (web("lictor.check.interval=1s"), "lictor.check.interval needs a check"),

@@ -77,18 +77,18 @@ pub(super) async fn probe(
 ) -> (Status, String) {
     let deadline = Instant::now() + limit;
     match send(definition, in_container, deadline, outbound).await {
-        Ok((summary, response)) => evaluate(&summary, response, definition, deadline).await,
+        Ok((request, response)) => evaluate(&request, response, definition, deadline).await,
         Err(error) => (Status::Critical, error.to_string()),
     }
 }
 
-/// Returns a summary of the request for the check's output, and the response.
+/// Returns the first request, and the last response.
 async fn send(
     definition: &CheckDefinition,
     in_container: bool,
     deadline: Instant,
     outbound: &Outbound,
-) -> Result<(String, Response<Incoming>), HttpCheckError> {
+) -> Result<(HttpRequest, Response<Incoming>), HttpCheckError> {
     let request = request(definition)?;
     let follows = |location: &str| {
         let is_allowed = !definition.disable_redirects || (in_container && request.url.is_own_address(location));
@@ -99,7 +99,7 @@ async fn send(
         Err(_) => Err(RequestError::timeout(&request.method, &request.url)),
     };
     let response = response.map_err(|error| HttpCheckError::Request(error.into()))?;
-    Ok((format!("HTTP {} {}", request.method, request.url), response))
+    Ok((request, response))
 }
 
 fn request(definition: &CheckDefinition) -> Result<HttpRequest, HttpCheckError> {
@@ -140,7 +140,7 @@ fn headers(definition: &CheckDefinition, method: &Method) -> Result<HeaderMap, H
 }
 
 async fn evaluate(
-    request: &str,
+    request: &HttpRequest,
     response: Response<Incoming>,
     definition: &CheckDefinition,
     deadline: Instant,
@@ -161,5 +161,6 @@ async fn evaluate(
         Ok(status) => (status, String::new()),
         Err(mismatch) => (Status::Critical, format!(" ({mismatch})")),
     };
-    (status, format!("{request}: {}{mismatch} Output: {}", status_line.trim_end(), kept.tail.text()))
+    let answer = format!("{}{mismatch} Output: {}", status_line.trim_end(), kept.tail.text());
+    (status, format!("HTTP {} {}: {}", request.method, request.url, request.url.hide_query_in(answer)))
 }

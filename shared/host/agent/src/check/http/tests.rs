@@ -155,6 +155,30 @@ async fn failures_read_like_gos_and_hide_the_password() {
 }
 
 #[tokio::test]
+async fn the_values_of_a_query_are_sent_and_not_shown() {
+    let (address, requests) = serve("127.0.0.1", |target| match target.split_once('?').unwrap() {
+        ("/fine", _) => FINE.into(),
+        ("/loop", _) => redirect(302, target),
+        ("/moved", query) => redirect(302, &format!("/silent?{query}")),
+        ("/invalid", query) => redirect(302, &format!("ftp://a/?{query}")),
+        ("/silent", _) => String::new(),
+        _ => format!("HTTP/1.1 404 Not Found\r\n\r\nCannot GET {target}"),
+    })
+    .await;
+    for (path, expected) in [
+        ("fine", "/fine?key=***: 200 OK"),
+        ("loop", "/loop?key=***\": stopped after 10 redirects"),
+        ("moved", "/silent?key=***\": EOF"),
+        ("invalid", "parse \"ftp://a/?key=***\""),
+        ("absent", "Output: Cannot GET /absent?key=***"),
+    ] {
+        let (_, output) = run(&asks(format!("http://{address}/{path}?key=my secret"), &[])).await;
+        assert!(output.contains(expected) && !output.contains("secret"), "{output}");
+    }
+    assert!(requests.lock().unwrap().iter().all(|request| request.contains("?key=my%20secret http/1.1")));
+}
+
+#[tokio::test]
 async fn redirects_change_the_method_as_their_status_says() {
     let (address, requests) = serve("127.0.0.1", |path| match path[1..].parse() {
         Ok(status) => redirect(status, "/there"),
