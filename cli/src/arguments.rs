@@ -432,6 +432,20 @@ mod tests {
     }
 
     #[test]
+    fn flags_that_take_a_secret_are_hidden_from_the_list_of_processes() {
+        let mut commands = vec![command_line()];
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            for flag in command.get_arguments() {
+                let (Some(name), Some([value, ..])) = (flag.get_long(), flag.get_value_names()) else { continue };
+                // The flag `-key` names a key of the KV store.
+                let is_secret = ["TOKEN", "SECRET", "JWT", "KEY"].contains(&value.as_str()) && name != "key";
+                assert!(!is_secret || lictor_sidecar::command_line::is_secret_flag(name), "add {name} to SECRET_FLAGS");
+            }
+        }
+    }
+
+    #[test]
     fn the_flags_are_well_formed() {
         command_line().debug_assert();
     }

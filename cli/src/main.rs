@@ -21,6 +21,7 @@ use std::{env, io, process::ExitCode};
 
 use arguments::Command;
 use lictor_api_client::{client::ClientError, permission_advice};
+use lictor_sidecar::command_line;
 use lictor_sys::{process, service};
 use lictor_terminal::warning::warn;
 
@@ -30,13 +31,14 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
 
-    let is_agent = env::args_os().nth(1).is_some_and(|command| command == "agent");
-    if is_agent { service::run(command_line) } else { process::run_main(command_line) }
+    // This hides the secrets, so it follows the image's entry point, which passes the arguments on.
+    let is_agent = command_line::arguments().get(1).is_some_and(|command| command == "agent");
+    if is_agent { service::run(run) } else { process::run_main(run) }
 }
 
 #[tokio::main]
-async fn command_line() -> ExitCode {
-    let command = match arguments::parse(env::args_os()) {
+async fn run() -> ExitCode {
+    let command = match arguments::parse(command_line::arguments().to_vec()) {
         Ok(command) => command,
         Err(refusal) => return refusal.print(),
     };

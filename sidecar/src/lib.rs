@@ -10,6 +10,8 @@
 //!
 //! `refusal` keeps a sidecar useful if the servers do not accept its token.
 //!
+//! `command_line` keeps the secrets in the arguments of both programs from other users.
+//!
 //! `enrollment` requests the node's certificate and settings if the servers issue them.
 //!
 //! A sidecar takes no part in Raft and never clears its view: when all servers are gone, lookups
@@ -24,6 +26,7 @@
 mod adaptive_limits;
 mod backend;
 mod better_servers;
+pub mod command_line;
 mod contact;
 mod copy_policy;
 mod dropped_rows;

@@ -8,7 +8,7 @@ use std::{
 use clap::Parser;
 use lictor_config::{AgentFlags, parse_go_style};
 
-use lictor_sidecar::SidecarRole;
+use lictor_sidecar::{SidecarRole, command_line::arguments};
 
 /// A Lictor sidecar: this host's checks, a live copy of the catalog, DNS and HTTP on localhost
 #[derive(Parser)]
@@ -19,12 +19,14 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    // The first call hides the secrets, before any thread starts.
+    arguments();
     lictor_sys::service::run(command_line)
 }
 
 #[tokio::main]
 async fn command_line() -> ExitCode {
-    let arguments = match parse_go_style::<Arguments>(std::env::args_os()) {
+    let arguments = match parse_go_style::<Arguments>(arguments().to_vec()) {
         Ok(arguments) => arguments,
         Err(refusal) => {
             // A failed write to the terminal cannot be reported.

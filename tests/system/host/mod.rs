@@ -4,6 +4,7 @@ mod abuse;
 mod agent;
 mod bad_input;
 mod children;
+mod command_lines;
 mod configuration_files;
 mod containers;
 mod docker;

@@ -6,6 +6,7 @@
 #[cfg(not(any(target_os = "linux", target_os = "macos", windows)))]
 compile_error!("Lictor supports only Linux, macOS and Windows: on this system, use a container or a virtual machine");
 
+pub mod arguments;
 pub mod blocking;
 pub mod children;
 pub mod datagrams;
