@@ -28,7 +28,7 @@ x-server: &server
   image: ${LICTOR_IMAGE:-lictor}
   pull_policy: never
   healthcheck: &healthcheck {test: [CMD, /lictor, info], interval: 15s, timeout: 3s, start_period: 10s}
-  environment: {CONSUL_LOCAL_CONFIG: '{"consul_version": "1.21", "backup": {"interval": "1h"}}'}
+  environment: {CONSUL_LOCAL_CONFIG: '{"backup": {"interval": "1h"}}'}
 
 # Holds the network namespace, so that a sidecar can restart while its applications keep their address.
 x-host: &host
@@ -48,7 +48,7 @@ x-sidecar: &sidecar
     # Names outside `.consul` go to Docker's resolver, which asks those of this machine.
     # There are no tokens, so only private networks may write: those of this file, and the one from which the engine forwards published ports.
     CONSUL_LOCAL_CONFIG: >-
-      {"consul_version": "1.21", "docker": {"enabled": true}, "ui_config": {"enabled": true}, "recursors": ["127.0.0.11"],
+      {"docker": {"enabled": true}, "ui_config": {"enabled": true}, "recursors": ["127.0.0.11"],
       "http_config": {"allow_write_http_from": ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"]}}
 
 x-docker-socket: &docker-socket /var/run/docker.sock:/var/run/docker.sock

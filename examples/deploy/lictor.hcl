@@ -5,7 +5,7 @@
 # By default this agent belongs to no cluster and cannot be reached from other hosts.
 
 data_dir    = "/var/lib/lictor"
-client_addr = "127.0.0.1"             # interface for clients: HTTP (8500), DNS (8600), gRPC (8502)
+client_addr = "127.0.0.1"             # interface for clients: HTTP (8500), DNS (8600), and gRPC if ports.grpc is set
 bind_addr   = "127.0.0.1"             # interface for other agents (8300 to 8302)
 
 # datacenter = "dc1"

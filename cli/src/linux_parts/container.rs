@@ -8,7 +8,7 @@
 //! | variable | meaning |
 //! |---|---|
 //! | `CONSUL_DATA_DIR`, `CONSUL_CONFIG_DIR` | the directories; default `/consul/data` and `/consul/config` |
-//! | `CONSUL_LOCAL_CONFIG` | settings in JSON, written to `local.json` in the configuration directory |
+//! | `CONSUL_LOCAL_CONFIG` | settings in JSON, written to the private file `local.json` in the configuration directory |
 //! | `CONSUL_BIND`, `CONSUL_CLIENT` | additional flags for `agent`, such as `-bind=10.0.0.1` |
 //! | `CONSUL_UID`, `CONSUL_GID` | user and group to run as, if started as root; default 65532 |
 //! | `CONSUL_DISABLE_PERM_MGMT` | if set, a process that starts as root stays root |
@@ -26,6 +26,7 @@ use std::{
 };
 
 use anyhow::Context;
+use lictor_sys::durable_files;
 use nix::unistd::Uid;
 
 use crate::arguments::command_line;
@@ -51,14 +52,16 @@ pub fn enter() -> anyhow::Result<()> {
     // Before the user changes: the new one may not be permitted to read the path.
     let program = env::current_exe().context("cannot determine the path of this program")?;
     let image = Image::new(|name| env::var(name).ok().filter(|value| !value.is_empty()));
-    image.write_settings()?;
-    if let Some(other) = words.next_if(|word| is_other_program(word)) {
-        return Err(Command::new(&other).args(words).exec()).with_context(|| other.display().to_string());
-    }
-    if Uid::effective().is_root() && env::var_os("CONSUL_DISABLE_PERM_MGMT").is_none() {
+    let other = words.next_if(|word| is_other_program(word));
+    if other.is_none() && Uid::effective().is_root() && env::var_os("CONSUL_DISABLE_PERM_MGMT").is_none() {
         image.drop_privileges()?;
     }
+    // After the user has changed: only the owner can read the file.
+    image.write_settings()?;
 
+    if let Some(other) = other {
+        return Err(Command::new(&other).args(words).exec()).with_context(|| other.display().to_string());
+    }
     let error = Command::new(&program).arg0(NAME).args(image.arguments(words.collect())).exec();
     Err(error).with_context(|| program.display().to_string())
 }
@@ -116,7 +119,9 @@ impl Image {
     fn write_settings(&self) -> anyhow::Result<()> {
         let Some(settings) = &self.settings else { return Ok(()) };
         let file = self.config.join("local.json");
-        fs::write(&file, settings).with_context(|| format!("CONSUL_LOCAL_CONFIG: cannot write {}", file.display()))
+        // The file of an earlier start may have another owner and mode, so it is not reused.
+        durable_files::replace(&file, settings)
+            .with_context(|| format!("CONSUL_LOCAL_CONFIG: cannot write {}", file.display()))
     }
 
     /// Changes to the unprivileged user and makes it the owner of both directories.
@@ -170,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn local_config_is_written_to_a_file() {
+    fn local_config_is_written_to_a_private_file() {
         let directory = tempfile::tempdir().unwrap();
         let config = directory.path().to_string_lossy().into_owned();
         let image = |config: String| {
@@ -180,8 +185,11 @@ mod tests {
                 _ => None,
             })
         };
+        let file = directory.path().join("local.json");
+        lictor_sys::files::create_public(&file).unwrap();
         image(config).write_settings().unwrap();
-        let kept = fs::read_to_string(directory.path().join("local.json")).unwrap();
+        assert_eq!(fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
+        let kept = fs::read_to_string(file).unwrap();
         assert_eq!(kept, "{\"datacenter\": \"west\"}");
         let error = image("/nowhere".into()).write_settings().unwrap_err().to_string();
         assert!(error.contains("CONSUL_LOCAL_CONFIG: cannot write /nowhere/local.json"), "{error}");

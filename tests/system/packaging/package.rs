@@ -77,7 +77,7 @@ fn installed_it_runs(debian: &Debian) {
     has("NoNewPrivs:", "1");
     for (path, expected) in [
         ("/var/lib/lictor", "lictor:lictor 700"),
-        ("/etc/lictor.d", "root:root 755"),
+        ("/etc/lictor.d", "root:lictor 750"),
         ("/etc/lictor.d/lictor.hcl", "root:lictor 640"),
     ] {
         assert_eq!(debian.printed(&format!("stat --format='%U:%G %a' {path}")), expected, "{path}");
@@ -110,12 +110,15 @@ fn installed_it_runs(debian: &Debian) {
 fn replaced_it_runs_anew(debian: &Debian) {
     let (before, _) = process(debian);
     let _ = debian.printed("echo '# changed by hand' >> /etc/lictor.d/lictor.hcl; touch /var/lib/lictor/kept");
+    // As release 0.5.0 left it.
+    let _ = debian.printed("chown root:root /etc/lictor.d && chmod 755 /etc/lictor.d");
     let _ = debian.printed(&format!("dpkg --install {SHARED}/lictor.deb"));
     wait_until_it_answers(debian);
     let (after, _) = process(debian);
     assert_ne!(before, after, "a new program runs");
     assert_eq!(debian.printed("tail -n 1 /etc/lictor.d/lictor.hcl"), "# changed by hand");
     assert_eq!(debian.printed("stat --format=%U:%G /etc/lictor.d/lictor.hcl"), "root:lictor");
+    assert_eq!(debian.printed("stat --format='%U:%G %a' /etc/lictor.d"), "root:lictor 750");
 }
 
 fn removed_it_leaves_data_and_configuration(debian: &Debian) {
@@ -123,7 +126,7 @@ fn removed_it_leaves_data_and_configuration(debian: &Debian) {
     assert_eq!(String::from_utf8_lossy(&debian.run("systemctl is-active lictor").stdout).trim(), "inactive");
     assert_eq!(
         debian.printed("ls /etc/lictor.d /var/lib/lictor"),
-        "/etc/lictor.d:\nconsul-version.hcl\nlictor.hcl\n\n/var/lib/lictor:\nagent.json\nkept\nlock\nnode-id"
+        "/etc/lictor.d:\nlictor.hcl\n\n/var/lib/lictor:\nagent.json\nkept\nlock\nnode-id"
     );
     let left = debian.printed("find /usr -name '*lictor*'");
     assert_eq!(left, "", "what the package has brought is gone");

@@ -135,6 +135,8 @@ fn tutorial_with_three_servers_and_a_client() {
     let processes = succeeded(docker().args(["top", &first, "-o", "pid,uid"]));
     let users: Vec<&str> = processes.lines().filter_map(|line| line.split_whitespace().nth(1)).collect();
     assert_eq!(users, ["UID", "65532"], "the agent runs unprivileged");
+    let settings = succeeded(docker().args(["exec", &first, "stat", "-c", "%u %a", "/consul/config/local.json"]));
+    assert_eq!(settings, "65532 600");
 }
 
 #[tier(programs)]
