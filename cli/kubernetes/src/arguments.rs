@@ -6,6 +6,7 @@ use clap::{ArgAction, Args, Subcommand, ValueEnum};
 use lictor_api_client::target::HttpFlags;
 
 const DEFAULT_TAG: &str = "k8s";
+const ALL_NAMESPACES: &str = "*";
 
 const SYNC_EXAMPLES: &str = "\
 The Service web in the namespace shop becomes web-shop.service.consul. Of several replicas, one writes.
@@ -87,6 +88,9 @@ pub struct Selection {
     /// Never sync this namespace; repeatable
     #[arg(long, value_name = "NAME", value_parser = label)]
     pub deny_namespace: Vec<String>,
+    /// Let this namespace choose names by annotation, and add instances to services of others; * for all; repeatable
+    #[arg(long, value_name = "NAME", value_parser = label_or_all)]
+    pub trusted_namespace: Vec<String>,
     /// Name services NAME instead of NAME-NAMESPACE
     #[arg(long)]
     pub no_namespace_suffix: bool,
@@ -107,12 +111,19 @@ pub struct Selection {
     pub consul_k8s_tag: String,
 }
 
+impl Selection {
+    pub fn trusts(&self, namespace: &str) -> bool {
+        self.trusted_namespace.iter().any(|trusted| trusted == namespace || trusted == ALL_NAMESPACES)
+    }
+}
+
 impl Default for Selection {
     fn default() -> Self {
         Self {
             annotated_only: false,
             allow_namespace: Vec::new(),
             deny_namespace: Vec::new(),
+            trusted_namespace: Vec::new(),
             no_namespace_suffix: false,
             service_prefix: None,
             load_balancer_pods: false,
@@ -156,6 +167,10 @@ pub struct ObjectFlags {
     pub namespace: Option<String>,
     #[command(flatten)]
     pub api: ApiFlags,
+}
+
+fn label_or_all(text: &str) -> Result<String, &'static str> {
+    if text == ALL_NAMESPACES { Ok(text.into()) } else { label(text) }
 }
 
 /// Names of nodes ignore letter case, and keys do not. With capitals, two locks could guard one node.

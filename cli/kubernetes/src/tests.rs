@@ -1,5 +1,7 @@
 //! The way from objects to changes, without I/O.
 
+use std::collections::BTreeSet;
+
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -45,6 +47,10 @@ fn endpoint(number: u8, conditions: &Value) -> Value {
 fn node(address: &str) -> Value {
     let addresses = json!([{"type": "InternalIP", "address": "10.0.0.1"}, {"type": "ExternalIP", "address": address}]);
     json!({"metadata": {"name": "worker"}, "status": {"addresses": addresses}})
+}
+
+fn trusting(namespace: &str) -> Selection {
+    Selection { trusted_namespace: vec![namespace.into()], ..Selection::default() }
 }
 
 /// An inventory with this Service and one pod.
@@ -117,7 +123,7 @@ fn types_and_annotations_select_the_address() {
         ("ClusterIP", ("tags", &long), usual, Some("is ignored")),
         ("ClusterIP", ("meta-a", &long), usual, Some("512 for the value")),
     ] {
-        let inventory = inventory(Selection::default(), service("shop", kind, &[annotation]));
+        let inventory = inventory(trusting("shop"), service("shop", kind, &[annotation]));
         assert_eq!(summary(&inventory), expected, "{kind} {annotation:?}");
         let reported = inventory.problems.values().next();
         assert_eq!(reported.is_some(), problem.is_some(), "{annotation:?}: {reported:?}");
@@ -142,6 +148,62 @@ fn flags_select_and_name_services() {
             expected,
             "{selection:?}"
         );
+    }
+}
+
+#[test]
+fn only_a_trusted_namespace_chooses_a_name() {
+    for (trusted, name, is_synced) in
+        [("other", "vault", false), ("other", "web-shop", true), ("shop", "vault", true), ("*", "vault", true)]
+    {
+        let inventory = inventory(trusting(trusted), service("shop", "ClusterIP", &[("name", name)]));
+        assert_eq!(!instances(&inventory).is_empty(), is_synced, "{trusted} {name}");
+        assert_eq!(inventory.problems.values().any(|problem| problem.contains("-trusted-namespace")), !is_synced);
+    }
+}
+
+#[test]
+fn a_name_belongs_to_the_namespace_of_its_oldest_service() {
+    let plain = |selection| Selection { no_namespace_suffix: true, ..selection };
+    // Each Service is NAMESPACE/NAME, and may have =ANNOTATION. The first is older.
+    for (selection, services, expected) in [
+        (Selection::default(), ["eu-shop/api", "shop/api-eu"], "eu-shop"),
+        (Selection::default(), ["shop/api-eu", "eu-shop/api"], "shop"),
+        (plain(Selection::default()), ["b/web", "a/web"], "b"),
+        (plain(trusting("b")), ["b/web", "a/web"], "b"),
+        (plain(trusting("a")), ["b/web", "a/web"], "a b"),
+        (trusting("infra"), ["infra/web=Vault-Prod", "prod/vault"], "infra"),
+    ] {
+        let mut inventory = Inventory::new(selection);
+        let mut objects = Vec::new();
+        for (age, text) in (0..2).zip(services).rev() {
+            let parts = Vec::from_iter(text.split(['/', '=']));
+            let annotation = parts.get(2).map(|name| ("name", *name));
+            let mut service = service(parts[0], "ClusterIP", annotation.as_slice());
+            service["metadata"]["name"] = parts[1].into();
+            service["metadata"]["creationTimestamp"] = format!("2027-01-01T00:00:0{age}Z").into();
+            let mut slice = slice(parts[0], "a", vec![endpoint(age, &json!({}))]);
+            slice["metadata"]["labels"]["kubernetes.io/service-name"] = parts[1].into();
+
+            inventory.take_changes();
+            set::<EndpointSlice>(&mut inventory, slice, true);
+            set::<Service>(&mut inventory, service.clone(), true);
+            objects.push(service);
+        }
+        let namespaces = |inventory: &Inventory| {
+            let found = instances(inventory).into_iter().map(|instance| instance.row.meta["external-k8s-ns"].clone());
+            Vec::from_iter(BTreeSet::from_iter(found)).join(" ")
+        };
+        assert_eq!(namespaces(&inventory), expected, "{services:?}");
+
+        inventory.take_changes();
+        let is_reported = inventory.conflicts().iter().any(|message| message.contains("belongs to the older Service"));
+        assert_eq!(is_reported, !expected.contains(' '), "{services:?}");
+
+        set::<Service>(&mut inventory, objects.remove(1), false);
+        assert_eq!(namespaces(&inventory), objects[0]["metadata"]["namespace"]);
+        let changes = inventory.take_changes();
+        assert!(inventory.service_names().all(|name| changes.contains_key(name)) && inventory.conflicts().is_empty());
     }
 }
 
@@ -255,7 +317,7 @@ fn a_node_port_has_an_address_of_its_family_and_type() {
 
 /// The Services `a/web` and `b/web` with the name `db`, the tags `a` and `b`, and the same pod.
 fn merged(annotations: [&[(&str, &str)]; 2], second_kind: &str, readiness: [bool; 2]) -> Inventory {
-    let mut inventory = Inventory::default();
+    let mut inventory = Inventory::new(trusting("*"));
     set::<Node>(&mut inventory, node("192.0.2.1"), true);
     for (position, (namespace, kind)) in [("a", "ClusterIP"), ("b", second_kind)].into_iter().enumerate() {
         let annotations = [&[("name", "db"), ("tags", namespace)], annotations[position]].concat();
@@ -338,7 +400,11 @@ enum Step {
 fn step() -> impl Strategy<Value = Step> {
     let one_of = |texts: &'static [&'static str]| proptest::sample::select(texts);
     let namespace = || one_of(&["shop", "test"]);
-    let services = (namespace(), one_of(&["ClusterIP", "NodePort", "LoadBalancer"]), one_of(&["a", "b", ""]));
+    let services = (
+        namespace(),
+        one_of(&["ClusterIP", "NodePort", "LoadBalancer"]),
+        one_of(&["a", "b", "", "web-test", "Web-Test"]),
+    );
     let pods = proptest::collection::vec((0..4_u8, any::<[bool; 2]>()), 0..4);
     let slices = (namespace(), one_of(&["a", "b", "ipv6"]), pods, 1..3_u16);
     prop_oneof![
@@ -364,8 +430,9 @@ proptest! {
     #[test]
     fn writing_only_changes_equals_writing_everything(
         steps in proptest::collection::vec((step(), proptest::bool::weighted(0.8), any::<bool>()), 1..30),
+        trusted in proptest::sample::select(&["*", "shop"][..]),
     ) {
-        let mut inventory = Inventory::default();
+        let mut inventory = Inventory::new(trusting(trusted));
         let mut stored = Stored::default();
         for (step, exists, is_written) in steps {
             match step {

@@ -2,6 +2,7 @@
 
 pub mod lock;
 pub mod node;
+mod owners;
 pub mod stored;
 pub mod writer;
 

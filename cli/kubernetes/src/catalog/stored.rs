@@ -102,6 +102,12 @@ impl Stored {
         self.0.values().map(BTreeMap::len).sum()
     }
 
+    /// Whether a service has an instance from a namespace, with which the ID of its check begins.
+    pub fn has_namespace(&self, service: &str, namespace: &str) -> bool {
+        let mut checks = self.0.get(service).into_iter().flat_map(BTreeMap::values).flat_map(|stored| &stored.checks);
+        checks.any(|(id, _)| id.split_once('/').is_some_and(|(own, _)| own == namespace))
+    }
+
     fn get(&self, service: &str, id: &str) -> Option<&StoredInstance> {
         self.0.get(service)?.get(id)
     }

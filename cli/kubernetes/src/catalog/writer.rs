@@ -6,7 +6,7 @@ use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, bail};
 use hyper::StatusCode;
-use lictor_api_client::client::ClientError;
+use lictor_api_client::client::{Agent, ClientError};
 use lictor_registry::{lineage::Lineage, model::Index};
 use serde_json::Value;
 use tokio::time::Instant;
@@ -14,10 +14,16 @@ use tokio::time::Instant;
 use super::{
     Catalog,
     lock::Session,
-    node,
+    node, owners,
     stored::{Change, Stored},
 };
-use crate::{mapping::instances::Scope, source::inventory::Inventory};
+use crate::{
+    mapping::{
+        instances::{Instance, Instances, Scope},
+        rows::NAMESPACE_KEY,
+    },
+    source::inventory::Inventory,
+};
 
 /// A transaction is sent when it reaches either size. Agents accept 128 operations and 512 KiB by default.
 const BATCH_OPERATIONS: usize = 120;
@@ -106,11 +112,12 @@ impl<'a> Writer<'a> {
 
     async fn write(&mut self, scopes: BTreeMap<String, Scope>) -> anyhow::Result<()> {
         let mut batch = Batch::default();
+        let mut agent = None;
         for (service, scope) in scopes {
             if matches!(scope, Scope::All) {
                 self.refusals.remove(&service);
             }
-            let wanted = self.inventory.borrow().instances(&service, &scope);
+            let wanted = self.permitted_instances(&service, &scope, &mut agent).await?;
             for change in self.stored.changes(&service, &scope, wanted) {
                 batch.push(self.stored.operations(&change, &self.catalog.node), change);
                 if batch.operations >= BATCH_OPERATIONS || batch.bytes >= BATCH_BYTES {
@@ -119,6 +126,32 @@ impl<'a> Writer<'a> {
             }
         }
         self.send(batch).await
+    }
+
+    /// The wanted instances, without those of a namespace that would join a service of others. Whoever has instances keeps
+    /// them, so a host that registers the name later removes no pod. All reads of one pass share `agent`.
+    async fn permitted_instances(
+        &mut self,
+        service: &str,
+        scope: &Scope,
+        agent: &mut Option<Agent>,
+    ) -> anyhow::Result<Instances> {
+        let mut wanted = self.inventory.borrow().instances(service, scope);
+        let Some(namespace) = self.inventory.borrow().untrusted_owner(service) else { return Ok(wanted) };
+        let is_its_own = |instance: &Instance| instance.row.meta.get(NAMESPACE_KEY) == Some(&namespace);
+        if self.stored.has_namespace(service, &namespace) || !wanted.values().any(is_its_own) {
+            return Ok(wanted);
+        }
+
+        let agent = match agent {
+            Some(agent) => agent,
+            None => agent.insert(self.catalog.agent()?),
+        };
+        if let Some(reason) = owners::refusal(agent, &self.catalog.node, service, &namespace).await? {
+            self.refusals.insert(service.into(), reason);
+            wanted.retain(|_, instance| !is_its_own(instance));
+        }
+        Ok(wanted)
     }
 
     /// Writes all changes of a batch that the catalog accepts.

@@ -10,6 +10,7 @@ use crate::source::objects::Port;
 
 /// The limit of consul-k8s.
 const MAX_NAME_BYTES: usize = 255;
+pub const TRUST_REMEDY: &str = "list the namespace in -trusted-namespace, in the chart sync.trustedNamespaces";
 
 /// Each message is the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +21,8 @@ pub enum InvalidValue {
     ServerName,
     #[error("use a name of 1 to {MAX_NAME_BYTES} bytes on one line")]
     Name,
+    #[error("it could name a service of others; remove it, or {TRUST_REMEDY}")]
+    UntrustedName,
     #[error("use a number from 1 to 65535, or the name of one of its ports")]
     Port,
     #[error("use a number from 1 to 65535")]

@@ -1,6 +1,6 @@
 //! Derives instances from Kubernetes' objects, with the names and metadata of consul-k8s. No I/O.
 
-mod annotations;
+pub mod annotations;
 pub mod instances;
 pub mod merge;
 pub mod node_port;

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The metadata that marks the node and the instances as copies from Kubernetes.
 pub const SOURCE_KEY: &str = "external-source";
 pub const SOURCE: &str = "kubernetes";
+pub const NAMESPACE_KEY: &str = "external-k8s-ns";
 
 pub type Meta = BTreeMap<String, String>;
 

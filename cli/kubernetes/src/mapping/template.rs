@@ -10,7 +10,7 @@ use lictor_registry::command::sizes::PAIRS;
 use super::{
     annotations::{self, DefaultPort, InvalidValue},
     instances::ENDPOINT_KEYS,
-    rows::{Meta, SOURCE, SOURCE_KEY},
+    rows::{Meta, NAMESPACE_KEY, SOURCE, SOURCE_KEY},
 };
 use crate::{
     arguments::Selection,
@@ -27,6 +27,10 @@ pub struct Template {
     /// In the catalog.
     pub name: String,
     pub source: ObjectName,
+    /// When the Service was created.
+    pub created: String,
+    /// Whether its namespace may add instances to services of others.
+    pub is_trusted: bool,
     pub addresses: Addresses,
     pub ports: Vec<Port>,
     pub default_port: DefaultPort,
@@ -62,8 +66,13 @@ impl Template {
         }
         let addresses = addresses(&service, selection)?;
 
-        let name = metadata.annotations.get("name").cloned().unwrap_or_else(|| default_name(metadata, selection));
-        let name = reader.essential("name", &name, annotations::name)?;
+        let is_trusted = selection.trusts(&metadata.namespace);
+        let default_name = default_name(metadata, selection);
+        let name = metadata.annotations.get("name").unwrap_or(&default_name);
+        let name = reader.essential("name", name, |text| match annotations::name(text)? {
+            name if is_trusted || name == default_name.trim() => Ok(name),
+            _ => Err(InvalidValue::UntrustedName),
+        })?;
         let default_port = match (reader.value("port"), spec.ports.first()) {
             (Some(text), _) => reader.essential("port", text, |text| annotations::port(text, &spec.ports))?,
             (None, Some(first)) => DefaultPort::Named(first.name.clone()),
@@ -86,6 +95,8 @@ impl Template {
             annotated_keys: annotated_keys.map(Into::into).collect(),
             has_selector: spec.selector.is_some(),
             source: metadata.object_name(),
+            created: metadata.creation_timestamp.clone(),
+            is_trusted,
             ports: service.spec.ports,
         })
     }
@@ -121,7 +132,7 @@ fn addresses(Service { spec, status, .. }: &Service, selection: &Selection) -> O
 
 fn meta(service: &Service, reader: &mut AnnotationReader<'_>) -> Meta {
     let mut pairs =
-        vec![(SOURCE_KEY.into(), SOURCE.into()), ("external-k8s-ns".into(), service.metadata.namespace.clone())];
+        vec![(SOURCE_KEY.into(), SOURCE.into()), (NAMESPACE_KEY.into(), service.metadata.namespace.clone())];
     for (annotation, text) in reader.values {
         if let Some(key) = annotation.strip_prefix(META_PREFIX)
             && let Some(value) = reader.parse(annotation, text, IGNORED, |text| annotations::meta_value(key, text))

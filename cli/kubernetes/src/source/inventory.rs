@@ -1,6 +1,9 @@
 //! The objects of a cluster, and which instances their changes concern. No I/O.
 //!
 //! Several Services may have the same name in the catalog, and then share IDs. So changes are recorded by that name.
+//!
+//! A name belongs to the namespace of its oldest Service, and of the other namespaces only trusted ones share it. Even default names
+//! collide: `api-eu-shop` is that of both `shop/api-eu` and `eu-shop/api`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,6 +16,7 @@ use super::objects::{Endpoint, EndpointSlice, Metadata, Node, ObjectName, Servic
 use crate::{
     arguments::Selection,
     mapping::{
+        annotations::TRUST_REMEDY,
         instances::{self, Instances, Scope},
         merge::{Merged, merge},
         node_port::NodeAddresses,
@@ -25,13 +29,14 @@ pub struct Inventory {
     selection: Selection,
     /// Of the Services that are synced.
     templates: BTreeMap<ObjectName, Template>,
-    services_by_name: Groups<String>,
+    /// By the name in lower case, as the catalog compares it.
+    claims: Groups<String>,
     slices: BTreeMap<ObjectName, EndpointSlice>,
     slices_by_service: Groups<ObjectName>,
     node_addresses: NodeAddresses,
     /// The invalid annotations of each Service that has any.
     pub problems: BTreeMap<ObjectName, String>,
-    /// The values that merged Services lose, by the name in the catalog. `None` after a change.
+    /// What Services with the same name lose, by the name in the catalog. `None` after a change.
     conflicts: BTreeMap<String, Option<BTreeSet<String>>>,
     changes: BTreeMap<String, Scope>,
 }
@@ -46,16 +51,45 @@ impl Inventory {
         self.merged(name, scope).instances
     }
 
-    fn merged(&self, name: &str, scope: &Scope) -> Merged {
-        merge(self.services_by_name.0.get(name).into_iter().flatten().map(|service| {
-            let template = &self.templates[service];
-            let slices = self.slices_by_service.0.get(service).into_iter().flatten();
-            let slices: Vec<_> = slices.map(|slice| &self.slices[slice]).collect();
-            (template, instances::of_service(template, &slices, &self.node_addresses, scope))
-        }))
+    /// The namespace that has a name in this cluster, unless it is trusted. Others may still have the name in the catalog.
+    pub fn untrusted_owner(&self, name: &str) -> Option<String> {
+        let oldest = self.oldest_claim(name).filter(|oldest| !oldest.is_trusted)?;
+        Some(oldest.source.namespace.clone())
     }
 
-    /// A message for each value that merged Services lose. It follows the changes that were taken.
+    fn claims(&self, name: &str) -> impl Iterator<Item = &Template> + use<'_> {
+        self.claims.0.get(&name.to_lowercase()).into_iter().flatten().map(|service| &self.templates[service])
+    }
+
+    fn oldest_claim(&self, name: &str) -> Option<&Template> {
+        self.claims(name).min_by_key(|template| &template.created)
+    }
+
+    /// Marks all spellings of a name, because its owner may have changed.
+    fn mark_name(&mut self, name: String) {
+        let spellings = Vec::from_iter(self.claims(&name).map(|template| template.name.clone()));
+        self.changes.extend(spellings.into_iter().chain([name]).map(|name| (name, Scope::All)));
+    }
+
+    fn merged(&self, name: &str, scope: &Scope) -> Merged {
+        let Some(Template { source: owner, .. }) = self.oldest_claim(name) else { return Merged::default() };
+        let (admitted, refused): (Vec<_>, Vec<_>) = self
+            .claims(name)
+            .filter(|template| template.name == name)
+            .partition(|template| template.is_trusted || template.source.namespace == owner.namespace);
+
+        let mut merged = merge(admitted.into_iter().map(|template| {
+            let slices = self.slices_by_service.0.get(&template.source).into_iter().flatten();
+            let slices: Vec<_> = slices.map(|slice| &self.slices[slice]).collect();
+            (template, instances::of_service(template, &slices, &self.node_addresses, scope))
+        }));
+        merged.conflicts.extend(refused.into_iter().map(|Template { source, .. }| {
+            format!("Service {source}: the name {name:?} belongs to the older Service {owner} (rename it, or {TRUST_REMEDY})")
+        }));
+        merged
+    }
+
+    /// A message for each Service that loses its name or a value to another one. It follows the changes that were taken.
     pub fn conflicts(&mut self) -> Vec<String> {
         let mut conflicts = mem::take(&mut self.conflicts);
         let mut messages = Vec::new();
@@ -69,7 +103,7 @@ impl Inventory {
     /// What may have changed since the last call, by the name in the catalog.
     pub fn take_changes(&mut self) -> BTreeMap<String, Scope> {
         for name in self.changes.keys() {
-            if self.services_by_name.0.get(name).is_some_and(|services| services.len() > 1) {
+            if self.claims(name).count() > 1 {
                 self.conflicts.insert(name.clone(), None);
             } else {
                 self.conflicts.remove(name);
@@ -80,7 +114,7 @@ impl Inventory {
 
     /// The names of all wanted services.
     pub fn service_names(&self) -> impl Iterator<Item = &String> {
-        self.services_by_name.0.keys()
+        BTreeSet::from_iter(self.templates.values().map(|template| &template.name)).into_iter()
     }
 
     fn mark_endpoints<'a>(&mut self, service: &ObjectName, endpoints: impl IntoIterator<Item = &'a Endpoint>) {
@@ -143,13 +177,14 @@ impl Object for Service {
         }
 
         if let Some(old) = inventory.templates.remove(&name) {
-            inventory.services_by_name.remove(&old.name, &name);
-            inventory.changes.insert(old.name, Scope::All);
+            inventory.claims.remove(&old.name.to_lowercase(), &name);
+            inventory.mark_name(old.name);
         }
         if let Some(new) = template {
-            inventory.services_by_name.insert(new.name.clone(), name.clone());
-            inventory.changes.insert(new.name.clone(), Scope::All);
+            let claimed = new.name.clone();
+            inventory.claims.insert(claimed.to_lowercase(), name.clone());
             inventory.templates.insert(name, new);
+            inventory.mark_name(claimed);
         }
     }
 }

@@ -31,6 +31,9 @@ pub struct Metadata {
     pub namespace: String,
     pub uid: String,
     pub resource_version: String,
+    /// Set by the API server, in UTC and with a fixed length. So an earlier one is also less as text.
+    #[serde(deserialize_with = "nullable")]
+    pub creation_timestamp: String,
     #[serde(rename = "continue")]
     pub next_page: String,
     pub labels: Labels,

@@ -89,6 +89,8 @@ sync:
   allowNamespaces: []
   # In addition to kube-system and kube-public.
   denyNamespaces: []
+  # These may choose names by annotation, and add instances to services of other namespaces and of hosts. "*" stands for all.
+  trustedNamespaces: []
   namespaceSuffix: true
   servicePrefix: ""
   loadBalancerPods: false

@@ -67,7 +67,11 @@ pub fn other_values_are_accepted(Setup { kubernetes, .. }: &Setup) {
     let dry_run = ["--dry-run=server"];
     let external =
         "--set=externalServers.address=https://lictor.example.com:8501,sync.cluster=prod,sidecar.enabled=true";
-    kubernetes.apply_chart("shop", &["--set=sidecar.enabled=true,server.replicas=5"], &dry_run);
+    kubernetes.apply_chart(
+        "shop",
+        &["--set=sidecar.enabled=true,server.replicas=5,sync.trustedNamespaces={*}"],
+        &dry_run,
+    );
     kubernetes.apply_chart("shop", &[external], &dry_run);
     let further = format!("--values={}", source::root().join("tests/kubernetes/config/further-values.yaml").display());
     kubernetes.apply_chart("shop", &[&further], &dry_run);

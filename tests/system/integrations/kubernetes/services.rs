@@ -10,7 +10,7 @@ use lictor_tests::{
     tier, wait,
 };
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{LIMIT, NODE, Setup, chart, wait_for_log};
 
@@ -28,6 +28,7 @@ fn the_catalog_follows_kubernetes() {
 
     readiness_is_health(&setup);
     a_problem_costs_only_its_service(&setup);
+    a_namespace_adds_nothing_to_services_of_others(&setup);
     let replica = nothing_is_written_without_a_change(&setup, replica);
     let replica = a_rebuilt_cluster_takes_over(&setup, replica);
     let replica = instances_prove_the_owner(&setup, replica);
@@ -98,6 +99,51 @@ fn a_problem_costs_only_its_service(setup: &Setup) {
     annotate("9000");
     setup.wait_for_addresses("denied-shop", &["10.3.0.1"]);
     setup.wait_for_addresses("bulk1-shop", &["10.2.0.1"]);
+    doctor::wait_for_none(setup.host(), "kubernetes");
+}
+
+fn a_namespace_adds_nothing_to_services_of_others(setup: &Setup) {
+    let Setup { kubernetes, .. } = setup;
+    let register = |service: &str, meta: Value| {
+        let service = json!({"Service": service, "Meta": meta});
+        let registration = json!({"Node": "outside", "Address": "10.4.0.1", "Service": service});
+        setup.server().http().put("/v1/catalog/register", &registration).unwrap();
+    };
+    let from_cluster = |namespace| json!({"external-source": "kubernetes", "external-k8s-ns": namespace});
+    register("Vault-Shop", json!({}));
+    register("api-eu-shop", from_cluster("eu-shop"));
+    register("cart-shop", from_cluster("shop"));
+    register("bulk4-shop", json!({}));
+
+    for name in ["vault", "api-eu", "cart", "renamed"] {
+        setup.add_service(name, "10.4.0.2");
+    }
+    let annotations = json!({"consul.hashicorp.com/service-name": "cart-shop"});
+    kubernetes.send("PATCH", &format!("{SERVICES}/renamed"), &json!({"metadata": {"annotations": annotations}}));
+    setup.move_service("renamed", "10.4.0.3");
+    setup.move_service("bulk4", "10.4.0.4");
+
+    let problems = [
+        r#""vault-shop": its instance on the node "outside" is not from the namespace shop"#,
+        r#""api-eu-shop": its instance on the node "outside""#,
+        r#"shop/renamed: consul.hashicorp.com/service-name = "cart-shop" keeps it out"#,
+    ];
+    doctor::wait_for(setup.host(), &problems.map(|problem| ("warning kubernetes", problem)));
+    setup.wait_for_addresses("vault-shop", &["10.4.0.1"]);
+    setup.wait_for_addresses("api-eu-shop", &["10.4.0.1"]);
+    setup.wait_for_addresses("cart-shop", &["10.4.0.1", "10.4.0.2"]);
+    setup.wait_for_addresses("bulk4-shop", &["10.4.0.1", "10.4.0.4"]);
+
+    kubernetes.grant(setup.server(), "prod", r#"node "outside" { policy = "deny" }"#);
+    doctor::wait_for(
+        setup.host(),
+        &[("warning kubernetes", r#""vault-shop": it has instances that the token may not read"#)],
+    );
+    kubernetes.grant(setup.server(), "prod", "");
+
+    kubernetes.send("DELETE", &format!("{SERVICES}/renamed"), &json!({}));
+    setup.server().http().put("/v1/catalog/deregister", &json!({"Node": "outside"})).unwrap();
+    setup.wait_for_addresses("vault-shop", &["10.4.0.2"]);
     doctor::wait_for_none(setup.host(), "kubernetes");
 }
 

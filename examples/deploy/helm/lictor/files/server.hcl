@@ -1,7 +1,6 @@
 # What `lictor init` gives a server, except for its secrets and addresses. The Secret and `server.config` are read later, and take precedence.
-server         = true
-consul_version = "1.21"
-client_addr    = "127.0.0.1"
+server      = true
+client_addr = "127.0.0.1"
 ports       { https = 8501 }
 ui_config   { enabled = true }
 auto_config { allow_invitations = true }

@@ -45,6 +45,10 @@ spec:
             - -node=$(NODE_NAME)
             - -bind=$(HOST_IP)
             - -client=$(HOST_IP) 127.0.0.1
+            {{- if not (hasKey (($sidecar.config | default dict).ports | default dict) "grpc") }}
+            # Pods connect to the node's address, where gRPC listens only if its port is named.
+            - -grpc-port=8502
+            {{- end }}
             {{- if not .Values.externalServers.address }}
             - -retry-join={{ include "lictor.servers" . }}
             {{- end }}

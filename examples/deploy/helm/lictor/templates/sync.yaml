@@ -64,6 +64,9 @@ spec:
             {{- range $sync.denyNamespaces }}
             - -deny-namespace={{ . }}
             {{- end }}
+            {{- range $sync.trustedNamespaces }}
+            - -trusted-namespace={{ . }}
+            {{- end }}
             {{- if not $sync.namespaceSuffix }}
             - -no-namespace-suffix
             {{- end }}
