@@ -38,6 +38,7 @@ REFUSALS = [
     r"Prepared Query lookup failed: failed prepared query lookup: index error: UUID must be 36 characters$",
     r"Cannot modify non-existent prepared query: ",
     r"Bad limit: ",
+    r"can only filter by one of ",
     r"Cannot provide tag filter without service filter$",
     r"Invalid (node|service|tag) filter: ",
     r'(id|address) ".*" was not found in the Raft configuration$',
@@ -80,9 +81,6 @@ def before_process_path(context, path, methods):
 
 @schemathesis.hook
 def filter_failure(context, failure, case, response):
-    # Consul 1.10 has no message for a missing role, auth method or binding rule. Later versions have one.
-    if type(failure).__name__ == "MissingContentType" and case.path.startswith("/v1/acl/"):
-        return response.status_code != 404 or bool(response.content)
     if type(failure).__name__ != "ServerError":
         return True
     # This endpoint reports the service's health with its status code.

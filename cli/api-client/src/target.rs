@@ -10,7 +10,7 @@ use std::{env, io, sync::Once};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::Args;
 use hyper::header::{self, HeaderValue};
-use lictor_base::{boolean, text::shell_word, text_file};
+use lictor_base::{boolean, tenancy, text::shell_word, text_file};
 use lictor_net::tls::{
     client_settings::ClientTlsSettings,
     settings::{Pair, Source},
@@ -59,8 +59,7 @@ impl HttpFlags {
     }
 }
 
-/// Parts of a registry that Consul's enterprise edition has. The flags are sent on, as by Consul's free edition: the
-/// agent refuses them.
+/// Parts of a registry that Consul's enterprise edition has. Only `default` and `*` are accepted, and sent on.
 #[derive(Args, Clone, Debug, Default)]
 pub struct TenancyFlags {
     /// Namespace [env: CONSUL_NAMESPACE]
@@ -122,6 +121,9 @@ pub enum TargetError {
     /// A certificate without its key, or a key without its certificate.
     #[error("{0}: a client certificate needs its key, and vice versa (-client-cert and -client-key)")]
     IncompleteKeyPair(String),
+    /// An older agent would ignore it, and change the data of the default one.
+    #[error(transparent)]
+    Tenant(#[from] tenancy::OtherTenant),
     /// The token file cannot be read.
     #[error("cannot read the token file {path:?} (from {origin}): {reason}")]
     TokenFile {
@@ -174,11 +176,12 @@ fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -
         agent = agent.with_header(header::AUTHORIZATION, basic_auth(&login));
     }
 
-    for (parameter, flag, name) in [
-        ("ns", &flags.tenancy.namespace, "CONSUL_NAMESPACE"),
-        ("partition", &flags.tenancy.partition, "CONSUL_PARTITION"),
+    for (parameter, given, flag, name) in [
+        ("ns", &flags.tenancy.namespace, "-namespace", "CONSUL_NAMESPACE"),
+        ("partition", &flags.tenancy.partition, "-partition", "CONSUL_PARTITION"),
     ] {
-        if let Some(value) = flag.clone().or_else(|| variable(name).map(|(value, _)| value)) {
+        if let Some((value, origin)) = given.clone().map(|value| (value, flag)).or_else(|| variable(name)) {
+            tenancy::require_default_or_all(origin, &value)?;
             agent = agent.with_parameter(parameter, &value);
         }
     }

@@ -32,9 +32,10 @@ const EXAMPLES: &str = "\
 An invitation is a secret. With it, a host verifies the servers and gets its certificate, the gossip key and its tokens.
 
 Examples:
-  Invite any number of new hosts for an hour, and start the agent on one of them:
+  Invite any number of new hosts for an hour:
     lictor invite
-    lictor agent -invitation=lictor1.WyI... -data-dir=/var/lib/lictor
+  On each of them, put the text into a private file of the agent's configuration, and start the agent:
+    auto_config { invitation = \"lictor1.WyI...\" }
   Invite one node, or replace it after its disk was lost:
     lictor invite -node=web-7 -ttl=10m
   Show the invitations, and revoke one:
@@ -145,8 +146,9 @@ pub async fn run(flags: InviteFlags, out: &mut impl io::Write) -> anyhow::Result
         writeln!(out, "{}", created.invitation)?;
         if io::stdout().is_terminal() {
             warn(&format!(
-                "\nThis secret is valid until {}. On the new host, run:\n  lictor agent -invitation=TEXT_ABOVE \
-                 -data-dir=/var/lib/lictor\nTo revoke it:\n  lictor invite -revoke={}",
+                "\nThis secret is valid until {}. On the new host, put it into a private file, such as \
+                 /etc/lictor.d/invitation.hcl:\n  auto_config {{ invitation = \"TEXT_ABOVE\" }}\nThen run:\n  \
+                 lictor agent -config-dir=/etc/lictor.d -data-dir=/var/lib/lictor\nTo revoke it:\n  lictor invite -revoke={}",
                 created.expires, created.id
             ));
         }

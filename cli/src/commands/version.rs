@@ -17,7 +17,7 @@ const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Flags of `version`.
 #[derive(Args, Debug)]
 #[command(
-    after_long_help = "To print the version of agents with consul_version = \"1.21\", set LICTOR_CONSUL_VERSION=1.21."
+    after_long_help = "To print the version of agents with consul_version = \"1.10\", set LICTOR_CONSUL_VERSION=1.10."
 )]
 pub struct VersionFlags {
     #[command(flatten)]

@@ -30,9 +30,9 @@ fn each_command_asks_for_its_key_and_says_consuls_sentence() {
         ("kv delete -recurse a/", "true", "DELETE /v1/kv/a%2F?recurse=", "Success! Deleted keys with prefix: a/\n"),
         ("kv delete -cas -modify-index=9 a", "true", "DELETE /v1/kv/a?cas=9", "Success! Deleted key: a\n"),
         (
-            "kv delete -namespace=team -partition=p a",
+            "kv delete -namespace=default -partition=default a",
             "true",
-            "DELETE /v1/kv/a?ns=team&partition=p",
+            "DELETE /v1/kv/a?ns=default&partition=default",
             "Success! Deleted key: a\n",
         ),
         ("kv export a/", &both, "GET /v1/kv/a%2F?recurse=", exported),
@@ -40,6 +40,20 @@ fn each_command_asks_for_its_key_and_says_consuls_sentence() {
         let agent = MockAgent::new(&[("", answer)]);
         assert_eq!(agent.invoke(line), CommandOutput { code: 0, out: out.into(), err: String::new() }, "{line}");
         assert_eq!(agent.asked(), [request], "{line}");
+    }
+}
+
+#[test]
+fn nothing_is_sent_for_another_namespace() {
+    for (line, origin) in [
+        ("kv delete -namespace=staging -recurse app/", "-namespace"),
+        ("kv put -partition=staging a x", "-partition"),
+        (r#"kv import [{"key":"a","value":""},{"key":"a","value":"","namespace":"staging"}]"#, "namespace"),
+    ] {
+        let agent = MockAgent::new(&[("", "true")]);
+        let output = agent.invoke(line);
+        assert!(output.code == 1 && output.err.contains(&format!("{origin} is \"staging\"")), "{line}: {output:?}");
+        assert!(agent.asked().is_empty(), "{line}");
     }
 }
 

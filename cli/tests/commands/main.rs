@@ -79,9 +79,9 @@ fn under_the_name_consul_it_is_the_same() {
     let nobody = "127.0.0.1:9".parse().unwrap();
     // Scripts parse the version from the first line.
     let version = invoke(&consul, &["version"], nobody);
-    assert!(version.code == 0 && version.out.starts_with("Consul v1.10.12\n"), "{version:?}");
+    assert!(version.code == 0 && version.out.starts_with("Consul v1.21.4\n"), "{version:?}");
     let version = invoke(LICTOR, &["version"], nobody);
-    assert!(version.out.starts_with("Lictor v") && version.out.contains("Consul v1.10.12\n"), "{version:?}");
+    assert!(version.out.starts_with("Lictor v") && version.out.contains("Consul v1.21.4\n"), "{version:?}");
     let wrong = invoke(&consul, &["members", "-colour"], nobody);
     assert!(wrong.code == 1 && wrong.err.ends_with("(see consul members --help)\n"), "{wrong:?}");
     assert_eq!(invoke(&consul, &[], nobody).code, 127);

@@ -84,6 +84,10 @@ pub fn start(config: &Value, program: Option<&Path>, is_used: &dyn Fn(&str) -> b
         agent = agent.with_token(token.to_owned().leak());
     }
     let mut file = json!({"datacenter": "dc1", "node_id": "11111111-2222-3333-4444-555555555555"});
+    // The recordings are of that version. Another program is Consul itself.
+    if program.is_none() {
+        file["consul_version"] = "1.10".into();
+    }
     for (name, value) in config.as_object().into_iter().flatten() {
         file[name] = value.clone();
     }

@@ -124,7 +124,7 @@ fn from_the_first_token_to_the_last() {
     changes_count_at_once(&operator, &app, accessor);
     an_agent_has_a_token_for_those_who_show_none(&operator);
 
-    a_narrowed_token_loses_its_role(&operator);
+    an_update_replaces_only_the_kind_that_it_names(&operator);
 
     assert!(operator.printed(&["acl", "policy", "delete", "-name=app"]).contains(&policy_id));
     let printed = app.wait_until_refused(&["kv", "get", "app/a"]);
@@ -193,17 +193,16 @@ fn changes_count_at_once(operator: &Caller<'_>, app: &Caller<'_>, accessor: &str
     assert_eq!(operator.json(&["acl", "role", "list"]), Value::Array(Vec::new()));
 }
 
-fn a_narrowed_token_loses_its_role(operator: &Caller<'_>) {
+fn an_update_replaces_only_the_kind_that_it_names(operator: &Caller<'_>) {
     let rules = "key_prefix \"\" { policy = \"write\" }";
     operator.printed(&["acl", "policy", "create", "-name=all-keys", "-rules", rules]);
-    operator.printed(&["acl", "role", "create", "-name=admins", "-policy-name=all-keys"]);
-    let token = operator.json(&["acl", "token", "create", "-role-name=admins", "-node-identity=host-1:dc1"]);
+    let token = operator.json(&["acl", "token", "create", "-policy-name=all-keys", "-node-identity=host-1:dc1"]);
     let admin = Caller::with_secret(operator.agent, text(&token, "SecretID"));
     admin.printed(&["kv", "put", "app/x", "1"]);
     // The policy `app` now allows only reading.
     let id = format!("-id={}", text(&token, "AccessorID"));
     let narrowed = operator.json(&["acl", "token", "update", &id, "-policy-name=app"]);
-    assert_eq!((narrowed.get("Roles"), narrowed.get("NodeIdentities")), (None, None), "{narrowed}");
+    assert_eq!(narrowed["NodeIdentities"], token["NodeIdentities"], "{narrowed}");
     admin.wait_until_refused(&["kv", "put", "app/x", "2"]);
     assert_eq!(admin.printed(&["kv", "get", "app/x"]), "1\n");
 }

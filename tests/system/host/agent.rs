@@ -198,15 +198,14 @@ fn log_tells_of_registrations_checks_and_failed_requests() {
     http.put("/v1/agent/service/register", &service).unwrap();
     http.put("/v1/agent/check/fail/alive?note=broken", &json!(null)).unwrap();
     http.put("/v1/agent/service/deregister/web", &json!(null)).unwrap();
-    let secret = "/v1/agent/check/pass/absent?token=a-secret";
-    assert_eq!(http.send("PUT", secret, &[], b"").unwrap().status, 500);
+    let secret = "/v1/agent/check/pass/?token=a-secret";
+    assert_eq!(http.send("PUT", secret, &[], b"").unwrap().status, 400);
     let lines = [
         "[INFO]  agent: Synced node info",
         "[INFO]  agent: Synced service: service=web",
         "[WARN]  agent: Check is now critical: check=alive output=broken service=web",
         "[INFO]  agent: Deregistered service: service=web",
-        "[WARN]  http: Request error: error=\"CheckID \\\"absent\\\" does not have associated TTL\" from=127.0.0.1 \
-         method=PUT url=/v1/agent/check/pass/absent\n",
+        "[WARN]  http: Request error: error=\"Missing check ID\" from=127.0.0.1 method=PUT url=/v1/agent/check/pass/\n",
         "Consul agent running!",
     ];
     wait::until("the lines", CHECK_LIMIT, || {

@@ -1,5 +1,6 @@
 //! Two Vault servers with Consul's storage change over from Consul to Lictor, as described in
 //! `docs/src/guides/moving-from-consul.md`. Never are both active, and the new active one has all secrets.
+//! Its secrets engine revokes leases.
 
 use std::{
     fs,
@@ -124,4 +125,28 @@ fn vault_never_has_two_active_servers() {
         drop(running);
         watched.join().unwrap();
     });
+}
+
+#[tier(programs)]
+#[test]
+fn vault_revokes_a_lease_whose_token_was_deleted_by_hand() {
+    const MANAGEMENT: &str = "5ca1ab1e-0000-4000-8000-000000000001";
+    let Some(program) = installed::find_or("vault", ADVICE) else { return };
+    let acl = format!(r#"-hcl=acl {{ enabled = true tokens {{ initial_management = "{MANAGEMENT}" }} }}"#);
+    let host = Agent::dev("server").argument(acl).with_token(MANAGEMENT).started();
+    let vault = Vault::start(&program, "vault", &host);
+    let keys = vault.send("PUT", "/v1/sys/init", "", &json!({"secret_shares": 1, "secret_threshold": 1}));
+    let root = keys["root_token"].as_str().unwrap();
+    vault.send("PUT", "/v1/sys/unseal", "", &json!({"key": keys["keys"][0]}));
+    vault.wait_for_health(ACTIVE);
+
+    let access = json!({"address": host.address(host.ports.http).to_string(), "token": MANAGEMENT});
+    vault.send("PUT", "/v1/sys/mounts/consul", root, &json!({"type": "consul"}));
+    vault.send("PUT", "/v1/consul/config/access", root, &access);
+    vault.send("PUT", "/v1/consul/roles/web", root, &json!({"service_identities": ["web"]}));
+    let lease = vault.send("GET", "/v1/consul/creds/web", root, &Value::Null);
+
+    let accessor = lease["data"]["accessor"].as_str().unwrap();
+    host.http().require("DELETE", &format!("/v1/acl/token/{accessor}"), b"").unwrap();
+    vault.send("PUT", "/v1/sys/leases/revoke", root, &json!({"lease_id": lease["lease_id"], "sync": true}));
 }

@@ -112,7 +112,10 @@ fn an_archive_has_everything_but_secrets() {
         serde_json::from_slice::<Value>(&fs::read(bundle.join(&file)).unwrap()).unwrap();
     }
     let itself: Value = serde_json::from_slice(&fs::read(bundle.join("agent.json")).unwrap()).unwrap();
-    assert_eq!(itself["Meta"], json!({"team": "a", "db_password": "hidden", "consul-network-segment": ""}));
+    assert_eq!(
+        itself["Meta"],
+        json!({"team": "a", "db_password": "hidden", "consul-network-segment": "", "consul-version": "1.21.4"})
+    );
     let metrics = fs::read_to_string(bundle.join("metrics.json")).unwrap();
     assert!(metrics.lines().count() >= 3, "{metrics}");
     for line in metrics.lines() {

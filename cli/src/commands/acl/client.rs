@@ -27,13 +27,13 @@ impl AclClient {
         Ok(Self { agent: target::agent(flags)?, http: flags.clone() })
     }
 
-    /// The agent's `consul_version`; the default if it is too old to report one.
+    /// The agent's `consul_version`; 1.10 if it is too old to report one.
     pub async fn consul_version(&self) -> Result<ConsulVersion, ClientError> {
         const PATH: &str = "/v1/agent/version";
         let answer = self.agent.find(PATH).await?;
         let report = if answer.found { self.agent.decode(PATH, &answer.body)? } else { Value::Null };
         let is_newer = report["HumanVersion"] == ConsulVersion::V1_21.number();
-        Ok(if is_newer { ConsulVersion::V1_21 } else { ConsulVersion::default() })
+        Ok(if is_newer { ConsulVersion::V1_21 } else { ConsulVersion::V1_10 })
     }
 
     /// Sends a GET request and returns the response body unchanged.

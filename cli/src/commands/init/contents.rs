@@ -30,7 +30,8 @@ pub struct Datacenter<'a> {
     name: &'a str,
     servers: &'a [Address],
     authority: Authority,
-    version: String,
+    /// The primary datacenter's `consul_version`, unless it is the default.
+    version: Option<String>,
     gossip_key: String,
     management_token: String,
     /// The settings of access control, in HCL.
@@ -46,7 +47,7 @@ impl<'a> Datacenter<'a> {
             name,
             servers,
             authority: Authority::generate()?,
-            version: ConsulVersion::CURRENT.name().into(),
+            version: None,
             gossip_key: GossipKey::generate()?.reveal(),
             access: format!(
                 include_str!("primary.hcl.in"),
@@ -92,7 +93,10 @@ impl<'a> Datacenter<'a> {
             name,
             servers,
             authority: primary.authority()?,
-            version: template.get("consul_version").unwrap_or(ConsulVersion::CURRENT.name()).into(),
+            version: template
+                .get("consul_version")
+                .filter(|name| *name != ConsulVersion::default().name())
+                .map(Into::into),
             gossip_key: template.require("encrypt")?.into(),
             management_token,
             access,
@@ -124,7 +128,7 @@ impl<'a> Datacenter<'a> {
             bind = server.bind(),
             client = server.client(),
             join = join_list(self.servers, LAN_PORT),
-            version = self.version,
+            version = self.version.as_ref().map_or_default(|name| format!("consul_version   = {name:?}\n")),
             gossip_key = self.gossip_key,
             access = self.access,
         );

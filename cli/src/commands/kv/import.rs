@@ -8,11 +8,10 @@ use clap::Args;
 use lictor_api_client::{
     client::Agent,
     keys::{from_argument, path},
-    query::Query,
     target::{self, HttpFlags},
     transaction,
 };
-use lictor_base::path_names::fits_in_path;
+use lictor_base::{path_names::fits_in_path, tenancy};
 use lictor_terminal::{input, text::field, warning::warn};
 use serde_json::json;
 
@@ -50,6 +49,10 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
         bail!("-prefix={}: remove doubled slashes, and the parts \".\" and \"..\"", flags.prefix);
     }
     let entries = export_format::read(input::bytes(&flags.data)?)?;
+    for entry in &entries {
+        tenancy::require_default("namespace", entry.namespace.as_deref().unwrap_or_default())
+            .with_context(|| format!("Error! Nothing was imported, because of the key {}", field(&entry.key)))?;
+    }
     let agent = target::agent(&flags.http)?;
     let names: HashSet<String> = entries.iter().map(|entry| entry.key.clone()).collect();
     for entry in entries {
@@ -68,14 +71,13 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
 }
 
 async fn write(agent: &Agent, http: &HttpFlags, key: &str, entry: Imported) -> anyhow::Result<()> {
-    let with_parameters = |query: Query| query.maybe("ns", entry.namespace.as_deref()).in_datacenter(http);
     if fits_in_path(key) {
-        let query = with_parameters(path(key).pair("flags", &entry.flags.to_string()));
+        let query = path(key).pair("flags", &entry.flags.to_string()).in_datacenter(http);
         agent.put(query.as_str(), entry.value).await?;
     } else {
         let value = BASE64_STANDARD.encode(&entry.value);
         let operation = json!({"Verb": "set", "Key": key, "Value": value, "Flags": entry.flags});
-        transaction::on_keys(agent, &with_parameters(transaction::path()), operation).await?;
+        transaction::on_keys(agent, &transaction::path().in_datacenter(http), operation).await?;
     }
     Ok(())
 }

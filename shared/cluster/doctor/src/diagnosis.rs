@@ -137,7 +137,11 @@ fn check_differences(alive: &[&Member<'_>], findings: &mut Findings) {
 
     let mut settings: BTreeMap<&str, Vec<(&Member<'_>, &str)>> = BTreeMap::new();
     for member in alive {
-        for (key, value) in member.checkup.iter().flat_map(|checkup| &checkup.settings) {
+        // The default of this setting depends on the release, so the upgrade ends the difference.
+        let is_compared = |key: &str| key != "consul_version" || member.version == usual;
+        for (key, value) in
+            member.checkup.iter().flat_map(|checkup| &checkup.settings).filter(|(key, _)| is_compared(key))
+        {
             settings.entry(key).or_default().push((member, value));
         }
     }
@@ -223,6 +227,19 @@ mod tests {
             let found: Vec<_> =
                 diagnose(&cluster).findings.iter().map(|found| (found.severity, found.kind, names(found))).collect();
             assert_eq!(found, [(severity, kind, nodes.to_owned())]);
+        }
+    }
+
+    #[test]
+    fn the_default_version_of_consul_in_another_release_is_no_further_finding() {
+        for (release, expected) in [("1", SymptomKind::Versions), ("2", SymptomKind::Settings)] {
+            let mut cluster = healthy();
+            for (member, value) in cluster.members.iter_mut().zip(["1.10", "1.21", "1.21"]) {
+                let settings = [("consul_version".into(), value.into())].into();
+                member.checkup = Some(Checkup { settings, ..Checkup::default() }.into());
+            }
+            cluster.members[0].version = release;
+            assert_eq!(Vec::from_iter(diagnose(&cluster).findings.iter().map(|found| found.kind)), [expected]);
         }
     }
 

@@ -7,9 +7,8 @@ use std::str::FromStr;
 /// A version whose behaviour an agent has, and which it reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ConsulVersion {
-    /// The default, because programs written for the first releases of Lictor depend on it.
-    #[default]
     V1_10,
+    #[default]
     V1_21,
 }
 
@@ -18,14 +17,15 @@ pub enum ConsulVersion {
 pub enum Change {
     /// An agent answers 404 for a service or check that it does not have, not 200 or 500.
     UnknownAtAgent,
-    /// A missing object of access control is 404 with its name, not 403, an empty 404, or a successful deletion.
+    /// A missing object of access control is 404 with its name, not 403, an empty 404, or a successful deletion. Deleting
+    /// a missing token always succeeds.
     MissingAclObjects,
     /// A denial names the token, or says that access control is not bootstrapped.
     DenialsNameTheToken,
     /// `builtin/global-read-only` is listed before its first use.
     ReadOnlyPolicyListed,
-    /// Requests are refused, not partly ignored: another namespace or partition, a service without a name, several
-    /// filters for tokens, unknown fields in the bodies of access control and of the keyring.
+    /// Requests are refused, not partly ignored: a service without a name, several filters for tokens, unknown fields
+    /// in the bodies of access control and of the keyring.
     RefusesIgnoredParts,
     /// `acl token update` keeps the kinds of permissions that its flags do not name, instead of removing them.
     TokenUpdatesKeepKinds,
@@ -33,20 +33,15 @@ pub enum Change {
     UnknownPaths,
     /// Without recursors, the reverse name of an unknown address is NXDOMAIN, not SERVFAIL.
     UnknownReverseNames,
-    /// Gauges in JSON have the host's name.
+    /// Gauges in JSON have a second name, with that of the host.
     GaugesNameTheHost,
     /// A node's metadata has `consul-version`.
     VersionInNodeMeta,
-    /// A server does not start after a week's absence.
-    RejoinAgeLimited,
     /// Without a mesh, `agent/self` shows no gRPC port. Programs take that port for the service mesh, which newer versions have by default.
     NoMeshPort,
 }
 
 impl ConsulVersion {
-    /// The most recent one.
-    pub const CURRENT: Self = Self::V1_21;
-
     /// The value of the setting `consul_version`.
     #[must_use]
     pub fn name(self) -> &'static str {

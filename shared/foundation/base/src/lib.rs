@@ -1,6 +1,7 @@
 //! What every crate of a node uses: text formats, tasks and timers. It knows nothing about the registry or the operating system.
 
 pub mod backoff;
+pub mod blocked_endpoints;
 pub mod boolean;
 pub mod cluster;
 pub mod consul_version;
@@ -15,6 +16,7 @@ pub mod reason;
 pub mod secrets;
 pub mod suggestion;
 pub mod tasks;
+pub mod tenancy;
 pub mod text;
 pub mod text_file;
 pub mod threads;

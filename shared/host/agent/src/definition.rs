@@ -20,9 +20,9 @@ use smol_str::{SmolStr, format_smolstr};
 
 use super::{check, sidecar};
 
-/// Keys of Consul's Enterprise edition. They are accepted and ignored.
+/// Keys of Consul's Enterprise edition. They are accepted only for the default namespace and partition.
 pub const IGNORED_KEYS: [&str; 3] = ["namespace", "ns", "partition"];
-/// Keys of a check that are ignored in the same way.
+/// Keys of a check that are accepted and ignored.
 const MESH_CHECK_KEYS: [&str; 2] = ["proxyhttp", "proxygrpc"];
 /// Maximum weight in an SRV record.
 const WEIGHT_MAX: i64 = 65_535;
@@ -96,7 +96,7 @@ impl ServiceDefinition {
         let mut service = read_service(&mut fields)?;
         let (mut mesh_fields, sidecar) = mesh::read(&mut fields)?;
         let token = Credential::new(&fields.text("token")?);
-        fields.ignore(&IGNORED_KEYS);
+        ignore_default_tenant(&mut fields)?;
         fields.finish()?;
         if strictness == Strictness::File && validate_service_address(&service.address).is_err() {
             // Consul starts with such an address, but then fails to register the service.
@@ -131,6 +131,12 @@ impl ServiceDefinition {
     }
 }
 
+fn ignore_default_tenant(fields: &mut Fields<'_>) -> Result<(), DefinitionError> {
+    fields.require_default_tenant()?;
+    fields.ignore(&IGNORED_KEYS);
+    Ok(())
+}
+
 /// Decodes the checks inside a service. `has_single`: the definition has the key `check`, not only `checks`.
 fn read_nested_checks(
     given: Vec<&Value>,
@@ -142,7 +148,7 @@ fn read_nested_checks(
         let place = format!("check {}", number + 1);
         let mut check = Fields::of(check, strictness).map_err(|error| error.within(&place))?;
         let read = read_check(&mut check).and_then(|read| {
-            check.ignore(&IGNORED_KEYS);
+            ignore_default_tenant(&mut check)?;
             check.finish().map(|()| read)
         });
         let read = read.map_err(|error| error.within(&place))?;
@@ -236,7 +242,7 @@ impl CheckRegistration {
         let mut fields = Fields::of(value, strictness)?;
         let mut check = read_check(&mut fields)?;
         check.registration.token = Credential::new(&fields.text("token")?);
-        fields.ignore(&IGNORED_KEYS);
+        ignore_default_tenant(&mut fields)?;
         fields.finish()?;
 
         let has_id = strictness == Strictness::File && !check.registration.id.is_empty();

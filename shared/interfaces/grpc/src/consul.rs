@@ -11,7 +11,6 @@ use lictor_base::{
     error_phrases::{ACL_DISABLED, ACL_NOT_FOUND},
     query,
 };
-use lictor_net::limits::Claimant;
 use lictor_proto::{
     connection::ConnectInfo,
     consul::{
@@ -27,7 +26,7 @@ use lictor_registry::{
     view::TopicWatch,
 };
 use serde_json::{Value, json};
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Extensions, Request, Response, Status};
 
 use crate::{RegistryService, service::StreamPermits, stream::Authorization};
 
@@ -51,8 +50,11 @@ impl ConsulServices {
         datacenter: &str,
         body: &Value,
         token: Credential,
-        claimant: Claimant,
+        extensions: &Extensions,
     ) -> Result<Value, Status> {
+        let client = extensions.get::<ConnectInfo>().and_then(|info| info.remote);
+        self.registry.key_guard().check_write(path, client.map(|address| address.ip()))?;
+
         let fetch = Fetch {
             method: "POST".into(),
             path_and_query: format!("{path}?dc={}", query::encode(datacenter)),
@@ -64,7 +66,7 @@ impl ConsulServices {
             once: true,
             crossed: false,
             sender: None,
-            claimant,
+            claimant: ConnectInfo::claimant(extensions),
         };
         let answer =
             self.interface.answer(fetch).await.ok_or_else(|| Status::unavailable("this server is starting"))?;
@@ -88,22 +90,22 @@ impl ConsulServices {
 #[tonic::async_trait]
 impl AclService for ConsulServices {
     async fn login(&self, request: Request<LoginRequest>) -> Result<Response<LoginResponse>, Status> {
-        let claimant = ConnectInfo::claimant(request.extensions());
-        let LoginRequest { auth_method, bearer_token, meta, datacenter } = request.into_inner();
-        let body = json!({"AuthMethod": auth_method, "BearerToken": bearer_token, "Meta": meta});
-        let token = self.post("/v1/acl/login", &datacenter, &body, Credential::none(), claimant).await?;
+        let (_, extensions, request) = request.into_parts();
+        let LoginRequest { auth_method, bearer_token, meta, namespace, partition, datacenter } = request;
+        let body = json!({"AuthMethod": auth_method, "BearerToken": bearer_token, "Meta": meta, "Namespace": namespace, "Partition": partition});
+        let token = self.post("/v1/acl/login", &datacenter, &body, Credential::none(), &extensions).await?;
         let [accessor_id, secret_id] =
             ["AccessorID", "SecretID"].map(|key| token[key].as_str().unwrap_or_default().to_owned());
         Ok(Response::new(LoginResponse { token: Some(LoginToken { accessor_id, secret_id }) }))
     }
 
     async fn logout(&self, request: Request<LogoutRequest>) -> Result<Response<LogoutResponse>, Status> {
-        let claimant = ConnectInfo::claimant(request.extensions());
-        let LogoutRequest { token, datacenter } = request.into_inner();
+        let (_, extensions, request) = request.into_parts();
+        let LogoutRequest { token, datacenter } = request;
         if token.is_empty() {
             return Err(Status::invalid_argument("token is required"));
         }
-        match self.post("/v1/acl/logout", &datacenter, &Value::Null, Credential::new(&token), claimant).await {
+        match self.post("/v1/acl/logout", &datacenter, &Value::Null, Credential::new(&token), &extensions).await {
             Err(status) if status.code() != Code::Unauthenticated => Err(status),
             _ => Ok(Response::new(LogoutResponse {})),
         }

@@ -1,18 +1,24 @@
 //! Keys are never more open at a gRPC port than over HTTP. Operators protect keys by the addresses, certificates and blocked paths
-//! of HTTP, often without a thought for gRPC. The same holds for the private keys of the mesh.
+//! of HTTP, often without a thought for gRPC. The same holds for the private keys of the mesh. Blocked paths also apply to
+//! lookups, and the networks that may write to logins.
 
-use std::sync::Arc;
+use std::{net::IpAddr, sync::Arc};
 
-use lictor_base::query::decode_path;
+use lictor_base::{
+    blocked_endpoints::{BlockedEndpoints, Data},
+    network::Network,
+};
 use lictor_net::tls::Tls;
 use lictor_reads::keys::KeySubject;
 use tonic::Status;
 
-/// The restrictions of HTTP that apply to watches of keys at one port. The default has none.
+/// The restrictions of HTTP that apply at one port. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct KeyGuard {
     /// The beginnings of the paths that HTTP refuses.
     pub blocked_paths: Vec<String>,
+    /// The networks from which HTTP accepts writes; empty: all.
+    pub write_from: Vec<Network>,
     pub http: HttpReach,
 }
 
@@ -40,25 +46,38 @@ impl HttpReach {
 }
 
 impl KeyGuard {
+    /// Fails if HTTP blocks a path to any of this data.
+    pub(crate) fn check_data(&self, data: Data<'_>) -> Result<(), Status> {
+        BlockedEndpoints(&self.blocked_paths)
+            .check(data)
+            .map_err(|blocked| Status::failed_precondition(blocked.to_string()))
+    }
+
     /// `has_token`: access control is enabled, and the caller has sent a token of its own.
     pub(crate) fn check(&self, subject: &KeySubject, has_token: bool) -> Result<(), Status> {
-        if let Some(blocked) = self.blocked_paths.iter().find(|blocked| covers_a_key(blocked, subject)) {
-            return Err(Status::failed_precondition(format!(
-                "http_config.block_endpoints of this agent blocks {blocked:?} (watch other keys, or use another agent)"
-            )));
-        }
+        self.check_data(match subject {
+            KeySubject::Key(key) => Data::Key(key),
+            KeySubject::Prefix(prefix) => Data::Keys(prefix),
+        })?;
         self.check_reach(has_token)
     }
 
     /// As [`Self::check`], for the leaf of a service.
     pub(crate) fn check_leaf(&self, service: &str, has_token: bool) -> Result<(), Status> {
-        let path = format!("/v1/agent/connect/ca/leaf/{service}");
-        if let Some(blocked) = self.blocked_paths.iter().find(|blocked| path.starts_with(&decode_path(blocked))) {
-            return Err(Status::failed_precondition(format!(
-                "http_config.block_endpoints of this agent blocks {blocked:?}, and so the certificates of proxies (remove it)"
-            )));
-        }
+        self.check_data(Data::Path(&format!("/v1/agent/connect/ca/leaf/{service}")))?;
         self.check_reach(has_token)
+    }
+
+    /// Fails if HTTP would refuse this client's write to a path.
+    pub(crate) fn check_write(&self, path: &str, client: Option<IpAddr>) -> Result<(), Status> {
+        self.check_data(Data::Path(path))?;
+        let has_client = |network: &Network| client.is_some_and(|client| network.contains(client.to_canonical()));
+        if !self.write_from.is_empty() && !self.write_from.iter().any(has_client) {
+            return Err(Status::permission_denied(
+                "http_config.allow_write_http_from of this agent does not have your address (add its network)",
+            ));
+        }
+        Ok(())
     }
 
     fn check_reach(&self, has_token: bool) -> Result<(), Status> {
@@ -72,34 +91,25 @@ impl KeyGuard {
     }
 }
 
-fn covers_a_key(blocked: &str, subject: &KeySubject) -> bool {
-    let blocked = decode_path(blocked);
-    let path = format!("/v1/kv/{}", subject.name());
-    let is_folder = matches!(subject, KeySubject::Prefix(_));
-    path.starts_with(&blocked) || (is_folder && blocked.starts_with(&path))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_watch_is_refused_if_any_of_its_keys_is_blocked() {
-        let key = |name: &str| KeySubject::Key(name.into());
-        let prefix = |name: &str| KeySubject::Prefix(name.into());
-        for (blocked, subject, is_allowed) in [
-            ("/v1/kv", key("a"), false),
-            ("/v1/", prefix("a/"), false),
-            ("/v1/agent/monitor", prefix(""), true),
-            ("/v1/kv/secret/", key("secret/a"), false),
-            ("/v1/kv/secret/", key("secret"), true),
-            ("/v1/kv/my%20app/", key("my app/a"), false),
-            ("/v1/kv/secret/", prefix("sec"), false),
-            ("/v1/kv/secret/", prefix(""), false),
-            ("/v1/kv/secret/", prefix("secrets/"), true),
+    fn a_write_needs_an_open_path_and_an_allowed_network() {
+        let guard = KeyGuard {
+            blocked_paths: vec!["/v1/acl/logout".into()],
+            write_from: vec!["10.0.0.0/8".parse().unwrap()],
+            http: HttpReach::Plain,
+        };
+        for (path, client, is_allowed) in [
+            ("/v1/acl/login", "10.0.0.1", true),
+            ("/v1/acl/login", "::ffff:10.0.0.1", true),
+            ("/v1/acl/login", "192.168.0.1", false),
+            ("/v1/acl/logout", "10.0.0.1", false),
         ] {
-            let guard = KeyGuard { blocked_paths: vec![blocked.into()], http: HttpReach::Plain };
-            assert_eq!(guard.check(&subject, true).is_ok(), is_allowed, "{blocked} and {subject:?}");
+            assert_eq!(guard.check_write(path, client.parse().ok()).is_ok(), is_allowed, "{path} from {client}");
+            assert!(KeyGuard::default().check_write(path, client.parse().ok()).is_ok());
         }
     }
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use lictor_acl::{Credential, Denial, Level, Resource, Rights};
-use lictor_base::tasks::Tasks;
+use lictor_base::{blocked_endpoints::Data, tasks::Tasks, tenancy};
 use lictor_net::limits::{Capacity, Claimant, Lease};
 use lictor_proto::{
     connection::ConnectInfo,
@@ -101,6 +101,19 @@ impl RegistryService {
         &self.key_guard
     }
 
+    /// Fails if HTTP blocks a path to the selected instances.
+    fn check_lookup(&self, selection: &ServiceSelection) -> Result<(), Status> {
+        match &selection.question.target {
+            Target::Service(name) => self.key_guard.check_data(Data::Service(name)),
+            Target::Query(name) => {
+                self.key_guard.check_data(Data::Query(name))?;
+                // Only another datacenter knows the service of its query.
+                let service = self.inner.consumed_service(selection);
+                self.key_guard.check_data(if service.is_empty() { Data::Services } else { Data::Service(&service) })
+            }
+        }
+    }
+
     /// Admits a caller to a stream.
     pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Authorization, StreamPermits), Status> {
         let caller = self.inner.caller(request).await?;
@@ -162,6 +175,12 @@ impl Inner {
         }
 
         let text = |name| request.metadata().get(name).and_then(|value| value.to_str().ok());
+        for (name, value) in
+            request.metadata().as_ref().iter().filter(|(name, _)| tenancy::HEADERS.contains(&name.as_str()))
+        {
+            tenancy::require_default_or_all(name.as_str(), &String::from_utf8_lossy(value.as_bytes()))
+                .map_err(other_tenant)?;
+        }
         let bearer = || {
             let (scheme, token) = text(AUTHORIZATION)?.split_once(' ')?;
             scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
@@ -300,6 +319,11 @@ fn denied(denial: Denial) -> Status {
     }
 }
 
+#[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]
+pub(crate) fn other_tenant(other: tenancy::OtherTenant) -> Status {
+    Status::invalid_argument(other.to_string())
+}
+
 #[tonic::async_trait]
 impl Registry for RegistryService {
     type WatchServiceStream = Events<WatchServiceResponse>;
@@ -316,6 +340,7 @@ impl Registry for RegistryService {
         let WatchServiceRequest { service, query, datacenter, wanted, tags, filter, resume } = request.into_inner();
         let request = InstanceRequest { service, query, datacenter, wanted, tags, filter };
         let selection = caller.selection(request, &inner.reads)?;
+        self.check_lookup(&selection)?;
 
         match selection.local_service() {
             Some(key) => inner.watch(selection, inner.services.get(&key, ServiceSubject), resume, caller),
@@ -331,6 +356,7 @@ impl Registry for RegistryService {
         let caller = inner.caller(&request).await?;
         let request = request.into_inner();
         inner.refuse_other_datacenter(&request.datacenter)?;
+        self.key_guard.check_data(Data::ServiceNames)?;
         let selection = NamesSelection { rights: caller.rights.clone() };
         inner.watch(selection, inner.names.get(&Key::default(), |_| NamesSubject), request.resume, caller)
     }
@@ -342,6 +368,8 @@ impl Registry for RegistryService {
         inner.refuse_other_datacenter(&request.datacenter)?;
         let key = name("node", &request.node)?;
         caller.rights.require(Resource::Node, Level::Read, &request.node).map_err(denied)?;
+        self.key_guard.check_data(Data::Node(&request.node))?;
+        self.key_guard.check_data(Data::Services)?;
         let selection = NodeSelection { rights: caller.rights.clone() };
         inner.watch(selection, inner.nodes.get(&key, NodeSubject), request.resume, caller)
     }
@@ -352,6 +380,7 @@ impl Registry for RegistryService {
         let ResolveRequest { service, query, datacenter, wanted, tags, filter, limit } = request.into_inner();
         let request = InstanceRequest { service, query, datacenter, wanted, tags, filter };
         let selection = caller.selection(request, &inner.reads)?;
+        self.check_lookup(&selection)?;
 
         inner.reads.usage.count(&inner.consumed_service(&selection), Interface::Grpc, caller.accessor);
         match inner.resolve(&selection, &caller).await {

@@ -293,7 +293,7 @@ endpoints! {
     GET "/" => page::root, Open,
         Plain "Redirects to the web UI, or reports that it is disabled." => [200: Text, 301];
     GET "/ui" => page::root, Open,
-        Plain "Redirects to the web UI, or reports that it is disabled." => [200: Text, 301, 404: Empty];
+        Plain "Redirects to the web UI, or reports that it is disabled." => [200: Text, 301, 404];
     GET "/ui/" "{file}" => page::file, Open,
         Plain "The files of the web UI." => [200: Html, 200: Css, 200: Script, 200: Svg, 302, 404: Text];
     GET "/v1/openapi.json" => openapi::describe, Open,

@@ -2,6 +2,7 @@
 //!
 //! - `listener` accepts connections and enforces their limits, `endpoints` has the table of all endpoints, `route` finds
 //!   them, and `admission` checks the caller's permission. `memory` limits what a client's open requests hold.
+//!   `blocked` refuses other routes to blocked data, and `tenants` other namespaces.
 //! - `handlers` define each read. `read` answers it from the node's own view, optionally after waiting for a change,
 //!   and `scans` does that for large tables. `cache` keeps encoded responses.
 //! - `remote` forwards requests to a server, for data that this node does not hold, and to other datacenters.
@@ -12,6 +13,7 @@
 mod admission;
 mod answer;
 pub mod audit;
+mod blocked;
 mod cache;
 mod context;
 pub mod control;
@@ -32,6 +34,7 @@ mod read;
 mod remote;
 mod route;
 mod scans;
+mod tenants;
 #[cfg(test)]
 mod tests;
 mod versions;

@@ -33,13 +33,8 @@ impl Options {
     /// Parses the parameters.
     ///
     /// # Errors
-    /// 400 if a value is invalid, if modes conflict, or if a peer is given.
+    /// 400 if a value is invalid, or if modes conflict.
     pub fn parse(query: &Query) -> Result<Self, Failure> {
-        // Otherwise a local service with the same name would be returned.
-        if let Some(peer) = query.filled("peer") {
-            let problem = format!("Unknown peer {peer:?}: peering is not supported; omit ?peer");
-            return Err(Failure::BadRequest(problem));
-        }
         Ok(Self { mode: mode(query)?, index: index(query)?, wait: wait(query)? })
     }
 }
@@ -185,7 +180,7 @@ mod tests {
     fn waits() {
         for (text, index, wait) in [
             ("", 0, DEFAULT_WAIT),
-            ("index=0&wait=&peer=", 0, DEFAULT_WAIT),
+            ("index=0&wait=", 0, DEFAULT_WAIT),
             ("index=7&wait=525s", 7, Duration::from_secs(525)),
             ("index=7&wait=0s", 7, DEFAULT_WAIT),
             ("wait=11m", 0, LONGEST_WAIT),
@@ -198,7 +193,6 @@ mod tests {
             ("index=x", "Invalid index: \"x\""),
             ("wait=10", "Invalid wait time: \"10\""),
             ("max_stale=soon", "Invalid max_stale value: \"soon\""),
-            ("peer=east", "Unknown peer \"east\": peering is not supported; omit ?peer"),
         ] {
             assert_eq!(options(text).unwrap_err().to_string(), sentence);
         }

@@ -151,9 +151,13 @@ impl Rows {
     pub fn for_request(request: &Request, schema: Option<&Schema>) -> Result<Self, Failure> {
         let query = &request.query;
         let text = query.filled("filter");
-        let filter = match text.zip(schema) {
-            Some((text, schema)) => Some(Filter::parse(text, schema)?),
-            None => None,
+        let filter = match (text, schema) {
+            (Some(text), Some(schema)) => Some(Filter::parse(text, schema)?),
+            // The client would act on rows that it has excluded.
+            (Some(_), None) if request.method.is_safe() => {
+                return Err(Failure::BadRequest("This endpoint has no filters: omit ?filter".into()));
+            }
+            _ => None,
         };
         Ok(Self {
             filter,

@@ -5,7 +5,6 @@ use lictor_agent::AgentError;
 use lictor_base::{
     consul_version::Change,
     error_phrases::{ACL_NOT_FOUND, MissingPermission, NOT_BOOTSTRAPPED, PERMISSION_DENIED},
-    query::Query,
 };
 use lictor_registry::{fields::Strictness, model::ANONYMOUS};
 use uuid::Uuid;
@@ -77,17 +76,6 @@ impl Context {
     /// How the bodies of access control and of the keyring are decoded.
     pub(crate) fn strictness(&self) -> Strictness {
         if self.has(Change::RefusesIgnoredParts) { Strictness::Body } else { Strictness::Lenient }
-    }
-
-    /// Refuses a request for a namespace or a partition, which would get the data of the default one.
-    pub(crate) fn refuse_tenants(&self, query: &Query) -> Result<(), Failure> {
-        let is_other = |name: &&str| query.filled(name).is_some_and(|value| !["default", "*"].contains(&value));
-        match self.has(Change::RefusesIgnoredParts).then(|| ["ns", "partition"].into_iter().find(is_other)).flatten() {
-            Some(name) => Err(Failure::BadRequest(format!(
-                "Invalid query parameter: {name:?} - namespaces and partitions are not supported; remove it"
-            ))),
-            None => Ok(()),
-        }
     }
 
     /// Gives a failure the status and text of this agent's version. `accessor` identifies the caller's token.

@@ -69,8 +69,8 @@ pub fn update(body: &[u8]) -> Result<(SmolStr, NodeCoordinate), BodyError> {
     let datacenter = fields.text("datacenter")?;
     let node = fields.text("node")?;
     let coord = fields.fields("coord")?;
-    // Fields of Consul's Enterprise edition. Lictor has one segment and one partition.
-    fields.ignore(&["segment", "partition"]);
+    // A field of Consul's Enterprise edition. Lictor has one segment.
+    fields.ignore(&["segment"]);
     fields.finish()?;
     if node.is_empty() {
         return Err(BodyError::Invalid("Must provide Node".into()));

@@ -113,7 +113,7 @@ impl Installation {
             Feature::AccessControl if node.invitation.is_some() => {
                 json!({"acl": {"tokens": {"config_file_service_registration": tokens::AGENT, "dns": tokens::DNS}}})
             }
-            Feature::GossipKey | Feature::Tls | Feature::AutoEncrypt | Feature::CurrentConsul
+            Feature::GossipKey | Feature::Tls | Feature::AutoEncrypt | Feature::FormerConsul
                 if node.invitation.is_some() =>
             {
                 json!({})
@@ -138,7 +138,7 @@ impl Installation {
                 json!({"raft_snapshot_threshold": 40, "raft_trailing_logs": 0})
             }
             Feature::StayOnTerminate => json!({"leave_on_terminate": false}),
-            Feature::CurrentConsul => json!({"consul_version": "1.21"}),
+            Feature::FormerConsul => json!({"consul_version": "1.10"}),
             Feature::HeldUpgrade if node.is_server && !node.runs_previous_release => json!({"upgrade": {"hold": true}}),
             Feature::ShortHistory if node.is_server => {
                 json!({"history": {"max_age": "10s"}})

@@ -86,8 +86,8 @@ pub enum Feature {
     BusyClients,
     /// Each calm period stops and starts an agent, for the oracle `restarts`
     CalmRestarts,
-    /// `consul_version = "1.21"` (not with fake-clocks)
-    CurrentConsul,
+    /// `consul_version = "1.10"` (not with init-files)
+    FormerConsul,
     /// Entries of the history expire after ten seconds
     ShortHistory,
     /// Sidecars join with invitations (needs access-control and auto-encrypt; not with lax-sidecar)
@@ -100,8 +100,7 @@ pub enum Feature {
 
 impl Feature {
     /// What the files of `lictor init` have.
-    const OF_INIT: [Self; 6] =
-        [Self::AccessControl, Self::GossipKey, Self::Tls, Self::AutoEncrypt, Self::CurrentConsul, Self::Invitations];
+    const OF_INIT: [Self; 5] = [Self::AccessControl, Self::GossipKey, Self::Tls, Self::AutoEncrypt, Self::Invitations];
 
     /// Whether these files decide about the feature.
     pub fn is_of_init(self) -> bool {
@@ -129,8 +128,7 @@ impl Feature {
             Self::Mirror => !schedule.has(Self::AccessControl),
             // Certificates are valid only from their creation on.
             Self::FakeClocks => !schedule.has(Self::Tls),
-            // After a jump of its clock, a server would be too old to rejoin.
-            Self::CurrentConsul => !schedule.has(Self::FakeClocks),
+            Self::FormerConsul => !schedule.has(Self::InitFiles),
             // Leaves are certificates, too.
             Self::Mesh => !schedule.has(Self::FakeClocks),
             _ => true,

@@ -53,7 +53,7 @@ fn a_deleted_tree_comes_back_and_its_history_names_the_token() {
     assert_eq!([&for_reader["Former"], &for_reader["Author"]["AccessorID"]], [&Value::Null; 2]);
     let restore = format!("kv restore -recurse -to={} app/", deletion["Index"].as_u64().unwrap() - 1);
     let denied = sidecar.command(&[restore.split(' ').collect(), vec![&*format!("-token={reader}")]].concat());
-    assert!(String::from_utf8_lossy(&denied.stderr).contains("Missing key:write on app/"), "{denied:?}");
+    assert!(String::from_utf8_lossy(&denied.stderr).contains(r#"lacks permission 'key:write' on "app/"#), "{denied:?}");
 
     let restored = run(&sidecar, writer, &restore);
     assert!(

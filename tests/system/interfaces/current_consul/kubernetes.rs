@@ -37,6 +37,8 @@ async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
     );
 
     let bearer = issuer.sign(&json!({"sub": "sync", "iat": 1_000_000_000, "exp": 4_000_000_000_u64}));
+    let elsewhere = LoginRequest { namespace: "staging".into(), ..login(bearer.clone()) };
+    assert_eq!(acl.login(elsewhere).await.unwrap_err().code(), Code::InvalidArgument);
     let token = acl.login(login(bearer)).await.unwrap().into_inner().token.unwrap().secret_id;
     let supported = features.get_supported_dataplane_features(with_token(FeaturesRequest {}, &token)).await;
     assert!(supported.unwrap().into_inner().features[0].supported);
@@ -54,4 +56,19 @@ async fn a_controller_logs_in_and_watches_the_servers_until_it_logs_out() {
         acl.logout(LogoutRequest { token: token.clone(), datacenter: "dc1".into() }).await.unwrap();
     }
     assert_eq!(servers.message().await.unwrap_err().code(), Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn the_restrictions_of_http_apply_to_a_login() {
+    for (setting, expected) in [
+        (r#"block_endpoints = ["/v1/acl/login"]"#, Code::FailedPrecondition),
+        (r#"allow_write_http_from = ["10.0.0.0/8"]"#, Code::PermissionDenied),
+    ] {
+        let agent =
+            lictor_tests::agent::Agent::dev("server").argument(format!("-hcl=http_config {{ {setting} }}")).started();
+        let address = format!("http://{}", agent.address(agent.ports.grpc));
+        let mut acl = AclServiceClient::new(Channel::from_shared(address).unwrap().connect_lazy());
+        let refusal = acl.login(LoginRequest::default()).await.unwrap_err();
+        assert!(refusal.code() == expected && refusal.message().contains("http_config"), "{refusal}");
+    }
 }

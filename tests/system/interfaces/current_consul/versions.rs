@@ -1,7 +1,7 @@
 //! The answers that depend on `consul_version`.
 
 use hickory_proto::{op::ResponseCode, rr::RecordType};
-use lictor_tests::dns::Transport;
+use lictor_tests::{agent::Agent, dns::Transport};
 
 use super::{ROOT, secured};
 
@@ -19,7 +19,7 @@ const ROWS: [Row; 22] = [
     ("GET acl/policy/ID", "", [(403, "ACL not found"), (404, "Requested policy does not exist: ACL not found")]),
     ("GET acl/role/name/nope", "", [(404, ""), (404, "Requested role does not exist: ACL not found")]),
     ("GET acl/token/ID", "", [(403, "ACL not found"), (403, "token does not exist: ACL not found")]),
-    ("DELETE acl/token/ID", "", [(200, "true"), (404, "Cannot find token to delete")]),
+    ("DELETE acl/token/ID", "", [(200, "true"), (200, "true")]),
     ("DELETE acl/policy/ID", "", [(200, "true"), (404, "Cannot find policy to delete")]),
     ("DELETE acl/auth-method/nope", "", [(200, "true"), (404, "Cannot find auth method to delete")]),
     ("anonymous POST acl/logout", "", [(403, "ACL not found"), (401, "Supplied token does not exist")]),
@@ -27,7 +27,7 @@ const ROWS: [Row; 22] = [
     ("anonymous PUT kv/a", "", [(403, "Missing key:write on a"), (403, "lacks permission 'key:write' on \"a\"")]),
     ("GET acl/policies", "", [(200, "global-management"), (200, "builtin/global-read-only")]),
     ("GET acl/tokens?servicename=s&authmethod=a", "", [(200, "[]"), (500, "can only filter by one of")]),
-    ("GET catalog/nodes?partition=x", "", [(200, "server"), (400, "\"partition\"")]),
+    ("GET catalog/nodes?partition=x", "", [(400, "\"partition\""); 2]),
     (
         "PUT catalog/register",
         r#"{"Node": "n", "Address": "a", "Service": {"Port": 1}}"#,
@@ -64,4 +64,21 @@ fn each_version_has_its_own_answers() {
         let grpc = &agent.http().json("/v1/agent/self").unwrap()["DebugConfig"]["GRPCPort"];
         assert_eq!(*grpc, [agent.ports.grpc.into(), -1][column]);
     }
+}
+
+#[test]
+fn the_default_is_the_newer_version_with_the_same_names_of_metrics() {
+    let agent = Agent::dev("server").started();
+    assert_eq!(agent.http().json("/v1/agent/version").unwrap()["HumanVersion"], "1.21.4");
+    let metrics = agent.http().json("/v1/agent/metrics").unwrap();
+    let names = metrics["Gauges"].as_array().unwrap().iter().filter_map(|gauge| gauge["Name"].as_str());
+    let names: Vec<&str> = names.filter(|name| name.ends_with(".members.servers")).collect();
+    assert!(names.len() == 2 && names.contains(&"consul.members.servers"), "{names:?}");
+}
+
+#[test]
+fn the_command_reports_the_deletion_of_a_missing_token() {
+    let missing = "-accessor-id=5ca1ab1e-0000-4000-8000-00000000dead";
+    let output = secured("1.21").command(&["acl", "token", "delete", missing, &format!("-token={ROOT}")]);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("token does not exist"), "{output:?}");
 }

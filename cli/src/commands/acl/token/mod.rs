@@ -9,6 +9,7 @@ use std::{io, process::ExitCode};
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use lictor_api_client::{query::Query, target::HttpFlags};
+use lictor_base::consul_version::Change;
 
 use super::{
     client::AclClient,
@@ -145,7 +146,13 @@ async fn read(flags: &ReadFlags, out: &mut impl io::Write) -> anyhow::Result<()>
 
 async fn delete(flags: &DeleteFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
     let client = AclClient::new(&flags.http)?;
-    let accessor = lookup::delete(&client, &TOKEN, Some(flags.which.id_prefix()?), None).await?;
+    let accessor = lookup::id(&client, &TOKEN, flags.which.id_prefix()?).await?;
+    // The agent confirms the deletion of a missing token, but after a mistyped ID the intended token is still valid.
+    let failure = || format!("Error deleting token {}", lookup::truncated(&accessor));
+    if client.consul_version().await.with_context(failure)?.has(Change::MissingAclObjects) {
+        client.read(Query::of(TOKEN.item_path, &accessor)).await.with_context(failure)?;
+    }
+    lookup::delete(&client, &TOKEN, Some(&accessor), None).await?;
     Ok(writeln!(out, "Token {accessor:?} deleted successfully")?)
 }
 

@@ -1,8 +1,7 @@
 //! `lictor acl token update`: replaces a token's permissions with those that the flags name, or adds to them.
 //!
-//! As in Consul 1.10, policies, roles and identities that are not named are removed, so that a token never keeps more
-//! than its update names. `-merge-KIND` keeps one kind. The `-append-...` flags, which Consul 1.10 does not have, add
-//! permissions. With such a flag, or at an agent with `consul_version = "1.21"`, kinds that are not named are kept.
+//! The kinds of permissions that no flag names are kept. At an agent with `consul_version = "1.10"` they are removed, as by that Consul,
+//! unless `-merge-KIND` keeps one, or an `-append-...` flag is given.
 
 use std::io;
 
@@ -26,17 +25,16 @@ use super::{
 
 const EXAMPLES: &str = "\
 Examples:
-  Only this policy; removes other policies, roles and identities:
+  Replace its policies with this one:
     lictor acl token update -accessor-id=3f8a -policy-name=web
   Add this policy:
     lictor acl token update -accessor-id=3f8a -append-policy-name=web
-  Change the description, and keep the policies and roles:
-    lictor acl token update -accessor-id=3f8a -description=\"for web-2\" -merge-policies -merge-roles
+  Change only the description:
+    lictor acl token update -accessor-id=3f8a -description=\"for web-2\"
 
-Policies, roles and identities that are not given are removed, unless -merge-policies, -merge-roles,
--merge-service-identities or -merge-node-identities keeps them, or an -append or -replace flag is given. At an
-agent with consul_version = \"1.21\", only the kinds that are given are replaced. Templated policies stay unless
--replace-templated-policy replaces them.
+Only the kinds that are given are replaced. At an agent with consul_version = \"1.10\", policies, roles and
+identities that are not given are removed, unless -merge-policies, -merge-roles, -merge-service-identities or
+-merge-node-identities keeps them, or an -append or -replace flag is given.
 
 The secret, the expiration time and whether the token is local cannot be changed: create another token.";
 

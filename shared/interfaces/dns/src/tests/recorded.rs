@@ -86,7 +86,8 @@ fn every_answer_is_as_recorded() {
     let recorded: Vec<Value> = serde_json::from_str(include_str!("../testdata/answers.json")).unwrap();
     assert_eq!(recorded.len(), 50);
     let state = Arc::new(catalog.state);
-    let settings = Settings::default();
+    let settings =
+        Settings { consul_version: lictor_base::consul_version::ConsulVersion::V1_10, ..Settings::default() };
     let mut ready = DnsResponseCache::seeded(1);
     for want in recorded {
         let step = want["step"].as_str().unwrap();

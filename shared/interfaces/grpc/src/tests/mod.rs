@@ -4,10 +4,11 @@
 //! `test_registry` provides the registry and `watcher` a client that maintains a set from the events.
 //! `semantics` tests the documented behaviour of the `.proto` file case by case, `interleavings`
 //! as a property. `policies` tests the lookup policies, `slow` clients that do not read, and `port` the API on a socket.
-//! `keys` has its own registry, with servers.
+//! `guards` tests what is refused, and `keys` has its own registry, with servers.
 
 mod bounds;
 mod discovery;
+mod guards;
 mod interleavings;
 mod keys;
 mod policies;

@@ -18,7 +18,7 @@ use tonic_reflection::pb::v1::{
 };
 
 use super::test_registry::{World, register};
-use crate::Applications;
+use crate::{Applications, KeyGuard};
 
 /// The time limit for each step.
 const LIMIT: Duration = Duration::from_secs(20);
@@ -28,6 +28,15 @@ pub(super) async fn served(world: &World) -> (SocketAddr, Channel) {
 }
 
 async fn served_with(world: &World, connections: Connections, streams_per_client: usize) -> (SocketAddr, Channel) {
+    guarded(world, connections, streams_per_client, KeyGuard::default()).await
+}
+
+pub(super) async fn guarded(
+    world: &World,
+    connections: Connections,
+    streams_per_client: usize,
+    guard: KeyGuard,
+) -> (SocketAddr, Channel) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     crate::GrpcServer::start(Applications {
@@ -40,7 +49,7 @@ async fn served_with(world: &World, connections: Connections, streams_per_client
         streams_per_client,
         memory_per_client: usize::MAX,
     })
-    .serve(listener, None, crate::KeyGuard::default());
+    .serve(listener, None, guard);
     (address, Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap())
 }
 

@@ -1,5 +1,6 @@
 //! The settings that a client sends in its first request. `lictor envoy bootstrap` writes it for proxies.
 
+use lictor_base::tenancy::{self, OtherTenant};
 use lictor_proto::discovery::{Client, value::Kind};
 
 /// The default port for requests to a proxy.
@@ -20,6 +21,17 @@ pub(super) struct ClientSettings {
     pub token: String,
     /// Whether it has a namespace, which the bootstraps of `connect envoy` have, in Consul too.
     pub is_of_mesh: bool,
+}
+
+/// Refuses a client of another namespace or partition, which would get the services of the default one.
+pub(super) fn require_default_tenant(client: &Client) -> Result<(), OtherTenant> {
+    for key in ["namespace", "partition"] {
+        let value = client.metadata.as_ref().and_then(|metadata| metadata.fields.get(key)?.kind.as_ref());
+        if let Some(Kind::StringValue(name)) = value {
+            tenancy::require_default(&format!("node.metadata.{key}"), name)?;
+        }
+    }
+    Ok(())
 }
 
 impl Default for ClientSettings {

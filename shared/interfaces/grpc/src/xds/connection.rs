@@ -9,13 +9,16 @@ use tracing::{debug_span, warn};
 
 use super::{
     DiscoveryService,
-    client::ClientSettings,
+    client::{ClientSettings, require_default_tenant},
     mesh,
     request::{Variant, XdsRequest},
     resources::ResourceType,
     stream,
 };
-use crate::stream::{Authorization, CloseReason, Events, spawn_stream};
+use crate::{
+    service::other_tenant,
+    stream::{Authorization, CloseReason, Events, spawn_stream},
+};
 
 /// The memory for a name that a client has sent, without its text, in bytes. It includes the queued responses.
 const NAME_BYTES: usize = 768;
@@ -89,7 +92,12 @@ async fn start_of_mesh(reader: &Reader) {
 
 /// Cancel-safe.
 pub(super) async fn next_request<V: Variant>(requests: &mut Streaming<V::Request>) -> Result<XdsRequest, CloseReason> {
-    Ok(requests.message().await.map_err(CloseReason::Refused)?.ok_or(CloseReason::Disconnected)?.into())
+    let request: XdsRequest =
+        requests.message().await.map_err(CloseReason::Refused)?.ok_or(CloseReason::Disconnected)?.into();
+    if let Some(client) = &request.client {
+        require_default_tenant(client).map_err(|other| CloseReason::Refused(other_tenant(other)))?;
+    }
+    Ok(request)
 }
 
 /// Which of these kinds a request is about.

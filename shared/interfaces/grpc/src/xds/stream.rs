@@ -11,6 +11,7 @@ use std::{
 
 use futures_util::{FutureExt, future::select_all};
 use lictor_acl::{Credential, Level, Resource};
+use lictor_base::blocked_endpoints::Data;
 use lictor_net::limits::Claimant;
 use lictor_proto::{discovery::Any, metering::Meter};
 use lictor_reads::{Known, MAX_SUBSCRIBED_SERVICES, Mode, Reads, Resolution, ViewFault};
@@ -175,7 +176,7 @@ impl<V: Variant> Session<V> {
         let reader = self.reads.reader.clone();
         let subscriptions = self.subscriptions.iter().flatten();
         let is_whole = self.client.services.is_empty()
-            && self.authorization.rights.sees_any_service()
+            && self.sees_list()
             && subscriptions.clone().any(|subscription| subscription.wants_all);
         let clusters =
             subscriptions.flat_map(|subscription| subscription.items.values()).filter_map(|item| item.cluster.clone());
@@ -220,7 +221,7 @@ impl<V: Variant> Session<V> {
             let (name, is_certain) = cluster.remote()?;
             let is_local =
                 !is_certain && self.sees(&cluster.service) && state.service(cluster.service.as_str()).is_some();
-            (!is_local).then_some((cluster, name))
+            (!is_local && self.is_open(Data::Service(&name.service))).then_some((cluster, name))
         };
         let wanted: Vec<_> = clusters.into_iter().filter_map(remote).collect();
         if wanted.len() > MAX_REMOTE_SERVICES {
@@ -357,11 +358,7 @@ impl<V: Variant> Session<V> {
     fn all(&self, services: &ServiceList, kind: ResourceType) -> BTreeMap<String, Option<ClusterName>> {
         let named = |name: &str| Some((name.to_owned(), Some(self.parse(name)?)));
         match kind {
-            ResourceType::Cluster
-                if self.client.services.is_empty() && !self.authorization.rights.sees_any_service() =>
-            {
-                BTreeMap::new()
-            }
+            ResourceType::Cluster if self.client.services.is_empty() && !self.sees_list() => BTreeMap::new(),
             ResourceType::Cluster if self.client.services.is_empty() => {
                 let visible = services.names.iter().filter(|service| self.sees(service));
                 visible
@@ -424,6 +421,17 @@ impl<V: Variant> Session<V> {
 
     fn sees(&self, service: &Key) -> bool {
         self.authorization.rights.allow(Resource::Service, Level::Read, service.as_str())
+            && self.is_open(Data::Service(service.as_str()))
+    }
+
+    /// Whether the client may ask for all services.
+    fn sees_list(&self) -> bool {
+        self.authorization.rights.sees_any_service() && self.is_open(Data::ServiceNames)
+    }
+
+    /// Blocked data is left out, as without the permission: an error would also end the client's other subscriptions.
+    fn is_open(&self, data: Data<'_>) -> bool {
+        self.service.registry.key_guard().check_data(data).is_ok()
     }
 
     fn parse(&self, name: &str) -> Option<ClusterName> {

@@ -1,10 +1,12 @@
 //! `/v1/lictor/why/...`: why this agent's DNS serves the instances of a service, or not.
 
+use lictor_base::blocked_endpoints::Data;
 use lictor_reads::explanation::Finding;
 
 use crate::{
     Context, Failure,
     answer::Answer,
+    blocked,
     handlers::{agentless::idle_checks, reports::silent_agents},
     json::why::{AgentFacts, LocalInstance, WhyRow},
     route::Request,
@@ -16,6 +18,8 @@ pub(crate) async fn explain(context: &Context, request: &Request) -> Result<Answ
     context.require_local_datacenter(request)?;
     let explainer = context.explainer.as_ref().ok_or(Failure::NoEndpoint)?;
     let mut explanation = explainer.explain(name, &request.token, rights).await?;
+    let subject = if explanation.service.is_empty() { Data::Nodes } else { Data::Service(&explanation.service) };
+    blocked::endpoints(context, request).check(subject)?;
 
     // Local registrations may be missing in the catalog, or outdated there.
     let node = context.agent.node();

@@ -3,7 +3,10 @@
 use std::net::IpAddr;
 
 use http::{HeaderMap, Method};
-use lictor_base::query::decode_path;
+use lictor_base::{
+    blocked_endpoints::{BlockedEndpoints, Data},
+    query::decode_path,
+};
 use lictor_config::http::Access;
 
 use crate::Failure;
@@ -27,8 +30,7 @@ pub fn check(access: &Access, method: &Method, path: &str, peer: Option<IpAddr>)
 
 /// Handlers decode the path, so a percent-encoded spelling must be blocked too.
 fn is_blocked(access: &Access, path: &str) -> bool {
-    let has_prefix = |path: &str| access.blocked.iter().any(|prefix| path.starts_with(prefix.as_str()));
-    !access.blocked.is_empty() && (has_prefix(path) || has_prefix(&decode_path(path)))
+    !access.blocked.is_empty() && BlockedEndpoints(&access.blocked).check(Data::Path(&decode_path(path))).is_err()
 }
 
 /// Adds the configured headers.

@@ -21,9 +21,9 @@ use super::{
     Context, Failure,
     admission::{Guard, authorize_request, forwarding_datacenter},
     answer::{Answer, encode},
-    counting,
+    blocked, counting,
     endpoints::{ENDPOINTS, Endpoint, READS_ACL},
-    read, remote, scans,
+    read, remote, scans, tenants,
 };
 use crate::{cache::response_cache::ResponseCache, handlers::mesh};
 
@@ -136,7 +136,8 @@ fn adapt_to_version(context: &Context, request: &Request, failure: Failure) -> F
 
 async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Failure> {
     let Endpoint { path, guard, handler, .. } = &ENDPOINTS[request.endpoint];
-    context.refuse_tenants(&request.query)?;
+    tenants::check_query(&request.method, &request.query)?;
+    blocked::check(context, request)?;
     mesh::require_on(context, request, path)?;
     if let Some(name) = forwarding_datacenter(context, *guard, request) {
         return remote::forward_to_datacenter(context, request, name).await;

@@ -17,7 +17,7 @@ async fn itself() {
     assert_eq!(this["Config"]["Datacenter"], "dc1");
     assert_eq!(this["Config"]["NodeName"], "node-a");
     assert_eq!(this["Config"]["Server"], true);
-    assert_eq!((&this["Config"]["Version"], &this["Config"]["LictorVersion"]), (&json!("1.10.12"), &json!("0.1.0")));
+    assert_eq!((&this["Config"]["Version"], &this["Config"]["LictorVersion"]), (&json!("1.21.4"), &json!("0.1.0")));
     assert_eq!(this["Member"]["Name"], "node-a");
     assert_eq!(this["Stats"]["consul"]["leader"], "true");
     assert_eq!(this["DebugConfig"]["DiscoveryMaxStale"], "72h0m0s");
@@ -61,6 +61,7 @@ async fn a_service_can_be_watched_by_its_hash() {
 #[tokio::test]
 async fn bodies_that_make_no_sense_are_refused_with_a_sentence() {
     let server = TestServer::start_with_agent().await;
+    server.send(Method::PUT, "/v1/agent/check/register", r#"{"Name": "x", "TTL": "1h"}"#).await;
     for (path, body) in [
         ("agent/service/register", "null"),
         ("agent/service/register", ""),

@@ -210,7 +210,7 @@ async fn wrong_methods_and_paths() {
     assert_eq!((reply.status.as_u16(), reply.header("allow")), (200, Some("OPTIONS,PUT")));
     for path in ["/nothing", "/v1/nothing", "/v1/catalog"] {
         let reply = server.get(path).await;
-        assert_eq!((reply.status.as_u16(), reply.body.len()), (404, 0), "{path}");
+        assert!(reply.status == 404 && reply.body.starts_with(b"Invalid URL path"), "{path}: {reply:?}");
     }
 }
 

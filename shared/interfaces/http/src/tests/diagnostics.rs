@@ -18,7 +18,7 @@ use super::*;
 async fn version_and_host() {
     let server = TestServer::start().await;
     let version = server.get("/v1/agent/version").await.json();
-    assert_eq!((&version["HumanVersion"], &version["LictorVersion"]), (&json!("1.10.12"), &json!("0.1.0")));
+    assert_eq!((&version["HumanVersion"], &version["LictorVersion"]), (&json!("1.21.4"), &json!("0.1.0")));
     let host = server.get("/v1/agent/host").await.json();
     assert!(host["Memory"]["total"].as_u64() > Some(0) && host["Disk"]["total"].as_u64() > Some(0), "{host}");
     assert!(!host["CPU"].as_array().unwrap().is_empty());

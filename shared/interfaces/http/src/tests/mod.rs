@@ -19,6 +19,7 @@ mod prepared;
 mod profile;
 mod robustness;
 mod scans;
+mod tenants;
 
 use std::{
     net::SocketAddr,

@@ -49,6 +49,7 @@ use crate::{
     read::{Read, Rows, read},
     remote,
     route::{Origin, Request},
+    tenants,
     versions::AclObject,
 };
 
@@ -162,6 +163,12 @@ pub(crate) async fn removed(context: &Context, request: &Request) -> Result<Answ
 }
 
 pub(crate) async fn bootstrap(context: &Context, request: &Request) -> Result<Answer, Failure> {
+    // Access control that denies opens the port to all networks, but it does not protect the first token.
+    if request.peer.is_some_and(|peer| !context.settings.access.sources.admits(peer)) {
+        return Err(Failure::Forbidden(
+            "Bootstrap refused: send it from a private address, or add this one to allowed_cidrs",
+        ));
+    }
     context.require_local_datacenter(request)?;
     require_enabled(context)?;
     require_primary(context)?;
@@ -311,6 +318,7 @@ async fn put_policy(
     presence: Presence,
 ) -> Result<Answer, Failure> {
     builtin::check_change(&policy)?;
+    tenants::check_rules(&policy.rules)?;
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }

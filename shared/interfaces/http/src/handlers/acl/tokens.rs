@@ -292,8 +292,6 @@ pub(crate) async fn delete_token(context: &Context, request: &Request) -> Result
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
-    if load_token(context, accessor).await?.is_none() {
-        context.delete_missing(AclObject::Token)?;
-    }
+    // Consul 1.21 answers 404 for a missing token. Vault takes that for a failure, and can then never revoke its lease.
     write(context, request, AccessCommand::Remove(vec![AccessRow::TokenGone(accessor)]), done).await
 }

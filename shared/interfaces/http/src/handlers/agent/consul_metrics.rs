@@ -58,10 +58,11 @@ impl ConsulMetrics {
 
     /// Consul's metrics for Prometheus, if they are enabled. Gauges have a second name with the host's name.
     pub(crate) fn for_prometheus(&self, read: impl FnOnce() -> Vec<Series>) -> Vec<Series> {
-        if !self.in_prometheus {
-            return Vec::new();
-        }
-        let mut all = read();
+        if self.in_prometheus { self.with_host_names(read()) } else { Vec::new() }
+    }
+
+    /// Repeats each gauge under the name with that of the host.
+    pub(crate) fn with_host_names(&self, mut all: Vec<Series>) -> Vec<Series> {
         let hosted = all.iter().filter_map(|series| {
             let name = self.naming.with_host(series)?;
             Some(Series { name: name.into(), ..series.clone() })

@@ -197,7 +197,7 @@ struct MetricSources {
     is_server: bool,
     datacenter: String,
     consul: ConsulMetrics,
-    /// Whether gauges in JSON have the host's name.
+    /// Whether gauges in JSON have a second name, with that of the host.
     names_host: bool,
 }
 
@@ -217,11 +217,8 @@ impl MetricSources {
 
     fn summary(&self) -> Value {
         let mut all = self.read_for_client();
-        let hosted = |series: Series| match self.consul.naming.with_host(&series).filter(|_| self.names_host) {
-            Some(name) => Series { name: name.into(), ..series },
-            None => series,
-        };
-        all.extend(self.read_consul(&all).into_iter().map(hosted));
+        let consul = self.read_consul(&all);
+        all.extend(if self.names_host { self.consul.with_host_names(consul) } else { consul });
         json::metrics::summary(&all, &timestamp(), process::current().uptime())
     }
 

@@ -35,15 +35,8 @@ struct Selection {
 
 impl Selection {
     fn parse(query: &Query) -> Result<Self, Failure> {
-        let kind = |text: &str| {
-            EventKind::ALL.iter().copied().find(|kind| kind.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
-                let kinds: Vec<_> = EventKind::ALL.iter().map(|kind| kind.as_str()).collect();
-                Failure::BadRequest(format!("Unknown kind {text:?}: use {}", kinds.join(", ")))
-            })
-        };
-        let kinds = query.all("kind").flat_map(|kinds| kinds.split(',')).filter(|kind| !kind.is_empty()).map(kind);
         let name = |parameter| Key::new(query.get(parameter).unwrap_or_default());
-        Ok(Self { service: name("service"), node: name("node"), kinds: kinds.collect::<Result<_, _>>()? })
+        Ok(Self { service: name("service"), node: name("node"), kinds: requested_kinds(query)? })
     }
 
     /// Whether the caller may see every event that could match.
@@ -69,6 +62,17 @@ impl Selection {
             && (self.node.as_str().is_empty() || event.node.key() == self.node)
             && (self.service.as_str().is_empty() || event.service.key() == self.service || is_of_host())
     }
+}
+
+/// The values of `?kind`; empty: all.
+pub(crate) fn requested_kinds(query: &Query) -> Result<Vec<EventKind>, Failure> {
+    let kind = |text: &str| {
+        EventKind::ALL.iter().copied().find(|kind| kind.as_str().eq_ignore_ascii_case(text)).ok_or_else(|| {
+            let kinds: Vec<_> = EventKind::ALL.iter().map(|kind| kind.as_str()).collect();
+            Failure::BadRequest(format!("Unknown kind {text:?}: use {}", kinds.join(", ")))
+        })
+    };
+    query.all("kind").flat_map(|kinds| kinds.split(',')).filter(|kind| !kind.is_empty()).map(kind).collect()
 }
 
 pub(crate) async fn events(context: &Context, request: &Request) -> Result<Answer, Failure> {

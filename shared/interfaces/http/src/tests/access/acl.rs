@@ -1,6 +1,7 @@
 //! Tokens, policies and roles over real connections, with ACLs enabled: the same statuses and messages as Consul.
 
 use lictor_agent::definition::ServiceDefinition;
+use lictor_base::consul_version::ConsulVersion;
 use lictor_registry::{
     command::{AccessCommand, Command},
     model::Key,
@@ -105,12 +106,12 @@ async fn missing_names_are_answered_like_consul() {
     expect(
         &server,
         &[
-            (Method::GET, "/v1/acl/role/name/none", nothing(), 404, ""),
-            (Method::GET, &id("role"), nothing(), 404, ""),
-            (Method::GET, "/v1/acl/auth-method/none", nothing(), 404, ""),
-            (Method::GET, &id("binding-rule"), nothing(), 404, ""),
-            (Method::GET, "/v1/acl/policy/name/none", nothing(), 403, "ACL not found"),
-            (Method::GET, &id("policy"), nothing(), 403, "ACL not found"),
+            (Method::GET, "/v1/acl/role/name/none", nothing(), 404, "does not exist: ACL not found"),
+            (Method::GET, &id("role"), nothing(), 404, "does not exist: ACL not found"),
+            (Method::GET, "/v1/acl/auth-method/none", nothing(), 404, "does not exist: ACL not found"),
+            (Method::GET, &id("binding-rule"), nothing(), 404, "does not exist: ACL not found"),
+            (Method::GET, "/v1/acl/policy/name/none", nothing(), 404, "ACL not found"),
+            (Method::GET, &id("policy"), nothing(), 404, "ACL not found"),
             (Method::GET, &id("token"), nothing(), 403, "ACL not found"),
             (Method::PUT, &id("token"), json!({}), 500, "Cannot find token \"aaaaaaaa-"),
             (Method::PUT, &format!("{}/clone", id("token")), json!({}), 403, "ACL not found"),
@@ -127,10 +128,16 @@ async fn missing_names_are_answered_like_consul() {
             (Method::PUT, "/v1/acl/token/", json!({"Description": "new"}), 200, "\"Description\":\"new\""),
             (Method::PUT, "/v1/acl/policy/", json!({"Name": "new"}), 200, "\"Name\":\"new\""),
             (Method::PUT, "/v1/acl/role/", json!({"Name": "r".repeat(256)}), 200, "\"Name\":\"rrr"),
-            (Method::PUT, "/v1/agent/service/deregister/none", nothing(), 500, "Unknown service \"none\""),
-            (Method::PUT, "/v1/agent/service/maintenance/none?enable=true", nothing(), 500, "Unknown service \"none\""),
-            (Method::PUT, "/v1/agent/check/deregister/none", nothing(), 500, "Unknown check \"none\""),
-            (Method::PUT, "/v1/agent/check/pass/none", nothing(), 500, "Unknown check \"none\""),
+            (Method::PUT, "/v1/agent/service/deregister/none", nothing(), 404, "Unknown service ID \"none\""),
+            (
+                Method::PUT,
+                "/v1/agent/service/maintenance/none?enable=true",
+                nothing(),
+                404,
+                "Unknown service ID \"none\"",
+            ),
+            (Method::PUT, "/v1/agent/check/deregister/none", nothing(), 404, "Unknown check ID \"none\""),
+            (Method::PUT, "/v1/agent/check/pass/none", nothing(), 404, "Unknown check ID \"none\""),
         ],
     )
     .await;
@@ -197,8 +204,9 @@ async fn fields_are_those_of_consul() {
 
 #[tokio::test]
 async fn endpoints_from_before_consul_1_4_say_that_they_are_gone() {
-    let server = server().await;
-    let without = TestServer::start().await;
+    let former = |settings: &mut Fixture| settings.http.versions.consul = ConsulVersion::V1_10;
+    let server = server_in("dc1", former).await;
+    let without = TestServer::with(former).await;
     for (method, path) in [
         (Method::PUT, "/v1/acl/create"),
         (Method::PUT, "/v1/acl/update"),
@@ -273,9 +281,9 @@ async fn templated_policies_and_the_read_only_policy_count() {
     let path = "/v1/acl/policy/name/builtin/global-read-only";
     let policy = send(&server, Method::GET, path, &Value::Null).await.json();
     assert!(policy["Rules"].as_str().unwrap().contains("acl = \"read\""), "{policy}");
-    // Lists include it after something refers to it.
+    // It is listed once, before and after its first use.
     let listed = send(&server, Method::GET, "/v1/acl/policies", &Value::Null).await.json();
-    assert_eq!(listed.as_array().unwrap().len(), known + 1);
+    assert_eq!(listed.as_array().unwrap().len(), known);
     for (token, method, path, body, status) in [
         (&token, Method::PUT, "/v1/agent/service/register", r#"{"Name": "web"}"#, 200),
         (&token, Method::PUT, "/v1/agent/service/register", r#"{"Name": "api"}"#, 403),

@@ -1,9 +1,10 @@
 //! Tokens, logins, and the permissions that routes require.
 
 mod acl;
+mod blocked;
 mod guards;
 mod issuers;
-mod login;
+pub(super) mod login;
 mod reach;
 mod rights;
 mod spellings;

@@ -32,8 +32,10 @@ enum Outcome {
     Hidden(&'static str),
     /// Always this status.
     Open(u16),
+    /// 401 without a token, and this status with any.
+    Unauthorized(u16),
 }
-use Outcome::{Aborted, Denied, Hidden, Member, Open};
+use Outcome::{Aborted, Denied, Hidden, Member, Open, Unauthorized};
 
 struct Row(Method, &'static str, &'static str, &'static str, &'static str, Outcome);
 
@@ -284,16 +286,16 @@ fn writing() -> Vec<Row> {
         Row(PUT, "/v1/acl/binding-rule", "", rule, WRITES_ACL, Denied(200)),
         Row(PUT, "/v1/acl/binding-rule/*", RULE, rule, WRITES_ACL, Denied(200)),
         Row(POST, "/v1/acl/login", "", "{}", "", Open(400)),
-        Row(POST, "/v1/acl/logout", "", "", "", Open(403)),
+        Row(POST, "/v1/acl/logout", "", "", "", Unauthorized(403)),
         Row(POST, "/v1/internal/acl/authorize", "", r#"[{"Resource": "key", "Access": "read"}]"#, "", Open(200)),
-        Row(PUT, "/v1/acl/create", "", "{}", "", Open(410)),
-        Row(PUT, "/v1/acl/update", "", "{}", "", Open(410)),
-        Row(PUT, "/v1/acl/destroy/*", "x", "", "", Open(410)),
-        Row(GET, "/v1/acl/info/*", "x", "", "", Open(410)),
-        Row(PUT, "/v1/acl/clone/*", "x", "", "", Open(410)),
-        Row(GET, "/v1/acl/list", "", "", "", Open(410)),
-        Row(POST, "/v1/acl/rules/translate", "", "", "", Open(410)),
-        Row(GET, "/v1/acl/rules/translate/*", "x", "", "", Open(410)),
+        Row(PUT, "/v1/acl/create", "", "{}", "", Open(404)),
+        Row(PUT, "/v1/acl/update", "", "{}", "", Open(404)),
+        Row(PUT, "/v1/acl/destroy/*", "x", "", "", Open(404)),
+        Row(GET, "/v1/acl/info/*", "x", "", "", Open(404)),
+        Row(PUT, "/v1/acl/clone/*", "x", "", "", Open(404)),
+        Row(GET, "/v1/acl/list", "", "", "", Open(404)),
+        Row(POST, "/v1/acl/rules/translate", "", "", "", Open(404)),
+        Row(GET, "/v1/acl/rules/translate/*", "x", "", "", Open(404)),
         Row(PUT, "/v1/acl/role/*", ROLE, r#"{"Name": "of-the-test"}"#, WRITES_ACL, Denied(200)),
     ]
 }
@@ -569,7 +571,7 @@ type Seen = (u16, String);
 /// Checks the response to an invalid token. If the endpoint needs no token, it must be the same as without one.
 fn judge_invalid(row: &Row, (status, text): &Seen) -> Option<String> {
     let guard = route::guard_of(row.0.as_str(), row.1);
-    let is_open = guard == Some(admission::Guard::Open) || matches!(row.5, Open(410));
+    let is_open = guard == Some(admission::Guard::Open);
     let expected = match row.5 {
         Open(expected) if is_open => *status == expected && text != "ACL not found",
         _ => (*status, text.as_str()) == (403, "ACL not found"),
@@ -591,6 +593,7 @@ fn judge(row: &Row, none: &Seen, weak: &Seen, strong: &Seen) -> Option<String> {
             let sees_nothing = |seen: &Seen| matches!(seen.0, 200 | 404) && !seen.1.contains(text);
             sees_nothing(none) && sees_nothing(weak) && strong.0 == 200 && strong.1.contains(text)
         }
+        Unauthorized(status) => none.0 == 401 && weak.0 == status && strong.0 == status,
         Open(status) => [none, weak, strong].iter().all(|seen| seen.0 == status),
     };
     (!expected).then(|| format!("{:?} expected; no token {none:?}, weak token {weak:?}, right token {strong:?}", row.5))

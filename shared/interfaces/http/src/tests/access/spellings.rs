@@ -47,7 +47,7 @@ async fn an_id_of_36_digits_is_unknown() {
         (Method::PUT, "session/destroy", 200),
         (Method::GET, "query", 404),
         (Method::GET, "acl/token", 403),
-        (Method::GET, "acl/policy", 403),
+        (Method::GET, "acl/policy", 404),
         (Method::GET, "acl/role", 404),
         (Method::GET, "acl/binding-rule", 404),
     ] {
