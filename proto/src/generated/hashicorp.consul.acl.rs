@@ -10,6 +10,10 @@ pub struct LoginRequest {
         ::prost::alloc::string::String,
         ::prost::alloc::string::String,
     >,
+    #[prost(string, tag = "4")]
+    pub namespace: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub partition: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub datacenter: ::prost::alloc::string::String,
 }

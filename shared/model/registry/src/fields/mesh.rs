@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use lictor_base::tenancy;
 use serde_json::{Map, Value, json};
 use smol_str::{SmolStr, ToSmolStr};
 
@@ -177,6 +178,12 @@ fn problems_of_upstreams(upstreams: &[Value]) -> Vec<String> {
         } else if is_local && port.is_some() && !text("LocalBindSocketPath").is_empty() {
             let problem = "only one of upstream local bind port or local socket path can be defined and nonzero";
             problems.push(problem.into());
+        }
+
+        for key in ["DestinationNamespace", "DestinationPartition"] {
+            if is_local && let Err(other) = tenancy::require_default(key, text(key)) {
+                problems.push(other.to_string());
+            }
         }
 
         let destination = format!(

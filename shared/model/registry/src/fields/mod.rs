@@ -15,6 +15,7 @@ use lictor_base::{
     duration::{self, DurationError},
     secrets::without_random_words,
     suggestion::nearest,
+    tenancy,
 };
 use serde_json::{Map, Value};
 use smol_str::SmolStr;
@@ -34,8 +35,8 @@ thread_local! {
     pub static DECODED_KEYS: RefCell<Option<DecodedKeys>> = const { RefCell::new(None) };
 }
 
-/// Fields that any request body may have and that have no effect: those of Consul's
-/// Enterprise edition, and the indexes of a row that a client has read and sends back.
+/// Fields that any request body may have and that have no effect: the default namespace
+/// and partition, and the indexes of a row that a client has read and sends back.
 const WITHOUT_EFFECT: [&str; 5] = ["namespace", "ns", "partition", "createindex", "modifyindex"];
 /// Room for the names of all fields of a usual object.
 const KNOWN_BYTES: usize = 256;
@@ -69,6 +70,8 @@ enum Problem {
     WrongType { key: String, expected: &'static str, found: String },
     #[error("unknown {what} {written:?} ({advice})")]
     Unknown { what: &'static str, written: String, advice: String },
+    #[error("{0}")]
+    Tenant(tenancy::OtherTenant),
     #[error("{0}")]
     Invalid(String),
 }
@@ -381,11 +384,26 @@ impl<'a> Fields<'a> {
         std::mem::take(&mut self.remaining).into_iter().map(|(_, (key, _))| key).collect()
     }
 
+    /// Refuses another namespace or partition than the default one. Does not take their fields.
+    pub fn require_default_tenant(&self) -> Result<(), DefinitionError> {
+        for (folded, (key, value)) in &self.remaining {
+            let is_tenant = matches!(folded.as_str(), "namespace" | "ns" | "partition" | "namespacerules");
+            if is_tenant && !is_unset(value) {
+                let name = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                // Clients get the status of a body that cannot be decoded, as from Consul's community edition.
+                tenancy::require_default(key, &name)
+                    .map_err(|other| DefinitionError { path: Vec::new(), problem: Problem::Tenant(other) })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that no unknown field is left.
     ///
     /// # Errors
-    /// An unknown key is left. In a body, null values and fields without effect are accepted.
+    /// An unknown key is left, or another namespace or partition. In a body, null values and fields without effect are accepted.
     pub fn finish(self) -> Result<(), DefinitionError> {
+        self.require_default_tenant()?;
         let is_body = match self.strictness {
             Strictness::File => false,
             Strictness::Body => true,
