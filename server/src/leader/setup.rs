@@ -5,7 +5,7 @@ use lictor_gossip::Member;
 use lictor_registry::{
     command::Command,
     level::{ClusterLevel, LevelRise},
-    model::Index,
+    model::{Autopilot, Index},
 };
 
 use super::{Duties, identity, propose, timeline};
@@ -38,8 +38,9 @@ impl Duties {
             tracing::debug!(%error, "new cluster waits for its level");
         }
         // Last, because writes that need a level wait for it.
-        if lacks_autopilot {
-            propose(raft, Command::SetAutopilot { autopilot: Box::default(), expected: Some(Index(0)) }).await;
+        let autopilot = autopilot_command(reader.base().autopilot().map(|stored| &**stored), &self.autopilot);
+        if let Some(command) = autopilot {
+            propose(raft, command).await;
         }
     }
 
@@ -49,6 +50,55 @@ impl Duties {
             // A hold keeps the way back to the previous release, whose features a rebuilt cluster may need.
             Err(RaiseError::Held) => raise(ClusterLevel::PREVIOUS, Initiator::Operator).await,
             raised => raised,
+        }
+    }
+}
+
+/// Stores the `configured` settings of autopilot, unless the cluster has others than its first defaults. Releases up to 0.5.0 stored
+/// these whatever their files said.
+fn autopilot_command(stored: Option<&Autopilot>, configured: &Autopilot) -> Option<Command> {
+    let expected = match stored {
+        None => Index(0),
+        Some(stored) => {
+            let index = stored.create_index;
+            let is_untouched =
+                *stored == Autopilot { create_index: index, modify_index: index, ..Autopilot::default() };
+            if !is_untouched || *configured == Autopilot::default() {
+                return None;
+            }
+            index
+        }
+    };
+    Some(Command::SetAutopilot { autopilot: Box::new(configured.clone()), expected: Some(expected) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_decides_about_autopilot_until_the_cluster_has_its_own_settings() {
+        let of = |min_quorum, created, modified| Autopilot {
+            min_quorum,
+            create_index: Index(created),
+            modify_index: Index(modified),
+            ..Autopilot::default()
+        };
+        for (stored, in_file, expected) in [
+            (None, 0, Some(0)),
+            (None, 3, Some(0)),
+            (Some(of(0, 4, 4)), 3, Some(4)),
+            (Some(of(0, 4, 4)), 0, None),
+            (Some(of(5, 4, 4)), 3, None),
+            // An operator has returned to the defaults.
+            (Some(of(0, 4, 9)), 3, None),
+        ] {
+            let configured = of(in_file, 0, 0);
+            let expected = expected.map(|index| Command::SetAutopilot {
+                autopilot: Box::new(configured.clone()),
+                expected: Some(Index(index)),
+            });
+            assert_eq!(autopilot_command(stored.as_ref(), &configured), expected, "{stored:?} with {in_file}");
         }
     }
 }

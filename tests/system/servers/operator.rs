@@ -137,6 +137,20 @@ fn failed_server_is_removed_after_its_replacement_joins() {
 }
 
 #[test]
+fn autopilot_follows_the_file_until_the_cluster_has_its_own_settings() {
+    let mut server = Agent::server("server", 1).with_config_directory().started();
+    for (in_file, expected) in [(3, 3), (5, 3)] {
+        assert!(server.terminate().success());
+        server.write_file("a.hcl", &format!("autopilot {{ cleanup_dead_servers = false min_quorum = {in_file} }}"));
+        server = server.started();
+        wait::until("the cluster has the settings", CHANGE_LIMIT, || {
+            let found = server.http().json("/v1/operator/autopilot/configuration")?;
+            wait::ensure(found["CleanupDeadServers"] == false && found["MinQuorum"] == expected, || found.to_string())
+        });
+    }
+}
+
+#[test]
 fn autopilot_is_configured_by_compare_and_set_and_by_command() {
     let cluster = Cluster::start(1, 1);
     let sidecar = &cluster.sidecars[0];
