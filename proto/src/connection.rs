@@ -69,6 +69,7 @@ pub struct Connection {
     pending_preface: Option<(usize, Pin<Box<Sleep>>)>,
     closed: CancellationToken,
     _close_guard: DropGuard,
+    permit: Option<CancellationToken>,
     place: ConnectionPermit,
 }
 
@@ -81,6 +82,8 @@ pub struct ConnectInfo {
     pub seen: PeerCell,
     /// Cancelled when the connection is closed.
     pub closed: CancellationToken,
+    /// Present if the peer was accepted as a server in a preamble. Cancelled when that no longer holds.
+    pub permit: Option<CancellationToken>,
 }
 
 impl ConnectInfo {
@@ -134,7 +137,7 @@ impl Connection {
         let pending_preface = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_data_timeout()))));
         let closed = CancellationToken::new();
         let _close_guard = closed.clone().drop_guard();
-        Self { stream, seen, expiry, remote, peeked: None, pending_preface, closed, _close_guard, place }
+        Self { stream, seen, expiry, remote, peeked: None, pending_preface, closed, _close_guard, permit: None, place }
     }
 
     /// Waits for the first byte, which remains to be read. Part of that is the TLS handshake.
@@ -145,6 +148,12 @@ impl Connection {
         let first = self.read_u8().await?;
         self.peeked = Some(first);
         Ok(first)
+    }
+
+    /// Notes that a preamble has ended with this permit. The time for the preface begins again.
+    pub fn end_preamble(&mut self, permit: CancellationToken, acceptor: &Acceptor) {
+        self.permit = Some(permit);
+        self.pending_preface = Some((PREFACE_BYTES, Box::pin(sleep(acceptor.first_data_timeout()))));
     }
 
     /// Counts the connection for its peer instead of its address, after the handshake. Closes it if that peer has no room.
@@ -186,7 +195,12 @@ impl Connected for Connection {
     type ConnectInfo = ConnectInfo;
 
     fn connect_info(&self) -> ConnectInfo {
-        ConnectInfo { remote: self.remote, seen: self.seen.clone(), closed: self.closed.clone() }
+        ConnectInfo {
+            remote: self.remote,
+            seen: self.seen.clone(),
+            closed: self.closed.clone(),
+            permit: self.permit.clone(),
+        }
     }
 }
 

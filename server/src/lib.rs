@@ -18,5 +18,6 @@ mod request_limits;
 mod role;
 mod screening;
 mod state_age;
+mod trust;
 
 pub use role::ServerRole;

@@ -11,7 +11,7 @@ use lictor_doctor::Notices;
 use lictor_gossip::Pool;
 use lictor_mesh::ca::CertificateAuthority;
 use lictor_net::tls::Tls;
-use lictor_node::{ConnectionProbe, DataDirLock, JoinTargets, NodeContext, Role, RoleError, StartCheck};
+use lictor_node::{ConnectionProbe, DataDirLock, JoinTargets, NodeContext, Role, RoleError, StartCheck, rpc_gate};
 use lictor_proto::{client::Client, metering::Metered, origin::Origin, trace_spans::TracedService};
 use lictor_registry::view::{Reader, Writer};
 use tokio::net::TcpListener;
@@ -42,6 +42,7 @@ use crate::{
     remote_client::RemoteDatacenterClient,
     remote_lookups::RemoteLookups,
     state_age,
+    trust::{Trust, TrustParts},
 };
 
 /// How long a leaving server waits for another server to become the leader.
@@ -170,7 +171,18 @@ impl Role for ServerRole {
 
         // Raft loads the stored state into the view.
         let address = own_address(&config, node_id);
+        let parts = TrustParts {
+            raft_id,
+            address: address.clone(),
+            pool: pool.clone(),
+            tls: tls.clone(),
+            authority: authority.clone(),
+            reader: reader.clone(),
+            notices: notices.clone(),
+        };
+        let trust = Trust::new(&config, parts);
         let defaults = RaftSettings {
+            preamble: Some(trust.clone()),
             cluster: cluster.clone(),
             level_file: self.data_dir.as_ref().map(DataDir::level_file),
             ..RaftSettings::new(raft_id, address.clone())
@@ -178,10 +190,12 @@ impl Role for ServerRole {
         let settings = raft_settings(&config, defaults, &tls);
         let fanout = Arc::new(Fanout::new());
         let raft = self.start_raft(settings, writer, fanout.clone(), tasks.clone()).await?;
+        trust.start(raft.members().await?, &tasks)?;
         state_age::start(config.data_dir.clone(), &reader.base(), raft.clone(), &tasks);
         tasks.spawn_loop("the check of the disk", disk_symptom::report(raft.clone(), notices.clone()));
 
-        let server = ServerContext { config, address, cluster, pool, raft, reader, tls, authority, notices, tasks };
+        let server =
+            ServerContext { config, address, cluster, pool, raft, reader, tls, trust, authority, notices, tasks };
         self.running = Some(Running {
             raft: server.raft.clone(),
             node_id,
@@ -262,6 +276,7 @@ struct ServerContext {
     raft: RaftNode,
     reader: Reader,
     tls: Arc<Tls>,
+    trust: Arc<Trust>,
     authority: Arc<Authority>,
     notices: Notices,
     tasks: Tasks,
@@ -274,6 +289,7 @@ impl ServerContext {
         let authority = self.authority.clone();
         Client::secured(self.tls.clone(), &self.config.datacenter)
             .with_origin(origin)
+            .with_preamble(self.trust.clone())
             .of_node(self.config.node_name.as_str().into(), move || authority.own_credential())
     }
 
@@ -320,17 +336,18 @@ impl ServerContext {
 
     /// Serves Raft and the Registry service on the RPC port.
     fn serve_rpc(&self, listener: TcpListener, registry: RegistryService) {
-        let Self { config, raft, tls, tasks, .. } = self;
+        let Self { config, raft, tls, trust, tasks, .. } = self;
         let policy = CallMemory::new(config.http_limits.memory_per_client);
         let registry = Metered { service: TracedService::nodes(registry.into_server()), policy };
         let registry = PeerAuthorization::new(registry, tls, &config.datacenter);
 
         let raft_service = raft.service();
-        let direct = DirectRaft::new(raft.clone(), raft_service.direct(), tls, &config.datacenter);
-        let raft_service = PeerAuthorization::new(raft_service, tls, &config.datacenter);
+        let direct = DirectRaft::new(raft.clone(), raft_service.direct(), trust.clone(), tls, &config.datacenter);
+        let raft_service = PeerAuthorization::new(raft_service, tls, &config.datacenter).with_proof(trust.clone());
 
         let router = grpc::server().add_service(registry).add_service(raft_service);
-        let incoming = grpc::accept(listener, direct, tls.clone(), config.rpc_limits, tasks.stopping());
+        let incoming =
+            grpc::accept(listener, direct, tls.clone(), rpc_gate(config, tls), config.rpc_limits, tasks.stopping());
         tasks.spawn("RPC", grpc::serve(router, incoming, tasks.stopping()));
     }
 
@@ -365,7 +382,7 @@ impl ServerContext {
         issues_certificates: bool,
     ) -> io::Result<()> {
         let client = self.new_client();
-        let Self { config, address, cluster, pool, raft, reader, authority, notices, tasks, .. } = self;
+        let Self { config, address, cluster, pool, raft, reader, trust, authority, notices, tasks, .. } = self;
         let duties = Duties {
             raft_id: raft.id(),
             address,
@@ -379,12 +396,14 @@ impl ServerContext {
             expected_cluster: config.expected_cluster,
             raft,
             client,
+            trust,
             authority,
             reader,
             stream_monitor,
             failing_nodes_share: config.gossip.failing_nodes_share,
             forget_after: config.gossip.reconnect_timeout,
             acl: config.acl.clone(),
+            autopilot: config.autopilot.clone(),
             issues_certificates,
             mesh: config.mesh.switch.clone(),
             backend,

@@ -189,6 +189,12 @@ fn alive_servers(members: &[Member], datacenter: &str) -> Vec<SocketAddr> {
     if alive.iter().any(|(member, _)| tags::cluster(member).is_some()) {
         alive.retain(|(member, _)| member.tags.contains_key(tags::CLUSTER));
     }
+    // A server that the cluster has not added may have been refused, and must not get this node's tokens.
+    let is_formed = |member: &Member| member.tags.contains_key(tags::FORMED);
+    let mut servers = members.iter().filter(|member| tags::server_address(member, datacenter).is_some());
+    if servers.any(|server| server.status != MemberStatus::Left && is_formed(server)) {
+        alive.retain(|(member, _)| is_formed(member));
+    }
     alive.into_iter().map(|(_, address)| address).collect()
 }
 

@@ -24,7 +24,10 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
-use super::progress::{Counter, Progress};
+use super::{
+    preamble::{self, Preamble, Socket},
+    progress::{Counter, Progress},
+};
 
 /// The most handshakes of a client with one server. Each retry of a request opens a connection, so hosts whose certificates are
 /// rejected would otherwise keep the servers busy.
@@ -44,6 +47,7 @@ pub struct Connector {
     datacenter: Arc<str>,
     /// `None` if the caller sets all limits.
     limits: Option<Arc<Limits>>,
+    preamble: Option<Arc<dyn Preamble>>,
     pub(super) progress: Arc<Progress>,
 }
 
@@ -55,12 +59,26 @@ struct Limits {
 impl Connector {
     /// Creates a connector whose caller paces its attempts, and detects a lost server.
     pub fn new(tls: Arc<Tls>, datacenter: &str) -> Self {
-        Self { tls, datacenter: datacenter.into(), limits: None, progress: Arc::default() }
+        Self { tls, datacenter: datacenter.into(), limits: None, preamble: None, progress: Arc::default() }
+    }
+
+    /// Begins every connection with this preamble.
+    #[must_use]
+    pub fn with_preamble(self, preamble: Option<Arc<dyn Preamble>>) -> Self {
+        Self { preamble, ..self }
     }
 
     /// Applies the limits of this module.
     pub(super) fn limited(self, backoff: Option<Arc<HandshakeBackoff>>) -> Self {
         Self { limits: Some(Arc::new(Limits { handshakes: RateLimiter::new(HANDSHAKES), backoff })), ..self }
+    }
+
+    async fn socket(&self, server: &str) -> io::Result<Socket> {
+        let stream = self.open(server).await?;
+        Ok(match self.tls.connects_with_tls() {
+            true => Either::Right(self.secure(server, stream).await?),
+            false => Either::Left(stream),
+        })
     }
 
     async fn open(&self, server: &str) -> io::Result<TcpStream> {
@@ -97,7 +115,7 @@ fn keep_failing() -> io::Error {
     io::Error::other("TLS connections to this server keep failing; its log may have the reason")
 }
 
-type Connection = TokioIo<InspectReader<Either<TcpStream, TlsStream<TcpStream>>, Counter>>;
+type Connection = TokioIo<InspectReader<Socket, Counter>>;
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Connection>> + Send>>;
 
 impl Service<Uri> for Connector {
@@ -113,11 +131,7 @@ impl Service<Uri> for Connector {
         let connector = self.clone();
         Box::pin(async move {
             let server = server.authority().map_or("", |authority| authority.as_str());
-            let stream = connector.open(server).await?;
-            let stream = match connector.tls.connects_with_tls() {
-                true => Either::Right(connector.secure(server, stream).await?),
-                false => Either::Left(stream),
-            };
+            let stream = preamble::open(connector.preamble.as_deref(), server, || connector.socket(server)).await?;
             Ok(TokioIo::new(InspectReader::new(stream, connector.progress.counter())))
         })
     }

@@ -4,11 +4,12 @@
 //! It does not know the leader and does not retry:
 //! `lictor_backend::forward` does both. `requests` sends the requests of a node's backend, `writes` sends its batched
 //! writes, `fetch` reads long responses, and `connect` establishes connections with and
-//! without TLS. `progress` keeps them open on a narrow link. `series` puts frequent calls on a stream, and `sparse_view`
+//! without TLS, and `preamble` lets a server begin them with its proof. `progress` keeps them open on a narrow link. `series` puts frequent calls on a stream, and `sparse_view`
 //! remembers the write that stale reads must show.
 
 mod connect;
 mod fetch;
+pub mod preamble;
 pub mod probe;
 mod progress;
 mod requests;
@@ -28,7 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Request, Streaming, transport::Channel};
 
 pub use self::{connect::Connector, progress::Progress, sparse_view::SparseView};
-use self::{series::Series, writes::Server};
+use self::{preamble::Preamble, series::Series, writes::Server};
 use crate::{
     connection::bounded_endpoint,
     errors::{from_status, missing},
@@ -76,6 +77,7 @@ pub struct Client {
     wants_relay: bool,
     sparse_view: Option<SparseView>,
     backoff: Option<Arc<HandshakeBackoff>>,
+    preamble: Option<Arc<dyn Preamble>>,
     tls: Arc<Tls>,
     /// The datacenter of the servers.
     datacenter: String,
@@ -123,6 +125,12 @@ impl Client {
     #[must_use]
     pub fn with_backoff(self, backoff: Arc<HandshakeBackoff>) -> Self {
         Self { backoff: Some(backoff), ..self }
+    }
+
+    /// Begins every connection with this preamble.
+    #[must_use]
+    pub fn with_preamble(self, preamble: Arc<dyn Preamble>) -> Self {
+        Self { preamble: Some(preamble), ..self }
     }
 
     /// Sends no position, so that servers with another lineage answer, too.
@@ -257,7 +265,9 @@ impl Client {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_LIMIT);
-        let connector = Connector::new(self.tls.clone(), &self.datacenter).limited(self.backoff.clone());
+        let connector = Connector::new(self.tls.clone(), &self.datacenter)
+            .with_preamble(self.preamble.clone())
+            .limited(self.backoff.clone());
         let progress = connector.progress.clone();
         let channel = connector.into_channel(&endpoint);
         let service = TracedChannel::new(channel, server);

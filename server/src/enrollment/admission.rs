@@ -86,7 +86,7 @@ impl EnrollmentService {
 
     /// Returns the settings of an introduced host. The same host gets the same token again.
     pub(super) async fn admit_introduced(&self, applicant: &Applicant) -> Result<NodeSettings, AskError> {
-        if !self.config.acl.settings.enabled {
+        if !self.authority.is_enabled() {
             return Ok(self.common_settings());
         }
         self.catch_up().await?;
@@ -143,7 +143,7 @@ impl EnrollmentService {
             description: purpose.description(node),
             grants: self.grants(node, purpose),
             // Only the primary datacenter creates global tokens. Elsewhere, `remote_lookups` has the same effect.
-            is_local: purpose == TokenPurpose::Agent || self.config.acl.settings.has_other_primary(),
+            is_local: purpose == TokenPurpose::Agent || self.authority.settings().has_other_primary(),
             ..AccessToken::new(Uuid::new_v4(), Secret::new(secret))
         }
     }

@@ -9,18 +9,19 @@ use super::EnrollmentService;
 impl EnrollmentService {
     /// The settings without tokens.
     pub(super) fn common_settings(&self) -> NodeSettings {
-        let Config { datacenter, gossip, acl, tls, .. } = &*self.config;
+        let Config { datacenter, gossip, tls, .. } = &*self.config;
+        let acl = self.authority.settings();
         NodeSettings {
             datacenter: datacenter.clone(),
-            primary_datacenter: acl.settings.primary_datacenter.to_string(),
+            primary_datacenter: acl.primary_datacenter.to_string(),
             retry_join: self.live_servers(),
             encrypt: self.pool.encryption_key().unwrap_or_default(),
             encrypt_verify_incoming: gossip.verify_incoming,
             encrypt_verify_outgoing: gossip.verify_outgoing,
             verify_server_hostname: tls.verify_server_hostname,
-            acl_enabled: acl.settings.enabled,
-            acl_allows_by_default: acl.settings.allows_by_default,
-            acl_key_list_policy: acl.settings.key_list_policy,
+            acl_enabled: acl.enabled,
+            acl_allows_by_default: acl.allows_by_default,
+            acl_key_list_policy: acl.key_list_policy,
             ..NodeSettings::default()
         }
     }

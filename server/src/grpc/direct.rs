@@ -1,4 +1,4 @@
-//! Serves Raft's direct connections on the RPC port, and passes all others on to gRPC.
+//! Serves Raft's direct connections on the RPC port, after the handshake of `trust`, and passes all others on to gRPC.
 
 use std::{
     io,
@@ -9,6 +9,7 @@ use std::{
 use futures_util::{FutureExt, Stream};
 use lictor_net::{
     limits::{Acceptor, Claimant, ConnectionPermit},
+    sources::Gate,
     tls::{Port, Tls},
 };
 use lictor_proto::connection::Connection;
@@ -22,25 +23,35 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use super::{pacer::Pacer, peer_authorization::PeerPolicy};
-use crate::raft::{DirectService, RaftNode, is_direct};
+use crate::{
+    raft::{DirectService, RaftNode, is_direct},
+    trust::{Trust, begins_handshake},
+};
 
 /// Connections that wait until gRPC accepts them.
 const WAITING: usize = 64;
 /// The method whose permission a direct connection requires.
 const METHOD: &str = "/lictor.raft.v1.Raft/Append";
 
-/// Raft's service for direct connections, for peers with the certificate of a server.
+/// Raft's service for direct connections, for peers that have proven to be servers.
 #[derive(Clone)]
 pub struct DirectRaft {
     node: RaftNode,
     service: DirectService,
     policy: Option<Arc<PeerPolicy>>,
+    trust: Arc<Trust>,
 }
 
 impl DirectRaft {
     /// Creates the service of a server in this datacenter.
-    pub fn new(node: RaftNode, service: DirectService, tls: &Arc<Tls>, datacenter: &str) -> Self {
-        Self { node, service, policy: PeerPolicy::new(tls, datacenter) }
+    pub(crate) fn new(
+        node: RaftNode,
+        service: DirectService,
+        trust: Arc<Trust>,
+        tls: &Arc<Tls>,
+        datacenter: &str,
+    ) -> Self {
+        Self { node, service, policy: PeerPolicy::new(tls, datacenter), trust }
     }
 
     /// Whether another member of Raft has this address.
@@ -49,15 +60,21 @@ impl DirectRaft {
         others.any(|server| server.address.rpc.parse().is_ok_and(|rpc: SocketAddr| rpc.ip() == address))
     }
 
-    async fn serve(self, mut connection: Connection) {
+    /// Whether the certificate of a connection, or the lack of one, allows it to be a server's.
+    fn allows_certificate(&self, connection: &Connection) -> bool {
         let peer = connection.connect_info().seen.peer();
-        if self.policy.as_ref().is_some_and(|policy| policy.check(METHOD, &peer).is_err()) {
+        self.policy.as_ref().is_none_or(|policy| policy.check(METHOD, &peer).is_ok())
+    }
+
+    async fn serve(self, mut connection: Connection) {
+        if !self.allows_certificate(&connection) {
             return;
         }
+        let Ok(permit) = self.trust.admit(&connection.connect_info()) else { return };
         if let Err(error) = connection.move_to_current_runtime() {
             tracing::debug!(%error, "a connection of Raft stays among those of clients");
         }
-        if let Err(error) = self.service.serve(connection).await {
+        if let Some(Err(error)) = permit.run_until_cancelled(self.service.serve(connection)).await {
             tracing::debug!(%error, "a direct connection of Raft has ended");
         }
     }
@@ -67,6 +84,7 @@ impl DirectRaft {
 pub(super) struct Dispatcher {
     pub raft: DirectRaft,
     pub acceptor: Arc<Acceptor>,
+    pub gate: Gate,
     pub tls: Option<(Arc<Tls>, Port)>,
     pub handshakes: Pacer,
     pub stopping: CancellationToken,
@@ -86,6 +104,12 @@ impl Dispatcher {
     async fn accept_all(self: Arc<Self>, listener: TcpListener, grpc: GrpcConnections) {
         loop {
             let (stream, place) = self.acceptor.next(&listener).await;
+            let Ok(peer) = stream.peer_addr() else { continue };
+            if let Err(stranger) = self.gate.check(peer.ip()) {
+                self.gate.explain_by_grpc(Connection::new(stream, place, self.tls.as_ref(), &self.acceptor), stranger);
+                continue;
+            }
+
             let dispatch = self.clone().dispatch(stream, place, grpc.clone());
             tokio::spawn(self.stopping.clone().run_until_cancelled_owned(dispatch));
         }
@@ -100,7 +124,7 @@ impl Dispatcher {
 
         // The connection and the acceptor count and log the reasons for which it may end here.
         let mut connection = Connection::new(stream, place, self.tls.as_ref(), &self.acceptor);
-        let Ok(speaks_raft) = connection.first_byte().await.map(is_direct) else { return };
+        let Ok(speaks_raft) = self.first_byte_of_requests(&mut connection).await.map(is_direct) else { return };
         let Some(connection) = connection.identified(&self.acceptor, speaks_raft) else { return };
 
         if speaks_raft {
@@ -110,6 +134,20 @@ impl Dispatcher {
             // Fails only if the port has been closed.
             let _ = grpc.send(Ok(connection)).await;
         }
+    }
+
+    /// Answers the handshake of a server, if the connection begins with one, and waits for the byte after it.
+    async fn first_byte_of_requests(&self, connection: &mut Connection) -> io::Result<u8> {
+        let first = connection.first_byte().await?;
+        if !begins_handshake(first) {
+            return Ok(first);
+        }
+        if !self.raft.allows_certificate(connection) {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        let permit = self.raft.trust.answer(connection).await?;
+        connection.end_preamble(permit, &self.acceptor);
+        connection.first_byte().await
     }
 }
 

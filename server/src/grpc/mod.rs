@@ -46,6 +46,7 @@ use lictor_gossip::Pool;
 use lictor_net::{
     limits::{Acceptor, Connections, Port},
     peers,
+    sources::Gate,
     tls::{self, Tls},
 };
 use lictor_proto::{
@@ -217,6 +218,7 @@ pub(crate) fn accept(
     listener: TcpListener,
     raft: DirectRaft,
     tls: Arc<Tls>,
+    gate: Gate,
     limits: Connections,
     stopping: CancellationToken,
 ) -> impl Stream<Item = io::Result<connection::Connection>> {
@@ -225,7 +227,7 @@ pub(crate) fn accept(
     let acceptor = Arc::new(Acceptor::new(Port::Rpc, MAX_CONNECTIONS, limits).with_servers(is_server));
 
     let tls = tls.secures_rpc().then_some((tls, tls::Port::Rpc));
-    Dispatcher { raft, acceptor, tls, handshakes: Pacer::new(), stopping }.start(listener)
+    Dispatcher { raft, acceptor, gate, tls, handshakes: Pacer::new(), stopping }.start(listener)
 }
 
 /// Serves gRPC until `stopping`. Then watch streams end immediately, and requests in progress have one second to finish.

@@ -9,6 +9,8 @@
 //! connection may call every method, as without TLS, if it has no certificate or its
 //! certificate names no node. A client certificate is restricted even then.
 //!
+//! Raft also requires a connection that `trust` admits.
+//!
 //! Handlers find the [`Peer`] in their request. Permissions to read or write particular data are checked in `access`.
 
 use std::{
@@ -24,6 +26,8 @@ use tonic::{
     codegen::{BoxFuture, Service, http},
     server::NamedService,
 };
+
+use crate::trust::Trust;
 
 /// The peers that may call a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +98,8 @@ pub struct PeerAuthorization<S> {
     service: S,
     /// `None` if the port has no TLS: every peer may call every method.
     policy: Option<Arc<PeerPolicy>>,
+    /// Present if the service is only for servers with a proof.
+    trust: Option<Arc<Trust>>,
 }
 
 /// Decides which methods a peer may call.
@@ -105,7 +111,12 @@ pub(super) struct PeerPolicy {
 impl<S> PeerAuthorization<S> {
     /// Wraps a service of a server in this datacenter.
     pub fn new(service: S, tls: &Arc<Tls>, datacenter: &str) -> Self {
-        Self { service, policy: PeerPolicy::new(tls, datacenter) }
+        Self { service, policy: PeerPolicy::new(tls, datacenter), trust: None }
+    }
+
+    /// Also rejects the calls of connections that `trust` does not admit.
+    pub(crate) fn with_proof(self, trust: Arc<Trust>) -> Self {
+        Self { trust: Some(trust), ..self }
     }
 }
 
@@ -159,6 +170,11 @@ where
                 return Box::pin(async move { Ok(status.into_http()) });
             }
             request.extensions_mut().insert(peer);
+        }
+        if let Some(trust) = &self.trust
+            && let Err(status) = trust.admit(request.extensions().get().unwrap_or(&ConnectInfo::default()))
+        {
+            return Box::pin(async move { Ok(status.into_http()) });
         }
         // Raft's messages are not requests, and a series counts each of its own.
         if let Some(name) = request.uri().path().strip_prefix("/lictor.internal.v1.Registry/")

@@ -50,7 +50,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use lictor_acl::{Authority, Credential, Level, Resource};
+use lictor_acl::{Authority, Credential, Level, Resource, Settings};
 use lictor_backend::Backend;
 use lictor_base::{
     cluster::{ClusterId, OwnCluster},
@@ -89,7 +89,10 @@ use self::{
     reconcile::MissingMembers,
     watch_streams::{FailureLimiter, WatchStreamMonitor},
 };
-use crate::raft::{BootstrapError, MembershipError, RaftNode, ReadError, ServerAddress, ServerInfo};
+use crate::{
+    raft::{BootstrapError, MembershipError, RaftNode, ReadError, ServerAddress, ServerInfo},
+    trust::Trust,
+};
 
 /// The longest time between two passes.
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
@@ -127,6 +130,8 @@ pub struct Duties {
     pub raft: RaftNode,
     /// Asks other servers for their cluster.
     pub client: Client,
+    /// Checks the proofs of other servers.
+    pub(crate) trust: Arc<Trust>,
     /// Provides this server's token, and the permissions of anonymous callers.
     pub authority: Arc<Authority>,
     pub reader: Reader,
@@ -137,6 +142,8 @@ pub struct Duties {
     /// How long a critical node that is missing from the pool stays in the catalog.
     pub forget_after: Duration,
     pub acl: Acl,
+    /// The stanza `autopilot`.
+    pub autopilot: Autopilot,
     /// Whether this server issues certificates to sidecars.
     pub issues_certificates: bool,
     /// `None` without the setting `mesh.enabled`.
@@ -150,6 +157,11 @@ pub struct Duties {
 }
 
 impl Duties {
+    /// The configuration of access control, with the stricter settings of the other servers.
+    fn acl_in_effect(&self) -> Acl {
+        Acl { settings: Settings::clone(&self.authority.settings()), ..self.acl.clone() }
+    }
+
     /// Starts the loop.
     ///
     /// # Errors If the data directory contains an `agreed.json` that cannot be read.
@@ -157,7 +169,7 @@ impl Duties {
         let tasks = self.tasks.clone();
         let duty_loop = DutyLoop {
             bootstrap: Bootstrap::load(self.data_dir.as_deref())?,
-            proofs: Proofs::new(self.raft.clone(), self.address.clone(), self.datacenter.clone()),
+            proofs: Proofs::new(self.raft.clone(), self.trust.clone(), self.address.clone(), self.datacenter.clone()),
             missing_members: MissingMembers::new(self.expected_cluster),
             duties: self,
             failure_limiter: FailureLimiter::default(),
@@ -229,6 +241,8 @@ impl DutyLoop {
             } else {
                 self.reset_leader_state();
             }
+
+            self.duties.trust.refresh();
 
             let must_poll = self.has_deferred_failures || has_unproven_claims;
             let pause = if must_poll { POLL_INTERVAL } else { PASS_INTERVAL };
@@ -318,7 +332,8 @@ impl DutyLoop {
     /// Proposes the commands that make the catalog match the pool, remove the services of failed agents, and create or
     /// expire tokens. The next pass repeats a proposal that fails.
     async fn update_registry(&self, members: &[Member], missing: &[NodeName], confirmed_failures: &HashSet<Key>) {
-        let Duties { raft, reader, datacenter, forget_after, acl, issues_certificates, .. } = &self.duties;
+        let Duties { raft, reader, datacenter, forget_after, issues_certificates, .. } = &self.duties;
+        let acl = &self.duties.acl_in_effect();
         let may_fail = |node: &str| confirmed_failures.contains(&Key::new(node));
 
         self.prune_ended_hosts(members);

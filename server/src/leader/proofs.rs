@@ -1,10 +1,12 @@
 //! Decides which members of the pool are servers. Every host has the gossip key, so tags are only a claim.
 //!
 //! A claim holds if Raft's membership has exactly that server, or if the claimed address has confirmed it over a connection on which it
-//! showed a server's certificate. All other members count as sidecars: they move, replace and announce nothing.
+//! proved itself (see `trust`). All other members count as sidecars: they move, replace and announce nothing.
 
 use std::{
     collections::HashMap,
+    error::Error,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -12,7 +14,10 @@ use futures_util::future::join_all;
 use lictor_gossip::{Member, MemberStatus, tags};
 
 use super::formation;
-use crate::raft::{RaftNode, ServerAddress, ServerInfo};
+use crate::{
+    raft::{RaftNode, ServerAddress, ServerInfo},
+    trust::Trust,
+};
 
 /// The most claims that one pass verifies.
 const MAX_CLAIMS_PER_PASS: usize = 32;
@@ -37,6 +42,7 @@ enum Verdict {
 /// The results of verifying the members' claims.
 pub struct Proofs {
     raft: RaftNode,
+    trust: Arc<Trust>,
     own: Claim,
     datacenter: String,
     /// By the member's name.
@@ -44,9 +50,9 @@ pub struct Proofs {
 }
 
 impl Proofs {
-    pub fn new(raft: RaftNode, address: ServerAddress, datacenter: String) -> Self {
+    pub fn new(raft: RaftNode, trust: Arc<Trust>, address: ServerAddress, datacenter: String) -> Self {
         let own = Claim { raft_id: Some(raft.id()), address };
-        Self { raft, own, datacenter, verdicts: HashMap::new() }
+        Self { raft, trust, own, datacenter, verdicts: HashMap::new() }
     }
 
     /// Verifies the claims of running members, the longest waiting first. Returns whether any remains unproven.
@@ -85,7 +91,7 @@ impl Proofs {
     }
 
     async fn attempt(&self, name: String, claim: Claim, earlier_failures: u32) -> (String, (Claim, Verdict)) {
-        let Err(error) = self.raft.verify(claim.raft_id.unwrap_or_default(), &claim.address).await else {
+        let Err(error) = self.check(&claim).await else {
             return (name, (claim, Verdict::Proven));
         };
         let failures = earlier_failures.saturating_add(1);
@@ -95,6 +101,12 @@ impl Proofs {
             tracing::warn!(server = %name, address, reason, "member claims to be a server, but has not proven it");
         }
         (name, (claim, Verdict::Failed { at: Instant::now(), failures }))
+    }
+
+    async fn check(&self, claim: &Claim) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let raft_id = claim.raft_id.unwrap_or_default();
+        self.trust.check_claim(raft_id, &claim.address.rpc).await?;
+        Ok(self.raft.verify(raft_id, &claim.address).await?)
     }
 
     fn change_unproven(&self, mut members: Vec<Member>, change: impl Fn(&mut Member)) -> Vec<Member> {

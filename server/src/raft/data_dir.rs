@@ -41,7 +41,7 @@ pub(super) const DAMAGE_REMEDY: &str = "move this server's data directory aside 
 
 const IDENTITY: &str = "server.json";
 /// The subdirectory that holds the log and the state.
-pub(super) const RAFT_DIR: &str = "raft";
+pub(crate) const RAFT_DIR: &str = "raft";
 /// Entries that a directory without an identity may contain: leftovers of an interrupted start,
 /// `lost+found`, and the files of a sidecar that is now started as a server, whose gossip keys
 /// and registrations remain valid. (`server.new` is the former name of `server.json.new`.)

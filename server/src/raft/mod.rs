@@ -64,8 +64,8 @@ pub use self::{
     migration::MigrationError,
     network::{DirectService, RaftService, is_direct, is_readable},
     node::{
-        BootstrapError, Initiator, MembershipError, MembershipLock, ProposeError, RaftNode, RaftSettings, RaiseError,
-        ReadError, ServerInfo, StartError, TransferError,
+        BootstrapError, Initiator, Members, MembershipError, MembershipLock, ProposeError, RaftNode, RaftSettings,
+        RaiseError, ReadError, ServerInfo, StartError, TransferError,
     },
     proposal::{AwaitedAt, MAX_PROPOSAL_BYTES},
     recovery::{RecoveryError, check_peers_file},

@@ -44,7 +44,7 @@ impl Duties {
             return;
         }
 
-        let settings = &self.acl.settings;
+        let settings = self.acl_in_effect().settings;
         let primary = if settings.has_other_primary() { settings.primary_datacenter.as_str() } else { "" };
         if !primary.is_empty() && duties::is_on(&state, switch.is_some()) {
             progress.copier.get_or_insert_with(|| self.start_copier());

@@ -21,7 +21,10 @@ use bytes::Bytes;
 use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
 use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_net::tls::Tls;
-use lictor_proto::{client::Connector, connection::bounded_endpoint};
+use lictor_proto::{
+    client::{Connector, preamble::Preamble},
+    connection::bounded_endpoint,
+};
 use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::{
     metrics::consul::{RAFT_APPEND_ENTRIES, RAFT_APPENDED_ENTRIES, RAFT_HEARTBEAT},
@@ -62,8 +65,10 @@ use crate::raft::{
     snapshot::{Snapshot, SnapshotData},
 };
 
-/// The time for a TCP connection and, with gRPC, for its handshake.
+/// The time for a TCP connection.
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
+/// The time for a connection with gRPC, including TLS and the preamble.
+const GRPC_CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// An idle connection is probed after this long and closed if the probe is not answered for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The time for a probe behind the pieces of a snapshot, and the longest time after failed transfers.
@@ -99,6 +104,7 @@ pub(in crate::raft) struct Peers {
     /// By Raft ID, for the peers whose last snapshot has failed.
     snapshot_probe_limits: Arc<Mutex<BTreeMap<u64, Duration>>>,
     tls: Arc<Tls>,
+    preamble: Option<Arc<dyn Preamble>>,
     datacenter: Arc<str>,
     /// Serves the connections, whichever task has opened them.
     runtime: Handle,
@@ -137,6 +143,7 @@ impl Peers {
             discovered: Arc::default(),
             snapshot_probe_limits: Arc::default(),
             tls: settings.tls.clone(),
+            preamble: settings.preamble.clone(),
             datacenter: settings.datacenter.as_str().into(),
             runtime: Handle::current(),
         }
@@ -191,7 +198,7 @@ impl Peers {
         address: &str,
         entry: &mut DirectState,
     ) -> Result<Option<Arc<DirectConnection>>, Status> {
-        match direct::connect(address, &self.tls, &self.datacenter, CONNECT_LIMIT).await {
+        match direct::connect(address, &self.tls, &self.datacenter, self.preamble.as_deref(), CONNECT_LIMIT).await {
             Ok(connection) => {
                 let connection = Arc::new(connection);
                 *entry = DirectState::Open(connection.clone());
@@ -221,11 +228,12 @@ impl Peers {
     /// A new connection that is not shared. It is established on first use.
     fn connection(&self, address: &str, probe_limit: Duration) -> Result<Channel, tonic::transport::Error> {
         let endpoint = bounded_endpoint(address)?
-            .connect_timeout(CONNECT_LIMIT)
+            .connect_timeout(GRPC_CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(probe_limit)
             .keep_alive_while_idle(true);
-        Ok(environment::channel(&endpoint, Connector::new(self.tls.clone(), &self.datacenter)))
+        let connector = Connector::new(self.tls.clone(), &self.datacenter).with_preamble(self.preamble.clone());
+        Ok(environment::channel(&endpoint, connector))
     }
 }
 
@@ -289,8 +297,9 @@ impl Peer {
     /// cluster, so nothing of its response is kept, and neither is the connection.
     pub async fn verify(&self, claimed: &ServerAddress) -> Result<(), CallError> {
         let grpc = grpc(&claimed.rpc, self.peers.connection(&claimed.rpc, KEEP_ALIVE)).map_err(CallError::Failed)?;
-        let answer = timeout(self.peers.append_limit, unary(grpc, Method::Describe, self.request(())?)).await;
-        let answer = match answer.map_err(|_| CallError::TimedOut(self.peers.append_limit))? {
+        let limit = GRPC_CONNECT_LIMIT + self.peers.append_limit;
+        let answer = timeout(limit, unary(grpc, Method::Describe, self.request(())?)).await;
+        let answer = match answer.map_err(|_| CallError::TimedOut(limit))? {
             // Releases before 0.3.0 can only show their certificate. A server's other ports have it too, but not this message.
             Err(status) if status.code() == Code::Unimplemented && NO_SUCH_METHOD.begins(status.message()) => {
                 return Ok(());
@@ -356,6 +365,8 @@ impl Peer {
         match answer.as_ref().map_err(|status| (status.code(), status.message())) {
             Err((NOT_ADMITTED, reason)) => refusals::report(Protocol::Raft, self.address(), reason),
             Err((TOO_OLD, reason)) => refusals::report_too_old(&self.address(), reason),
+            // The next connection begins with a new proof.
+            Err((Code::Unauthenticated, _)) => drop(self.peers.channels.lock().remove(&self.address())),
             _ => {}
         }
         let (response, trailer) = format::decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;

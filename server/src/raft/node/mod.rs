@@ -13,6 +13,7 @@ mod errors;
 mod leader_death;
 mod leadership;
 mod level;
+mod members;
 mod membership;
 mod propose;
 mod report;
@@ -42,6 +43,7 @@ pub(super) use self::leader_death::LatestConnection;
 pub use self::{
     errors::{BootstrapError, MembershipError, ProposeError, RaiseError, ReadError, StartError, TransferError},
     level::Initiator,
+    members::Members,
     membership::{MembershipLock, ServerInfo},
     settings::RaftSettings,
 };

@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use lictor_base::cluster::OwnCluster;
 use lictor_net::tls::Tls;
+use lictor_proto::client::preamble::Preamble;
 use openraft::{Config, ConfigError, SnapshotPolicy};
 
 use crate::raft::{ServerAddress, data_dir::LevelFile};
@@ -47,6 +48,8 @@ pub struct RaftSettings {
     pub kept_entries: u64,
     /// The TLS settings for connections to other servers.
     pub tls: Arc<Tls>,
+    /// Begins every connection to another server.
+    pub preamble: Option<Arc<dyn Preamble>>,
     /// The datacenter of the cluster.
     pub datacenter: String,
     /// The cluster's ID: the one in the data directory, if any. The node sets it once it has stored one.
@@ -70,6 +73,7 @@ impl RaftSettings {
             snapshot_entries: 16_384,
             kept_entries: 4096,
             tls: Arc::default(),
+            preamble: None,
             datacenter: String::new(),
             cluster: OwnCluster::default(),
             level_file: None,

@@ -30,6 +30,8 @@ impl ClusterLevel {
     pub const V4: Self = Self(4);
     /// Commands carry the premises of their authorization.
     pub const V5: Self = Self(5);
+    /// All servers prove themselves to each other.
+    pub const V6: Self = Self(6);
     /// The highest level of this program.
     pub const SUPPORTED: Self = Self(RELEASES.len() as u32);
     /// The highest level of the previous release.
@@ -104,6 +106,8 @@ pub enum Feature {
     Mesh,
     /// The replica of an auth method knows which method of that name it is.
     MethodOrigins,
+    /// Under access control that denies, no server is accepted without the handshake.
+    ServerProofs,
 }
 
 impl Feature {
@@ -127,6 +131,7 @@ impl Feature {
             | Self::TagChecks
             | Self::Mesh
             | Self::MethodOrigins => ClusterLevel::V5,
+            Self::ServerProofs => ClusterLevel::V6,
         }
     }
 }

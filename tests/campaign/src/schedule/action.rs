@@ -190,8 +190,12 @@ impl Action {
 
     /// Whether the action could rightly lock out a server of the previous release, or deceive it. The servers are upgraded before it.
     pub fn needs_upgraded_servers(self, schedule: &Schedule) -> bool {
+        let needs_token =
+            schedule.has(Feature::AccessControl) && !schedule.has(Feature::GossipKey) && !schedule.has(Feature::Tls);
         match self {
             Self::FinishUpgrade | Self::ForeignDisk | Self::Impostor => true,
+            // A new server of the previous release cannot prove a token.
+            Self::EmptyDisk | Self::Recover | Self::AddServer | Self::Rebuild if needs_token => true,
             // Without a hold, the level rises as soon as no older server is a member.
             Self::EmptyDisk | Self::Recover | Self::AddServer | Self::RemoveServer => {
                 !schedule.has(Feature::HeldUpgrade)

@@ -5,14 +5,11 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
-use lictor_net::{
-    peers,
-    tls::{Tls, TlsStream},
-};
+use lictor_net::{peers, tls::Tls};
+use lictor_proto::client::preamble::{self, Preamble, Socket};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf},
-    net::TcpStream,
     sync::oneshot,
     time::{Instant, sleep_until, timeout},
 };
@@ -26,14 +23,13 @@ use tonic::{Code, Status};
 use super::{GOT_PART, HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
 use crate::raft::{environment, network::Method};
 
-/// The time until the peer has completed TLS and sent its welcome.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(2);
+/// The time until the peer has completed TLS and the preamble, and sent its welcome.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(3);
 /// A connection is closed if sent data is not acknowledged for this long.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(4);
 /// Unanswered requests lengthen a time limit by their time at this rate. In a narrow link, the repetition of a lost packet waits behind them.
 const SLOW_BYTES_PER_SECOND: f64 = 125_000.0;
 
-type Socket = Either<TcpStream, TlsStream<TcpStream>>;
 type Stream = environment::Stream<Socket>;
 
 /// Why there is no connection.
@@ -79,10 +75,12 @@ pub async fn connect(
     address: &str,
     tls: &Tls,
     datacenter: &str,
+    preamble: Option<&dyn Preamble>,
     limit: Duration,
 ) -> Result<DirectConnection, ConnectError> {
     let opening = async {
-        let mut stream = environment::stream(address, |address| open_socket(address, tls, datacenter, limit)).await?;
+        let open = |address| preamble::open(preamble, address, move || open_socket(address, tls, datacenter, limit));
+        let mut stream = environment::stream(address, open).await?;
         stream.write_all(&HELLO).await?;
         stream.flush().await?;
         let mut welcome = [0; WELCOME.len()];

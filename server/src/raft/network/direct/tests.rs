@@ -31,7 +31,7 @@ async fn connected(response: &[u8]) -> (Result<DirectConnection, ConnectError>, 
         stream
     };
     let tls = Tls::default();
-    tokio::join!(connect(&address, &tls, "dc1", LIMIT), peer)
+    tokio::join!(connect(&address, &tls, "dc1", None, LIMIT), peer)
 }
 
 async fn next(frames: &mut Framed<TcpStream, LengthDelimitedCodec>) -> (u32, u8, Bytes) {

@@ -177,7 +177,7 @@ impl Authority {
         self.source.get_or_init(|| source);
     }
 
-    /// The access control settings in effect. At a sidecar, they can change.
+    /// The access control settings in effect. They change with those of the servers.
     #[must_use]
     pub fn settings(&self) -> Guard<Arc<Settings>> {
         self.settings.load()
@@ -188,7 +188,7 @@ impl Authority {
         self.server_settings.load_full()
     }
 
-    /// Applies the settings of this sidecar's servers where they are stricter. If they are new, returns the names of
+    /// Applies the settings of the servers where they are stricter. If they are new, returns the names of
     /// those that differ from its own.
     pub fn follow(&self, servers: ServerSettings) -> Vec<&'static str> {
         if self.server_settings.load().as_deref() == Some(&servers) {
