@@ -12,11 +12,12 @@ use hyper::{
     header::{HOST, MAX_FORWARDS},
     http::request::Builder,
 };
-use lictor_base::reason::system_reason;
+use lictor_base::{network::Network, reason::system_reason};
 use lictor_config::service_proxy::{DEFAULT_ADDRESS, parse_address, parse_name};
 use lictor_net::{
     limits::{Acceptor, Connections, Port, raise_descriptors},
     outbound::dial,
+    sources::Sources,
 };
 use lictor_proxy::{Socket, relay};
 use lictor_sys::{signals::Signals, sockets::listen_tcp};
@@ -53,6 +54,9 @@ pub struct ForwardFlags {
     /// Address of the agent's proxy (service_proxy.address)
     #[arg(long, value_name = "IP:PORT", value_parser = parse_address, default_value_t = DEFAULT_ADDRESS)]
     proxy_addr: SocketAddr,
+    /// Public network whose clients may use the port; repeatable
+    #[arg(long, value_name = "CIDR")]
+    allowed_cidr: Vec<Network>,
 }
 
 pub async fn run(flags: ForwardFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
@@ -104,6 +108,11 @@ impl ForwardFlags {
     }
 
     async fn forward(&self, client: TcpStream) -> anyhow::Result<()> {
+        let peer = client.peer_addr()?.ip();
+        if !Sources::default().with(&self.allowed_cidr).admits(peer) {
+            bail!("Refused the public address {peer} (list its network with -allowed-cidr)");
+        }
+
         let client = relay::raw(Socket::new(client)?);
         let request = Request::connect(format!("{}:{}", self.host, self.listen.port()));
         let (response, proxy) = self.send(request.header(lictor_proxy::LISTENER, self.listen.to_string())).await?;

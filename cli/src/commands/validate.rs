@@ -50,6 +50,7 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
     if !flags.settings_only {
         check_named_files(&mut config).context(failed)?;
     }
+    lictor_node::exposure::check(&config).context(failed)?;
     lictor_agent::validate_files(&config.services, &config.checks, config.script_checks).context(failed)?;
 
     if !flags.quiet {
@@ -58,6 +59,10 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
         }
         for warning in &config.warnings {
             writeln!(warnings, "{warning}")?;
+        }
+        let changes = config.changed_defaults.iter().map(ToString::to_string);
+        for change in changes.chain(lictor_node::exposure::changed_defaults(&config)) {
+            writeln!(warnings, "Changed in {}: {change}", env!("CARGO_PKG_VERSION"))?;
         }
         writeln!(out, "Configuration is valid!")?;
     }
@@ -101,9 +106,89 @@ mod tests {
         Ok(String::from_utf8(out).unwrap())
     }
 
+    /// The settings that the output names as changed.
+    fn changed(text: &str) -> Result<String, String> {
+        let output = validate(text, "a.hcl", None, false)?;
+        let changes = output.lines().filter_map(|line| line.strip_prefix("Changed in ")?.split(": ").nth(1));
+        Ok(changes.collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn changed_defaults_are_named_where_they_apply() {
+        for (text, expected) in [
+            ("", "consul_version"),
+            (r#"data_dir = "/""#, "consul_version"),
+            (r#"data_dir = "/missing/new""#, ""),
+            (r#"consul_version = "1.10" enable_script_checks = true"#, ""),
+            (r#"consul_version = "1.10" client_addr = "10.0.0.1" ports { grpc = 8502 }"#, ""),
+            (r#"consul_version = "1.10" client_addr = "0.0.0.0""#, "ports.grpc allowed_cidrs"),
+            (
+                r#"consul_version = "1.10" addresses { http = "10.0.0.1" } enable_script_checks = true"#,
+                "enable_script_checks",
+            ),
+            (r#"consul_version = "1.10" ui = true"#, "http_config.allowed_hosts"),
+            (r#"consul_version = "1.10" dns_config { allow_stale = true max_stale = "87600h" }"#, ""),
+            (r#"consul_version = "1.10" dns_config { allow_stale = false }"#, "dns_config.allow_stale, max_stale"),
+        ] {
+            assert_eq!(changed(&format!("bind_addr = \"127.0.0.1\" {text}")).as_deref(), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_public_address_needs_a_protection_at_each_port() {
+        const KEY: &str = r#"encrypt = "MDEyMzQ1Njc4OWFiY2RlZg==""#;
+        const SERVER: &str = r#"server = true data_dir = "/missing/new""#;
+        const TLS: &str = r#"verify_incoming = true ca_file = "/ca" cert_file = "/c" key_file = "/k""#;
+        const DENY: &str = r#"acl { enabled = true default_policy = "deny" }"#;
+        const HTTP: &str = r#"addresses { http = "0.0.0.0" }"#;
+        const LAN: &str = r#"serf_lan_allowed_cidrs = ["203.0.113.0/24"]"#;
+        const ISSUING: &str = "auto_encrypt { allow_tls = true }";
+
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("a.hcl");
+        let problem = |advertised: &str, settings: &[&str]| {
+            std::fs::write(&file, format!("advertise_addr = {advertised:?} {}", settings.join(" "))).unwrap();
+            let paths = vec![file.clone()];
+            let flags = ValidateFlags { config_format: None, data_dir: None, settings_only: true, quiet: true, paths };
+            run(flags, &mut Vec::new(), &mut Vec::new()).err().map_or_default(|error| format!("{error:#}"))
+        };
+
+        for (settings, port) in [
+            (&[][..], "its gossip port"),
+            (&[KEY], ""),
+            (&[KEY, "encrypt_verify_incoming = false"], "its gossip port"),
+            (&[r#"allowed_cidrs = ["203.0.113.0/24"]"#, SERVER, HTTP], ""),
+            (&[r#"allowed_cidrs = ["198.51.100.0/24"]"#], "its gossip port"),
+            (&[LAN], ""),
+            (&[LAN, SERVER], "its WAN gossip port"),
+            (&[LAN, SERVER, r#"serf_wan_allowed_cidrs = ["203.0.113.1/32"]"#], ""),
+            (&[KEY, r#"serf_lan_allowed_cidrs = ["10.0.0.0/8"]"#], "is not in serf_lan_allowed_cidrs"),
+            (&[KEY, SERVER, DENY], "its RPC port"),
+            (&[KEY, SERVER, TLS], ""),
+            (&[KEY, SERVER, TLS, ISSUING], "its RPC port"),
+            (&[KEY, SERVER, TLS, ISSUING, DENY], ""),
+            (&[KEY, HTTP], "its HTTP port"),
+            (&[KEY, HTTP, DENY], ""),
+            (&[KEY, HTTP, DENY, r#"acl_token = "lent""#], "its HTTP port"),
+            (&[KEY, HTTP, DENY, r#"acl_down_policy = "allow""#], "its HTTP port"),
+            (&[KEY, TLS, r#"addresses { https = "::" } ports { https = 8501 }"#], ""),
+            (&[KEY, r#"client_addr = "172.17.0.1""#], ""),
+            (&[KEY, DENY, r#"client_addr = "0.0.0.0""#], "its DNS port"),
+            (&[KEY, r#"service_proxy { forward { "0.0.0.0:5432" = "db" } }"#], "its service proxy port"),
+        ] {
+            let found = problem("203.0.113.1", settings);
+            assert!(found.contains(port) && found.is_empty() == port.is_empty(), "{settings:?}: {found}");
+        }
+
+        let wan = r#"advertise_addr_wan = "2001:db8::1""#;
+        assert_eq!(problem("10.0.0.1", &[wan, HTTP]), "");
+        assert!(problem("10.0.0.1", &[wan, SERVER]).contains("2001:db8::1, but its WAN gossip port"));
+        assert!(problem("10.0.0.1", &[wan, SERVER, KEY]).contains("2001:db8::1, but its RPC port"));
+    }
+
     #[test]
     fn warnings_of_the_agent_are_printed() {
-        let text = "bind_addr = \"127.0.0.1\" connect {} ports { https = 8501 }";
+        let text = "bind_addr = \"127.0.0.1\" consul_version = \"1.21\" connect {} ports { https = 8501 }";
         let said = validate(text, "a.hcl", None, false).unwrap();
         let lines: Vec<&str> = said.lines().collect();
         assert_eq!(lines[..2], ["Configuration is valid!", "No effect: connect"]);
@@ -133,7 +218,7 @@ mod tests {
     #[test]
     fn files_are_judged_as_an_agent_would() {
         let valid = Ok("Configuration is valid!\n".to_string());
-        let hcl = "bind_addr = \"127.0.0.1\" service { name = \"web\" }";
+        let hcl = "bind_addr = \"127.0.0.1\" consul_version = \"1.21\" service { name = \"web\" }";
         assert_eq!(validate(hcl, "a.hcl", None, false), valid);
         assert_eq!(validate(hcl, "a.conf", Some("hcl"), false), valid);
         assert_eq!(validate(hcl, "a.hcl", None, true), Ok(String::new()));

@@ -8,6 +8,7 @@ mod changed_files;
 mod checkups;
 mod data_dir_lock;
 mod debug_config;
+pub mod exposure;
 mod first_contact;
 mod handover;
 mod hints;
@@ -47,6 +48,7 @@ use uuid::Uuid;
 pub use self::{
     checkups::ConnectionProbe,
     data_dir_lock::{DataDirLock, LockError},
+    exposure::rpc_gate,
     handover::inherit_sockets,
     logging::{Logger, file::LogFileError},
     membership::{

@@ -43,7 +43,7 @@ pub(crate) fn start(names: &[SmolStr], http: &Arc<Context>, notices: &Notices, t
     let mut proxies = Proxies {
         names: names.iter().map(|name| Key::new(name)).collect(),
         access: Arc::new(access),
-        engine: Engine::new(lictor_proxy::max_connections(true)),
+        engine: Engine::new(lictor_proxy::max_connections(true), http.settings.access.sources.clone()),
         running: BTreeMap::new(),
         notices: notices.clone(),
         threads: Threads::start("mesh", background_threads()).map_err(NoThreads)?,

@@ -6,12 +6,16 @@ use lictor_agent::AgentSettings;
 use lictor_base::{cluster::OwnCluster, consul_version::Change};
 use lictor_config::Config;
 use lictor_gossip::{KeyringError, PoolConfig, Timing, tags};
-use lictor_registry::model::{Key, Node};
+use lictor_registry::{
+    command::sizes::PAIRS,
+    model::{Key, Node},
+};
 use uuid::Uuid;
 
 use super::{
     RoleError,
     debug_config::debug_config,
+    exposure,
     membership::{keyring, rejoin_addresses},
     service_proxy,
 };
@@ -19,8 +23,9 @@ use super::{
 /// Interval between full comparisons of the agent's services with the registry, if there is no other reason for one.
 const SYNC_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Fails if the settings ask for something that this program cannot do.
+/// Fails if the settings ask for something that this program cannot or must not do.
 pub(super) fn check_supported(config: &Config) -> Result<(), RoleError> {
+    exposure::check(config)?;
     service_proxy::check_feature(config)?;
     lictor_dns::check_quic(&config.listen.dns_quic)?;
     Ok(lictor_agent::ensure_files_runnable(&config.services, &config.checks, config.script_checks)?)
@@ -33,7 +38,13 @@ pub(super) fn own_tags(config: &Config, id: Uuid) -> BTreeMap<String, String> {
     tags.insert(tags::BUILD.into(), tags::build(config.consul_version));
     if config.is_server() {
         let ports = tags::GRPC_PORTS.into_iter().zip([&config.listen.grpc, &config.listen.grpc_tls]);
-        tags.extend(ports.filter_map(|(tag, addresses)| Some((tag.into(), addresses.first()?.port().to_string()))));
+        for (tag, addresses) in ports {
+            // Clients look for the port at the advertised address.
+            let is_reachable = |address: &&SocketAddr| !address.ip().is_loopback() || config.advertise.is_loopback();
+            if let Some(address) = addresses.iter().find(is_reachable) {
+                tags.insert(tag.into(), address.port().to_string());
+            }
+        }
         tags.insert(tags::HOLD.into(), config.values.upgrade_hold.to_string());
     }
     if config.acl.settings.enabled {
@@ -48,13 +59,15 @@ pub(super) fn pool_config(
     cluster: &OwnCluster,
 ) -> Result<PoolConfig, KeyringError> {
     let bind = SocketAddr::new(config.listen.serf_lan_bind, config.listen.serf_lan);
+    let keyring = keyring::open(config, "lan")?;
     Ok(PoolConfig {
         label: format!("lan {}", config.datacenter),
         exports_health: true,
         advertise: Some(SocketAddr::new(config.advertise, config.listen.serf_lan)),
         tags,
         cluster: Some(cluster.clone()),
-        keyring: keyring::open(config, "lan")?,
+        admission: exposure::admission(config, "lan", keyring.is_encrypted()),
+        keyring,
         rejoin: rejoin_addresses::load(rejoin_addresses::file(config, "lan").as_deref()),
         former_members: rejoin_addresses::load_former(config),
         timing: Timing {
@@ -68,7 +81,8 @@ pub(super) fn pool_config(
 
 pub(super) fn agent_settings(config: &Config, id: Uuid) -> AgentSettings {
     let mut meta = config.node_meta.clone();
-    if config.consul_version.has(Change::VersionInNodeMeta) {
+    // The agent adds one more pair, and the servers refuse a node with too many.
+    if config.consul_version.has(Change::VersionInNodeMeta) && meta.len() + 2 <= PAIRS {
         meta.insert("consul-version".into(), config.consul_version.number().into());
     }
     AgentSettings {

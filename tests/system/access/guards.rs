@@ -33,8 +33,8 @@ fn logs_have_the_peer_and_no_secret() {
     for (method, path, status) in [
         ("DELETE", format!("/v1/kv/a?recurse&cas=1&token={FOREIGN}"), 400),
         ("PUT", format!("/v1/kv/a?cas=1?token={FOREIGN}"), 500),
-        ("GET", format!("/v1/acl/info/{FOREIGN}"), 410),
-        ("GET", format!("/v1/acl/destroy/{FOREIGN}"), 405),
+        ("GET", format!("/v1/acl/info/{FOREIGN}"), 404),
+        ("GET", format!("/v1/acl/destroy/{FOREIGN}"), 404),
         ("PUT", format!("//v1/acl/clone/{FOREIGN}"), 301),
         ("GET", format!("/v1/acl/token/{MANAGEMENT}"), 403),
     ] {
@@ -57,15 +57,30 @@ fn logs_have_the_peer_and_no_secret() {
 }
 
 #[test]
-fn script_checks_without_access_control_cause_a_warning() {
-    for (agent, flag, warns) in [
-        (Agent::dev("open"), "-enable-script-checks", true),
-        (Agent::dev("local"), "-enable-local-script-checks", false),
-        (denying(Agent::dev("denying")), "-enable-script-checks", false),
+fn discarded_output_is_neither_stored_nor_logged() {
+    let agent =
+        Agent::dev("quiet").argument("-enable-script-checks").argument("-hcl=discard_check_output = true").started();
+    for check in [
+        json!({"Name": "passing", "TTL": "1h"}),
+        json!({"Name": "failing", "TTL": "1h", "Status": "passing"}),
+        json!({"Name": "script", "Args": ["sh", "-c", "echo hunter$((1 + 1)); exit 1"], "Interval": "1s"}),
     ] {
-        let agent = agent.argument(flag).started();
-        assert_eq!(agent.log().contains("script checks are enabled without access control"), warns, "{}", agent.name);
+        agent.http().put("/v1/agent/check/register", &check).unwrap();
     }
+    agent.http().require("PUT", "/v1/agent/check/pass/passing?note=hunter2", b"").unwrap();
+    agent.http().put("/v1/agent/check/update/failing", &json!({"Status": "critical", "Output": "hunter2"})).unwrap();
+    wait::until("the catalog has all results", LIMIT, || {
+        let found = ["passing", "script", "failing"].map(|check| agent.check_status("quiet", check).ok().flatten());
+        wait::ensure(found == ["passing", "warning", "critical"].map(|status| Some(status.into())), || {
+            format!("{found:?}")
+        })
+    });
+
+    for path in ["/v1/health/node/quiet", "/v1/agent/checks", "/v1/lictor/history/events"] {
+        let text = agent.http().json(path).unwrap().to_string();
+        assert!(!text.contains("hunter2"), "{path}: {text}");
+    }
+    assert!(!agent.log().contains("hunter2"), "{}", agent.log());
 }
 
 #[test]

@@ -15,9 +15,13 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
+use lictor_base::network::Network;
 use lictor_config::Log;
 use lictor_mesh::proxy::{ProxySettings, Registration, UpstreamSettings};
-use lictor_net::limits::{open_files, raise_descriptors};
+use lictor_net::{
+    limits::{open_files, raise_descriptors},
+    sources::Sources,
+};
 use lictor_node::Logger;
 use lictor_proxy::mesh::{Api, ApiError, Engine, Reply, Source};
 use lictor_sys::signals::Signals;
@@ -58,6 +62,9 @@ pub struct ProxyFlags {
     /// Service to call at a local port, or NAME.query for a prepared query; may be repeated
     #[arg(long, value_name = "NAME:[IP:]PORT", value_parser = addresses::upstream)]
     upstream: Vec<UpstreamSettings>,
+    /// Public network whose clients may use the ports of upstreams; repeatable
+    #[arg(long, value_name = "CIDR")]
+    allowed_cidr: Vec<Network>,
     /// Address for the callers in the mesh
     #[arg(long, value_name = "[IP]:PORT", value_parser = addresses::public, requires = "service_addr")]
     listen: Option<SocketAddr>,
@@ -100,7 +107,7 @@ pub async fn run(flags: ProxyFlags, out: &mut impl io::Write) -> anyhow::Result<
 
     raise_descriptors();
     let connections = (open_files().saturating_sub(RESERVED_DESCRIPTORS) / 2).clamp(16, MAX_CONNECTIONS);
-    let engine = Engine::new(connections as usize);
+    let engine = Engine::new(connections as usize, Sources::default().with(&flags.allowed_cidr));
     engine.start_watchdog();
     let proxy = engine.start(Arc::new(RemoteApi(agent.clone().with_timeout(REQUEST_LIMIT))), source);
 

@@ -9,7 +9,7 @@ use std::{
 
 use lictor_base::{cluster::OwnCluster, time::Time};
 
-use super::{envelope::SEAL_BYTES, keyring::Keyring, limits::MAX_PACKET_BYTES};
+use super::{admission::Admission, envelope::SEAL_BYTES, keyring::Keyring, limits::MAX_PACKET_BYTES};
 
 /// Minimum of all intervals.
 const MIN_INTERVAL: Duration = Duration::from_millis(5);
@@ -41,6 +41,7 @@ pub struct PoolConfig {
     pub former_datacenters: BTreeMap<String, Time>,
     /// The encryption keys; empty: no encryption.
     pub keyring: Keyring,
+    pub admission: Admission,
     /// The node's cluster, which the pool publishes and keeps apart from others. `None`: any member is accepted.
     pub cluster: Option<OwnCluster>,
 }
@@ -60,6 +61,7 @@ impl PoolConfig {
             former_members: Vec::new(),
             former_datacenters: BTreeMap::new(),
             keyring: Keyring::default(),
+            admission: Admission::default(),
             cluster: None,
         }
     }

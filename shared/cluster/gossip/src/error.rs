@@ -4,7 +4,7 @@ use std::{fmt, io, net::SocketAddr, time::Duration};
 
 use lictor_base::cluster::OtherCluster;
 
-use super::member::RecordError;
+use super::{admission::NotAdmitted, member::RecordError};
 use crate::protocol::clusters;
 
 /// Why a pool could not start.
@@ -79,6 +79,9 @@ pub enum ExchangeError {
     /// This node rejected the peer.
     #[error(transparent)]
     OtherCluster(#[from] OtherCluster),
+    /// This node rejected the peer's address.
+    #[error("this agent cannot accept that member: {0}")]
+    NotAdmitted(#[from] NotAdmitted),
     /// This node has left the pool.
     #[error("this node has left the pool; restart it to join again")]
     Left,

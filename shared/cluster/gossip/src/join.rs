@@ -210,9 +210,11 @@ async fn exchange(shared: &Arc<Shared>, address: SocketAddr, addressee: Option<S
     Ok(())
 }
 
-/// Checks that the sender of a response belongs to no other cluster.
+/// Checks that the sender of a response may be a member, and belongs to no other cluster.
 fn check_peer(shared: &Shared, address: SocketAddr, theirs: &PoolState) -> Result<(), ExchangeError> {
-    let checked = theirs.records.first().map_or(Ok(()), |peer| shared.lock().check_cluster(peer));
+    let Some(peer) = theirs.records.first() else { return Ok(()) };
+    shared.admission.enforce(peer.identity.address.ip())?;
+    let checked = shared.lock().check_cluster(peer);
     checked.inspect_err(|other| refusals::report(refusals::Protocol::Gossip, address, other))?;
     Ok(())
 }

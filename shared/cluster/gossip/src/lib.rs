@@ -36,6 +36,7 @@
 //! | `wire` | the frames on streams |
 //! | `transport`, `runtime` | sockets and tasks |
 
+mod admission;
 mod config;
 mod coordinate;
 mod duplicates;
@@ -79,6 +80,7 @@ use tokio::{
 };
 
 pub use self::{
+    admission::{Admission, NotAdmitted},
     config::{PoolConfig, Timing},
     error::{ExchangeError, JoinError, PoolError, UnknownMember},
     key_rounds::{KeyringChange, KeyringReport},

@@ -26,6 +26,7 @@ use tokio::{
 };
 
 use super::{
+    admission::Admission,
     envelope::Envelope,
     error::ExchangeError,
     limits::{
@@ -41,12 +42,16 @@ use super::{
 /// Pause after a system error, such as a lack of buffers or file descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
+/// The most connections from refused addresses that get their reason at the same time.
+const MAX_REFUSALS: usize = 16;
+
 /// The data that the handles and tasks of a pool share.
 pub(super) struct Shared {
     protocol: Mutex<Protocol>,
     started: Instant,
     pub local_address: SocketAddr,
     pub envelope: Envelope,
+    pub admission: Admission,
     /// The version of the member table, updated after each change.
     pub revision: watch::Sender<u64>,
     /// Tells the packet task to check its deadline again.
@@ -82,6 +87,7 @@ impl Shared {
             started: Instant::now(),
             local_address: socket.local_addr()?,
             envelope: protocol.envelope.clone(),
+            admission: protocol.admission.clone(),
             revision: watch::Sender::new(protocol.table.version()),
             protocol: Mutex::new(protocol),
             wake: Notify::new(),
@@ -210,6 +216,7 @@ async fn run_packets(shared: Arc<Shared>, socket: Arc<PacketSocket>) -> io::Resu
         // Read packets before running timers: after a stall, responses that arrived in time must count.
         for _ in 0..MAX_PACKETS_PER_TURN {
             match socket.try_recv_from(&mut buffer) {
+                Ok((_, source)) if shared.admission.enforce(source.ip()).is_err() => {}
                 Ok((length, _)) => {
                     GOSSIP_UDP_RECEIVED.increase(length as u64);
                     shared.turn(|protocol, now| protocol.packet(now, &buffer[..length]));
@@ -232,6 +239,7 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), !
     let stopping = shared.tasks.stopping();
     let permits = Arc::new(Semaphore::new(MAX_ACCEPTED_STREAMS));
     let shares = Capacity::new(ExceededLimit::GossipConnections, usize::MAX, MAX_ACCEPTED_STREAMS / 2);
+    let refusals = Capacity::new(ExceededLimit::Sources, MAX_REFUSALS, MAX_REFUSALS / 4);
     let turns = Arc::new(Turns::new(MAX_INCOMING_STREAMS, MAX_INCOMING_STREAMS / 4));
     loop {
         let accepted = async {
@@ -244,6 +252,15 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), !
             accepted = accepted => match accepted {
                 Ok((permit, stream, peer)) => {
                     GOSSIP_TCP_ACCEPT.increment();
+                    if let Err(refusal) = shared.admission.enforce(peer.ip()) {
+                        let Some(lease) = refusals.take_if_free(Claimant::client(peer.ip()), 1) else { continue };
+                        let envelope = shared.envelope.clone();
+                        shared.tasks.spawn_cancellable(async move {
+                            transport::refuse(stream, &envelope, refusal.to_string()).await;
+                            drop(lease);
+                        });
+                        continue;
+                    }
                     let Ok(share) = shares.take(Claimant::node(peer.ip()), 1) else { continue };
                     let serving = serve(shared.clone(), stream, peer, turns.clone());
                     shared.tasks.spawn_cancellable(async move {

@@ -1,4 +1,4 @@
-//! A node's connections: listening sockets, TLS, name resolution, other nodes, requests to other hosts, servers for metrics, and limits for clients.
+//! A node's connections: listening sockets, TLS, name resolution, other nodes, requests to other hosts, servers for metrics, and who may connect, and how often.
 
 pub mod cross_site;
 pub mod limits;
@@ -7,5 +7,6 @@ pub mod metric_sinks;
 pub mod outbound;
 pub mod peers;
 pub mod resolve;
+pub mod sources;
 mod staggered;
 pub mod tls;

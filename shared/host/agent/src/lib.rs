@@ -380,6 +380,21 @@ impl Agent {
         self.inner.local().checks.get(&Key::new(id)).map(|check| check.row.clone())
     }
 
+    /// Applies `discard_check_output` to further results.
+    pub fn set_discards_output(&self, discards: bool) {
+        self.inner.local().discards_output = discards;
+    }
+
+    /// The output of a check as `discard_check_output` leaves it.
+    pub fn kept_output<'a>(&self, status: Status, output: &'a str) -> &'a str {
+        self.inner.local().kept_output(status, output)
+    }
+
+    /// Whether checks that are registered over HTTP may run programs.
+    pub fn runs_scripts_of_clients(&self) -> bool {
+        self.inner.script_checks.allows(Origin::Agent)
+    }
+
     /// The checks registered here, by ID, with their current status and output. Their indexes are 0 or outdated.
     pub fn checks(&self) -> Vec<Arc<Check>> {
         self.inner.local().checks.values().map(|check| check.row.clone()).collect()

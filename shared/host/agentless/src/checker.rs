@@ -181,7 +181,15 @@ impl<'a> Checker<'a> {
         let jobs = Arc::downgrade(&self.jobs);
         let output_delay = self.agentless.node.check_update_interval.min(OUTPUT_DELAY);
         let id = job.id;
-        let record = move |event| _ = jobs.upgrade().map(|jobs| jobs.lock().record(id, event, output_delay));
+        let agent = self.agentless.node.agent.clone();
+        let record = move |mut event| {
+            if let RemoteEvent::Finished(RemoteResult::Ran { streak, output }) = &mut event {
+                *output = agent.kept_output(streak.result, output).into();
+            }
+            if let Some(jobs) = jobs.upgrade() {
+                jobs.lock().record(id, event, output_delay);
+            }
+        };
 
         let stopped = self.tasks.stopping().child_token();
         let task = stopped.clone().drop_guard();

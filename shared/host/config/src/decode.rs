@@ -32,7 +32,7 @@ pub fn decode_issued(value: &Value) -> Result<Partial, DefinitionError> {
 fn decode_with(value: &Value, strictness: Strictness) -> Result<Partial, DefinitionError> {
     let mut file = Stanzas::new(Fields::of(value, strictness)?);
     let mut partial = Partial::default();
-    keys::refuse(file.top(), &mut partial)?;
+    keys::refuse(value, file.top())?;
     mesh::keep(value, &mut partial);
 
     // Setting this key has always enabled ACLs.

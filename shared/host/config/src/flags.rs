@@ -179,10 +179,10 @@ pub struct AgentFlags {
     /// Also log to the local syslog
     #[arg(long = "syslog")]
     pub(super) enable_syslog: Option<bool>,
-    /// Accepted for compatibility
+    /// Rejected if set: see `keys`
     #[arg(long, hide = true)]
     read_replica: Option<bool>,
-    /// Accepted for compatibility
+    /// Rejected if set: see `keys`
     #[arg(long, hide = true)]
     non_voting_server: Option<bool>,
     /// Accepted for compatibility
@@ -197,7 +197,7 @@ pub struct AgentFlags {
     /// Accepted for compatibility
     #[arg(long, value_name = "TIME", hide = true)]
     max_query_time: Option<String>,
-    /// Accepted for compatibility
+    /// Rejected if set: see `keys`
     #[arg(long, value_name = "NAME", hide = true)]
     segment: Option<String>,
     /// Accepted for compatibility
@@ -212,12 +212,15 @@ pub struct AgentFlags {
     /// Gossip encryption key, from `lictor keygen`; a private configuration file is safer
     #[arg(long, value_name = "KEY")]
     pub(super) encrypt: Option<SmolStr>,
-    /// Rejected if set: see `keys`
-    #[arg(long, value_name = "CIDR", hide = true, action = ArgAction::Append)]
-    serf_lan_allowed_cidrs: Vec<String>,
-    /// Rejected if set: see `keys`
-    #[arg(long, value_name = "CIDR", hide = true, action = ArgAction::Append)]
-    serf_wan_allowed_cidrs: Vec<String>,
+    /// Public network from which ports without a protection accept connections; repeatable
+    #[arg(long = "allowed-cidr", value_name = "CIDR", action = ArgAction::Append)]
+    pub(super) allowed_cidrs: Vec<SmolStr>,
+    /// The only networks of the members of this datacenter; repeatable
+    #[arg(long, value_name = "CIDR", action = ArgAction::Append)]
+    pub(super) serf_lan_allowed_cidrs: Vec<SmolStr>,
+    /// The only networks of the servers in the WAN pool; repeatable
+    #[arg(long, value_name = "CIDR", action = ArgAction::Append)]
+    pub(super) serf_wan_allowed_cidrs: Vec<SmolStr>,
     /// Network from which HTTP writes are allowed; repeatable [default: all networks]
     #[arg(long = "allow-write-http-from", value_name = "CIDR", action = ArgAction::Append)]
     pub(super) http_write_from: Vec<SmolStr>,
@@ -303,13 +306,10 @@ impl AgentFlags {
         let given = [
             (self.check_output_max_size.is_some(), "-check_output_max_size"),
             (self.rejoin.is_some(), "-rejoin"),
-            (self.read_replica.is_some(), "-read-replica"),
-            (self.non_voting_server.is_some(), "-non-voting-server"),
             (self.protocol.is_some(), "-protocol"),
             (self.raft_protocol.is_some(), "-raft-protocol"),
             (self.default_query_time.is_some(), "-default-query-time"),
             (self.max_query_time.is_some(), "-max-query-time"),
-            (self.segment.is_some(), "-segment"),
             (self.ui_dir.is_some(), "-ui-dir"),
             (!self.primary_gateway.is_empty(), "-primary-gateway"),
         ];
@@ -318,10 +318,10 @@ impl AgentFlags {
 
     /// Rejects flags that request a protection that Lictor does not provide.
     fn refuse(&self) -> Result<(), ConfigError> {
-        let any = |list: &[String]| list.iter().any(|text| !text.is_empty());
         let asked = [
-            (any(&self.serf_lan_allowed_cidrs), "-serf-lan-allowed-cidrs", keys::ALLOWED_NETWORKS),
-            (any(&self.serf_wan_allowed_cidrs), "-serf-wan-allowed-cidrs", keys::ALLOWED_NETWORKS),
+            (self.read_replica == Some(true), "-read-replica", keys::ALL_VOTE),
+            (self.non_voting_server == Some(true), "-non-voting-server", keys::ALL_VOTE),
+            (self.segment.as_ref().is_some_and(|name| !name.is_empty()), "-segment", keys::NO_SEGMENTS),
         ];
         match asked.into_iter().find(|(asked, ..)| *asked) {
             Some((_, flag, reason)) => Err(ConfigError::setting(flag, format!("{reason} ({})", keys::REMEDY))),

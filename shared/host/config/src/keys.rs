@@ -19,7 +19,6 @@ pub const IGNORED: &[&str] = &[
     "atlas_infrastructure",
     "atlas_join",
     "atlas_token",
-    "autopilot",
     "build_date",
     "check_deregister_interval_min",
     "check_output_max_size",
@@ -37,7 +36,6 @@ pub const IGNORED: &[&str] = &[
     "disable_kv_key_validation",
     "disable_remote_exec",
     "disable_update_check",
-    "discard_check_output",
     "enable_central_service_config",
     "experiments",
     "gossip_lan",
@@ -50,8 +48,6 @@ pub const IGNORED: &[&str] = &[
     "license_update_max_time",
     "log_sublevels",
     "max_query_time",
-    "non_voting_server",
-    "partition",
     "peering",
     "primary_gateways",
     "primary_gateways_interval",
@@ -61,22 +57,18 @@ pub const IGNORED: &[&str] = &[
     "raft_prevote_disabled",
     "raft_protocol",
     "raft_snapshot_interval",
-    "read_replica",
     "reap",
     "rejoin_after_leave",
     "reporting",
     "revision",
     "rpc",
-    "segment",
     "segment_limit",
     "segment_name_limit",
-    "segments",
     "server_name",
     "session_ttl_min",
     "snapshot_agent",
     "sync_coordinate_interval_min",
     "sync_coordinate_rate_target",
-    "tls_cipher_suites",
     "tls_prefer_server_cipher_suites",
     "ui_dir",
     "use_streaming_backend",
@@ -93,8 +85,9 @@ pub const IGNORED_WITHIN: &[(&str, &[&str])] = &[
     ("addresses", &["rpc"]),
     ("audit", &["rpc_enabled"]),
     ("audit.sink", &["delivery_guarantee", "mode", "name"]),
+    ("autopilot", &["disable_upgrade_migration", "redundancy_zone_tag", "upgrade_version_tag"]),
     ("cache", &["entry_fetch_max_burst", "entry_fetch_rate"]),
-    ("dns_config", &["allow_stale", "cache_max_age", "max_stale", "prefer_namespace", "use_cache"]),
+    ("dns_config", &["cache_max_age", "prefer_namespace", "use_cache"]),
     ("http_config", &["idle_timeout", "read_header_timeout", "read_timeout", "use_cache", "write_timeout"]),
     ("limits", &["https_handshake_timeout"]),
     (
@@ -124,22 +117,30 @@ pub const IGNORED_WITHIN: &[(&str, &[&str])] = &[
             "retry_failed_connection",
         ],
     ),
-    ("tls.*", &["tls_cipher_suites", "use_auto_cert"]),
+    ("tls.*", &["use_auto_cert"]),
     (
         "ui_config",
         &["dir", "metrics_provider", "metrics_provider_files", "metrics_provider_options_json", "metrics_proxy"],
     ),
 ];
 
-/// The reason for rejecting the settings and flags with allowed CIDRs.
-pub const ALLOWED_NETWORKS: &str = "restricting members by network is not available in this version";
+pub const ALL_VOTE: &str = "every server votes, and so counts for the quorum";
+pub const NO_SEGMENTS: &str = "there are no network segments, so all agents of a datacenter share one pool";
 
-/// Settings that request a protection Lictor does not provide. The agent refuses to start with them. If the setting is
-/// a key in a stanza, the other keys of the stanza are ignored.
+/// Settings that request a protection Lictor does not provide. The agent refuses to start with them. A key in a stanza is
+/// also among the ignored ones, for its harmless values.
 pub const REFUSED: &[(&str, &str)] = &[
+    (
+        "acl.msp_disable_bootstrap",
+        "only an existing management token, such as `initial_management`, prevents a bootstrap",
+    ),
+    ("audit.rpc_enabled", "the audit log covers only HTTP"),
     ("enable_agent_tls_for_checks", "checks show no certificate in this version"),
-    ("serf_lan_allowed_cidrs", ALLOWED_NETWORKS),
-    ("serf_wan_allowed_cidrs", ALLOWED_NETWORKS),
+    ("non_voting_server", ALL_VOTE),
+    ("partition", "there are no admin partitions, so all agents share one catalog"),
+    ("read_replica", ALL_VOTE),
+    ("segment", NO_SEGMENTS),
+    ("segments", NO_SEGMENTS),
 ];
 
 /// The remedy in errors about rejected settings.
@@ -167,33 +168,34 @@ fn take_keys<'a>(fields: &mut Fields<'a>, keys: &[&str]) -> Vec<&'a str> {
     fields.ignore(&folded.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
-/// Refuses the settings in [`REFUSED`]. Records their stanzas as ignored if only other keys are set.
+/// Refuses the settings in [`REFUSED`]. `fields` are those of `file`.
 ///
 /// # Errors
 /// Names the first refused setting.
-pub fn refuse(fields: &mut Fields<'_>, partial: &mut Partial) -> Result<(), DefinitionError> {
+pub fn refuse(file: &Value, fields: &mut Fields<'_>) -> Result<(), DefinitionError> {
     for (setting, reason) in REFUSED {
-        let (key, subkey) = setting.split_once('.').unwrap_or((setting, ""));
-        let Some((written, value)) = fields.take(&fold(key)) else { continue };
-        if !is_enabled(value, "") {
-            continue;
+        let is_requested = match setting.split_once('.') {
+            None => fields.take(&fold(setting)).is_some_and(|(_, value)| is_enabled(value, "")),
+            Some((stanza, key)) => {
+                let mut members = file.as_object().into_iter().flatten();
+                members.any(|(name, value)| fold(name) == stanza && is_enabled(value, &fold(key)))
+            }
+        };
+        if is_requested {
+            return Err(DefinitionError::invalid(format!("{setting}: {reason} ({REMEDY})")));
         }
-        if is_enabled(value, subkey) {
-            return Err(DefinitionError::invalid(format!("{written}: {reason} ({REMEDY})")));
-        }
-        partial.ignored.push(written.into());
     }
     Ok(())
 }
 
-/// Returns whether a setting, or its key `subkey` if that is not empty, has a value other than `false`, `0`, `""` or
+/// Returns whether a setting, or its key `subkey` if that is not empty, has a value other than `false`, `0`, `""`, `"default"` or
 /// `{}`.
 fn is_enabled(value: &Value, subkey: &str) -> bool {
     match value {
         Value::Null => false,
         Value::Bool(on) => *on,
         Value::Number(number) => number.as_f64() != Some(0.0),
-        Value::String(text) => !text.is_empty(),
+        Value::String(text) => !["", "default", "false"].iter().any(|off| text.eq_ignore_ascii_case(off)),
         Value::Array(list) => list.iter().any(|value| is_enabled(value, subkey)),
         Value::Object(map) => {
             map.iter().any(|(key, value)| (subkey.is_empty() || fold(key) == subkey) && is_enabled(value, ""))

@@ -15,6 +15,7 @@
 
 mod address;
 mod arguments;
+mod changed_defaults;
 mod decode;
 mod error;
 mod file;
@@ -49,7 +50,7 @@ use lictor_base::{cluster::ClusterId, consul_version::ConsulVersion};
 use lictor_net::limits::{Connections, Rate};
 use lictor_registry::{
     fields::DefinitionError,
-    model::{Locality, Meta},
+    model::{Autopilot, Locality, Meta},
     state::Protection,
 };
 use smol_str::SmolStr;
@@ -74,6 +75,7 @@ pub use self::{
         gossip::Gossip,
         limits::RequestLimits,
         mesh::{MeshSettings, MeshSwitch},
+        networks::AllowedNetworks,
         service_proxy,
         telemetry::Telemetry,
         traces::Traces,
@@ -107,6 +109,8 @@ pub struct Config {
     pub role: RoleConfig,
     /// The addresses and ports of each interface.
     pub listen: Listen,
+    /// Who may connect to these ports.
+    pub allowed: AllowedNetworks,
     /// Set if `listen` lacks the addresses of some templates.
     pub late_addresses: Option<LateAddresses>,
     /// The address that other nodes use.
@@ -118,6 +122,8 @@ pub struct Config {
     /// The servers to join in other datacenters; empty on a sidecar.
     pub join_wan: Join,
     pub gossip: Gossip,
+    /// The cluster's configuration of autopilot, until an operator changes it.
+    pub autopilot: Autopilot,
     pub acl: Acl,
     /// The audit log; `None`: disabled.
     pub audit: Option<LogFile>,
@@ -187,6 +193,8 @@ pub struct Config {
     pub ignored: Vec<String>,
     /// Settings that are not used as written: one sentence each, with the value in use and the remedy.
     pub warnings: Vec<String>,
+    /// What the previous release did otherwise with these settings: one sentence each.
+    pub changed_defaults: Vec<&'static str>,
 }
 
 /// The role of a node in its datacenter.
@@ -244,7 +252,7 @@ pub struct Listen {
     pub grpc_tls: Vec<SocketAddr>,
     /// Whether `grpc_tls` was configured explicitly; see `grpc_is_wanted`.
     pub grpc_tls_is_wanted: bool,
-    /// Whether `grpc` was configured explicitly. Otherwise it is disabled if its port is in use: Consul's
+    /// Whether `grpc` was configured explicitly. Otherwise it is on loopback, and disabled if its port is in use: Consul's
     /// files and flags rarely set the port, so several agents on one host would have the same default.
     pub grpc_is_wanted: bool,
 }
@@ -362,14 +370,6 @@ impl Config {
         }
         for reason in &self.warnings {
             tracing::warn!(%reason, "configuration warning");
-        }
-
-        let denies_by_default = self.acl.settings.enabled && !self.acl.settings.allows_by_default;
-        if self.script_checks == ScriptChecks::Everywhere && !denies_by_default {
-            tracing::warn!(
-                "script checks are enabled without access control: every HTTP client can run programs on this host (use \
-                 enable_local_script_checks, or enable acl with default_policy = \"deny\")"
-            );
         }
     }
 

@@ -35,6 +35,8 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         join_wan: "start_join_wan or retry_join_wan",
         enrollment: "auto_encrypt or auto_config",
         gossip: "encrypt, reconnect_timeout, left_timeout or failing_nodes_share",
+        autopilot: "autopilot",
+        allowed: "allowed_cidrs, serf_lan_allowed_cidrs or serf_wan_allowed_cidrs",
         protection: "discovery_protection",
         without_servers: "local_registrations_without_servers",
         sidecar_ports: "ports.sidecar_min_port or ports.sidecar_max_port",
@@ -58,7 +60,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         traces: "traces"
     } but {
         values, listen, tls, dns, log, services, checks, watches, acl, leave_on_terminate, skip_leave_on_interrupt,
-        request_limits, docker, service_proxy, agentless, late_addresses, ignored, warnings
+        request_limits, docker, service_proxy, agentless, late_addresses, ignored, warnings, changed_defaults
     });
     let log = differing!(&old.log, &new.log, Log {
         json: "log_json",

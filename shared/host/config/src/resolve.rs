@@ -8,7 +8,7 @@ use std::{
 use lictor_agent::{OfflineRegistrations, ScriptChecks};
 use lictor_base::{
     cluster::ClusterId,
-    consul_version::{Change, ConsulVersion, UnknownVersion},
+    consul_version::{ConsulVersion, UnknownVersion},
 };
 use lictor_cloud_join::Source;
 use lictor_reads::{MAX_CACHED_SERVICES, RemoteService};
@@ -17,15 +17,15 @@ use lictor_sys::timed_files;
 use uuid::Uuid;
 
 use super::{
-    Config, Join, LateAddresses, Log, LogFile, RoleConfig, error::ConfigError, host::Host, layer::Partial, platform,
-    warnings,
+    Config, Join, LateAddresses, Log, LogFile, RoleConfig, changed_defaults::changed_defaults, error::ConfigError,
+    host::Host, layer::Partial, platform, warnings,
 };
 use crate::sections::{
-    acl, agentless, audit, backup, catalog_copy,
+    acl, agentless, audit, autopilot, backup, catalog_copy,
     dns::dns_settings,
     docker, enrollment, gossip, http, limits,
     listen::{advertise, bind_address, listen, sidecar_ports, tagged_addresses},
-    mesh, providers, service_proxy, syslog, telemetry, tls, traces,
+    mesh, networks, providers, service_proxy, syslog, telemetry, tls, traces,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -37,7 +37,6 @@ pub(super) const LOG_ROTATE_AFTER: Duration = Duration::from_hours(24);
 /// The file name that Consul's own tools expect in a log directory.
 const LOG_FILE_NAME: &str = "consul.log";
 const RAFT_MULTIPLIER_MAX: u32 = 10;
-const REJOIN_AGE_MAX: Duration = Duration::from_hours(7 * 24);
 
 pub(super) type Resolved<T> = Result<T, ConfigError>;
 
@@ -67,12 +66,12 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
     let http_limits = limits::http(&given)?;
     let rpc_rate = limits::rpc_rate(&given)?;
 
-    Ok(Config {
+    let mut config = Config {
         values: given.values(),
         node_id: node_id(&given)?,
         locality: locality(&given),
         consul_version: dns.consul_version,
-        rejoin_age_max: rejoin_age_max(&given, dns.consul_version),
+        rejoin_age_max: given.server_rejoin_age_max.filter(|age| !age.is_zero()),
         expected_cluster: expected_cluster(&given)?,
         role,
         advertise: advertise(&given, bind, host)?,
@@ -85,6 +84,8 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         enrollment: enrollment::enrollment(&given, is_server, host)?,
         dns,
         gossip: gossip::gossip(&given)?,
+        autopilot: autopilot::autopilot(&given),
+        allowed: networks::allowed(&given)?,
         acl,
         mesh,
         audit: audit::audit(&given)?,
@@ -107,33 +108,31 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         rpc_limits: limits::rpc(&given),
         grpc_limits: limits::grpc(&given),
         grpc_streams_per_client: limits::grpc_streams(&given),
-        pid_file: given.pid_file,
+        pid_file: given.pid_file.clone(),
         enable_debug: given.enable_debug.unwrap_or(dev),
         node_name,
-        node_meta: given.node_meta,
+        node_meta: given.node_meta.clone(),
         datacenter,
-        data_dir: if dev { None } else { given.data_dir },
+        data_dir: if dev { None } else { given.data_dir.clone() },
         http_limits,
         rpc_rate,
         request_limits,
-        services: given.services,
-        checks: given.checks,
-        watches: given.watches,
+        services: Vec::new(),
+        checks: Vec::new(),
+        watches: Vec::new(),
         leave_on_terminate: given.leave_on_terminate.unwrap_or(!is_server),
         skip_leave_on_interrupt: given.skip_leave_on_interrupt.unwrap_or(is_server),
         ignored,
         warnings,
-    })
+        changed_defaults: Vec::new(),
+    };
+    config.changed_defaults = changed_defaults(&given, &config);
+    Ok(Config { services: given.services, checks: given.checks, watches: given.watches, ..config })
 }
 
 pub(super) fn consul_version(given: &Partial) -> Resolved<ConsulVersion> {
     let parsed = given.consul_version.as_deref().map_or(Ok(ConsulVersion::default()), str::parse);
     parsed.map_err(|error: UnknownVersion| ConfigError::setting("consul_version", error.to_string()))
-}
-
-fn rejoin_age_max(given: &Partial, version: ConsulVersion) -> Option<Duration> {
-    let default = version.has(Change::RejoinAgeLimited).then_some(REJOIN_AGE_MAX);
-    given.server_rejoin_age_max.or(default).filter(|age| !age.is_zero())
 }
 
 /// The services in `cache.remote`, each written as `DATACENTER:SERVICE`.

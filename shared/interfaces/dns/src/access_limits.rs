@@ -1,4 +1,4 @@
-//! Access limits of the DNS interface: response rate limiting and recursion. This host itself is not limited.
+//! Access limits of the DNS interface: the clients' addresses, response rate limiting and recursion. This host itself is not limited.
 //!
 //! The source address of a UDP query may be forged, which directs the response to a victim. So the responses to each
 //! network are limited (`dns_config.response_rate_limit`), as with BIND's response rate limiting. Above the limit,
@@ -11,9 +11,16 @@ use std::{
     time::Instant,
 };
 
+use hickory_proto::{
+    op::{Edns, Message, MessageType, ResponseCode},
+    rr::rdata::opt::EdnsOption,
+};
 use lictor_base::network::Network;
 use lictor_config::dns::Settings;
-use lictor_net::limits::{Buckets, masked};
+use lictor_net::{
+    limits::{Buckets, masked},
+    sources::{Protection, Stranger},
+};
 use lictor_telemetry::metrics::ExceededLimit;
 
 use crate::wire::{HEADER_BYTES, TYPE_AND_CLASS_BYTES, question_name_end};
@@ -21,6 +28,9 @@ use crate::wire::{HEADER_BYTES, TYPE_AND_CLASS_BYTES, question_name_end};
 /// Prefix lengths of the networks that share a limit. An attacker can usually forge any address of a network.
 const V4_BITS: u32 = 24;
 const V6_BITS: u32 = 56;
+/// The EDNS option of an extended error, and its code for a client without permission.
+const EXTENDED_ERROR: u16 = 15;
+const PROHIBITED: u16 = 18;
 
 /// The access limits. See the module documentation.
 #[derive(Debug)]
@@ -84,6 +94,25 @@ pub(super) fn write_truncated(packet: &[u8], answer: &mut Vec<u8>) {
     }
 }
 
+/// Writes REFUSED for a client whose address gets no answers. With EDNS, it has the reason as an extended error (RFC 8914). That is
+/// short, because the address may be forged.
+pub(super) fn write_refusal(packet: &[u8], requester: IpAddr, answer: &mut Vec<u8>) {
+    Stranger::report(requester, Protection::Unavailable);
+    let Ok(query) = Message::from_vec(packet) else { return };
+    if query.metadata.message_type == MessageType::Response || query.queries.len() != 1 {
+        return;
+    }
+
+    let mut response = Message::error_msg(query.metadata.id, query.metadata.op_code, ResponseCode::Refused);
+    response.metadata.recursion_desired = query.metadata.recursion_desired;
+    response.queries = query.queries;
+    if query.edns.is_some() {
+        let reason = [&PROHIBITED.to_be_bytes(), &b"public address not in allowed_cidrs"[..]].concat();
+        response.edns.insert(Edns::new()).options_mut().insert(EdnsOption::Unknown(EXTENDED_ERROR, reason));
+    }
+    answer.extend(response.to_vec().unwrap_or_default());
+}
+
 /// The end of a packet's only question.
 fn question_end(packet: &[u8]) -> Option<usize> {
     let is_question = packet.get(2)? & 0x80 == 0 && packet.get(4..6)? == [0, 1];
@@ -94,7 +123,7 @@ fn question_end(packet: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use hickory_proto::{
-        op::{Message, MessageType, Query},
+        op::Query,
         rr::{Name, RecordType},
     };
     use lictor_net::limits::Rate;

@@ -1,17 +1,26 @@
 //! Whether the view is current enough to answer DNS queries. DNS responses cannot state their age, so data
 //! that is too old must not be returned.
 //!
-//! The view is too old if it lags or has no leader, and its age exceeds `discovery_max_stale`. Queries for our names then get SERVFAIL,
-//! as before the first contact. Queries for other names are still sent to the recursors. The settings `allow_stale` and `max_stale`
-//! of `dns_config` concern reads from the leader, which this DNS interface never does.
+//! The view is too old if it lags or has no leader, and its age exceeds `discovery_max_stale` or `dns_config.max_stale`. Queries for our
+//! names then get SERVFAIL, as before the first contact. Queries for other names are still sent to the recursors.
 
 use std::time::{Duration, Instant};
 
 use lictor_acl::Rights;
-use lictor_reads::{Mode, Reads};
+use lictor_config::dns::Settings;
+use lictor_reads::{Mode, Reads, ViewFault};
+use lictor_registry::state::State;
 
 /// How long a [`CachedFreshness`] is valid. DNS may answer this much longer than HTTP.
 const CACHE_TIME: Duration = Duration::from_millis(100);
+
+pub(super) fn check_view(reads: &Reads, view: &State, settings: &Settings) -> Result<(), ViewFault> {
+    reads.check_view(view, Mode::Recent)?;
+    match settings.max_stale {
+        Some(limit) if reads.backend.contact().is_too_old(limit) => Err(ViewFault::TooOld),
+        _ => Ok(()),
+    }
+}
 
 /// Caches the result for a caller that checks often and already knows the time.
 #[derive(Debug, Default)]
@@ -21,12 +30,18 @@ pub(super) struct CachedFreshness {
 
 impl CachedFreshness {
     /// Whether the view cannot answer or may miss names, as determined at most [`CACHE_TIME`] ago.
-    pub fn bypasses_cache(&mut self, reads: &Reads, rights: Option<&Rights>, now: Instant) -> bool {
+    pub fn bypasses_cache(
+        &mut self,
+        reads: &Reads,
+        settings: &Settings,
+        rights: Option<&Rights>,
+        now: Instant,
+    ) -> bool {
         match self.last_check {
             Some((at, bypasses)) if now.saturating_duration_since(at) < CACHE_TIME => bypasses,
             _ => {
                 let bypasses =
-                    reads.check_view(&reads.reader.load(), Mode::Recent).is_err() || reads.may_miss_names(rights);
+                    check_view(reads, &reads.reader.load(), settings).is_err() || reads.may_miss_names(rights);
                 self.last_check = Some((now, bypasses));
                 bypasses
             }
@@ -68,15 +83,32 @@ mod tests {
     }
 
     #[test]
+    fn the_limit_of_dns_applies_before_that_of_the_agent() {
+        let fake = Fake::new();
+        let reads = reads(&fake, Duration::from_hours(1));
+        let is_too_old = |limit_s: Option<u64>| {
+            let settings = Settings { max_stale: limit_s.map(Duration::from_secs), ..Settings::default() };
+            check_view(&reads, &fake.reader().load(), &settings).is_err()
+        };
+        assert!(!is_too_old(Some(0)));
+        fake.lose_leader(Duration::from_secs(10));
+        assert_eq!([None, Some(60), Some(10), Some(0)].map(is_too_old), [false, false, true, true]);
+    }
+
+    #[test]
     fn a_verdict_is_good_for_a_moment() {
         let fake = Fake::new();
         let now = Instant::now();
         let freshness = reads(&fake, Duration::ZERO);
         let mut cached = CachedFreshness::default();
-        assert!(!cached.bypasses_cache(&freshness, None, now));
+        assert!(!cached.bypasses_cache(&freshness, &Settings::default(), None, now));
         fake.lose_leader(Duration::ZERO);
         for (after, is_too_old) in [(Duration::ZERO, false), (CACHE_TIME / 2, false), (CACHE_TIME, true)] {
-            assert_eq!(cached.bypasses_cache(&freshness, None, now + after), is_too_old, "{after:?}");
+            assert_eq!(
+                cached.bypasses_cache(&freshness, &Settings::default(), None, now + after),
+                is_too_old,
+                "{after:?}"
+            );
         }
     }
 }

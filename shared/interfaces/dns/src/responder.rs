@@ -9,15 +9,17 @@ use lictor_acl::{Denial, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_config::service_proxy::ServiceProxy;
 use lictor_net::limits::{Capacity, Lease};
-use lictor_reads::{Mode, Reads, ViewFault};
+use lictor_reads::{Reads, ViewFault};
 use lictor_registry::state::State;
 use lictor_telemetry::metrics::{DNS_SECONDS, ExceededLimit, count_dns, observe_dns};
 use lictor_usage::Interface;
 
 use crate::{
     DnsInterface,
+    access_limits::write_refusal,
     answer::QueryContext,
     client::Client,
+    freshness::check_view,
     handler::{Step, Transport, Wait, evaluate_query},
     options,
     setup::Setup,
@@ -97,7 +99,13 @@ impl Responder {
     /// Answers a packet that came by a connection from `requester`.
     pub(crate) fn answer_packet(self: &Arc<Self>, packet: &[u8], transport: Transport, requester: IpAddr) -> Outcome {
         let began = Instant::now();
-        let mut outcome = self.answer(packet, Client::new(transport, Some(requester)));
+        let mut outcome = if self.admits(transport, requester) {
+            self.answer(packet, Client::new(transport, Some(requester)))
+        } else {
+            let mut refusal = Vec::new();
+            write_refusal(packet, requester, &mut refusal);
+            Outcome::Now(Some(refusal).filter(|refusal| !refusal.is_empty()))
+        };
         if transport == Transport::Encrypted && options::has(packet, EdnsCode::Padding) {
             match &mut outcome {
                 Outcome::Now(answer) => *answer = answer.take().map(options::padded),
@@ -109,6 +117,11 @@ impl Responder {
             count_dns(answer.as_deref());
         }
         outcome
+    }
+
+    fn admits(&self, transport: Transport, requester: IpAddr) -> bool {
+        let settings = &self.interface.setup.load().settings;
+        settings.sources.admits(requester) || (transport == Transport::Encrypted && settings.verifies_clients)
     }
 
     /// Answers a query that did not come from a socket, and so is not in the metrics of questions.
@@ -136,7 +149,7 @@ impl Responder {
     pub(crate) fn first_step(&self, packet: &[u8], setup: &Setup, client: Client) -> Option<Step> {
         let mut context = QueryContext::new(rand::rng(), None);
         let view = self.reads.reader.load();
-        let state = match (self.reads.check_view(&view, Mode::Recent), self.rights()) {
+        let state = match (check_view(&self.reads, &view, &setup.settings), self.rights()) {
             (Ok(()), Ok(rights)) => {
                 context.may_miss_names = self.reads.may_miss_names(rights.as_deref());
                 context.rights = rights;

@@ -35,16 +35,19 @@ mod subject;
 mod tests;
 mod xds;
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{error::Error, future::ready, io, sync::Arc, time::Duration};
 
+use futures_util::{Stream, TryStreamExt};
 use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
 use lictor_net::{
     limits::{Acceptor, Connections, Port},
+    sources::Gate,
     tls::{self, Tls},
 };
 use lictor_proto::{
-    V1_DESCRIPTORS, connection,
+    V1_DESCRIPTORS,
+    connection::{self, Connection},
     consul::{
         acl_service_server::AclServiceServer, dataplane_service_server::DataplaneServiceServer,
         server_discovery_service_server::ServerDiscoveryServiceServer,
@@ -57,6 +60,7 @@ use lictor_reads::Reads;
 use lictor_registry::{model::Index, view::Reader};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tonic::transport::server::Connected;
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use self::{
@@ -109,9 +113,11 @@ pub struct Applications {
 }
 
 /// What the listeners of a node share.
+#[derive(Clone)]
 pub struct GrpcServer {
     services: Services,
     acceptor: Arc<Acceptor>,
+    gate: Gate,
     tasks: Tasks,
 }
 
@@ -127,16 +133,42 @@ impl GrpcServer {
         let health = HealthReporter::new();
         tasks.spawn("gRPC health", report_health(health.clone(), reader, tasks.stopping()));
 
-        Self { services: Services { registry, discovery, consul, health, memory }, acceptor, tasks }
+        Self {
+            services: Services { registry, discovery, consul, health, memory },
+            acceptor,
+            gate: Gate::default(),
+            tasks,
+        }
+    }
+
+    /// The same server, for listeners with this gate.
+    #[must_use]
+    pub fn behind(&self, gate: Gate) -> Self {
+        Self { gate, ..self.clone() }
     }
 
     /// Serves a listener, with TLS if given, until the tasks of the node stop.
     pub fn serve(&self, listener: TcpListener, tls: Option<Arc<Tls>>, key_guard: KeyGuard) {
         let mut services = Services { registry: self.services.registry.guarded_by(key_guard), ..self.services.clone() };
         services.discovery.registry = services.registry.clone();
-        let serving = listen(listener, tls, services, self.acceptor.clone(), self.tasks.stopping());
+        if let Some(consul) = &mut services.consul {
+            consul.registry = services.registry.clone();
+        }
+        let incoming = connection::accept(listener, tls.map(|tls| (tls, tls::Port::Grpc)), self.acceptor.clone());
+        let gate = self.gate.clone();
+        let admitted = incoming.try_filter_map(move |connection| ready(Ok(admit(&gate, connection))));
+        let serving = listen(admitted, services, self.tasks.stopping());
         self.tasks.spawn("gRPC", serving);
     }
+}
+
+fn admit(gate: &Gate, connection: Connection) -> Option<Connection> {
+    let peer = connection.connect_info().remote?;
+    if let Err(stranger) = gate.check(peer.ip()) {
+        gate.explain_by_grpc(connection, stranger);
+        return None;
+    }
+    Some(connection)
 }
 
 /// The services that all listeners share.
@@ -150,13 +182,11 @@ struct Services {
     memory: CallMemory,
 }
 
-/// Serves one listener, with TLS if given. Watches of the registry end automatically when the node
+/// Serves the connections of one listener. Watches of the registry end automatically when the node
 /// stops. A peer that does not read, or that watches the health status, cannot delay the shutdown.
 async fn listen(
-    listener: TcpListener,
-    tls: Option<Arc<Tls>>,
+    incoming: impl Stream<Item = io::Result<Connection>>,
     services: Services,
-    acceptor: Arc<Acceptor>,
     stopping: CancellationToken,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
     let Services { registry, discovery, consul, health, memory } = services;
@@ -185,7 +215,6 @@ async fn listen(
         stopping.cancelled().await;
         tokio::time::sleep(DRAIN_LIMIT).await;
     };
-    let incoming = connection::accept(listener, tls.map(|tls| (tls, tls::Port::Grpc)), acceptor);
     tokio::select! {
         served = router.serve_with_incoming_shutdown(incoming, stopping.cancelled()) => Ok(served?),
         () = drained => Ok(()),

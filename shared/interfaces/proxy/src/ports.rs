@@ -2,27 +2,41 @@
 
 use std::{
     collections::BTreeMap,
+    future::ready,
     io,
     net::{self, SocketAddr},
     sync::{Arc, Weak},
     time::Duration,
 };
 
+use hyper::{Response, StatusCode, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
 use lictor_base::{
     reason::system_reason,
     tasks::{background_threads, run_with_grace},
     threads::Threads,
 };
 use lictor_config::service_proxy::{ProxyPort, ServiceProxy};
-use lictor_net::{limits::Claimant, listeners::Listeners};
+use lictor_net::{
+    limits::{Capacity, Claimant},
+    listeners::Listeners,
+    sources::{Protection, Stranger},
+};
 use lictor_sys::sockets::SockRef;
-use tokio::net::TcpListener;
+use lictor_telemetry::metrics::ExceededLimit;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
 use tokio_util::sync::DropGuard;
 
 use crate::{Node, Shared, Socket, client, pool::IDLE_LIMIT, tunnel, watchdog};
 
 /// How often unused routes and connections are dropped.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// The most refused clients of a port that get their reason at the same time, and for how long.
+const MAX_REFUSALS: usize = 32;
+const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
 
 /// Why a port cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -115,10 +129,25 @@ fn start_threads(shared: &Arc<Shared>) -> io::Result<Threads> {
 
 async fn accept(shared: Arc<Shared>, address: SocketAddr, socket: TcpListener) {
     let tasks = &shared.node.tasks;
+    let refusals = Capacity::new(ExceededLimit::Sources, MAX_REFUSALS, MAX_REFUSALS / 4);
     loop {
         let (stream, permit) = shared.acceptor.next(&socket).await;
         let Some(port) = shared.settings.load().ports.get(&address).cloned() else { continue };
-        let claimant = Claimant::client(stream.peer_addr().ok().map(|peer| peer.ip()));
+        let Ok(peer) = stream.peer_addr() else { continue };
+        if let Err(stranger) = shared.settings.load().sources.check(peer.ip(), Protection::Unavailable) {
+            // The protocol of a forwarded port is unknown, so only the log has the reason.
+            if port == ProxyPort::Http
+                && let Some(lease) = refusals.take_if_free(Claimant::client(peer.ip()), 1)
+            {
+                tasks.spawn_short(async move {
+                    drop(timeout(REFUSAL_LIMIT, refuse(stream, stranger)).await);
+                    drop(lease);
+                });
+            }
+            continue;
+        }
+
+        let claimant = Claimant::client(peer.ip());
         let Ok(stream) = Socket::new(stream) else { continue };
         shared.watchdog.watch(&stream, Weak::new());
 
@@ -131,6 +160,12 @@ async fn accept(shared: Arc<Shared>, address: SocketAddr, socket: TcpListener) {
             }),
         }
     }
+}
+
+async fn refuse(stream: TcpStream, stranger: Stranger) -> hyper::Result<()> {
+    let respond =
+        |_| ready(Response::builder().status(StatusCode::FORBIDDEN).body(format!("Address refused: {stranger}\n")));
+    http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service_fn(respond)).await
 }
 
 async fn sweep(shared: Arc<Shared>) {

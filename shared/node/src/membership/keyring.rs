@@ -27,6 +27,12 @@ pub(crate) fn open(config: &Config, pool: &str) -> Result<Keyring, KeyringError>
     Ok(keyring.lenient(!settings.verify_incoming, settings.verify_outgoing))
 }
 
+/// Whether [`open`] will find a key. A file that cannot be read counts, because it stops the start with its own error.
+pub(crate) fn is_configured(config: &Config, pool: &str) -> bool {
+    config.gossip.key.is_some()
+        || kept_file(config, pool).is_some_and(|file| !matches!(Keyring::stored_keys(&file), Ok(None)))
+}
+
 /// Fails if [`open`] could not read the file of a pool.
 pub(crate) fn check(config: &Config) -> Result<(), KeyringError> {
     for file in ["lan", "wan"].iter().filter_map(|pool| kept_file(config, pool)) {

@@ -7,7 +7,7 @@ use lictor_config::Config;
 use lictor_gossip::{KeyringError, Pool, PoolConfig, Timing};
 
 use super::{keyring, known_datacenters, rejoin_addresses};
-use crate::RoleError;
+use crate::{RoleError, exposure};
 
 /// Starts the pool. Returns `None` on a sidecar, and if the port is disabled.
 pub(crate) async fn start(
@@ -33,6 +33,7 @@ fn pool_config(
     let advertised = config.tagged_addresses.get("wan").and_then(|address| address.parse().ok());
     // Only the LAN pool needs this tag: `wan_flood_join` reads it there.
     tags.remove(lictor_gossip::tags::WAN_PORT);
+    let keyring = keyring::open(config, "wan")?;
     Ok(PoolConfig {
         label: "wan".into(),
         advertise: Some(SocketAddr::new(advertised.unwrap_or(config.advertise), config.listen.serf_wan)),
@@ -43,7 +44,8 @@ fn pool_config(
             reap_left: config.gossip.left_timeout,
             ..Timing::wan()
         },
-        keyring: keyring::open(config, "wan")?,
+        admission: exposure::admission(config, "wan", keyring.is_encrypted()),
+        keyring,
         rejoin: rejoin_addresses::load(rejoin_addresses::file(config, "wan").as_deref()),
         former_datacenters: known_datacenters::load(config),
         ..PoolConfig::new(format!("{}.{}", config.node_name, config.datacenter), bind)

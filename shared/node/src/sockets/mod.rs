@@ -13,7 +13,7 @@ use lictor_config::{Config, service_proxy::ServiceProxy};
 use lictor_dns::{DnsServer, Responder};
 use lictor_grpc::{Applications, GrpcServer, KeyGuard};
 use lictor_http::{HttpInterface, LocalReads};
-use lictor_net::{listeners::Listeners, tls::Tls};
+use lictor_net::{listeners::Listeners, sources::Gate, tls::Tls};
 use lictor_proxy::Proxy;
 
 use self::{http_reach::http_reach, ports::Bound};
@@ -22,6 +22,7 @@ pub(crate) use self::{
     reservation::Reservation,
 };
 use crate::{
+    exposure::client_gate,
     parts::{Fault, Need, Part},
     service_proxy,
 };
@@ -101,7 +102,8 @@ pub(super) struct Serving {
     dns: DnsServer,
     responder: Arc<Responder>,
     grpc: GrpcServer,
-    blocked_paths: Vec<String>,
+    /// Each port sets its own `http`.
+    grpc_guard: KeyGuard,
     proxy: Proxy,
     tasks: Tasks,
 }
@@ -143,7 +145,11 @@ impl Serving {
             dns: DnsServer::new(dns.clone()),
             responder: dns.clone(),
             grpc,
-            blocked_paths: config.http_access.blocked.clone(),
+            grpc_guard: KeyGuard {
+                blocked_paths: config.http_access.blocked.clone(),
+                write_from: config.http_access.write_from.clone(),
+                ..KeyGuard::default()
+            },
             proxy,
             tasks: tasks.clone(),
         };
@@ -200,17 +206,26 @@ impl Serving {
         self.serve(added);
     }
 
+    fn gate(&self, port: &Port) -> Gate {
+        client_gate(port, &self.http.settings.access.sources, &self.tls, &self.http.authority)
+    }
+
     fn serve(&mut self, sockets: Sockets) {
         self.left_out.extend(sockets.failed);
         for (port, bound) in sockets.bound {
             match bound {
                 Bound::Dns(bound) => self.dns.serve(bound),
                 Bound::Http(listener) => {
+                    let listener = listener.behind(self.gate(&port));
                     self.tasks.spawn("HTTP", lictor_http::serve(self.http.clone(), listener, self.tasks.clone()));
                 }
                 Bound::Grpc(listener, tls) => {
                     let http = http_reach(&port, &self.known, &self.tls);
-                    self.grpc.serve(listener, tls, KeyGuard { blocked_paths: self.blocked_paths.clone(), http });
+                    self.grpc.behind(self.gate(&port)).serve(
+                        listener,
+                        tls,
+                        KeyGuard { http, ..self.grpc_guard.clone() },
+                    );
                 }
                 Bound::Proxy(bound) if service_proxy::IS_BUILT => {
                     if let Err(error) = self.proxy.serve(bound, &mut self.listeners) {

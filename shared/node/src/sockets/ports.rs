@@ -122,7 +122,7 @@ impl Port {
             Self::DnsQuic(address) => Bound::Dns(lictor_dns::bind_quic(address, tls, listeners).await?),
             Self::Http(address) => Bound::Http(lictor_http::bind(address, listeners).await?.into()),
             Self::Https(address) => {
-                Bound::Http(lictor_http::Listener::Tls(lictor_http::bind(address, listeners).await?, tls))
+                Bound::Http(lictor_http::Listener::with_tls(lictor_http::bind(address, listeners).await?, tls))
             }
             Self::HttpPath(ref path, ownership) => {
                 Bound::Http(lictor_http::bind_path(path, ownership, listeners).await?.into())

@@ -117,6 +117,11 @@ impl Protocol {
         if is_own_or_unknown { Ok(()) } else { self.known_clusters().check(record) }
     }
 
+    /// Whether a member's address may be in the pool. Reports a refusal.
+    pub(crate) fn admits(&self, record: &Record) -> bool {
+        self.admission.enforce(record.identity.address.ip()).is_ok()
+    }
+
     /// Whether this node has a cluster in its tags, or will have one.
     fn has_cluster_tag(&self) -> bool {
         self.own().tags.contains_key(tags::CLUSTER)
@@ -181,6 +186,10 @@ impl Protocol {
     /// Whether to take a member's description of itself, which this node has requested from an address in its pool.
     pub(crate) fn accepts_description(&mut self, now: Duration, record: &Record) -> bool {
         let address = record.identity.address;
+        if !self.admits(record) {
+            self.expel(now, record.identity);
+            return false;
+        }
         if let Err(other) = self.check_cluster(record) {
             refusals::report(refusals::Protocol::Gossip, address, other);
             self.expel(now, record.identity);

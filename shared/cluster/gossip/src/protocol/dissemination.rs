@@ -21,7 +21,7 @@ impl Protocol {
     /// Handles an item received in a packet.
     pub(crate) fn handle_broadcast(&mut self, item: Broadcast, now: Duration) {
         match &item {
-            Broadcast::Description(record) if self.check_cluster(record).is_err() => {
+            Broadcast::Description(record) if self.check_cluster(record).is_err() || !self.admits(record) => {
                 if record.identity.address != self.foca.identity().address {
                     self.expel(now, record.identity);
                 }

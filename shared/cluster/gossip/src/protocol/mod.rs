@@ -50,6 +50,7 @@ use self::{
     timers::ScheduledTimer,
 };
 use super::{
+    admission::Admission,
     config::{PoolConfig, Timing},
     envelope::{Envelope, MessageKind, OpenError},
     identity::{CheckedCodec, Identity},
@@ -98,6 +99,7 @@ pub(super) struct Protocol {
     pub(super) table: Table,
     pub(super) presence: Presence,
     pub(super) envelope: Envelope,
+    pub(super) admission: Admission,
     replay: ReplayGuard,
     isolation: Isolation,
     pub(super) tcp_probe: TcpProbe,
@@ -169,6 +171,7 @@ impl Protocol {
             table: Table::new(timing.reap, timing.reap_left),
             presence: Presence::Present,
             envelope: Envelope::new(&config.label, config.keyring.clone()),
+            admission: config.admission.clone(),
             replay: ReplayGuard::default(),
             isolation: Isolation::default(),
             tcp_probe: TcpProbe::default(),

@@ -79,6 +79,11 @@ impl Protocol {
                 Reply::Known(PoolState { records: vec![self.own().clone()], ..self.recent_events() })
             }
             Request::PushPull(theirs) => {
+                if let Some(sender) = theirs.records.first()
+                    && let Err(refusal) = self.admission.enforce(sender.identity.address.ip())
+                {
+                    return Reply::Refused(refusal.to_string());
+                }
                 let refusal_reason = self.cluster_refusal_reason(&theirs);
                 if let Some(reason) = refusal_reason.or_else(|| self.refusal_reason(now, theirs.records.first()?)) {
                     return Reply::Refused(reason);
@@ -103,7 +108,7 @@ impl Protocol {
         self.output.events.extend(new_events);
 
         let clusters = self.known_clusters();
-        records.retain(|record| clusters.check(record).is_ok());
+        records.retain(|record| clusters.check(record).is_ok() && self.admits(record));
         let foca_members: HashMap<SocketAddr, Update<Identity>> =
             self.foca.iter_membership_state().map(|member| (member.id().address, member.clone())).collect();
         let mut updates = Vec::with_capacity(records.len());

@@ -6,6 +6,7 @@ use std::{path::PathBuf, sync::Arc};
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig, SupportedProtocolVersion,
     client::Resumption,
+    crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime},
     server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier, danger::ClientCertVerifier},
     version::{TLS12, TLS13},
@@ -281,6 +282,20 @@ fn versions(minimum: MinVersion) -> &'static [&'static SupportedProtocolVersion]
     }
 }
 
+/// The provider with the cipher suites of an interface.
+fn provider_of(interface: &Interface) -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    if !interface.cipher_suites.is_empty() {
+        provider.cipher_suites.retain(|suite| {
+            let name = suite.suite().as_str().unwrap_or_default();
+            // Go also has the names of ChaCha20 without their hash.
+            let is_listed = |listed: &String| name == listed || name.strip_suffix("_SHA256") == Some(listed);
+            suite.tls13().is_some() || interface.cipher_suites.iter().any(is_listed)
+        });
+    }
+    Arc::new(provider)
+}
+
 fn client_verifier(
     source: &Source,
     roots: Arc<RootCertStore>,
@@ -297,9 +312,8 @@ fn server(
     own: &CertifiedKey,
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, TlsError> {
-    let builder = ServerConfig::builder_with_provider(provider());
-    let builder =
-        builder.with_protocol_versions(versions(interface.min_version)).expect("the provider has both versions");
+    let builder = ServerConfig::builder_with_provider(provider_of(interface));
+    let builder = builder.with_protocol_versions(versions(interface.min_version)).expect("the provider has TLS 1.3");
     let verifies = verifier.is_some();
     let builder = match verifier {
         Some(verifier) => builder.with_client_cert_verifier(verifier),
@@ -324,7 +338,7 @@ fn rpc_client(
     file_roots: Option<RootCertStore>,
     own: Option<CertifiedKey>,
 ) -> Result<Arc<ClientConfig>, TlsError> {
-    let provider = provider();
+    let provider = provider_of(&settings.internal_rpc);
     let accepted = match with_authorities(file_roots, &issued.server_authorities) {
         // The first connection of a sidecar to which the servers issue even the certificates of the CAs.
         None if settings.has_issued_certificate => Accepted::Any,
@@ -337,9 +351,8 @@ fn rpc_client(
     let verifier = ServerVerifier { accepted, algorithms: provider.signature_verification_algorithms };
 
     let builder = ClientConfig::builder_with_provider(provider);
-    let builder = builder
-        .with_protocol_versions(versions(settings.internal_rpc.min_version))
-        .expect("the provider has both versions");
+    let builder =
+        builder.with_protocol_versions(versions(settings.internal_rpc.min_version)).expect("the provider has TLS 1.3");
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match own {
         None => builder.with_no_client_auth(),

@@ -40,6 +40,8 @@ pub struct Interface {
     pub verify_outgoing: bool,
     /// The minimum TLS version.
     pub min_version: MinVersion,
+    /// The names of the only cipher suites for TLS 1.2; empty: all. As in Go, those of TLS 1.3 are always available.
+    pub cipher_suites: Vec<String>,
 }
 
 /// A file or directory, with its configuration key for error messages.

@@ -128,6 +128,36 @@ async fn certificate_identifies_the_peer() {
 }
 
 #[tokio::test]
+async fn tls_1_2_has_only_the_listed_cipher_suites() {
+    use rustls::version::{TLS12, TLS13};
+
+    let authority = Authority::new();
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(files::certificates(&authority.ca()).unwrap());
+    for (listed, version, expected) in [
+        ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", &TLS12, Some("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")),
+        ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305", &TLS12, Some("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256")),
+        ("TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", &TLS12, None),
+        ("TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA", &TLS13, Some("TLS13_AES_256_GCM_SHA384")),
+    ] {
+        let pair = Some(authority.issue("https", &["localhost"], 2100));
+        let https = Interface { pair, cipher_suites: vec![listed.into()], ..Interface::default() };
+        let server = tls(&Settings { https: Some(https), ..Settings::default() });
+        let client =
+            rustls::ClientConfig::builder_with_provider(provider()).with_protocol_versions(&[version]).unwrap();
+        let client = tokio_rustls::TlsConnector::from(Arc::new(
+            client.with_root_certificates(roots.clone()).with_no_client_auth(),
+        ));
+
+        let (ours, theirs) = connection().await;
+        let mut arrival = IncomingConnection::new(theirs, server, Port::Https);
+        let (connected, _) = tokio::join!(client.connect("localhost".try_into().unwrap(), ours), arrival.is_http2());
+        let suite = connected.ok().and_then(|stream| stream.get_ref().1.negotiated_cipher_suite()?.suite().as_str());
+        assert_eq!(suite, expected, "{listed}");
+    }
+}
+
+#[tokio::test]
 async fn the_key_exchange_is_post_quantum_unless_the_peer_lacks_it() {
     use rustls::{HandshakeKind, NamedGroup};
 

@@ -136,6 +136,8 @@ pub(super) struct LocalTable {
     pub(super) sidecar_ports: RangeInclusive<u16>,
     /// The services whose proxy is this process.
     pub(super) proxy_for: Vec<Key>,
+    /// The setting `discard_check_output`.
+    pub(super) discards_output: bool,
 }
 
 /// A check as this agent wants it in the registry, and its local state.
@@ -253,6 +255,7 @@ impl LocalTable {
             to_start: BTreeSet::new(),
             last_run: 0,
             output_delay,
+            discards_output: false,
             script_checks,
             prover,
             sidecar_ports: SIDECAR_PORTS,

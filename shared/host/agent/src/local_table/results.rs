@@ -74,8 +74,19 @@ impl LocalTable {
         self.set_status(key, status, output, now)
     }
 
+    /// The output as `discard_check_output` leaves it.
+    pub(crate) fn kept_output<'a>(&self, status: Status, output: &'a str) -> &'a str {
+        match status {
+            _ if !self.discards_output || output.is_empty() => output,
+            // A critical check without output counts as one that has not run.
+            Status::Critical => "Output discarded",
+            Status::Passing | Status::Warning => "",
+        }
+    }
+
     /// Sets a check's status and output. Returns whether the registry must be updated now.
     pub(super) fn set_status(&mut self, key: &Key, status: Status, output: &str, now: Instant) -> bool {
+        let output = self.kept_output(status, output);
         let Some(check) = self.checks.get_mut(key) else { return false };
         let output = beginning(output, check::output::limit(check.definition()));
         // A run ahead of the schedule may precede the start of the service, and must not lead to its removal.

@@ -4,12 +4,15 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use hickory_proto::rr::Name;
 use lictor_base::{consul_version::ConsulVersion, network::Network};
-use lictor_net::limits::Rate;
+use lictor_net::{
+    limits::Rate,
+    sources::{LOOPBACK, Sources},
+};
 use lictor_registry::state::Requester;
 use smol_str::SmolStr;
 
 pub use super::recursors::{InvalidRecursor, Recursor, RecursorStrategy};
-use super::{limits, recursors};
+use super::{limits, networks, recursors, tls};
 use crate::{
     Listen,
     error::ConfigError,
@@ -62,6 +65,12 @@ pub struct Settings {
     pub zone_files: BTreeMap<Name, PathBuf>,
     /// A hosts file to serve.
     pub hosts_file: Option<PathBuf>,
+    /// The addresses that get any answer, with those of `recursion_networks`.
+    pub sources: Sources,
+    /// Whether the encrypted ports require a client certificate, and so accept all addresses.
+    pub verifies_clients: bool,
+    /// The age from which a view that is not current gives no answers; `None`: as for the other interfaces.
+    pub max_stale: Option<Duration>,
     /// The networks whose clients may use the recursors.
     pub recursion_networks: Vec<Network>,
     /// The rate limit of UDP responses to each network other than this host; `None`: no limit.
@@ -114,7 +123,10 @@ impl Default for Settings {
             recursor_max_stale: Duration::from_hours(24),
             zone_files: BTreeMap::new(),
             hosts_file: None,
-            recursion_networks: ["127.0.0.0/8", "::1/128"].iter().filter_map(|text| text.parse().ok()).collect(),
+            sources: Sources::default(),
+            verifies_clients: false,
+            max_stale: None,
+            recursion_networks: LOOPBACK.to_vec(),
             responses: None,
             recursor_timeout: Duration::from_secs(2),
             recursor_strategy: RecursorStrategy::default(),
@@ -192,6 +204,7 @@ pub(crate) fn dns_settings(
     let own_domains = Vec::from_iter(alt_domain.iter().chain([&domain]));
     let recursors = recursors::recursors(given, &own_domains, listen, host)?;
     let zone_files = zone_files(given, &own_domains)?;
+    let recursion_networks = limits::recursion_networks(given)?;
     let requester = Requester::new(node_name, locality(given).as_deref(), &given.node_meta);
     Ok(Settings {
         domain,
@@ -212,7 +225,10 @@ pub(crate) fn dns_settings(
         recursor_max_stale: given.recursor_max_stale.unwrap_or(default.recursor_max_stale),
         zone_files,
         hosts_file: given.hosts_file.clone(),
-        recursion_networks: limits::recursion_networks(given)?,
+        sources: networks::sources(given)?.with(&recursion_networks),
+        verifies_clients: tls::verifies_clients(given, "dns"),
+        max_stale: max_stale(given),
+        recursion_networks,
         responses: limits::dns_responses(given),
         recursor_timeout: given.recursor_timeout.unwrap_or(default.recursor_timeout),
         recursor_strategy: recursors::strategy(given)?,
@@ -223,6 +239,14 @@ pub(crate) fn dns_settings(
             min_ttl: given.soa_min_ttl.unwrap_or(default.soa.min_ttl),
         },
     })
+}
+
+fn max_stale(given: &Partial) -> Option<Duration> {
+    if given.dns_allow_stale == Some(false) {
+        return Some(Duration::ZERO);
+    }
+    // Zero selects the default, as in Consul. Many files repeat that default, which is ten years.
+    given.dns_max_stale.filter(|limit| !limit.is_zero() && *limit < given.values().discovery_max_stale)
 }
 
 fn zone_files(given: &Partial, own_domains: &[&Name]) -> Resolved<BTreeMap<Name, PathBuf>> {

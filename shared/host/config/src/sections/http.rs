@@ -2,10 +2,11 @@
 
 use http::{HeaderName, HeaderValue};
 use lictor_base::network::{Network, NoNetwork};
-use lictor_net::limits::Rate;
+use lictor_net::{limits::Rate, sources::Sources};
 pub use lictor_sys::unix_sockets::Ownership;
 use smol_str::SmolStr;
 
+use super::networks;
 use crate::{error::ConfigError, layer::Partial};
 
 /// A response header for clients: the addresses of nodes in
@@ -73,6 +74,10 @@ pub struct Access {
     /// The networks from which writes are allowed (`allow_write_http_from`); empty: any.
     /// A unix socket belongs to no network.
     pub write_from: Vec<Network>,
+    /// The addresses that need no protection.
+    pub sources: Sources,
+    /// Further names for browsers (`allowed_hosts`), without a dot at the end.
+    pub hosts: Vec<String>,
     /// Headers added to every response (`response_headers`), unless the response already has them.
     pub response_headers: Vec<(HeaderName, HeaderValue)>,
     /// Whether answers about other datacenters have their WAN addresses (`translate_wan_addrs`).
@@ -122,9 +127,21 @@ pub(crate) fn access(given: &Partial) -> Result<Access, ConfigError> {
     Ok(Access {
         blocked: given.http_block_endpoints.clone(),
         write_from: given.http_write_from.iter().map(network).collect::<Result<_, ConfigError>>()?,
+        sources: networks::sources(given)?,
+        hosts: given.http_allowed_hosts.iter().map(|name| allowed_host(name)).collect::<Result<_, _>>()?,
         response_headers,
         translates_wan: given.translate_wan_addrs == Some(true),
     })
+}
+
+fn allowed_host(name: &str) -> Result<String, ConfigError> {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+    if name.is_empty() || name.starts_with('.') || !name.chars().all(is_plain) {
+        let problem =
+            format!("invalid name {name:?} (write it without a scheme, a port or a wildcard: registry.example)");
+        return Err(ConfigError::setting("http_config.allowed_hosts", problem));
+    }
+    Ok(name.trim_end_matches('.').to_owned())
 }
 
 /// The web UI (`ui_config`). Enabled by `-dev` or by configuration.

@@ -5,8 +5,12 @@ use std::time::Duration;
 
 use lictor_backend::forward::Timeouts;
 use lictor_base::network::Network;
-use lictor_net::limits::{Connections, Rate};
+use lictor_net::{
+    limits::{Connections, Rate},
+    sources::{LOOPBACK, PRIVATE},
+};
 
+use super::networks;
 use crate::{error::ConfigError, http::Limits, layer::Partial, resolve::Resolved};
 
 /// Upper bound for the maximum size of a value or transaction, in bytes: half of the maximum size of a log entry.
@@ -30,21 +34,6 @@ const GRPC_STREAMS_PER_CLIENT: usize = 2048;
 /// UDP responses per second to one network outside this host. This is more than a
 /// resolver for thousands of hosts needs, and too little for an amplification attack.
 const DNS_RESPONSES_PER_SECOND: f64 = 5000.0;
-/// The default networks that may use recursion: this host, and addresses that are not routed on the
-/// internet (RFC 1918, 3927, 4193, 4291, 6598). Containers and hosts in private networks can then
-/// use an agent that listens on all addresses as their resolver. An agent that is reachable from
-/// the internet does not become an open resolver, which attackers could use for amplification.
-const RECURSION_NETWORKS: [&str; 9] = [
-    "127.0.0.0/8",
-    "::1/128",
-    "10.0.0.0/8",
-    "172.16.0.0/12",
-    "192.168.0.0/16",
-    "100.64.0.0/10",
-    "169.254.0.0/16",
-    "fc00::/7",
-    "fe80::/10",
-];
 
 pub(crate) fn http(given: &Partial) -> Resolved<Limits> {
     let default = Limits::default();
@@ -183,18 +172,12 @@ pub(crate) fn dns_responses(given: &Partial) -> Option<Rate> {
     Rate::per_second(per_second, per_second.ceil() as u32)
 }
 
+/// This host may always use recursion. By default, so may containers and other private addresses, but not the networks in `allowed_cidrs`:
+/// attackers use an open resolver for amplification.
 pub(crate) fn recursion_networks(given: &Partial) -> Resolved<Vec<Network>> {
-    let networks: Vec<&str> = match &given.recursion_networks[..] {
-        [] => RECURSION_NETWORKS.to_vec(),
-        // This host may always use recursion.
-        given => RECURSION_NETWORKS[..2].iter().copied().chain(given.iter().map(|text| text.as_str())).collect(),
-    };
-    let read = |text: &str| text.parse().map_err(|error| invalid(&error));
-    networks.into_iter().map(read).collect()
-}
-
-fn invalid(error: &lictor_base::network::NoNetwork) -> ConfigError {
-    ConfigError::setting("dns_config.recursion_networks", error.to_string())
+    let listed = networks::parse("dns_config.recursion_networks", &given.recursion_networks)?;
+    let others: &[Network] = if given.recursion_networks.is_empty() { &PRIVATE } else { &listed };
+    Ok([&LOOPBACK, others].concat())
 }
 
 #[cfg(test)]

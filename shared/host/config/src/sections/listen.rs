@@ -114,7 +114,13 @@ pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host)
     let addresses = |setting, given| written(given).map_or(Ok(client.clone()), |text| host.expand(setting, text));
     let http = addresses("addresses.http", &given.http_addr)?;
     let dns = addresses("addresses.dns", &given.dns_addr)?;
-    let grpc = addresses("addresses.grpc", &given.grpc_addr)?;
+    let grpc_is_wanted = given.grpc_port.is_some() || given.grpc_addr.is_some();
+    // Consul's `-dev` names this port.
+    let grpc = if grpc_is_wanted || given.dev == Some(true) {
+        addresses("addresses.grpc", &given.grpc_addr)?
+    } else {
+        on_loopback(&client)
+    };
     let grpc_port = port("-grpc-port", given.grpc_port, GRPC_PORT)?;
 
     let http_port = port("-http-port", given.http_port, HTTP_PORT)?;
@@ -129,8 +135,9 @@ pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host)
     let https = addresses("addresses.https", &given.https_addr)?;
     let https_port = given.https_port.map_or(Ok(None), |given| port("-https-port", Some(given), 0))?;
     let https_port = https_port.filter(|_| tls::has_certificate(given, "https"));
-    let grpc_tls = addresses("addresses.grpc_tls", &given.grpc_tls_addr)?;
     let grpc_tls_is_wanted = given.grpc_tls_port.is_some() || given.grpc_tls_addr.is_some();
+    let grpc_tls =
+        if grpc_tls_is_wanted { addresses("addresses.grpc_tls", &given.grpc_tls_addr)? } else { on_loopback(&client) };
     let grpc_tls_port = match (grpc_tls_is_wanted || is_server) && tls::has_certificate(given, "grpc") {
         true => port("-grpc-tls-port", given.grpc_tls_port, GRPC_TLS_PORT)?,
         false => None,
@@ -157,11 +164,24 @@ pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host)
         dns_https: encrypted_dns("ports.dns_https", given.dns_https_port)?,
         dns_quic: encrypted_dns("ports.dns_quic", given.dns_quic_port)?,
         grpc: sockets("addresses.grpc", &grpc, grpc_port)?,
-        grpc_is_wanted: given.grpc_port.is_some() || given.grpc_addr.is_some(),
+        grpc_is_wanted,
         https: sockets("addresses.https", &https, https_port)?,
         grpc_tls: sockets("addresses.grpc_tls", &grpc_tls, grpc_tls_port)?,
         grpc_tls_is_wanted,
     })
+}
+
+/// The addresses of a port that no setting names: the client addresses, with 127.0.0.1 in place of all that other hosts can reach.
+fn on_loopback(client: &str) -> String {
+    let mut addresses = Vec::new();
+    for text in client.split_whitespace() {
+        let is_reachable = parse_ip("-client", text).is_ok_and(|address| !address.to_canonical().is_loopback());
+        let text = if is_reachable { "127.0.0.1" } else { text };
+        if !addresses.contains(&text) {
+            addresses.push(text);
+        }
+    }
+    addresses.join(" ")
 }
 
 /// An empty text counts as no setting.

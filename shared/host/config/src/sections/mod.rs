@@ -3,6 +3,7 @@
 pub mod acl;
 pub mod agentless;
 pub mod audit;
+pub mod autopilot;
 pub mod backup;
 pub mod catalog_copy;
 pub mod definitions;
@@ -14,6 +15,7 @@ pub mod http;
 pub mod limits;
 pub mod listen;
 pub mod mesh;
+pub mod networks;
 pub mod providers;
 mod recursors;
 pub mod service_proxy;

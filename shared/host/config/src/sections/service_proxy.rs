@@ -6,9 +6,10 @@ use std::{
 };
 
 use lictor_acl::Credential;
+use lictor_net::sources::Sources;
 use lictor_reads::destination::SHORT_SUFFIX;
 
-use super::dns;
+use super::{dns, networks};
 use crate::{error::ConfigError, layer::Partial};
 
 pub const DEFAULT_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8580);
@@ -20,6 +21,7 @@ pub struct ServiceProxy {
     /// None: the agent's token for DNS.
     pub token: Credential,
     pub allows_cross_site: bool,
+    pub sources: Sources,
 }
 
 impl ServiceProxy {
@@ -92,6 +94,7 @@ pub(crate) fn service_proxy(given: &Partial) -> Result<ServiceProxy, ConfigError
         ports,
         token: Credential::new(given.proxy_token.as_deref().unwrap_or_default()),
         allows_cross_site: given.proxy_allow_cross_site == Some(true),
+        sources: networks::sources(given)?,
     })
 }
 

@@ -5,6 +5,8 @@
 //!
 //! The files that these settings name are read by `lictor_net::tls` when an agent starts.
 
+use std::net::SocketAddr;
+
 use lictor_net::tls::{
     Settings,
     settings::{Interface, MinVersion, Pair, Source},
@@ -16,7 +18,7 @@ use super::enrollment::requests_certificate;
 use crate::{Listen, error::ConfigError, keys, layer::Partial};
 
 /// Keys with a string value, as written; folded keys have no underscores.
-const TEXTS: [&str; 5] = ["ca_file", "ca_path", "cert_file", "key_file", "tls_min_version"];
+const TEXTS: [&str; 6] = ["ca_file", "ca_path", "cert_file", "key_file", "tls_min_version", "tls_cipher_suites"];
 /// Keys with a boolean value at the top level.
 const FLAGS: [&str; 5] =
     ["verify_incoming", "verify_incoming_rpc", "verify_incoming_https", "verify_outgoing", "verify_server_hostname"];
@@ -99,6 +101,18 @@ impl InterfaceSettings<'_> {
         }
     }
 
+    /// Names of suites that Lictor lacks are accepted, and select nothing.
+    fn cipher_suites(&self) -> Result<Vec<String>, ConfigError> {
+        let Some((key, text)) = self.get("tls_cipher_suites") else { return Ok(Vec::new()) };
+        let names: Vec<String> =
+            text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect();
+        if let Some(name) = names.iter().find(|name| !name.starts_with("TLS_")) {
+            let problem = format!("invalid cipher suite {name:?} (example: TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384)");
+            return Err(ConfigError::setting(key, problem));
+        }
+        Ok(names)
+    }
+
     fn interface(&self) -> Result<Interface, ConfigError> {
         let pair = self.file("cert_file").zip(self.file("key_file"));
         let pair = pair.map(|(certificate, key)| Pair { certificate, key });
@@ -111,6 +125,7 @@ impl InterfaceSettings<'_> {
             verify_incoming: incoming.is_some(),
             verify_outgoing: outgoing.is_some(),
             min_version: self.min_version()?,
+            cipher_suites: self.cipher_suites()?,
         };
 
         // The servers also issue the certificates of the CAs.
@@ -133,6 +148,29 @@ impl InterfaceSettings<'_> {
 pub fn has_certificate(given: &Partial, interface: &'static str) -> bool {
     let files = InterfaceSettings { partial: given, interface };
     requests_certificate(given) || files.get("cert_file").is_some() && files.get("key_file").is_some()
+}
+
+pub fn verifies_clients(given: &Partial, interface: &'static str) -> bool {
+    InterfaceSettings { partial: given, interface }.enabling_key("verify_incoming").is_some()
+}
+
+pub fn lists_cipher_suites(given: &Partial) -> bool {
+    given.tls.keys().any(|key| key.ends_with("tls_cipher_suites"))
+}
+
+/// Consul 1.10 applies the TLS of HTTPS to `ports.grpc`. A file that relies on that would get a port without certificates.
+fn check_plain_grpc(given: &Partial, listen: &Listen) -> Result<(), ConfigError> {
+    let is_remote = |addresses: &[SocketAddr]| addresses.iter().any(|address| !address.ip().is_loopback());
+    let Some(key) = (InterfaceSettings { partial: given, interface: "grpc" }).enabling_key("verify_incoming") else {
+        return Ok(());
+    };
+    if is_remote(&listen.grpc) && !listen.grpc_tls_is_wanted && !is_remote(&listen.http) {
+        let problem = format!(
+            "this port has no TLS, so {key} would not protect it (use ports.grpc_tls instead, or set that to -1 to serve plain gRPC)"
+        );
+        return Err(ConfigError::setting("ports.grpc", problem));
+    }
+    Ok(())
 }
 
 /// Warns about TLS ports without a certificate, and about certificates and keys without their counterpart.
@@ -168,6 +206,7 @@ pub fn warnings(given: &Partial) -> Vec<String> {
 
 /// Validates the settings of all interfaces in use.
 pub fn settings(given: &Partial, datacenter: &str, domain: &str, listen: &Listen) -> Result<Settings, ConfigError> {
+    check_plain_grpc(given, listen)?;
     let of = |interface| InterfaceSettings { partial: given, interface };
     let open = |interface, is_open: bool| is_open.then(|| of(interface).interface()).transpose();
     let rpc = of("internal_rpc");

@@ -44,6 +44,7 @@ pub(crate) fn traces(given: &Partial) -> Result<Option<Traces>, ConfigError> {
 
     let Some(endpoint) = &given.otlp_endpoint else { return Ok(None) };
     let Collector { host, port, secured } = parse(endpoint).ok_or_else(|| {
+        let endpoint = lictor_net::outbound::without_passwords(endpoint);
         let problem = format!("invalid collector address {endpoint:?} (try http://127.0.0.1:{PORT})");
         ConfigError::setting("traces.otlp_endpoint", problem)
     })?;

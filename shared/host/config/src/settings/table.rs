@@ -51,10 +51,10 @@ settings! {
         /// lower case.
         datacenter: Option<SmolStr>, "datacenter" "-datacenter", TEXT, RESTART, of(|config| code(&config.datacenter));
         /// The version of Consul that the agent reports, and follows where [the two
-        /// contradict each other](differences.md#two-versions). Set `"1.21"` on all agents of a new cluster.
+        /// contradict each other](differences.md#two-versions). Give all agents the same.
         consul_version: Option<SmolStr>, "consul_version",
-            TEXT.format_as("`\"1.10\"` or `\"1.21\"`", "\"1.21\""), RESTART,
-            words("`\"1.10\"`");
+            TEXT.format_as("`\"1.10\"` or `\"1.21\"`", "\"1.10\""), RESTART,
+            words("`\"1.21\"`");
         /// The region of the node, and in xDS and `lictor.v1` that of its services that have none.
         region: Option<SmolStr>, "locality.region", TEXT, RESTART;
         /// The zone, likewise.
@@ -83,8 +83,7 @@ settings! {
         raft_trailing_logs: Option<u64>, "raft_trailing_logs", number(), RESTART, words("`4096`");
         /// A server does not start if it has not run for this long, so that a forgotten one does not return to its cluster.
         /// `0s`: no limit.
-        server_rejoin_age_max: Option<Duration>, "server_rejoin_age_max", TIME, RESTART,
-            words("`168h` with `consul_version = \"1.21\"`, otherwise no limit");
+        server_rejoin_age_max: Option<Duration>, "server_rejoin_age_max", TIME, RESTART, words("no limit");
         /// The ID of the cluster, from `lictor operator cluster-id`. If the servers lose their disks and form another one, they fail reads and
         /// are not ready [until a restore](../operations/backup.md#restore-into-a-new-cluster), instead of denying every service.
         expected_cluster_id: Option<SmolStr>, "expected_cluster_id", UUID, RESTART;
@@ -143,13 +142,21 @@ settings! {
         /// The addresses for encrypted DNS.
         dns_encrypted_addr: Option<SmolStr>, "addresses.dns_encrypted", IPS, RESTART, words("`client_addr`");
         /// The addresses for gRPC.
-        grpc_addr: Option<SmolStr>, "addresses.grpc", IPS, RESTART, words("`client_addr`");
+        grpc_addr: Option<SmolStr>, "addresses.grpc", IPS, RESTART,
+            words("`client_addr` with `ports.grpc` or `-dev`, otherwise loopback");
         /// The addresses for gRPC over TLS.
-        grpc_tls_addr: Option<SmolStr>, "addresses.grpc_tls", IPS, RESTART, words("`client_addr`");
+        grpc_tls_addr: Option<SmolStr>, "addresses.grpc_tls", IPS, RESTART,
+            words("`client_addr` if `ports.grpc_tls` is set, otherwise loopback");
         /// The address for LAN gossip, within the datacenter.
         serf_lan_addr: Option<SmolStr>, "serf_lan" "-serf-lan-bind", IP, RESTART, words("`bind_addr`");
         /// The address for WAN gossip between datacenters, on servers.
         serf_wan_addr: Option<SmolStr>, "serf_wan" "-serf-wan-bind", IP, RESTART, words("`bind_addr`");
+        /// The public networks from which [ports without a protection](../operations/protect.md#who-may-connect) accept connections.
+        allowed_cidrs: Vec<SmolStr>, "allowed_cidrs" "-allowed-cidr", NETWORKS, RESTART;
+        /// The only networks of the members of the LAN pool, also with a gossip key. The servers' port accepts them, too.
+        serf_lan_allowed_cidrs: Vec<SmolStr>, "serf_lan_allowed_cidrs" "-serf-lan-allowed-cidrs", NETWORKS, RESTART;
+        /// The same for the WAN pool, which also has the servers of this datacenter.
+        serf_wan_allowed_cidrs: Vec<SmolStr>, "serf_wan_allowed_cidrs" "-serf-wan-allowed-cidrs", NETWORKS, RESTART;
         /// The owner of the Unix sockets. This stanza has no effect without Unix sockets.
         unix_user: Option<SmolStr>, "unix_sockets.user", ID, RESTART;
         /// The group of the Unix sockets.
@@ -254,6 +261,23 @@ settings! {
             of(|config| code(config.gossip.failing_nodes_share));
     }
 
+    section AUTOPILOT {
+        /// Remove failed servers when others have replaced them.
+        cleanup_dead_servers: Option<bool>, "autopilot.cleanup_dead_servers", SWITCH, RESTART,
+            of(|config| code(config.autopilot.cleanup_dead_servers));
+        /// Remove no failed server if fewer servers would remain.
+        min_quorum: Option<u32>, "autopilot.min_quorum", number(), RESTART, of(|config| code(config.autopilot.min_quorum));
+        /// A server is unhealthy if its last contact with the leader is longer ago.
+        last_contact_threshold: Option<Duration>, "autopilot.last_contact_threshold", TIME, RESTART,
+            of(|config| time(config.autopilot.last_contact_threshold));
+        /// A server is unhealthy if its log is more entries behind.
+        max_trailing_logs: Option<u64>, "autopilot.max_trailing_logs", number(), RESTART,
+            of(|config| code(config.autopilot.max_trailing_logs));
+        /// Only stored and returned.
+        server_stabilization_time: Option<Duration>, "autopilot.server_stabilization_time", TIME, RESTART,
+            of(|config| time(config.autopilot.server_stabilization_time));
+    }
+
     section DNS {
         /// The domain that the agent answers for. The names in node certificates use it, too.
         domain: Option<SmolStr>, "domain" "-domain", TEXT, RESTART, of(|config| code(&config.dns.domain));
@@ -277,7 +301,11 @@ settings! {
         /// times. Recursors that failed recently are tried last.
         recursor_strategy: Option<SmolStr>, "dns_config.recursor_strategy",
             TEXT.format_as("`sequential`, `random` or `fastest`", "\"random\""), RELOAD, words("`sequential`");
-        /// Networks whose clients may use the recursors and the local names. This host always may.
+        /// `false`: the cluster's names get SERVFAIL while the agent has no leader, or lags by five seconds.
+        dns_allow_stale: Option<bool>, "dns_config.allow_stale", SWITCH, RELOAD, words("`true`");
+        /// They get it once the agent's copy is this old.
+        dns_max_stale: Option<Duration>, "dns_config.max_stale", TIME, RELOAD, words("only `discovery_max_stale` applies");
+        /// Networks whose clients may use the recursors and the local names. This host always may. DNS accepts public networks in this list.
         recursion_networks: Vec<SmolStr>, "dns_config.recursion_networks", NETWORKS, RELOAD,
             words("loopback, private and link-local networks");
         /// [Local zones](../guides/dns-forwarding.md#local-names): the zone file for each domain.
@@ -325,12 +353,16 @@ settings! {
 
     section HTTP {
         /// Networks that may send requests that change something. Clients of a Unix socket do not belong to any
-        /// network.
+        /// network. It also applies to logins by gRPC.
         http_write_from: Vec<SmolStr>, "http_config.allow_write_http_from" "-allow-write-http-from", NETWORKS, RESTART,
             words("all networks");
-        /// Requests are refused with status 403 if their path begins with one of these. So are watches of such keys by gRPC.
+        /// Requests are refused with status 403 if their path begins with one of these. So are [other routes to the same data](differences.md#blocked-endpoints).
         http_block_endpoints: Vec<String>, "http_config.block_endpoints",
             STRINGS.format_as("list of paths", "[\"/v1/x\"]"), RESTART;
+        /// Further names by which a browser may call HTTP without a token, such as that of a reverse proxy. IP addresses, `localhost`, the
+        /// node's name and the names in `domain` always work.
+        http_allowed_hosts: Vec<SmolStr>, "http_config.allowed_hosts",
+            TEXTS.format_as("list of names", "[\"registry.example\"]"), RESTART;
         /// Headers to add to every response. `Access-Control-Allow-Origin` also lets web pages of that origin write.
         http_response_headers: Meta, "http_config.response_headers http_api_response_headers", PAIRS, RESTART;
         /// The maximum total size of a request's headers, up to 61440. 0 or less: the default.
@@ -618,7 +650,7 @@ settings! {
     section SERVICE_PROXY {
         /// Whether the agent proxies HTTP. `false` also closes the forwarded ports.
         proxy_enabled: Option<bool>, "service_proxy.enabled", SWITCH, RELOAD, words("only the forwarded ports are open");
-        /// The address for HTTP. Every client that reaches it can call the services.
+        /// The address for HTTP. Every private address that reaches it can call the services.
         proxy_address: Option<SmolStr>, "service_proxy.address",
             TEXT.format_as("`IP:PORT`", "\"127.0.0.1:8581\""), RELOAD, words("`127.0.0.1:8580`");
         /// The service or prepared query for each TCP address. A port alone is on 127.0.0.1.
@@ -668,12 +700,14 @@ settings! {
     }
 
     section CHECKS {
-        /// Allow all checks to run commands, including those registered over HTTP. Every client that may register a
-        /// check can then run any command as the agent's user.
+        /// Allow all checks to run commands, including those registered over HTTP. Every program on this host that may register a
+        /// check can then run any command as the agent's user. Other hosts need a token, under ACLs that deny.
         enable_script_checks: Option<bool>, "enable_script_checks" "-enable-script-checks", SWITCH, RESTART, OFF;
         /// Allow checks from configuration files to run commands.
         enable_local_script_checks: Option<bool>, "enable_local_script_checks" "-enable-local-script-checks",
             SWITCH, RESTART, OFF;
+        /// Neither store nor log the output of this agent's checks.
+        discard_check_output: Option<bool> = false, "discard_check_output", SWITCH, RELOAD;
         /// The maximum delay before a check's new output is written to the registry if its status is the same. Status
         /// changes are written immediately.
         check_update_interval: Option<Duration> = minutes(5), "check_update_interval", TIME, RESTART;

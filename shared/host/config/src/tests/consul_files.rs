@@ -122,7 +122,7 @@ fn all_ignored_keys_are_listed() {
         ports { proxy_min_port = 1 } audit { enabled = false sink "x" { type = "file" name = "x" path = "/x" } }
         log_sublevels { a = "debug" } disable_kv_key_validation = true consul { raft { election_timeout = "1s" } }
         auto_encrypt { allow_tls = false } auto_config { authorization { enabled = false } }
-        service { name = "web" connect { sidecar_service {} } check { tcp = "a:1" interval = "1s" namespace = "a" } }"#,
+        service { name = "web" connect { sidecar_service {} } check { tcp = "a:1" interval = "1s" namespace = "default" } }"#,
     );
     for key in [
         "acl_enforce_version_8",

@@ -1,5 +1,6 @@
 mod consul_files;
 mod production;
+mod protections;
 
 use std::fs;
 
@@ -484,12 +485,10 @@ const EVERY_FLAG: &[(&str, &str)] = &[
     ("node", "n"),
     ("node-id", "6a4bb5e8-0b0c-4a44-9c3c-000000000001"),
     ("node-meta", "a:b"),
-    ("non-voting-server", ""),
     ("pid-file", "/p"),
     ("primary-gateway", "a"),
     ("protocol", "3"),
     ("raft-protocol", "3"),
-    ("read-replica", ""),
     ("recursor", "10.0.0.1"),
     ("rejoin", ""),
     ("retry-interval", "1s"),
@@ -498,9 +497,10 @@ const EVERY_FLAG: &[(&str, &str)] = &[
     ("retry-join-wan", "a"),
     ("retry-max", "1"),
     ("retry-max-wan", "1"),
-    ("segment", "s"),
+    ("serf-lan-allowed-cidrs", "127.0.0.0/8"),
     ("serf-lan-bind", "127.0.0.1"),
     ("serf-lan-port", "8301"),
+    ("serf-wan-allowed-cidrs", "127.0.0.0/8"),
     ("serf-wan-bind", "127.0.0.1"),
     ("serf-wan-port", "-1"),
     ("server", ""),
@@ -582,15 +582,6 @@ fn gossip_encryption_follows_the_settings() {
     let gossip = load(&["-dev", times]).unwrap().gossip;
     let hours = [gossip.reconnect_timeout, gossip.reconnect_timeout_wan, gossip.left_timeout];
     assert_eq!(hours.map(|time| time.as_secs() / 3600), [9, 10, 2]);
-}
-
-#[test]
-fn flags_that_protect_are_refused() {
-    for flag in ["-serf-lan-allowed-cidrs=10.0.0.0/8", "-serf-wan-allowed-cidrs=10.0.0.0/8"] {
-        let error = load(&["-dev", flag]).unwrap_err();
-        let (name, _) = flag.split_once('=').unwrap();
-        assert!(error.starts_with(name) && error.contains("not available in this version"), "{error}");
-    }
 }
 
 #[test]

@@ -44,9 +44,8 @@ fn a_servers_directory() {
     };
     assert_eq!(config.log, Log { level: "warn".into(), json: true, file: Some(file), syslog: None });
     assert_eq!(config.pid_file, Some("/run/registry.pid".into()));
-    for ignored in ["autopilot", "connect", "dns_config.allow_stale"] {
-        assert!(config.ignored.iter().any(|key| key == ignored), "{ignored}: {:?}", config.ignored);
-    }
+    assert_eq!(config.ignored, ["connect", "disable_update_check"]);
+    assert_eq!((config.autopilot.last_contact_threshold.as_millis(), config.dns.max_stale), (200, None));
 }
 
 #[test]

@@ -40,7 +40,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use crate::{
     Error,
-    access_limits::{QueryAction, write_truncated},
+    access_limits::{QueryAction, write_refusal, write_truncated},
     client::Client,
     freshness::CachedFreshness,
     handler::{QUESTION_BYTES, Reply, Step, Transport},
@@ -254,15 +254,17 @@ impl Worker {
         let Self { socket, responder, cache, recent, freshness, batch, tally, settings, .. } = self;
         let is_limited = setup.limiter.limits(socket.address);
         let rights = responder.rights();
-        let bypasses_cache =
-            rights.as_ref().map_or(true, |rights| freshness.bypasses_cache(&responder.reads, rights.as_deref(), now));
+        let bypasses_cache = rights
+            .as_ref()
+            .map_or(true, |rights| freshness.bypasses_cache(&responder.reads, settings, rights.as_deref(), now));
         let state = responder.reads.reader.load();
         cache.set_snapshot(&state, rights.unwrap_or_default());
         let usage = Some(&*responder.reads.usage).filter(|usage| usage.is_enabled());
 
         for exchange in batch.exchanges() {
-            let client = || Client::new(Transport::Udp, requester(exchange.peer));
-            if is_limited && let Some(requester) = requester(exchange.peer) {
+            let requester = exchange.peer.address().map(|address| address.ip());
+            let client = || Client::new(Transport::Udp, requester);
+            if is_limited && let Some(requester) = requester {
                 match setup.limiter.datagram(requester, now) {
                     QueryAction::Answer => {}
                     QueryAction::Truncate => {
@@ -273,7 +275,13 @@ impl Worker {
                 }
             }
 
-            let may_recurse = || setup.limiter.recurses_for(requester(exchange.peer));
+            if let Some(stranger) = requester.filter(|requester| !settings.sources.admits(*requester)) {
+                write_refusal(exchange.question, stranger, exchange.answer);
+                tally.count(Some(exchange.answer));
+                continue;
+            }
+
+            let may_recurse = || setup.limiter.recurses_for(requester);
             let lookup = if recent.answer(exchange.question, now.into(), may_recurse, exchange.answer) {
                 CacheResult::Hit
             } else if bypasses_cache {
@@ -302,10 +310,6 @@ impl Worker {
             }
         }
     }
-}
-
-fn requester(peer: &Peer) -> Option<IpAddr> {
-    peer.address().map(|address| address.ip())
 }
 
 fn spawn_reply(socket: Arc<Socket>, responder: &Arc<Responder>, pending: PendingReply, peer: Peer) {

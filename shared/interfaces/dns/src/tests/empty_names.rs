@@ -109,7 +109,7 @@ fn names_with_nothing_below_do_not_exist() {
         }
     }
     let got = lookup(&state, &settings, "4.10.10.in-addr.arpa.", RecordType::A);
-    assert_eq!(got.metadata.response_code, ResponseCode::ServFail);
+    assert_eq!(got.metadata.response_code, ResponseCode::NXDomain);
 }
 
 #[test]

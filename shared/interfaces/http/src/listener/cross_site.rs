@@ -1,7 +1,4 @@
 //! Refuses writes that a browser sends for a page of another origin, unless `http_config.response_headers` allow that origin.
-//!
-//! A page whose own name resolves to the agent's address (DNS rebinding)
-//! has the same origin, so only access control stops it.
 
 use http::{HeaderName, HeaderValue, header, request::Parts};
 use lictor_net::cross_site::is_cross_site;

@@ -18,6 +18,7 @@ pub mod connection_limits;
 pub mod cross_site;
 mod http2;
 pub mod path_redirect;
+mod rebinding;
 pub mod redaction;
 mod refusal;
 pub mod socket;
@@ -47,7 +48,7 @@ use lictor_base::{
     query::{Query, decode_path},
     tasks::{GRACE, Tasks},
 };
-use lictor_net::limits::Claimant;
+use lictor_net::{limits::Claimant, sources::Gate};
 use lictor_reads::{Freshness, Mode};
 use lictor_telemetry::metrics::{ExceededLimit, HTTP_CONNECTIONS, HTTP_DENIED, HTTP_SECONDS};
 use parking_lot::Mutex;
@@ -57,6 +58,7 @@ use uuid::Uuid;
 
 use self::{
     caller::{AuditedRequest, Caller},
+    refusal::Refusal,
     socket::{Listener, Stream},
     timeout_stream::{RequestPhase, ResponseBody, TimeoutStream, Timeouts},
 };
@@ -70,7 +72,7 @@ use super::{
 use crate::{
     cache::{response_cache::Target, shared_body::accepts_gzip, shared_reads::SharedRead},
     handlers::{agent::profile, page},
-    memory,
+    memory, tenants,
 };
 
 /// Maximum length of a request's head (request line and headers) in bytes. Longer ones are rejected without a response;
@@ -104,7 +106,7 @@ pub async fn serve(context: Arc<Context>, listener: impl Into<Listener>, tasks: 
             () = stopping.cancelled() => return Ok(()),
         };
         match accepted {
-            Ok((stream, peer)) => server.spawn_connection(stream, peer, &tasks),
+            Ok((stream, peer)) => server.spawn_connection(stream, peer, &listener.gate, &tasks),
             Err(error) => {
                 tracing::warn!(%error, "HTTP: cannot accept connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -146,10 +148,11 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a task that serves the connection, or refuses it if it exceeds a limit.
-    fn spawn_connection(self: &Arc<Self>, stream: Stream, peer: Option<IpAddr>, tasks: &Tasks) {
+    /// Starts a task that serves the connection, or refuses it for its address or for a limit.
+    fn spawn_connection(self: &Arc<Self>, stream: Stream, peer: Option<IpAddr>, gate: &Gate, tasks: &Tasks) {
         let limiter = &self.context.connection_limiter;
-        match limiter.connection_permit(peer) {
+        let admitted = peer.map_or(Ok(()), |peer| gate.check(peer)).map_err(Refusal::Address);
+        match admitted.and_then(|()| limiter.connection_permit(peer).map_err(Refusal::Limit)) {
             Ok(permit) => {
                 let server = self.clone();
                 let connection = async move {
@@ -158,11 +161,11 @@ impl Server {
                 };
                 tasks.spawn_short(connection.instrument(tracing::debug_span!("http", ?peer)));
             }
-            Err(exhausted) => {
+            Err(refusal) => {
                 // If too many rejections are in progress, close the connection without a response.
                 let Some(permit) = limiter.refusal(peer) else { return };
                 tasks.spawn_short(async move {
-                    refusal::refuse(stream, exhausted).await;
+                    refusal::refuse(stream, refusal).await;
                     drop(permit);
                 });
             }
@@ -247,7 +250,12 @@ impl Server {
         let is_gzip_accepted = accepts_gzip(&head.headers);
         let audited = self.context.audit.as_ref().map(|_| AuditedRequest::new(&head, peer, &self.context));
 
-        let answer = match self.check_limits(&head, peer) {
+        let mut admitted = self.check_head(&head, peer);
+        if admitted.is_ok() && !is_tls && rebinding::is_possible(&head.headers, &self.context.settings) {
+            admitted = Box::pin(rebinding::check(&self.context, &head, Claimant::client(peer))).await;
+        }
+
+        let answer = match admitted {
             Err(failure) => {
                 route::metrics::count_unknown(failure.status());
                 failure.into()
@@ -264,7 +272,7 @@ impl Server {
                     && let Some(answer) = self.cached_response(&known, *freshness, arrival.time)
                 {
                     answer
-                } else if let Some(read) = self.shared_read(&head, &body, peer) {
+                } else if let Some(read) = self.shared_read(&head, &body) {
                     // Releases the connection's buffer, which the next request can then use.
                     drop(head);
                     let answered = span.around(read.answer()).await;
@@ -302,8 +310,8 @@ impl Server {
         access::add_headers(&self.context.settings.access, headers);
     }
 
-    /// Checks the size of a request's head and the rate limits.
-    fn check_limits(&self, head: &Parts, peer: Option<IpAddr>) -> Result<(), Failure> {
+    /// Checks what also holds for a cached response: the size of the head, the rate limits, and the namespace.
+    fn check_head(&self, head: &Parts, peer: Option<IpAddr>) -> Result<(), Failure> {
         let target_bytes = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
         let headers_bytes: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let limit = self.context.settings.limits.headers_bytes;
@@ -312,7 +320,8 @@ impl Server {
             let is_target = target_bytes > TARGET_BYTES;
             return Err(if is_target { Failure::LongTarget(TARGET_BYTES) } else { Failure::LargeHead(limit) });
         }
-        self.context.connection_limiter.check_limits(peer, head)
+        self.context.connection_limiter.check_limits(peer, head)?;
+        tenants::check_headers(&head.headers)
     }
 
     /// Recognizes a read that the view has answered before, for the same permissions.
@@ -343,11 +352,13 @@ impl Server {
     }
 
     /// Joins an identical read of keys that is being forwarded to a server.
-    fn shared_read(&self, head: &Parts, body: &Incoming, peer: Option<IpAddr>) -> Option<SharedRead> {
-        let target = target_of_read(head, body).filter(|_| !may_have_token_parameter(head))?;
-        let read = self.context.shared_reads.join_key_read(target, || self.token_in_headers(head))?;
+    fn shared_read(&self, head: &Parts, body: &Incoming) -> Option<SharedRead> {
         // A watch of this agent may have started a read that is blocked for clients.
-        access::check(&self.context.settings.access, &head.method, head.uri.path(), peer).ok().and(Some(read))
+        if !self.context.settings.access.blocked.is_empty() {
+            return None;
+        }
+        let target = target_of_read(head, body).filter(|_| !may_have_token_parameter(head))?;
+        self.context.shared_reads.join_key_read(target, || self.token_in_headers(head))
     }
 
     /// The token in the headers, or else the node's default token.

@@ -1,11 +1,14 @@
-//! Tells a client that its connection exceeds a limit.
+//! Tells a client why its connection is refused.
 
-use std::{io, time::Duration};
+use std::{future::ready, io, time::Duration};
 
 use http::{Response, StatusCode, header};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use lictor_net::limits::{Exhausted, Paced};
+use lictor_net::{
+    limits::{Exhausted, Paced},
+    sources::Stranger,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     time::timeout,
@@ -16,44 +19,64 @@ use super::{http2, socket::Stream};
 
 /// How long an excess connection is kept open to send the rejection.
 const PLAIN_TIMEOUT: Duration = Duration::from_millis(100);
-/// How long an excess connection is kept open for the TLS handshake and the rejection.
-const TLS_TIMEOUT: Duration = Duration::from_secs(1);
+/// The same with a TLS handshake, and for a client that may be far away.
+const LONG_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most concurrent requests of such a connection.
 const STREAMS: u32 = 128;
 const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Sends the rejection and closes the connection.
-pub(super) async fn refuse(stream: Stream, full: Exhausted) {
-    let limit = if matches!(stream, Either::Right(_)) { TLS_TIMEOUT } else { PLAIN_TIMEOUT };
-    if !matches!(timeout(limit, send_rejection(stream, full)).await, Ok(Ok(()))) {
-        tracing::debug!(?full, "client may not have received the rejection");
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Refusal {
+    Limit(Exhausted),
+    Address(Stranger),
+}
+
+impl Refusal {
+    fn response(self) -> (StatusCode, String) {
+        match self {
+            Self::Limit(full) if full.is_of_client => (
+                StatusCode::TOO_MANY_REQUESTS,
+                "This address has too many connections (limits.http_max_conns_per_client).\n".into(),
+            ),
+            Self::Limit(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "This agent has reached its connection limit (LimitNOFILE); try again.\n".into(),
+            ),
+            Self::Address(stranger) => (StatusCode::FORBIDDEN, format!("Address refused: {stranger}\n")),
+        }
     }
 }
 
-async fn send_rejection(mut stream: Stream, full: Exhausted) -> io::Result<()> {
-    let (status, message) = match full.is_of_client {
-        true => (
-            StatusCode::TOO_MANY_REQUESTS,
-            "This address has too many connections (limits.http_max_conns_per_client).\n",
-        ),
-        false => {
-            (StatusCode::SERVICE_UNAVAILABLE, "This agent has reached its connection limit (LimitNOFILE); try again.\n")
-        }
-    };
+/// Sends the rejection and closes the connection.
+pub(super) async fn refuse(stream: Stream, refusal: Refusal) {
+    let is_quick = matches!((&stream, refusal), (Either::Left(_), Refusal::Limit(_)));
+    let limit = if is_quick { PLAIN_TIMEOUT } else { LONG_TIMEOUT };
+    if !matches!(timeout(limit, send_rejection(stream, refusal)).await, Ok(Ok(()))) {
+        tracing::debug!(?refusal, "client may not have received the rejection");
+    }
+}
+
+async fn send_rejection(mut stream: Stream, refusal: Refusal) -> io::Result<()> {
+    let (status, message) = refusal.response();
+    let may_retry = matches!(refusal, Refusal::Limit(_));
 
     if let Either::Right(secured) = &mut stream
         && secured.is_http2().await?
     {
-        let response = move |_| async move {
-            let response = Response::builder().status(status).header(header::CONTENT_TYPE, TEXT);
-            Ok::<_, !>(response.header(header::RETRY_AFTER, 1).body(message.to_owned()).unwrap_or_default())
+        let response = move |_| {
+            let mut response = Response::builder().status(status).header(header::CONTENT_TYPE, TEXT);
+            if may_retry {
+                response = response.header(header::RETRY_AFTER, 1);
+            }
+            ready(Ok::<_, !>(response.body(message.clone()).unwrap_or_default()))
         };
         let serving = http2::builder(STREAMS).serve_connection(TokioIo::new(Paced::new(stream)), service_fn(response));
         return serving.await.map_err(io::Error::other);
     }
 
     let length = message.len();
-    let head = format!("HTTP/1.1 {status}\r\nContent-Type: {TEXT}\r\nConnection: close\r\nRetry-After: 1\r\n");
+    let retry = if may_retry { "Retry-After: 1\r\n" } else { "" };
+    let head = format!("HTTP/1.1 {status}\r\nContent-Type: {TEXT}\r\nConnection: close\r\n{retry}");
     stream.write_all(format!("{head}Content-Length: {length}\r\n\r\n{message}").as_bytes()).await?;
     stream.shutdown().await?;
 

@@ -10,6 +10,7 @@ use std::{
 use lictor_config::http::Ownership;
 use lictor_net::{
     listeners::{Listeners, Owner},
+    sources::Gate,
     tls::{IncomingConnection, Port, Tls},
 };
 use lictor_sys::timed_files;
@@ -84,9 +85,15 @@ fn with_defaults(given: Ownership, path: &Path) -> io::Result<Ownership> {
     Ok(Ownership { user: given.user.or(new.user), group: given.group.or(new.group), mode: given.mode.or(new.mode) })
 }
 
-/// A listening socket.
+/// A listening socket, and who may connect to it.
 #[derive(Debug)]
-pub enum Listener {
+pub struct Listener {
+    socket: Socket,
+    pub(super) gate: Gate,
+}
+
+#[derive(Debug)]
+enum Socket {
     Tcp(TcpListener),
     Unix(UnixListener),
     /// TCP with TLS.
@@ -95,13 +102,13 @@ pub enum Listener {
 
 impl From<TcpListener> for Listener {
     fn from(listener: TcpListener) -> Self {
-        Self::Tcp(listener)
+        Self { socket: Socket::Tcp(listener), gate: Gate::default() }
     }
 }
 
 impl From<UnixListener> for Listener {
     fn from(socket: UnixListener) -> Self {
-        Self::Unix(socket)
+        Self { socket: Socket::Unix(socket), gate: Gate::default() }
     }
 }
 
@@ -109,18 +116,27 @@ impl From<UnixListener> for Listener {
 pub(crate) type Stream = Either<Either<TcpStream, UnixStream>, Box<IncomingConnection>>;
 
 impl Listener {
+    pub fn with_tls(listener: TcpListener, tls: Arc<Tls>) -> Self {
+        Self { socket: Socket::Tls(listener, tls), gate: Gate::default() }
+    }
+
+    #[must_use]
+    pub fn behind(self, gate: Gate) -> Self {
+        Self { gate, ..self }
+    }
+
     /// Accepts the next connection. Returns the client's address, which is `None` on a unix socket.
     pub(crate) async fn accept(&self) -> io::Result<(Stream, Option<IpAddr>)> {
-        match self {
-            Self::Tcp(listener) => {
+        match &self.socket {
+            Socket::Tcp(listener) => {
                 let (stream, peer) = accept_tcp(listener).await?;
                 Ok((Either::Left(Either::Left(stream)), Some(peer)))
             }
-            Self::Tls(listener, tls) => {
+            Socket::Tls(listener, tls) => {
                 let (stream, peer) = accept_tcp(listener).await?;
                 Ok((Either::Right(Box::new(IncomingConnection::new(stream, tls.clone(), Port::Https))), Some(peer)))
             }
-            Self::Unix(socket) => {
+            Socket::Unix(socket) => {
                 let (stream, _) = socket.accept().await?;
                 Ok((Either::Left(Either::Right(stream)), None))
             }

@@ -26,7 +26,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use lictor_base::tasks::{GRACE, Tasks};
 use lictor_mesh::proxy::Registration;
-use lictor_net::limits::Capacity;
+use lictor_net::{limits::Capacity, sources::Sources};
 use lictor_telemetry::metrics::ExceededLimit;
 use tokio::{runtime::Handle, sync::watch};
 use tokio_util::task::AbortOnDropHandle;
@@ -58,6 +58,8 @@ pub struct Engine {
     inbound: Capacity,
     /// Local callers, by upstream.
     outbound: Capacity,
+    /// Who may use the ports of upstreams, which lend the service's identity to every caller.
+    sources: Sources,
 }
 
 /// A running proxy. Dropping it closes its ports, and its connections after [`GRACE`].
@@ -67,7 +69,7 @@ pub struct RunningProxy {
 
 impl Engine {
     /// Each of the `max_connections` takes two descriptors. Requests to the agent will run on the current threads.
-    pub fn new(max_connections: usize) -> Arc<Self> {
+    pub fn new(max_connections: usize, sources: Sources) -> Arc<Self> {
         let eighths = |count: usize| {
             let connections = (max_connections * count).div_ceil(8);
             Capacity::new(ExceededLimit::ProxyConnections, connections, connections)
@@ -81,6 +83,7 @@ impl Engine {
             handshakes: eighths(2),
             inbound: eighths(4),
             outbound: eighths(3),
+            sources,
         })
     }
 

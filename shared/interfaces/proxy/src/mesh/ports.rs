@@ -11,7 +11,7 @@ use std::{
 use arc_swap::ArcSwap;
 use lictor_base::{backoff::Backoff, reason::system_reason};
 use lictor_local_mesh::plan::{Application, Listen, Plan, PublicPort, Refusal, Role, UpstreamPort};
-use lictor_net::limits::Claimant;
+use lictor_net::{limits::Claimant, sources::Protection};
 use lictor_sys::sockets::listen_tcp;
 use tokio::{
     net::{TcpListener, TcpStream},
@@ -178,6 +178,11 @@ async fn bind(service: &Service, address: SocketAddr) -> TcpListener {
 /// Starts the task of a connection, or resets it if there is no room.
 fn dispatch(service: &Arc<Service>, handler: &Handler, stream: TcpStream, from: SocketAddr) {
     let engine = &service.engine;
+    if matches!(handler, Handler::Upstream { .. }) && engine.sources.check(from.ip(), Protection::Unavailable).is_err()
+    {
+        return;
+    }
+
     let lease = match handler {
         Handler::Public(_) => engine.handshakes.take(Claimant::client(from.ip()), 1),
         Handler::Upstream { followed, .. } => {

@@ -173,7 +173,7 @@ fn ignored(page: &mut String) {
 fn refused(page: &mut String) {
     *page += "## Refused\n\n";
     let intro = "These settings request a protection that Lictor does not provide, so an agent does not start with \
-                 them. The values `false`, `\"\"` and `{}` request no protection and are accepted.";
+                 them. The values `false`, `\"\"`, `\"default\"` and `{}` request no protection and are accepted.";
     paragraph(page, "", intro);
     *page += "| setting | reason |\n|---|---|\n";
     for (key, reason) in keys::REFUSED {

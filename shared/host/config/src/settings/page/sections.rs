@@ -59,6 +59,11 @@ pub const SECTIONS: &[Section] = &[
         intro: "Gossip maintains the list of members in a pool and detects failures.",
         rows: GOSSIP,
     },
+    Section {
+        title: "Autopilot",
+        intro: "The cluster's configuration, until `lictor operator autopilot set-config` changes it. The leader's settings apply.",
+        rows: AUTOPILOT,
+    },
     Section { title: "DNS", intro: "", rows: DNS },
     Section { title: "HTTP", intro: "", rows: HTTP },
     Section { title: "The web UI", intro: "[The web UI](../guides/web-ui.md) describes its content.", rows: PAGE },
@@ -171,6 +176,9 @@ const TLS: &[Row] = rows! {
     "tls.*.tls_min_version tls_min_version" "", format("`TLSv1_2` or `TLSv1_3`", "\"TLSv1_3\""), words("`TLSv1_2`"),
         RELOAD;
     "The minimum TLS version. Older versions are accepted here, but mean 1.2."
+    "tls.*.tls_cipher_suites tls_cipher_suites" "",
+        format("names, separated by commas", "\"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384\""), words("all"), RELOAD;
+    "The only cipher suites for TLS 1.2. Lictor has those with ECDHE, and with AES-GCM or ChaCha20."
     "tls.*.verify_incoming verify_incoming" "", FLAG, OFF, RELOAD;
     "Require clients to have a certificate issued by the CA."
     "verify_incoming_rpc" "", FLAG, words("`verify_incoming`"), RELOAD;
@@ -296,7 +304,7 @@ const CHECK: &[Row] = rows! {
     "How long a reported status is valid. After that, the check is critical. Not allowed together with `interval`."
     "http" "", TEXT, NOTHING, RELOAD;
     "A URL to request. Status 2xx is passing, 429 is warning, any other is critical. Up to ten redirects are followed. \
-     A user name and password in the URL are sent with Basic authentication, and the password is not shown."
+     A user name and password in the URL are sent with Basic authentication. Outputs and logs show neither the password nor the values of the query."
     "method" "", TEXT, words("`GET`"), RELOAD;
     "The method of the HTTP request."
     "header" "", HEADERS, NOTHING, RELOAD;
@@ -424,18 +432,15 @@ pub const IGNORED_FLAGS: &[&str] = &[
     "-default-query-time",
     "-disable-host-node-id",
     "-max-query-time",
-    "-non-voting-server",
     "-primary-gateway",
     "-protocol",
     "-raft-protocol",
-    "-read-replica",
     "-rejoin",
-    "-segment",
     "-ui-dir",
 ];
 
 /// Consul's flags that are refused, like the keys with the same names.
-pub const REFUSED_FLAGS: &[&str] = &["-serf-lan-allowed-cidrs", "-serf-wan-allowed-cidrs"];
+pub const REFUSED_FLAGS: &[&str] = &["-non-voting-server", "-read-replica", "-segment"];
 
 /// Keys of a service or check that have no effect.
 pub const IGNORED_IN_DEFINITIONS: &[&str] = &["namespace", "ns", "partition"];

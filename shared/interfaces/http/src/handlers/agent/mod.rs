@@ -10,6 +10,7 @@ pub mod diagnostics;
 pub mod health;
 pub mod maintenance;
 pub mod profile;
+pub mod scripts;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -238,6 +239,7 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
 
     let checks: Vec<_> =
         definition.with_sidecar().flat_map(|service| &service.checks).map(|check| &check.definition).collect();
+    scripts::authorize(context, request, &checks)?;
     context.require_level_for(&checks).await?;
 
     let replace = switch(&request.query, "replace-existing-checks")?;
@@ -271,6 +273,7 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
     let agent = agent_for(context, request);
     // A missing permission comes before the other errors.
     agent.authorize(LocalChange::RegisterCheck(&registration))?;
+    scripts::authorize(context, request, &[&registration.definition])?;
     context.require_level_for(&[&registration.definition]).await?;
     agent.register_check(registration, &request.token).await?;
     Ok(Answer::empty())
@@ -324,6 +327,7 @@ fn decode_report(request: &Request) -> Result<Report, Failure> {
 /// For this agent's checks, an unknown ID and a missing permission come before an invalid `report`.
 async fn report(context: &Context, request: &Request, report: Result<Report, Failure>) -> Result<Answer, Failure> {
     let id = request.required_parameter("Missing check ID")?;
+    let report = report.map(|(status, output)| (status, context.agent.kept_output(status, &output).into()));
     if cluster::report(context, request, id, &report).await? {
         return Ok(Answer::empty());
     }

@@ -49,7 +49,11 @@ async fn cross_site_writes_need_an_allowed_origin() {
     for (allowed, headers, status) in rows {
         let header = (http::header::ACCESS_CONTROL_ALLOW_ORIGIN, allowed.parse().unwrap());
         let configured = Vec::from_iter((!allowed.is_empty()).then_some(header));
-        let server = TestServer::with(|settings| settings.http.access.response_headers = configured).await;
+        let server = TestServer::with(|settings| {
+            settings.http.access.response_headers = configured;
+            settings.http.access.hosts = vec!["test".into()];
+        })
+        .await;
         let written = server.send_with(Method::PUT, "/v1/kv/a", "1", headers).await;
         let read = server.send_with(Method::GET, "/v1/kv/a", "", headers).await;
         let expected = (status, if status == 200 { 200 } else { 404 });

@@ -29,7 +29,7 @@ impl Host {
     fn start(agent: Arc<FakeAgent>, registration: impl FnOnce(u16) -> Value) -> Self {
         let port = ReservedPort::free();
         agent.set(REGISTRATION, registration(port.address.port()));
-        let engine = Engine::new(256);
+        let engine = Engine::new(256, lictor_net::sources::Sources::default());
         let proxy = Some(engine.start(agent.clone(), Source::Registered("proxy".into())));
         Self { agent, engine, port, proxy }
     }

@@ -1,0 +1,53 @@
+//! No program runs for an unknown caller: a script from another host needs a token, under ACLs that deny.
+
+use std::net::IpAddr;
+
+use lictor_acl::{AuthenticatedCaller, Credential};
+use lictor_registry::model::CheckDefinition;
+use lictor_sys::interfaces::has_address;
+
+use crate::{
+    Context, Failure,
+    route::{Origin, Request},
+};
+
+const SCRIPT: Failure = Failure::Forbidden(
+    "Script refused: a check from another host may run a program only with a token of its own, under ACLs with default_policy = \
+     \"deny\". Register it on the agent's host, or in a configuration file",
+);
+const WRITING_CHECK: Failure = Failure::Forbidden(
+    "Check refused: with enable_script_checks, a check from another host may send PUT only with a token of its own, under ACLs with \
+     default_policy = \"deny\". Use another method, or enable_local_script_checks",
+);
+
+pub(super) fn authorize(context: &Context, request: &Request, checks: &[&CheckDefinition]) -> Result<(), Failure> {
+    // The agent refuses the scripts itself, with Consul's message.
+    if !context.agent.runs_scripts_of_clients() {
+        return Ok(());
+    }
+
+    let refusal = if checks.iter().any(|check| !check.script_args.is_empty()) {
+        SCRIPT
+    } else if checks.iter().any(|check| !check.http.is_empty() && check.method.eq_ignore_ascii_case("PUT")) {
+        // Such a check could register a script, from this host.
+        WRITING_CHECK
+    } else {
+        return Ok(());
+    };
+
+    let is_known =
+        !context.authority.settings().allows_by_default && has_own_token(context, &request.token, &request.caller);
+    if is_known || is_from_this_host(request) { Ok(()) } else { Err(refusal) }
+}
+
+/// Whether access control has recognized a token that the caller itself has sent.
+pub(crate) fn has_own_token(context: &Context, token: &Credential, caller: &AuthenticatedCaller) -> bool {
+    caller.accessor.is_some() && !caller.is_anonymous() && *token != context.authority.own().default
+}
+
+/// The client of a reverse proxy on this host counts by its own address, if the proxy names it.
+fn is_from_this_host(request: &Request) -> bool {
+    let is_own = |address: IpAddr| address.is_loopback() || has_address(address);
+    let mut addresses = request.peer.into_iter().chain(request.client);
+    matches!(request.origin, Origin::Client) && addresses.all(|address| is_own(address.to_canonical()))
+}
