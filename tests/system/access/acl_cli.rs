@@ -130,7 +130,7 @@ fn from_the_first_token_to_the_last() {
     let printed = app.wait_until_refused(&["kv", "get", "app/a"]);
     assert!(printed.contains("lacks the permission"), "{printed}");
     let printed = operator.refused(&["acl", "policy", "read", "-name=app"]);
-    assert!(printed.contains("is valid, so the requested object does not exist"), "{printed}");
+    assert!(printed.contains("404 (Requested policy does not exist"), "{printed}");
 }
 
 fn tokens_come_from_files(agent: &Agent, secret: &str) {
