@@ -274,12 +274,14 @@ fn servers_without_tokens_form_a_cluster_that_closes_at_its_bootstrap() {
     write_key(first, VALUE);
     assert_refused(&joining("stranger", first, &settings), first);
 
-    // A member that misses new secrets has nothing else to show, also after all others have restarted.
+    // A member that misses new secrets and a restore has nothing else to show, also after all others have restarted.
     wait_for_guarded(&third, VALUE);
     third.kill();
     for _ in 0..2 {
         wait::until("a new secret", WITHIN, || first.http().require("POST", "/v1/operator/rotate-secret", b""));
     }
+    let snapshot = first.http().require("GET", "/v1/snapshot", b"").unwrap().body;
+    first.http().require("PUT", "/v1/snapshot", &snapshot).unwrap();
     write_key(first, "changed");
     for server in [&mut *first, second] {
         assert!(server.terminate().success());
@@ -287,6 +289,24 @@ fn servers_without_tokens_form_a_cluster_that_closes_at_its_bootstrap() {
     }
     third.start();
     wait_for_guarded(&third, "changed");
+}
+
+#[test]
+fn servers_of_a_secondary_datacenter_share_their_replication_token() {
+    let primary = cluster(1, &with_root());
+    let wan = primary.servers[0].address(primary.servers[0].ports.serf_wan);
+    let secondary = format!(r#"datacenter = "dc2" primary_datacenter = "dc1" retry_join_wan = ["{wan}"]"#);
+    let settings = format!("{secondary} {}", denying(&format!(r#"replication = "{ROOT}""#)));
+    let mut first = configured(Agent::server("first", 2), &settings);
+    let mut second = configured(Agent::server("second", 2), &settings).joining([&first.ports]);
+    first.start();
+    second.start();
+    write_key(&first, VALUE);
+
+    wait_for_guarded(&joining("third", &first, &settings), VALUE);
+    let stranger = joining("stranger", &first, &secondary);
+    stranger.wait_for_log(REFUSED, WITHIN);
+    assert!(!contains(&stranger.data_directory(), VALUE));
 }
 
 #[test]
