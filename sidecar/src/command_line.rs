@@ -5,7 +5,8 @@ use std::{env, ffi::OsString, sync::OnceLock};
 use lictor_net::outbound::without_passwords;
 
 /// The flags of all commands whose value is a secret. Any setting can be in `-hcl`, so all of it counts.
-const SECRET_FLAGS: [&str; 10] = [
+const SECRET_FLAGS: [&str; 11] = [
+    "config",
     "encrypt",
     "from-token",
     "hcl",

@@ -43,7 +43,9 @@ struct OpenPort {
 /// Fails if the agent advertises an address that one of its own ports refuses.
 pub fn check(config: &Config) -> Result<(), ExposureError> {
     for (pool, advertised) in pools(config) {
-        admission(config, pool, true).check(advertised).map_err(ExposureError::Unlisted)?;
+        if let listed @ Admission::Listed { .. } = admission(config, pool, false) {
+            listed.check(advertised).map_err(ExposureError::Unlisted)?;
+        }
     }
     match open_ports(config).into_iter().find(|port| !port.sources.admits(port.advertised)) {
         Some(port) => {

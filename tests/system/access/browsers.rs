@@ -62,4 +62,5 @@ fn with_access_control_any_name_works_unless_a_caller_without_a_token_gets_somet
     let lent: serde_json::Value = serde_json::from_str(&lent).unwrap();
     agent.http().put("/v1/agent/token/default", &json!({"Token": lent["SecretID"]})).unwrap();
     assert_eq!(refusals(NODES), [true, true, true, false]);
+    assert_eq!(refusals("GET /ui/"), [false; 4]);
 }

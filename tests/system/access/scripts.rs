@@ -1,9 +1,12 @@
 //! Who may register a check that runs a program.
 
+use std::time::Duration;
+
 use lictor_tests::{
     agent::Agent,
     http,
     namespaces::{Network, enter_test},
+    wait,
 };
 use serde_json::{Value, json};
 
@@ -81,4 +84,26 @@ fn a_program_on_the_host_needs_no_token_unless_it_is_a_reverse_proxy() {
     let agent = Agent::dev("open").argument("-enable-script-checks").started();
     assert_eq!(takes(&agent.http(), &[("X-Forwarded-For", "203.0.113.9")], &script()), [false; 3]);
     assert_eq!(takes(&agent.http(), &[], &script()), [true; 3]);
+}
+
+#[test]
+fn no_address_is_local_at_an_agent_that_relays_for_other_hosts() {
+    if !enter_test() {
+        return;
+    }
+    for (settings, is_taken) in [
+        ("service_proxy { enabled = true }", true),
+        (r#"service_proxy { forward { "0.0.0.0:5432" = "db" } }"#, false),
+        (r#"agentless { checks = true networks = ["127.0.0.0/8"] }"#, false),
+        ("mesh { enabled = true }", false),
+    ] {
+        let agent =
+            Agent::dev("relay").argument("-enable-script-checks").argument(format!("-hcl={settings}")).started();
+        if settings.starts_with("mesh") {
+            wait::until("the mesh is on", Duration::from_secs(40), || {
+                agent.http().json("/v1/agent/connect/ca/leaf/web")
+            });
+        }
+        assert_eq!(takes(&agent.http(), &[], &script()), [is_taken; 3], "{settings}");
+    }
 }

@@ -240,6 +240,8 @@ struct Inner {
     tasks: OnceLock<Tasks>,
     /// The setting `docker.socket`.
     docker_socket: Mutex<Option<PathBuf>>,
+    /// See [`Agent::has_relayed`].
+    has_relayed: AtomicBool,
     script_checks: ScriptChecks,
     /// Limits the concurrent runs of checks that send a request.
     request_permits: Semaphore,
@@ -306,6 +308,7 @@ impl Agent {
                 started: Instant::now(),
                 tasks: OnceLock::new(),
                 docker_socket: Mutex::default(),
+                has_relayed: AtomicBool::new(false),
                 script_checks: settings.script_checks,
                 request_permits: Semaphore::new(CONCURRENT_REQUESTS_MAX),
                 process_permits: Semaphore::new(CONCURRENT_PROCESSES_MAX),
@@ -388,6 +391,16 @@ impl Agent {
     /// The output of a check as `discard_check_output` leaves it.
     pub fn kept_output<'a>(&self, status: Status, output: &'a str) -> &'a str {
         self.inner.local().kept_output(status, output)
+    }
+
+    /// Notes whether this process sends requests for other hosts from now on.
+    pub fn note_relaying(&self, relays: bool) {
+        self.inner.has_relayed.fetch_or(relays, Ordering::SeqCst);
+    }
+
+    /// Whether it has ever done so. Such connections outlast the reload that has closed their port.
+    pub fn has_relayed(&self) -> bool {
+        self.inner.has_relayed.load(Ordering::SeqCst)
     }
 
     /// Whether checks that are registered over HTTP may run programs.

@@ -35,11 +35,11 @@ pub fn changed_defaults(given: &Partial, config: &Config) -> Vec<&'static str> {
             "ports.grpc: gRPC listens only on loopback (for other hosts, set ports.grpc or ports.grpc_tls)",
         ),
         (
-            config.script_checks == ScriptChecks::Everywhere && has_remote_http,
-            "enable_script_checks: a script from another host needs a token, under ACLs that deny (register it on this host)",
+            config.script_checks == ScriptChecks::Everywhere && (has_remote_http || config.relays_for_other_hosts()),
+            "enable_script_checks: a script that may come from another host needs a token, under ACLs that deny (or define it in a file)",
         ),
         (
-            config.page.is_on && config.http_access.hosts.is_empty() && !listen.http.is_empty() && !denies,
+            config.page.is_on && config.http_access.hosts.is_empty() && !listen.http.is_empty() && !acl.enabled,
             "http_config.allowed_hosts: a browser without a token needs an IP address, localhost or the node's name (list other names)",
         ),
         (

@@ -373,6 +373,11 @@ impl Config {
         }
     }
 
+    /// Whether other hosts can make this agent send requests of their choice, by its service proxy or by agentless checks.
+    pub fn relays_for_other_hosts(&self) -> bool {
+        self.values.agentless_checks || self.service_proxy.ports.keys().any(|address| !address.ip().is_loopback())
+    }
+
     /// Whether this node is a server.
     pub fn is_server(&self) -> bool {
         matches!(self.role, RoleConfig::Server { .. })

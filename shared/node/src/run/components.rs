@@ -130,6 +130,7 @@ impl Components<'_> {
     /// Starts the agent with the services and checks of the files, of the registration journal and of containers.
     pub fn start_agent(&self, agent: &Agent, data_dir_was_used: bool, tasks: &Tasks) -> Result<Containers, RoleError> {
         let config = self.config;
+        agent.note_relaying(config.relays_for_other_hosts());
         agent.set_discards_output(config.values.discard_check_output);
         agent.load_files(&config.services, &config.checks)?;
         if let Some(directory) = config.data_dir.clone() {

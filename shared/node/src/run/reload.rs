@@ -75,6 +75,7 @@ impl Running {
         self.authority.set_own(tokens);
         self.watches.set(&new.watches);
         self.agent.set_docker_socket(new.docker.socket.clone());
+        self.agent.note_relaying(new.relays_for_other_hosts());
         self.agent.set_discards_output(new.values.discard_check_output);
         self.containers.set(new.docker.clone());
         self.agentless.reload(&agentless_settings(&new));

@@ -21,9 +21,13 @@ pub(super) fn is_possible(headers: &HeaderMap, settings: &Settings) -> bool {
     !is_address(host.as_bytes()) && is_browser(headers) && !host.to_str().is_ok_and(|host| is_own_name(host, settings))
 }
 
-/// Such a page has no token. It may still read if that gives it nothing, so that the web UI can ask its user for one.
+/// Such a page has no token. It may still get the web UI's files, and read if that gives it nothing, so that the user can enter one.
 pub(super) async fn check(context: &Context, head: &Parts, claimant: Claimant) -> Result<(), Failure> {
     let authority = &context.authority;
+    if authority.is_enabled() && head.method.is_safe() && head.uri.path().starts_with(&context.settings.page.path) {
+        return Ok(());
+    }
+
     let query = Query::parse(head.uri.query().unwrap_or_default());
     let token = Caller::new(&head.headers, &query, None, authority).token;
     if authority.identify_for(&token, claimant).await.is_ok_and(|caller| has_own_token(context, &token, &caller)) {

@@ -15,6 +15,11 @@ const SCRIPT: Failure = Failure::Forbidden(
     "Script refused: a check from another host may run a program only with a token of its own, under ACLs with default_policy = \
      \"deny\". Register it on the agent's host, or in a configuration file",
 );
+const RELAYED: Failure = Failure::Forbidden(
+    "Script refused: other hosts can send requests from this one, by the service proxy, the mesh or agentless checks. So a check \
+     may run a program only with a token of its own, under ACLs with default_policy = \"deny\". Register it at a unix socket, or \
+     in a configuration file",
+);
 const WRITING_CHECK: Failure = Failure::Forbidden(
     "Check refused: with enable_script_checks, a check from another host may send PUT only with a token of its own, under ACLs with \
      default_policy = \"deny\". Use another method, or enable_local_script_checks",
@@ -26,18 +31,21 @@ pub(super) fn authorize(context: &Context, request: &Request, checks: &[&CheckDe
         return Ok(());
     }
 
-    let refusal = if checks.iter().any(|check| !check.script_args.is_empty()) {
-        SCRIPT
-    } else if checks.iter().any(|check| !check.http.is_empty() && check.method.eq_ignore_ascii_case("PUT")) {
-        // Such a check could register a script, from this host.
-        WRITING_CHECK
-    } else {
-        return Ok(());
-    };
-
+    let has_script = checks.iter().any(|check| !check.script_args.is_empty());
+    // Such a check could register a script, from this host.
+    let sends_put = checks.iter().any(|check| !check.http.is_empty() && check.method.eq_ignore_ascii_case("PUT"));
     let is_known =
-        !context.authority.settings().allows_by_default && has_own_token(context, &request.token, &request.caller);
-    if is_known || is_from_this_host(request) { Ok(()) } else { Err(refusal) }
+        || !context.authority.settings().allows_by_default && has_own_token(context, &request.token, &request.caller);
+    if !(has_script || sends_put) || is_known() {
+        return Ok(());
+    }
+
+    if !is_from_this_host(request) {
+        return Err(if has_script { SCRIPT } else { WRITING_CHECK });
+    }
+    // Where a proxy of the mesh forwards to is up to the catalog.
+    let may_be_relayed = context.agent.has_relayed() || context.reader.load().mesh_ca().is_some();
+    if has_script && request.peer.is_some() && may_be_relayed { Err(RELAYED) } else { Ok(()) }
 }
 
 /// Whether access control has recognized a token that the caller itself has sent.
