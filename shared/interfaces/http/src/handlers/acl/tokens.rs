@@ -292,6 +292,8 @@ pub(crate) async fn delete_token(context: &Context, request: &Request) -> Result
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
-    // Consul 1.21 answers 404 for a missing token. Vault takes that for a failure, and can then never revoke its lease.
+    // This sends the deletion of a global token to the primary datacenter. A missing token is no error: Consul 1.21 answers 404,
+    // which Vault takes for a failure, and can then never revoke its lease.
+    load_token(context, accessor).await?;
     write(context, request, AccessCommand::Remove(vec![AccessRow::TokenGone(accessor)]), done).await
 }
