@@ -81,7 +81,7 @@ impl Trust {
         let shared: Vec<Key> =
             keys.into_iter().filter(|key| transcript.shows(Side::Server, &proof, &key.text)).collect();
         let standing = standing(matches!(socket, Either::Right(_)), &shared);
-        let accepts = self.accepts(standing);
+        let accepts = self.accepts(&peer, standing);
         wire::send(socket, &[], &accepts).await?;
         if !accepts {
             return Err(self.refuse(&peer.name, address, refusal));
@@ -108,7 +108,7 @@ impl Trust {
 
         // Only for keys that the client has, so that no stranger can test guesses at home.
         let own_proof = transcript.prove(Side::Server, shared.iter().map(|key| key.text.as_str()));
-        let accepts = self.accepts(standing);
+        let accepts = self.accepts(&peer, standing);
         wire::send(connection, &[], &accepts.then_some(own_proof)).await?;
         if !accepts || !wire::receive::<bool>(connection).await?.0 {
             let address = info.remote.map_or_default(|remote| remote.ip().to_string());
@@ -132,8 +132,10 @@ impl Trust {
         }
     }
 
-    fn accepts(&self, standing: Standing) -> bool {
-        standing > Standing::Unproven || !self.requires_proof()
+    fn accepts(&self, peer: &Hello, standing: Standing) -> bool {
+        // The previous release has kept no former secret for a member that has missed a new one.
+        let may_lack_secret = || !self.is_upgraded() && self.members().contains(peer.raft_id);
+        standing > Standing::Unproven || !self.requires_proof() || may_lack_secret()
     }
 
     /// Notes the settings of an accepted peer, and whether it has the current secret.

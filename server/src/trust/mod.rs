@@ -16,6 +16,7 @@
 //! they become laxer when the last strict server restarts.
 //!
 //! Release 0.5.0 has no handshake. Its members are accepted until the cluster's level rises, but no new server of that release is.
+//! A new server follows a leader of that release only with a certificate, the gossip key or `upgrade.hold`.
 //!
 //! Without TLS, a host that can read or change the traffic between servers is not kept out.
 
@@ -75,6 +76,8 @@ pub struct Trust {
     /// The configured settings. `authority` has those in effect.
     acl: Acl,
     enforces_gossip_key: bool,
+    /// `upgrade.hold`, by which the operator says that servers of the previous release are expected.
+    holds_upgrade: bool,
     /// The file of the memory. `None` without a data directory.
     file: Option<PathBuf>,
     pool: Pool,
@@ -114,6 +117,7 @@ impl Trust {
             address,
             acl: config.acl.clone(),
             enforces_gossip_key: config.gossip.verify_incoming && pool.own_keyring().is_encrypted(),
+            holds_upgrade: config.values.upgrade_hold,
             file: config.data_dir.as_deref().map(Memory::file),
             pool,
             tls,
@@ -168,7 +172,7 @@ impl Trust {
                     return Ok(provisional);
                 }
                 // Below that level, a member may have returned to its former release a moment ago.
-                if self.is_upgraded() {
+                if self.is_upgraded() || self.members().is_empty() {
                     let address = connection.remote.map_or_default(|remote| remote.ip().to_string());
                     self.refuse(&address, &address, Refusal::NoHandshake);
                 }
@@ -209,6 +213,12 @@ impl Trust {
             return true;
         }
         if self.is_upgraded() {
+            return false;
+        }
+
+        // Without a gossip key, any host can show an earlier release to a new server, and would get the tokens of its files.
+        let is_new = self.members().is_empty();
+        if is_new && !self.own_tokens().is_empty() && !self.enforces_gossip_key && !self.holds_upgrade {
             return false;
         }
 

@@ -27,7 +27,8 @@ pub enum Refusal {
     )]
     NoProof,
     #[error(
-        "access control denies by default, and the peer offers no proof; if it is a server of an earlier release, upgrade it"
+        "access control denies by default, and the peer offers no proof; if it is a server of an earlier release, upgrade it, \
+         or let a new server follow it with upgrade.hold"
     )]
     NoHandshake,
     #[error("a server was called at another address than it advertises; check advertise_addr and ports.server")]

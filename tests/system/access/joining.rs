@@ -363,3 +363,40 @@ fn a_cluster_without_tls_and_gossip_key_is_upgraded_and_rolled_back() {
     leader.wait_for_log("if it is a server of an earlier release, upgrade it", WITHIN);
     assert!(!contains(&stranger.data_directory(), VALUE));
 }
+
+#[test]
+fn a_new_server_follows_a_leader_of_the_previous_release_only_with_a_hold() {
+    let Some(former) = former::find() else { return };
+    let leader = Agent::server("leader", 1).of_program(&former).started();
+    write_key(&leader, VALUE);
+
+    let mut server = joining("new", &leader, &with_root());
+    server.wait_for_log("let a new server follow it with upgrade.hold", WITHIN);
+    assert!(!contains(&server.data_directory(), VALUE));
+
+    restart(&mut server, &format!("{} upgrade {{ hold = true }}", with_root()));
+    wait_for_voters(&leader, 2);
+}
+
+#[test]
+fn a_member_that_has_missed_a_secret_of_the_previous_release_returns_upgraded() {
+    let Some(former) = former::find() else { return };
+    let mut cluster = Cluster::start_with(3, 0, |agent| configured(agent, &with_root()).of_program(&former));
+    write_key(&cluster.servers[0], VALUE);
+    wait_for_guarded(&cluster.servers[2], VALUE);
+    cluster.servers[2].kill();
+    let client = cluster.servers[0].http();
+    wait::until("a new secret", WITHIN, || client.require("POST", "/v1/operator/rotate-secret", b""));
+    write_key(&cluster.servers[0], "changed");
+
+    // No file has a token from now on.
+    for server in &mut cluster.servers {
+        if server.is_running() {
+            server.kill();
+        }
+        server.upgrade();
+        server.write_file("test.hcl", &denying(""));
+    }
+    cluster.servers.iter_mut().for_each(Agent::start);
+    wait_for_guarded(&cluster.servers[2], "changed");
+}

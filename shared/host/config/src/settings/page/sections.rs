@@ -61,7 +61,8 @@ pub const SECTIONS: &[Section] = &[
     },
     Section {
         title: "Autopilot",
-        intro: "The cluster's configuration, until `lictor operator autopilot set-config` changes it. The leader's settings apply.",
+        intro: "The cluster's first configuration, as in Consul: the leader stores it unless the cluster has other values than the \
+                defaults. Later changes need `lictor operator autopilot set-config`.",
         rows: AUTOPILOT,
     },
     Section { title: "DNS", intro: "", rows: DNS },
