@@ -34,7 +34,7 @@ fn logs_have_the_peer_and_no_secret() {
         ("DELETE", format!("/v1/kv/a?recurse&cas=1&token={FOREIGN}"), 400),
         ("PUT", format!("/v1/kv/a?cas=1?token={FOREIGN}"), 500),
         ("GET", format!("/v1/acl/info/{FOREIGN}"), 404),
-        ("GET", format!("/v1/acl/destroy/{FOREIGN}"), 404),
+        ("GET", format!("/v1/acl/destroy/{FOREIGN}"), 405),
         ("PUT", format!("//v1/acl/clone/{FOREIGN}"), 301),
         ("GET", format!("/v1/acl/token/{MANAGEMENT}"), 403),
     ] {

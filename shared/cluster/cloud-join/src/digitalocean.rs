@@ -131,6 +131,6 @@ mod tests {
         let refused = json!({"id": "unauthorized", "message": "Unable to authenticate you: 5ecre7-token"});
         let mock = Mock::in_order(vec![(401, Vec::new(), refused.to_string())]).await;
         let error = mock.addresses(ENTRY, &[]).await.unwrap_err().to_string();
-        assert!(error.ends_with("page=1\": 401: Unable to authenticate you: ***"), "{error}");
+        assert!(error.ends_with("page=***\": 401: Unable to authenticate you: ***"), "{error}");
     }
 }

@@ -1,9 +1,13 @@
 //! What these settings did otherwise in the previous release, for `lictor validate` before an upgrade. Each has a step in the changelog.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    io::ErrorKind,
+    net::{IpAddr, SocketAddr},
+};
 
 use lictor_agent::ScriptChecks;
 use lictor_registry::model::Autopilot;
+use lictor_sys::timed_files;
 
 use crate::{Config, layer::Partial, sections::tls};
 
@@ -23,7 +27,9 @@ pub fn changed_defaults(given: &Partial, config: &Config) -> Vec<&'static str> {
         || !config.acl.initial_management.is_none()
         || (acl.has_other_primary() && !config.acl.tokens.replication.is_none());
     // A node that has never run has no clients that know the former version.
-    let is_new = config.data_dir.as_deref().is_some_and(|directory| directory.try_exists().is_ok_and(|exists| !exists));
+    let is_missing =
+        |directory| timed_files::metadata(directory).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let is_new = config.data_dir.as_deref().is_some_and(is_missing);
 
     let changes = [
         (

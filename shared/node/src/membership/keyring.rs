@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use lictor_config::Config;
 use lictor_gossip::{Keyring, KeyringError};
+use lictor_sys::timed_files;
 
 /// The subdirectory of the data directory for gossip files.
 pub(crate) const DIRECTORY: &str = "gossip";
@@ -29,8 +30,11 @@ pub(crate) fn open(config: &Config, pool: &str) -> Result<Keyring, KeyringError>
 
 /// Whether [`open`] will find a key. A file that cannot be read counts, because it stops the start with its own error.
 pub(crate) fn is_configured(config: &Config, pool: &str) -> bool {
-    config.gossip.key.is_some()
-        || kept_file(config, pool).is_some_and(|file| !matches!(Keyring::stored_keys(&file), Ok(None)))
+    let is_stored = |file: PathBuf| {
+        let is_empty = timed_files::access(&file, |file| Ok(matches!(Keyring::stored_keys(file), Ok(None))));
+        !is_empty.unwrap_or(false)
+    };
+    config.gossip.key.is_some() || kept_file(config, pool).is_some_and(is_stored)
 }
 
 /// Fails if [`open`] could not read the file of a pool.

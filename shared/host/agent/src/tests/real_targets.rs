@@ -66,6 +66,7 @@ async fn http_check_sends_the_configured_request() {
     let body = json!({"Name": "c", "HTTP": url, "Interval": "150ms", "Method": "POST", "Body": "ping",
                       "Header": {"X-Probe": ["yes"]}});
     agent.register_check(check(&body), &Credential::none()).await.unwrap();
+    let url = url.replace("x=1", "x=***");
     assert_eq!(output(&registry, &agent, Status::Passing).await, format!("HTTP POST {url}: 200 OK Output: fine"));
     output(&registry, &agent, Status::Warning).await;
     let refused = output(&registry, &agent, Status::Critical).await;

@@ -17,7 +17,8 @@ const REFUSAL: Failure = Failure::Forbidden(
 
 /// Whether a browser has asked for a name that anybody may have pointed at this agent.
 pub(super) fn is_possible(headers: &HeaderMap, settings: &Settings) -> bool {
-    let Some(host) = headers.get(header::HOST) else { return false };
+    // It is the first header of most requests, so a scan is cheaper than a lookup.
+    let Some((_, host)) = headers.iter().find(|(name, _)| **name == header::HOST) else { return false };
     !is_address(host.as_bytes()) && is_browser(headers) && !host.to_str().is_ok_and(|host| is_own_name(host, settings))
 }
 
@@ -41,9 +42,9 @@ pub(super) async fn check(context: &Context, head: &Parts, claimant: Claimant) -
     if head.method.is_safe() && gets_nothing { Ok(()) } else { Err(REFUSAL) }
 }
 
-/// A browser reads every host of digits and dots as an address.
+/// A browser reads every host of digits and dots as an address. The range also has the colon of the port, and a slash, which no name has.
 fn is_address(host: &[u8]) -> bool {
-    host.starts_with(b"[") || host.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b':'))
+    host.starts_with(b"[") || host.iter().all(|byte| (b'.'..=b':').contains(byte))
 }
 
 /// A page can replace `User-Agent`, but cannot remove `Accept-Language`. Node.js sends that too, with a `Sec-Fetch-Mode` that no
