@@ -33,9 +33,11 @@ traffic = Traffic()
 
 
 def replace_pods(component):
-    count = len(pods(component))
-    run(f"kubectl delete pods {selector(component)}")
-    wait_for_pods(component, count)
+    former = set(pods(component).values())
+    # kubectl can miss the end of a pod whose successor has the same name, and then waits for ever.
+    run(f"kubectl delete pods {selector(component)} --wait=false")
+    until("the former pods are gone", lambda: former.isdisjoint(pods(component).values()))
+    wait_for_pods(component, len(former))
 
 
 def wait_for_removal():
