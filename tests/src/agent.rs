@@ -81,7 +81,7 @@ impl Agent {
     }
 
     /// An agent whose only argument is `-data-dir`. Further ones must give it this name and address.
-    pub(crate) fn with_default_ports(name: &str, address: Ipv4Addr) -> Self {
+    pub fn with_default_ports(name: &str, address: Ipv4Addr) -> Self {
         let mut agent = Self::new(name);
         agent.arguments.truncate(1);
         agent.address = address;

@@ -105,7 +105,7 @@ impl Proofs {
 
     async fn check(&self, claim: &Claim) -> Result<(), Box<dyn Error + Send + Sync>> {
         let raft_id = claim.raft_id.unwrap_or_default();
-        self.trust.check_claim(raft_id, &claim.address.rpc).await?;
+        self.trust.check_claim(raft_id, &claim.address).await?;
         Ok(self.raft.verify(raft_id, &claim.address).await?)
     }
 

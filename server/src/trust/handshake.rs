@@ -19,6 +19,7 @@ use super::{
     refusals::Refusal,
     wire::{self, Hello, MAGIC, Proof, Side, Transcript},
 };
+use crate::raft::ServerAddress;
 
 /// The time for a handshake. The caller may have a shorter one.
 const LIMIT: Duration = Duration::from_secs(5);
@@ -49,15 +50,23 @@ impl Trust {
 
     /// Opens a connection only for the handshake. Returns `None` if the server does not know that.
     pub(super) async fn meet(&self, address: &str) -> io::Result<Option<Standing>> {
-        let meeting = async {
-            let stream = peers::connect_to(address).await?;
-            let mut socket = match self.tls.connects_with_tls() {
-                true => Either::Right(self.tls.connect(stream, &self.acl.settings.datacenter).await?),
-                false => Either::Left(stream),
-            };
-            self.call(&mut socket, address).await
-        };
-        timeout(LIMIT, meeting).await?
+        timeout(LIMIT, async { self.call(&mut self.connect(address).await?, address).await }).await?
+    }
+
+    /// Checks that the certificate at the claimed address names no other server.
+    pub(super) async fn check_certificate(&self, claimed: &ServerAddress) -> io::Result<()> {
+        match timeout(LIMIT, self.connect(&claimed.rpc)).await?? {
+            Either::Right(stream) => self.tls.check_node(&stream, &claimed.name).map_err(io::Error::other),
+            Either::Left(_) => Ok(()),
+        }
+    }
+
+    async fn connect(&self, address: &str) -> io::Result<Socket> {
+        let stream = peers::connect_to(address).await?;
+        Ok(match self.tls.connects_with_tls() {
+            true => Either::Right(self.tls.connect(stream, &self.acl.settings.datacenter).await?),
+            false => Either::Left(stream),
+        })
     }
 
     async fn call(&self, socket: &mut Socket, address: &str) -> io::Result<Option<Standing>> {

@@ -5,7 +5,7 @@
 //!
 //! | proof | counts |
 //! |---|---|
-//! | a server's certificate | always. With `verify_incoming`, nothing else does |
+//! | a server's certificate | always, but one that names a node makes only that node a member. With `verify_incoming`, nothing else does |
 //! | the gossip key | with `encrypt_verify_incoming` |
 //! | a token of the peer's configuration | if it has `acl:write`. Founders have no registry yet, and compare `initial_management` |
 //! | the replication token | in a secondary datacenter, if both have the same |
@@ -182,11 +182,14 @@ impl Trust {
     }
 
     /// Checks that the server with this claim may count as one, and become a member if it is none.
-    pub async fn check_claim(&self, raft_id: u64, address: &str) -> io::Result<()> {
-        if !self.requires_proof() || self.tls.connects_with_tls() {
+    pub async fn check_claim(&self, raft_id: u64, claimed: &ServerAddress) -> io::Result<()> {
+        if self.tls.connects_with_tls() {
+            return self.check_certificate(claimed).await;
+        }
+        if !self.requires_proof() {
             return Ok(());
         }
-        match self.meet(address).await? {
+        match self.meet(&claimed.rpc).await? {
             Some(Standing::Open | Standing::Proven) => Ok(()),
             Some(Standing::Presumed | Standing::Unproven) => Err(Refusal::NoProof.into()),
             // With the gossip key, the claim itself is a proof.

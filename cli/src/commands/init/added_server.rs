@@ -14,7 +14,7 @@ use super::{
     contents::SERVER_FILE,
     existing::{ExistingDatacenter, list},
     output::Entry,
-    servers::{Address, LAN_PORT, join_list},
+    servers::{Address, LAN_PORT, join_list, node_name},
 };
 
 /// The name of the file with the server's address in the other folders.
@@ -35,7 +35,8 @@ pub fn files(existing: &ExistingDatacenter, server: &Address) -> anyhow::Result<
     let settings = configuration(existing, server).with_context(|| {
         format!("{}: cannot be adapted for another server", template.path.join(SERVER_FILE).display())
     })?;
-    let mut own = existing.authority()?.server_files(server, template.require("datacenter")?)?;
+    let node = node_name(existing.next_number());
+    let mut own = existing.authority()?.server_files(&node, server, template.require("datacenter")?)?;
     own.push(Entry::File(SERVER_FILE.into(), settings));
 
     let mut entries = vec![Entry::Folder(server.to_string(), own)];
@@ -72,7 +73,7 @@ fn configuration(existing: &ExistingDatacenter, server: &Address) -> anyhow::Res
     let text = Regex::new(not_inherited)?.replace_all(&existing.template().text, "");
     let mut text = Regex::new(r"^# Server [^.\n]*")?.replace(&text, format!("# Server {number}")).into_owned();
     for (key, value) in [
-        ("node_name", format!("\"server-{number}\"")),
+        ("node_name", format!("\"{}\"", node_name(number))),
         ("retry_join", format!("[{join}]")),
         ("bind_addr", format!("\"{}\"", server.bind())),
         ("https", format!("\"{}\"", server.bind())),

@@ -70,11 +70,11 @@ impl Authority {
         ]
     }
 
-    /// The files for TLS in a server's folder, with a new key.
-    pub fn server_files(&self, server: &Address, datacenter: &str) -> anyhow::Result<Vec<Entry>> {
+    /// The files for TLS in a server's folder, with a new key. The certificate is valid only for this `node`.
+    pub fn server_files(&self, node: &str, server: &Address, datacenter: &str) -> anyhow::Result<Vec<Entry>> {
         let name = format!("server.{datacenter}.consul");
-        let mut parameters =
-            certificate::base_parameters(Purpose::Server, &name, &[name.clone(), "localhost".into()], SERVER_DAYS)?;
+        let names = [format!("{node}.{name}"), name.clone(), "localhost".into()];
+        let mut parameters = certificate::base_parameters(Purpose::Server, &name, &names, SERVER_DAYS)?;
         let own = match server {
             Address::Ip(ip) => SanType::IpAddress(*ip),
             Address::Name(name) => SanType::DnsName(name.as_str().try_into()?),

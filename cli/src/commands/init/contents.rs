@@ -15,7 +15,7 @@ use super::{
     authority::{Authority, CA_FILE},
     existing::ExistingDatacenter,
     output::Entry,
-    servers::{Address, LAN_PORT, WAN_PORT, join_list},
+    servers::{Address, LAN_PORT, WAN_PORT, join_list, node_name},
 };
 
 /// The file for an operator's shell.
@@ -112,7 +112,7 @@ impl<'a> Datacenter<'a> {
         }
         entries.extend(self.authority.files());
         for (number, server) in (1..).zip(self.servers) {
-            let mut files = self.authority.server_files(server, self.name)?;
+            let mut files = self.authority.server_files(&node_name(number), server, self.name)?;
             files.push(Entry::File(SERVER_FILE.into(), self.configuration(number, server)));
             entries.push(Entry::Folder(server.to_string(), files));
         }
@@ -123,6 +123,7 @@ impl<'a> Datacenter<'a> {
         let settings = format!(
             include_str!("server.hcl.in"),
             number = number,
+            node_name = node_name(number),
             count = self.servers.len(),
             datacenter = self.name,
             bind = server.bind(),

@@ -58,6 +58,11 @@ impl fmt::Display for Address {
     }
 }
 
+/// The `node_name` of the server with this number.
+pub fn node_name(number: usize) -> String {
+    format!("server-{number}")
+}
+
 /// The items of a list such as `retry_join`.
 pub fn join_list<'a>(servers: impl IntoIterator<Item = &'a Address>, port: u16) -> String {
     let items: Vec<String> = servers.into_iter().map(|server| format!("\"{}:{port}\"", server.host())).collect();

@@ -42,7 +42,7 @@ pub struct CertificateFlags {
     /// Domain of the registry
     #[arg(long, value_name = "DOMAIN", default_value = "consul")]
     domain: String,
-    /// Node name, added to a server's certificate
+    /// Node name of the server; no other node can use the certificate
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
     /// Additional DNS name; repeatable
@@ -131,8 +131,7 @@ fn parameters(
     let name = format!("{word}.{datacenter}.{domain}");
     let mut names = Vec::new();
     if let Some(node) = &flags.node {
-        anyhow::ensure!(purpose == Purpose::Server, "-node: valid only for server certificates (add -server)");
-        names.push(format!("{}.{name}", validated_name("-node", node)?));
+        names.push(name_with_node(node, purpose, &name)?);
     }
     names.extend([name.clone(), "localhost".into()]);
     names.extend(flags.additional_dnsname.iter().cloned());
@@ -143,6 +142,12 @@ fn parameters(
     }
     parameters.subject_alt_names.extend(flags.additional_ipaddress.iter().copied().map(SanType::IpAddress));
     Ok(parameters)
+}
+
+/// The DNS name that restricts a certificate with the subject `name` to one node.
+pub(super) fn name_with_node(node: &str, purpose: Purpose, name: &str) -> anyhow::Result<String> {
+    anyhow::ensure!(purpose == Purpose::Server, "-node: valid only for server certificates");
+    Ok(format!("{}.{name}", validated_name("-node", node)?))
 }
 
 /// A certificate for this purpose, with the subject `name` and these DNS names, valid for some days from now.
@@ -256,11 +261,15 @@ pub mod tests {
         // An agent accepts the files.
         let file = |name: &str| Source::new("file", path.join(name));
         let mut settings = Settings { verify_server_hostname: true, ..Settings::default() };
+        settings.domain = "consul".into();
+        settings.node_name = "node-1".into();
         settings.internal_rpc.ca_file = Some(file("consul-agent-ca.pem"));
         let certificate = file("dc1-server-consul-0.pem");
         let key = file("dc1-server-consul-0-key.pem");
         settings.internal_rpc.pair = Some(lictor_net::tls::settings::Pair { certificate, key });
         assert!(Tls::open(&settings).unwrap().secures_rpc());
+        settings.node_name = "node-2".into();
+        assert!(Tls::open(&settings).unwrap_err().to_string().contains("belongs to the server node-1, not to node-2"));
     }
 
     #[test]

@@ -38,6 +38,9 @@ pub struct RenewalFlags {
     /// Validity in days, from now [default: that of the existing certificate, and at least 365]
     #[arg(long, value_name = "N")]
     days: Option<i64>,
+    /// Node name of the server; no other node can use the certificate [default: that of the existing certificate, if any]
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
     /// Additional DNS name; repeatable
     #[arg(long, value_name = "NAME")]
     additional_dnsname: Vec<String>,
@@ -68,7 +71,13 @@ fn create_in(flags: &RenewalFlags, directory: &Path, out: &mut impl io::Write) -
     let validity = old.validity().not_after.to_datetime() - old.validity().not_before.to_datetime();
     let days = flags.days.unwrap_or(validity.whole_days().clamp(365, MAX_DAYS));
     let mut parameters = certificate::base_parameters(node.purpose, &node.text, &flags.additional_dnsname, days)?;
-    parameters.subject_alt_names.splice(0..0, names(&old)?);
+    let mut names = names(&old)?;
+    if let Some(name) = &flags.node {
+        let suffix = format!(".{}", node.text);
+        names.retain(|name| !matches!(name, SanType::DnsName(name) if name.as_str().ends_with(&suffix)));
+        names.insert(0, SanType::DnsName(certificate::name_with_node(name, node.purpose, &node.text)?.try_into()?));
+    }
+    parameters.subject_alt_names.splice(0..0, names);
     parameters.subject_alt_names.extend(flags.additional_ipaddress.iter().copied().map(SanType::IpAddress));
 
     let [default_ca, default_key] = files::of_authority(directory, &node.domain);
@@ -191,6 +200,10 @@ mod tests {
 
         renewed(&[format!("--existingcert={}", file("dc2-server-a.example-1.pem")), flags[1].clone()], path).unwrap();
         assert!(read(&path.join("dc2-server-a.example-2.pem")).2 >= after.2, "the validity stays");
+
+        renewed(&[&flags[..], &["--node=node-2".into()]].concat(), path).unwrap();
+        let (renamed, ..) = read(&path.join("dc2-server-a.example-3.pem"));
+        assert_eq!((renamed[0].as_str(), &renamed[1..]), ("DNSName(node-2.server.dc2.a.example)", &before.0[1..]));
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! Finds this node's duplicate: another process with the same node ID, as after the copy of a disk.
+//! Finds this node's duplicate: another process with the same node ID, as after the copy of a disk. For a new server, it is also
+//! another server with its name, as after the copy of its configuration.
 //!
 //! A refused join proves nothing, because the pool may not have noticed yet that this host has moved. So the node asks the
-//! member with its ID directly.
+//! member directly.
 
 use std::net::SocketAddr;
 
@@ -17,7 +18,7 @@ use crate::{
 };
 
 impl Pool {
-    /// The address of a member with this node's ID, once it has kept this node out of the pool, and has answered itself.
+    /// The address of this node's duplicate, once it has kept this node out of the pool, and has answered itself.
     pub fn duplicate(&self) -> watch::Receiver<Option<SocketAddr>> {
         self.shared.duplicate.subscribe()
     }
@@ -40,10 +41,14 @@ impl Shared {
         let own = self.lock().own().clone();
         let id = tags::id(&own.member())?;
         let is_alive = |record: &&Record| record.facts == DepartureFacts::default();
+        // A server that has been in a cluster is the original, and waits for its name.
+        let is_new_server = tags::has_server_role(&own.tags) && own.cluster().is_none();
+        let is_same_server =
+            |record: &Record| is_new_server && record.name == own.name && tags::has_server_role(&record.tags);
         let is_duplicate = |record: &&Record| {
             is_alive(record)
                 && record.identity.address != own.identity.address
-                && tags::id(&record.member()) == Some(id)
+                && (tags::id(&record.member()) == Some(id) || is_same_server(record))
                 && tags::datacenter(&record.member()) == tags::datacenter(&own.member())
         };
 

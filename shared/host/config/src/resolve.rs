@@ -80,7 +80,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         script_checks: script_checks(&given),
         without_servers: without_servers(&given)?,
         protection: protection(&given)?,
-        tls: tls::settings(&given, &datacenter, &dns.domain.to_string(), &listen)?,
+        tls: tls::settings(&given, &node_name, &datacenter, &dns.domain.to_string(), &listen)?,
         enrollment: enrollment::enrollment(&given, is_server, host)?,
         dns,
         gossip: gossip::gossip(&given)?,

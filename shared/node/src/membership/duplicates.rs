@@ -1,5 +1,5 @@
-//! Ends an agent that has met another one with its node ID, and keeps it from starting again. Otherwise a copy would take the
-//! node, or a server's vote, at the next reboot of the original.
+//! Ends an agent that has met another one with its node ID, or a new server that has met one with its name, and keeps it from starting
+//! again. Otherwise a copy would take the node, or a server's vote, at the next reboot of the original.
 //!
 //! An agent without a data directory is no copy, and keeps trying: it may be the successor of a container that is about to stop.
 
@@ -31,10 +31,10 @@ struct Encounter {
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the node ID {} of {:?} was in use by a running agent at {}, so one of the two is a copy. Start the copy with an empty data \
-     directory, another name, no node_id, and an invitation if it needs one. To keep this agent instead, \
+    "the name {:?} or the node ID {} was in use by a running agent at {}, so one of the two is a copy. Start the copy with an empty \
+     data directory, another name, no node_id, and its own invitation or certificate if it needs one. To keep this agent instead, \
      stop the other one for good and delete {}",
-    encounter.node_id, encounter.node, encounter.duplicate, path.display()
+    encounter.node, encounter.node_id, encounter.duplicate, path.display()
 )]
 pub struct DuplicateError {
     encounter: Encounter,
@@ -72,7 +72,7 @@ pub fn record_encounter(data_dir: Option<&Path>, pool: &Pool) -> Result<(), Dupl
         return Ok(());
     };
 
-    tracing::error!(%node_id, %duplicate, "a running agent has the same node ID; exiting");
+    tracing::error!(%node_id, %duplicate, "a running agent has the same node ID or name; exiting");
     let encounter = Encounter { node: own.name, node_id, duplicate };
     let path = directory.join(FILE);
     if let Err(error) = durable_files::replace(&path, serde_json::json!(encounter).to_string()) {

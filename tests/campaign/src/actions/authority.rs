@@ -49,7 +49,7 @@ fn certify(installation: &Installation, server: &Node, authority: &Path) -> Resu
     let datacenter = datacenter_name(server.datacenter);
     let mut create = installation.programs.command();
     create.current_dir(authority).args(["tls", "cert", "create", "-server", "-dc", &datacenter]);
-    attempt(create.args(["-additional-ipaddress", &server.address().to_string()]))?;
+    attempt(create.args(["-node", &server.name, "-additional-ipaddress", &server.address().to_string()]))?;
 
     let folder = installation.folder(server).unwrap_or_default();
     [".pem", "-key.pem"].iter().try_for_each(|end| {

@@ -2,7 +2,13 @@
 
 use std::fs;
 
-use lictor_tests::{agent::Agent, child, cluster::Cluster, command::succeeded, doctor, wait};
+use lictor_tests::{
+    agent::{Agent, texts},
+    child,
+    cluster::Cluster,
+    command::succeeded,
+    doctor, ports, wait,
+};
 use serde_json::json;
 
 use super::{LIMIT, secrets, valid, wait_for_refusal, wait_for_status, wait_until_working};
@@ -68,6 +74,39 @@ fn a_copy_of_a_server_never_gets_its_vote() {
     }
     cluster.servers[2].start();
     wait::until("the original writes", LIMIT, || cluster.servers[2].http().put("/v1/kv/a", &json!(1)));
+}
+
+#[test]
+fn the_files_of_a_server_make_no_second_one() {
+    let mut cluster = Cluster::init(3, 0);
+    let folder = cluster.files().directory().join(cluster.servers[2].address(0).ip().to_string());
+    let copy = |name: &str| {
+        let address = ports::free_address();
+        Agent::with_default_ports(name, address)
+            .argument(format!("-config-dir={}", folder.display()))
+            .argument(format!("-node={name}"))
+            .argument(format!("-bind={address}"))
+            .argument(format!("-client={address}"))
+            .argument(format!(r#"-hcl=addresses {{ https = "{address}" }}"#))
+    };
+    let [mut renamed, mut namesake, mut successor] = ["rehearsal", "server-3", "server-3"].map(copy);
+
+    renamed.start();
+    assert!(wait_for_refusal(&mut renamed).contains("belongs to the server server-3, not to rehearsal"));
+    namesake.start();
+    assert!(wait_for_refusal(&mut namesake).contains(IS_COPY));
+
+    // Only a server that starts after the original's end replaces it.
+    cluster.servers[2].kill();
+    namesake.start();
+    wait_for_refusal(&mut namesake);
+    successor.start();
+    let address = successor.address(successor.ports.server).to_string();
+    wait::until("the successor is the third server", LIMIT, || {
+        let configuration = cluster.servers[0].http().json("/v1/operator/raft/configuration")?;
+        let addresses = texts(&configuration["Servers"], "/Address");
+        wait::ensure(addresses.len() == 3 && addresses.contains(&address), || format!("{addresses:?}"))
+    });
 }
 
 #[test]

@@ -26,6 +26,8 @@ use super::{
 
 /// The name of the interface between nodes.
 const RPC: &str = "internal_rpc";
+const OTHER_SERVER_REMEDY: &str = "A copy of a server's files would join its cluster. For a further server, run `lictor init \
+    -add-server`; for a rehearsal, create another cluster with `lictor init`; to rename this server, run `lictor tls cert renew -node=NAME`";
 /// The protocols offered in handshakes (ALPN).
 pub(crate) const HTTP1: &[u8] = b"http/1.1";
 pub(crate) const HTTP2: &[u8] = b"h2";
@@ -152,6 +154,10 @@ impl TlsConfigs {
         let file_roots = self.authorities(RPC, interface)?;
         self.rpc_fingerprint = set_fingerprint(&self.rpc_authorities);
         let own = self.own_certificate(RPC, interface, issued)?;
+        if let (Some(pair), Some(own)) = (&interface.pair, own.as_ref().and_then(|own| own.chain.first())) {
+            let checked = Names::new(settings).check_node(own, &settings.node_name);
+            checked.map_err(|error| TlsError::new(&pair.certificate, format!("{error}. {OTHER_SERVER_REMEDY}")))?;
+        }
         self.rpc_verifies = interface.verify_incoming;
 
         if let Some(own) = &own {

@@ -69,6 +69,7 @@ pub use self::{
     files::TlsError,
     incoming::IncomingConnection,
     issued::{Issued, OwnCertificate, fingerprint, set_fingerprint},
+    names::OtherServer,
     peer::{Peer, PeerCell},
     rejections::TlsRejection,
     settings::Settings,
@@ -358,6 +359,12 @@ impl Tls {
                 }
             })
         })
+    }
+
+    /// Checks that the server of a connection may have this node name, according to its certificate.
+    pub fn check_node(&self, stream: &TlsStream<TcpStream>, node: &str) -> Result<(), OtherServer> {
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        certificate.map_or(Ok(()), |certificate| self.names.check_node(certificate, node))
     }
 
     /// The configuration for DNS over QUIC, which has its own handshake; `None`: disabled.

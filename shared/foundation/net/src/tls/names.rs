@@ -3,6 +3,8 @@
 //!
 //! Only the subject alternative names of verified certificates count; webpki extracts them. Wildcards are ignored:
 //! `*.dc1.consul` does not identify a server.
+//!
+//! A server's certificate with a `NODE` is valid only for that node, so that a copy of its files makes no second server.
 
 use rustls::pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use smol_str::SmolStr;
@@ -14,6 +16,14 @@ use super::{Peer, Settings};
 enum Role {
     Server,
     Client,
+}
+
+/// A certificate is used by another node than the server that it names.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the certificate belongs to the server {owners}, not to {node}")]
+pub struct OtherServer {
+    owners: String,
+    node: String,
 }
 
 /// The rules for names in one domain, from the view of one datacenter.
@@ -89,8 +99,27 @@ impl Names {
         Ok(())
     }
 
+    /// Checks that a certificate names no server's node, or this one among them.
+    pub fn check_node(&self, certificate: &CertificateDer<'_>, node: &str) -> Result<(), OtherServer> {
+        let names = dns_names(certificate);
+        let owners = names.iter().filter_map(|name| match self.parse(name)? {
+            (owner, Role::Server, _) => owner,
+            (_, Role::Client, _) => None,
+        });
+        let owners: Vec<&str> = owners.collect();
+        if owners.is_empty() || owners.iter().any(|owner| owner.eq_ignore_ascii_case(node)) {
+            return Ok(());
+        }
+        Err(OtherServer { owners: owners.join(" or "), node: node.into() })
+    }
+
     /// The role and the datacenter in a lower-case name.
     fn role<'n>(&self, name: &'n str) -> Option<(Role, &'n str)> {
+        self.parse(name).map(|(_, role, datacenter)| (role, datacenter))
+    }
+
+    /// The node, the role and the datacenter in a lower-case name.
+    fn parse<'n>(&self, name: &'n str) -> Option<(Option<&'n str>, Role, &'n str)> {
         let rest = name.strip_suffix(self.domain.as_str())?.strip_suffix('.')?;
         let (front, datacenter) = rest.rsplit_once('.')?;
         let (node, kind) = front.rsplit_once('.').map_or((None, front), |(node, kind)| (Some(node), kind));
@@ -98,8 +127,8 @@ impl Names {
             return None;
         }
         match kind {
-            "server" => Some((Role::Server, datacenter)),
-            "client" => Some((Role::Client, datacenter)),
+            "server" => Some((node, Role::Server, datacenter)),
+            "client" => Some((node, Role::Client, datacenter)),
             _ => None,
         }
     }
@@ -190,6 +219,22 @@ mod tests {
         }
         let error = names().check_server(&certificate(&["client.dc1.consul"]), "server.dc1.consul", true);
         assert_eq!(error.unwrap_err(), "the certificate is valid for client.dc1.consul, not for server.dc1.consul");
+    }
+
+    #[test]
+    fn a_certificate_that_names_a_server_is_for_no_other_node() {
+        for (given, node, is_accepted) in [
+            (&["one.server.dc1.consul", "server.dc1.consul"][..], "One", true),
+            (&["one.server.dc1.consul", "server.dc1.consul"], "two", false),
+            (&["one.server.dc2.consul"], "two", false),
+            (&["one.server.dc1.consul", "two.server.dc1.consul"], "two", true),
+            (&["one.example.server.dc1.consul"], "one.example", true),
+            (&["server.dc1.consul", "one", "one.example"], "two", true),
+            (&["server.dc1.consul", "*.server.dc1.consul"], "two", true),
+            (&["one.client.dc1.consul"], "two", true),
+        ] {
+            assert_eq!(names().check_node(&certificate(given), node).is_ok(), is_accepted, "{given:?} {node}");
+        }
     }
 
     #[test]

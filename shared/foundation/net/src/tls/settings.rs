@@ -7,6 +7,8 @@ use std::path::PathBuf;
 /// All TLS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
+    /// The node's name. Its certificate for other nodes must not be that of another server.
+    pub node_name: String,
     /// The node's datacenter, which is part of the names in certificates.
     pub datacenter: String,
     /// The domain of these names, in lower case and without a trailing dot.

@@ -26,6 +26,14 @@ const FLAGS: [&str; 5] =
 const STANZA_FLAGS: [&str; 3] = ["verify_incoming", "verify_outgoing", "verify_server_hostname"];
 const STANZAS: [&str; 5] = ["defaults", "internal_rpc", "https", "grpc", "dns"];
 
+/// Each older key after the one that has replaced it, separated by a space.
+pub(crate) fn aliases() -> impl Iterator<Item = String> {
+    let of_all = TEXTS.into_iter().chain(STANZA_FLAGS).map(|key| format!("tls.defaults.{key} {key}"));
+    let of_one =
+        ["tls.internal_rpc.verify_incoming verify_incoming_rpc", "tls.https.verify_incoming verify_incoming_https"];
+    of_all.chain(of_one.map(String::from))
+}
+
 /// Decodes the keys of one file.
 pub fn decode(fields: &mut Fields<'_>, partial: &mut Partial) -> Result<(), DefinitionError> {
     take(fields, "", &FLAGS, partial)?;
@@ -205,7 +213,13 @@ pub fn warnings(given: &Partial) -> Vec<String> {
 }
 
 /// Validates the settings of all interfaces in use.
-pub fn settings(given: &Partial, datacenter: &str, domain: &str, listen: &Listen) -> Result<Settings, ConfigError> {
+pub fn settings(
+    given: &Partial,
+    node_name: &str,
+    datacenter: &str,
+    domain: &str,
+    listen: &Listen,
+) -> Result<Settings, ConfigError> {
     check_plain_grpc(given, listen)?;
     let of = |interface| InterfaceSettings { partial: given, interface };
     let open = |interface, is_open: bool| is_open.then(|| of(interface).interface()).transpose();
@@ -220,6 +234,7 @@ pub fn settings(given: &Partial, datacenter: &str, domain: &str, listen: &Listen
     }
 
     Ok(Settings {
+        node_name: node_name.into(),
         datacenter: datacenter.to_lowercase(),
         domain: domain.trim_end_matches('.').to_lowercase(),
         internal_rpc,
@@ -251,7 +266,7 @@ mod tests {
     }
 
     fn read(text: &str, https: bool) -> Result<Settings, String> {
-        settings(&given(text), "dc1", "consul.", &listen(https)).map_err(|error| error.to_string())
+        settings(&given(text), "n", "dc1", "consul.", &listen(https)).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -303,7 +318,7 @@ mod tests {
             let warnings = warnings(&given);
             assert_eq!(warnings.len(), expected.len(), "{text}: {warnings:?}");
             assert!(warnings.iter().zip(expected).all(|(warning, start)| warning.starts_with(start)), "{warnings:?}");
-            let settings = settings(&given, "dc1", "consul.", &listen(false)).unwrap();
+            let settings = settings(&given, "n", "dc1", "consul.", &listen(false)).unwrap();
             assert_eq!(settings.internal_rpc.pair.is_some(), text.contains(pair), "{text}");
         }
     }
