@@ -28,6 +28,7 @@ fn each_command_asks_for_its_key_and_says_consuls_sentence() {
         ("kv put -release -session=s a", "true", "PUT /v1/kv/a?release=s", "Success! Lock released on: a\n"),
         ("kv delete a", "true", "DELETE /v1/kv/a", "Success! Deleted key: a\n"),
         ("kv delete -recurse a/", "true", "DELETE /v1/kv/a%2F?recurse=", "Success! Deleted keys with prefix: a/\n"),
+        ("kv delete -recurse /", "true", "DELETE /v1/kv/?recurse=", "Success! Deleted keys with prefix: /\n"),
         ("kv delete -cas -modify-index=9 a", "true", "DELETE /v1/kv/a?cas=9", "Success! Deleted key: a\n"),
         (
             "kv delete -namespace=default -partition=default a",
@@ -53,6 +54,21 @@ fn nothing_is_sent_for_another_namespace() {
         let agent = MockAgent::new(&[("", "true")]);
         let output = agent.invoke(line);
         assert!(output.code == 1 && output.err.contains(&format!("{origin} is \"staging\"")), "{line}: {output:?}");
+        assert!(agent.asked().is_empty(), "{line}");
+    }
+}
+
+#[test]
+fn nothing_is_sent_for_an_empty_prefix() {
+    for line in [
+        "kv delete -recurse",
+        "kv delete -recurse -purge",
+        "kv restore -recurse -to=10m",
+        r#"kv import -prefix= [{"key":"a","value":""}]"#,
+    ] {
+        let agent = MockAgent::new(&[("", "true")]);
+        let output = agent.invoke(line);
+        assert!(output.code == 1 && output.err.contains("The prefix is empty"), "{line}: {output:?}");
         assert!(agent.asked().is_empty(), "{line}");
     }
 }

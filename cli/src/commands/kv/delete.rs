@@ -15,7 +15,7 @@ use lictor_base::path_names::fits_in_path;
 use lictor_terminal::warning::warn;
 use serde_json::json;
 
-use super::{recursion_hint, required_key};
+use super::{recursion_hint, required_key, required_prefix};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -32,7 +32,7 @@ Examples:
 #[derive(Args, Debug, Default)]
 #[command(after_long_help = EXAMPLES)]
 pub struct DeleteFlags {
-    /// The key; with -recurse, a prefix
+    /// The key; with -recurse, a prefix, or / for all keys
     #[arg(value_name = "KEY", default_value = "", hide_default_value = true)]
     key: String,
     /// Delete only if the key's index equals -modify-index
@@ -65,7 +65,7 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
         _ => {}
     }
 
-    let key = if flags.recurse { flags.key.as_str() } else { required_key(&flags.key)? };
+    let key = if flags.recurse { required_prefix(&flags.key)? } else { required_key(&flags.key)? };
     if flags.purge {
         return purge(&flags, key, out).await;
     }

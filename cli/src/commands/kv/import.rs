@@ -15,7 +15,10 @@ use lictor_base::{path_names::fits_in_path, tenancy};
 use lictor_terminal::{input, text::field, warning::warn};
 use serde_json::json;
 
-use super::export_format::{self, Imported};
+use super::{
+    export_format::{self, Imported},
+    required_prefix,
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -31,7 +34,7 @@ pub struct ImportFlags {
     #[arg(value_name = "DATA", default_value = "", hide_default_value = true, allow_hyphen_values = true)]
     data: String,
     /// Prefix for the keys: with copies or copies/, web/limit becomes copies/web/limit
-    #[arg(long, value_name = "PREFIX", default_value = "", hide_default_value = true)]
+    #[arg(long, value_name = "PREFIX", default_value = "/", hide_default_value = true)]
     prefix: String,
     #[command(flatten)]
     http: HttpFlags,
@@ -45,6 +48,7 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
     if flags.data.is_empty() {
         bail!("Error! Missing DATA argument");
     }
+    required_prefix(&flags.prefix).context("-prefix")?;
     if !fits_in_path(flags.prefix.trim_matches('/')) {
         bail!("-prefix={}: remove doubled slashes, and the parts \".\" and \"..\"", flags.prefix);
     }

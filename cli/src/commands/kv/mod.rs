@@ -78,6 +78,14 @@ fn required_key(key: &str) -> anyhow::Result<&str> {
     Ok(key)
 }
 
+/// Checks the prefix of a command that changes keys. An empty one is usually a variable that is not set.
+fn required_prefix(prefix: &str) -> anyhow::Result<&str> {
+    if prefix.is_empty() {
+        bail!("The prefix is empty: give one, or / for the whole KV store");
+    }
+    Ok(prefix)
+}
+
 /// Reads the key of an argument, or with `recurse` all keys with that prefix.
 async fn entries(agent: &Agent, argument: &str, recurse: bool, http: &HttpFlags) -> anyhow::Result<Vec<Entry>> {
     let found = keys::entries(agent, keys::from_argument(argument), recurse, |query| query.read(http)).await;

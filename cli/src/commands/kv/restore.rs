@@ -15,7 +15,7 @@ use lictor_base::text::shell_word;
 use lictor_terminal::{age::relative, text::one_line, warning::warn};
 use serde::Deserialize;
 
-use super::{history::Change, history_path, recursion_hint};
+use super::{history::Change, history_path, recursion_hint, required_prefix};
 
 const EXAMPLES: &str = "\
 A POINT is an index, a date, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
@@ -39,7 +39,7 @@ const SKIPPED: u8 = 2;
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct RestoreFlags {
-    /// The key; with -recurse, a prefix
+    /// The key; with -recurse, a prefix, or / for all keys
     #[arg(value_name = "KEY", default_value = "", hide_default_value = true)]
     key: String,
     /// All keys that start with KEY
@@ -88,6 +88,9 @@ impl Tally {
 /// # Errors
 /// The key is missing, the history does not reach back that far, or a request fails.
 pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    if flags.recurse && !flags.dry_run {
+        required_prefix(&flags.key)?;
+    }
     let agent = target::agent(&flags.http)?;
     let query = history_path("restore", &flags.key, flags.recurse)?.in_datacenter(&flags.http);
 
