@@ -57,6 +57,9 @@ pub struct MirrorFlags {
     /// This cluster was restored from a snapshot of that Consul: delete what Consul no longer has
     #[arg(long)]
     pub restored: bool,
+    /// Even from a datacenter with another name, or with -restored although this cluster has restored nothing
+    #[arg(long)]
+    pub force: bool,
     /// Directory for the mirror's memory (else STATE_DIRECTORY, else ~/.local/state/lictor/mirror)
     #[arg(long, value_name = "DIR")]
     pub state_dir: Option<String>,

@@ -60,6 +60,14 @@ impl Registry {
         Ok(versions.filter_map(lictor_base::consul_version::release).min())
     }
 
+    /// The datacenter of its agent, which comes first in the list of all.
+    pub async fn datacenter(&self) -> anyhow::Result<String> {
+        let path = "/v1/catalog/datacenters";
+        let names: Option<Vec<String>> = self.read(Query::new(path)).await?;
+        let own = names.into_iter().flatten().next();
+        own.with_context(|| format!("{}: no datacenter at {}", self.side, self.agent.url(path)))
+    }
+
     /// Reads rows with quorum consistency: an outdated response would look like changes. Empty if the path does not exist.
     ///
     /// # Errors

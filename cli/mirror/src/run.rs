@@ -57,7 +57,7 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
     let registries = Arc::new(flags.consul.registries(&flags.http)?);
     let targets = if flags.both { &Side::BOTH[..] } else { &[Side::Lictor] };
     let directory = Directory::open(flags.state_dir.as_deref())?;
-    connect(&registries, targets).await?;
+    connect(&registries, targets, &flags).await?;
 
     let fence = Arc::new(Fence::new(directory.id.clone()));
     let has_foreign_fence = !fence.is_own(&registries.lictor).await?;

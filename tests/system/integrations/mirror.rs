@@ -200,6 +200,26 @@ fn without_both_only_this_cluster_is_written() {
     });
 }
 
+#[test]
+fn a_wrong_source_or_flag_is_refused_unless_forced() {
+    let staging = Agent::server("consul-1", 1).argument("-datacenter=staging").started();
+    let mut mirrored = Mirrored::between(staging, Agent::server("lictor-1", 1).started());
+    let [consul, lictor] = mirrored.clients();
+    write_key(&consul, "shared", "staging");
+    write_key(&lictor, "shared", "production");
+    let before = lictor.json("/v1/kv/?recurse").unwrap();
+
+    let output = mirrored.command(&["-restored", &format!("-state-dir={}", mirrored.state().display())]);
+    let text = String::from_utf8(output.stderr).unwrap();
+    for part in [r#"the datacenter "staging""#, "has restored no snapshot", "(-force)"] {
+        assert!(output.status.code() == Some(1) && text.contains(part), "{part}: {text}");
+    }
+    assert_eq!(lictor.json("/v1/kv/?recurse").unwrap(), before);
+
+    mirrored.mirror(&["-force"]);
+    wait_for_key(&mirrored, "shared", Some("staging"));
+}
+
 /// Acquires and releases a lock until `stop` is set. Counts in `held` how often it was held.
 fn compete(
     client: &Client,
