@@ -8,6 +8,7 @@ mod enrollment;
 pub mod execute;
 pub mod fanout;
 pub mod grpc;
+mod last_management;
 mod last_seen;
 pub mod leader;
 mod mesh;

@@ -54,6 +54,8 @@ fn each_command_asks_its_endpoint() {
         ("acl policy update -id=3f8a -name=w -no-merge -rules=x",
             format!(r#"PUT {policy} {{"ID":"{POLICY_ID}","Name":"w","Rules":"x"}}"#)),
         ("acl policy delete -name=web -datacenter=dc2", format!("DELETE {policy}?dc=dc2")),
+        ("acl policy update -name=web -no-merge -rules= -force",
+            format!(r#"PUT {policy}?force= {{"ID":"{POLICY_ID}","Name":"web","Rules":""}}"#)),
         ("acl policy list", "GET /v1/acl/policies".into()),
         ("acl role create -name=ops -policy-id=3f -service-identity=web:dc1 -node-identity=n:dc1",
             format!(r#"PUT /v1/acl/role {{"Name":"ops","NodeIdentities":[{{"Datacenter":"dc1","NodeName":"n"}}],"Policies":[{{"ID":"{POLICY_ID}"}}],"ServiceIdentities":[{{"Datacenters":["dc1"],"ServiceName":"web"}}]}}"#)),
@@ -68,6 +70,7 @@ fn each_command_asks_its_endpoint() {
         ("acl token read -id=ab", format!("GET {token}")),
         ("acl token read -id=anonymous", "GET /v1/acl/token/00000000-0000-0000-0000-000000000002".into()),
         ("acl token delete -accessor-id=ab", format!("DELETE {token}")),
+        ("acl token delete -accessor-id=ab -force", format!("DELETE {token}?force=")),
         ("acl token list", "GET /v1/acl/tokens".into()),
         ("acl token clone -accessor-id=ab -description=x", format!(r#"PUT {token}/clone {{"Description":"x"}}"#)),
         ("acl set-agent-token agent s", r#"PUT /v1/agent/token/agent {"Token":"s"}"#.into()),
@@ -95,6 +98,13 @@ fn each_command_asks_its_endpoint() {
         assert_eq!((printed.code, printed.err.as_str()), (0, ""), "{line}");
         assert_eq!(asked.last(), Some(&request), "{line}");
     }
+}
+
+#[test]
+fn a_policy_is_not_emptied_by_accident() {
+    let (printed, asked) = invoke("acl policy update -name=web -rules=");
+    assert!(printed.code == 1 && printed.err.contains("(-force)"), "{printed:?}");
+    assert_eq!(asked, ["GET /v1/acl/policy/name/web"]);
 }
 
 #[test]

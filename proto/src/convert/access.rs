@@ -356,12 +356,13 @@ impl From<&AccessCommand> for internal::AccessCommand {
             AccessCommand::Remove(rows) => {
                 access_command::Command::Remove(internal::RemoveAccess { rows: rows.iter().map(Into::into).collect() })
             }
+            AccessCommand::Forced(command) => return Self { forced: true, ..(&**command).into() },
             AccessCommand::Replicate(rows) => {
                 let rows = rows.iter().map(Into::into).collect();
                 access_command::Command::Replicate(internal::ReplicateAccess { rows })
             }
         };
-        Self { command: Some(command) }
+        Self { command: Some(command), forced: false }
     }
 }
 
@@ -369,7 +370,7 @@ impl TryFrom<internal::AccessCommand> for AccessCommand {
     type Error = DecodeError;
 
     fn try_from(command: internal::AccessCommand) -> Result<Self, DecodeError> {
-        Ok(match required(command.command, "AccessCommand.command")? {
+        let decoded = match required(command.command, "AccessCommand.command")? {
             access_command::Command::Initialise(what) => Self::Initialise {
                 management: (!what.management.is_empty()).then(|| Secret::new(what.management)),
                 accessor: decode_id(&what.accessor, "InitialiseAccess.accessor")?,
@@ -386,7 +387,8 @@ impl TryFrom<internal::AccessCommand> for AccessCommand {
             },
             access_command::Command::Remove(what) => Self::Remove(rows(what.rows)?),
             access_command::Command::Replicate(what) => Self::Replicate(rows(what.rows)?),
-        })
+        };
+        Ok(if command.forced { Self::Forced(Box::new(decoded)) } else { decoded })
     }
 }
 

@@ -223,6 +223,9 @@ pub mod access_row {
 /// A command for access control.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessCommand {
+    /// The command may remove the last management token.
+    #[prost(bool, tag = "6")]
+    pub forced: bool,
     #[prost(oneof = "access_command::Command", tags = "1, 2, 3, 4, 5")]
     pub command: ::core::option::Option<access_command::Command>,
 }
@@ -1439,6 +1442,15 @@ pub struct MeshCa {
     pub primary: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "15")]
     pub intermediate: ::core::option::Option<MeshIntermediate>,
+    /// Absent below level 6.
+    #[prost(message, optional, tag = "16")]
+    pub bootstrapped: ::core::option::Option<BootstrappedEntries>,
+}
+/// The entries of `config_entries.bootstrap` that have existed, with names in lower case.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BootstrappedEntries {
+    #[prost(message, repeated, tag = "1")]
+    pub ids: ::prost::alloc::vec::Vec<EntryId>,
 }
 /// The certificate with which a further datacenter signs leaves.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2999,7 +3011,7 @@ pub struct PreviousArchive {
 /// Transfers leadership, or removes a server.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeServersRequest {
-    #[prost(oneof = "change_servers_request::Change", tags = "1, 2")]
+    #[prost(oneof = "change_servers_request::Change", tags = "1, 2, 3")]
     pub change: ::core::option::Option<change_servers_request::Change>,
 }
 /// Nested message and enum types in `ChangeServersRequest`.
@@ -3011,6 +3023,9 @@ pub mod change_servers_request {
         TransferLeader(super::ServerName),
         #[prost(message, tag = "2")]
         Remove(super::ServerName),
+        /// Changes nothing. Is rejected if the others have no quorum without this server. Since 0.6.0.
+        #[prost(message, tag = "3")]
+        CheckRemoval(super::ServerName),
     }
 }
 /// Finishes an upgrade.
@@ -3342,6 +3357,7 @@ pub enum ErrorCode {
     UnknownToken = 2,
     Shed = 3,
     HostEnded = 4,
+    Harmful = 5,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3355,6 +3371,7 @@ impl ErrorCode {
             Self::UnknownToken => "ERROR_CODE_UNKNOWN_TOKEN",
             Self::Shed => "ERROR_CODE_SHED",
             Self::HostEnded => "ERROR_CODE_HOST_ENDED",
+            Self::Harmful => "ERROR_CODE_HARMFUL",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3365,6 +3382,7 @@ impl ErrorCode {
             "ERROR_CODE_UNKNOWN_TOKEN" => Some(Self::UnknownToken),
             "ERROR_CODE_SHED" => Some(Self::Shed),
             "ERROR_CODE_HOST_ENDED" => Some(Self::HostEnded),
+            "ERROR_CODE_HARMFUL" => Some(Self::Harmful),
             _ => None,
         }
     }

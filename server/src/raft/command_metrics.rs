@@ -43,6 +43,7 @@ impl CommandMetrics {
             AccessCommand::Put { row: AccessRow::Policy(_), .. } => {
                 (Some(&consul::POLICY_WRITES), Some(&consul::APPLIED_POLICIES))
             }
+            AccessCommand::Forced(command) => return Self::of_access(command),
             _ => (None, None),
         };
         Self { written: [Some(&consul::ACCESS_WRITES), written], applied }

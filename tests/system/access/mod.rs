@@ -12,6 +12,7 @@ mod hosts;
 mod impostors;
 mod joining;
 mod jwt;
+mod last_management;
 mod login;
 mod private_files;
 mod races;

@@ -1,6 +1,7 @@
 //! Requests about access control: an agent and the datacenter they are for.
 
 use bytes::Bytes;
+use clap::Args;
 use hyper::Method;
 use lictor_api_client::{
     client::{Agent, ClientError},
@@ -12,10 +13,19 @@ use serde_json::Value;
 
 use super::row::Row;
 
+/// The flag of the commands that can take permissions away.
+#[derive(Args, Debug)]
+pub struct ForceFlag {
+    /// Even if no management token remains, or a policy loses all its rules
+    #[arg(long)]
+    pub force: bool,
+}
+
 /// An agent, with the flags for its requests.
 pub struct AclClient {
     agent: Agent,
     http: HttpFlags,
+    is_forced: bool,
 }
 
 impl AclClient {
@@ -24,7 +34,16 @@ impl AclClient {
     /// # Errors
     /// The address or the token is invalid.
     pub fn new(flags: &HttpFlags) -> Result<Self, TargetError> {
-        Ok(Self { agent: target::agent(flags)?, http: flags.clone() })
+        Ok(Self { agent: target::agent(flags)?, http: flags.clone(), is_forced: false })
+    }
+
+    /// Lets updates and deletions remove the last management token, if the flag is set.
+    pub fn with_force(self, flag: &ForceFlag) -> Self {
+        Self { is_forced: flag.force, ..self }
+    }
+
+    fn for_write(&self, query: Query) -> Query {
+        query.in_datacenter(&self.http).maybe("force", self.is_forced.then_some(""))
     }
 
     /// The agent's `consul_version`; 1.10 if it is too old to report one.
@@ -55,7 +74,7 @@ impl AclClient {
 
     /// Sends a PUT request with a JSON document and returns the response body unchanged.
     pub async fn put(&self, query: Query, body: impl Into<Value>) -> Result<Bytes, ClientError> {
-        self.agent.put(query.in_datacenter(&self.http).as_str(), body.into().to_string()).await
+        self.agent.put(self.for_write(query).as_str(), body.into().to_string()).await
     }
 
     /// Sends a PUT request without a body and returns the response body unchanged.
@@ -77,7 +96,7 @@ impl AclClient {
 
     /// Sends a DELETE request.
     pub async fn delete(&self, query: Query) -> Result<(), ClientError> {
-        self.agent.delete(query.in_datacenter(&self.http).as_str()).await.map(|_| ())
+        self.agent.delete(self.for_write(query).as_str()).await.map(|_| ())
     }
 
     /// Whether requests include a token.
@@ -91,6 +110,6 @@ impl AclClient {
     /// The token contains characters that an HTTP header cannot carry.
     pub fn with_token(&self, token: &str) -> Result<Self, TargetError> {
         let agent = self.agent.clone().with_token(token, "the login").map_err(|_| TargetError::Token)?;
-        Ok(Self { agent, http: self.http.clone() })
+        Ok(Self { agent, http: self.http.clone(), is_forced: self.is_forced })
     }
 }

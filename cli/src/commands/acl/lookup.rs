@@ -6,6 +6,7 @@ use lictor_api_client::query::Query;
 use lictor_registry::model::{ANONYMOUS, MANAGEMENT_POLICY};
 
 use super::{client::AclClient, row::Row};
+use crate::commands::force::name_flag;
 
 /// Length of a complete ID.
 const ID_LENGTH: usize = 36;
@@ -128,7 +129,7 @@ pub async fn create(client: &AclClient, kind: &ObjectKind, row: Row) -> anyhow::
 
 /// Replaces the object with this ID and returns the response body unchanged.
 pub async fn update(client: &AclClient, kind: &ObjectKind, id: &str, row: Row) -> anyhow::Result<Bytes> {
-    let answer = client.put(Query::of(kind.item_path, id), row).await;
+    let answer = client.put(Query::of(kind.item_path, id), row).await.map_err(name_flag);
     answer.with_context(|| format!("Error updating {} {id:?}", kind.noun))
 }
 
@@ -146,7 +147,7 @@ pub async fn delete(
         (Some(id_prefix), _) => self::id(client, kind, id_prefix).await?,
         (None, _) => id_of(kind, &row(client, kind, None, name).await?)?.to_owned(),
     };
-    let deleted = client.delete(Query::of(kind.item_path, &id)).await;
+    let deleted = client.delete(Query::of(kind.item_path, &id)).await.map_err(name_flag);
     deleted.with_context(|| format!("Error deleting {} {}", kind.noun, truncated(&id)))?;
     Ok(id)
 }

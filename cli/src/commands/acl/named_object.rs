@@ -6,7 +6,7 @@ use clap::Args;
 use lictor_api_client::{query::Query, target::HttpFlags};
 
 use super::{
-    client::AclClient,
+    client::{AclClient, ForceFlag},
     lookup::{self, ObjectKind},
     row::{self, Row},
     show::{ShowFlags, TextFormatter},
@@ -40,6 +40,8 @@ pub struct DeleteFlags {
     #[command(flatten)]
     which: WhichFlags,
     #[command(flatten)]
+    force: ForceFlag,
+    #[command(flatten)]
     http: HttpFlags,
 }
 
@@ -64,6 +66,8 @@ pub struct EditFlags {
     /// Reset fields that are not given, except the name
     #[arg(long)]
     no_merge: bool,
+    #[command(flatten)]
+    pub force: ForceFlag,
     #[command(flatten)]
     show: ShowFlags,
     #[command(flatten)]
@@ -98,7 +102,7 @@ impl DeleteFlags {
     /// # Errors
     /// As [`ReadFlags::run`].
     pub async fn run(&self, kind: &ObjectKind) -> anyhow::Result<String> {
-        let client = AclClient::new(&self.http)?;
+        let client = AclClient::new(&self.http)?.with_force(&self.force);
         lookup::delete(&client, kind, self.which.id.as_deref(), self.which.name.as_deref()).await
     }
 }
@@ -118,7 +122,7 @@ impl EditFlags {
     /// # Errors
     /// As [`ReadFlags::run`].
     pub async fn begin(&self, kind: &'static ObjectKind) -> anyhow::Result<Edit> {
-        let client = AclClient::new(&self.http)?;
+        let client = AclClient::new(&self.http)?.with_force(&self.force);
         let mut row = lookup::row(&client, kind, self.id.as_deref(), self.name.as_deref()).await?;
         let id = lookup::id_of(kind, &row)?.to_owned();
         if self.no_merge {

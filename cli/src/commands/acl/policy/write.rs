@@ -5,6 +5,7 @@ use std::io;
 use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::target::HttpFlags;
+use lictor_base::error_phrases::FORCE;
 use lictor_terminal::input;
 use serde_json::json;
 
@@ -103,6 +104,12 @@ pub async fn create(flags: CreateFlags, out: &mut impl io::Write) -> anyhow::Res
 pub async fn update(flags: UpdateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
     let mut policy = flags.edit.begin(&POLICY).await?;
     write_content(&mut policy.row, &flags.content)?;
+    // Usually a variable that is not set, or a command that has failed to write the file.
+    let are_empty =
+        policy.row.get("Rules").and_then(|rules| rules.as_str()).is_some_and(|rules| rules.trim().is_empty());
+    if flags.content.rules.is_some() && are_empty && !flags.edit.force.force {
+        bail!("-rules is empty, so the policy would lose all its rules: {FORCE} (-force)");
+    }
     flags.edit.end(policy, show::policy, out).await
 }
 

@@ -12,7 +12,7 @@ use lictor_api_client::{query::Query, target::HttpFlags};
 use lictor_base::consul_version::Change;
 
 use super::{
-    client::AclClient,
+    client::{AclClient, ForceFlag},
     lookup::{self, TOKEN},
     row::{self, Row},
     show::{self, ShowFlags},
@@ -66,6 +66,8 @@ pub struct ReadFlags {
 pub struct DeleteFlags {
     #[command(flatten)]
     which: WhichFlags,
+    #[command(flatten)]
+    force: ForceFlag,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -145,7 +147,7 @@ async fn read(flags: &ReadFlags, out: &mut impl io::Write) -> anyhow::Result<()>
 }
 
 async fn delete(flags: &DeleteFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let client = AclClient::new(&flags.http)?;
+    let client = AclClient::new(&flags.http)?.with_force(&flags.force);
     let accessor = lookup::id(&client, &TOKEN, flags.which.id_prefix()?).await?;
     // The agent confirms the deletion of a missing token, but after a mistyped ID the intended token is still valid.
     let failure = || format!("Error deleting token {}", lookup::truncated(&accessor));

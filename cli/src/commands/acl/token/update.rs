@@ -13,7 +13,7 @@ use serde_json::Value;
 
 use super::{
     super::{
-        client::AclClient,
+        client::{AclClient, ForceFlag},
         grants::{self, GrantList, IdentityFlags, PolicyFlags, RoleFlags},
         lookup::{self, TOKEN},
         row::{self, Row},
@@ -22,6 +22,7 @@ use super::{
     },
     WhichFlags,
 };
+use crate::commands::force::name_flag;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -62,6 +63,8 @@ pub struct UpdateFlags {
     templates: ChangeFlags,
     #[command(flatten)]
     merge: MergeFlags,
+    #[command(flatten)]
+    force: ForceFlag,
     /// Accepted for compatibility: converts a legacy token, from before Consul 1.4
     #[arg(long, hide = true)]
     upgrade_legacy: bool,
@@ -116,7 +119,7 @@ struct MergeFlags {
 /// # Errors
 /// The token does not exist, the flags both replace and add to a kind, or the request fails.
 pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
-    let client = AclClient::new(&flags.http)?;
+    let client = AclClient::new(&flags.http)?.with_force(&flags.force);
     let accessor = flags.which.accessor(&client).await?;
     let mut token = lookup::row(&client, &TOKEN, Some(&accessor), None).await?;
     // Legacy tokens contain their own rules (Consul before 1.4). Lictor does not support them.
@@ -134,7 +137,7 @@ pub async fn run(flags: &UpdateFlags, out: &mut impl io::Write) -> anyhow::Resul
         change.apply(&mut token, keeps_others)?;
     }
 
-    let answer = client.put(Query::of(TOKEN.item_path, &accessor), token).await;
+    let answer = client.put(Query::of(TOKEN.item_path, &accessor), token).await.map_err(name_flag);
     let answer = answer.with_context(|| format!("Failed to update token {}", lookup::truncated(&accessor)))?;
     flags.show.print(out, &answer, show::token)
 }

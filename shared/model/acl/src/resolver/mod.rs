@@ -362,10 +362,14 @@ impl Authority {
 
     /// The permissions of the token with this accessor ID, if the view has it.
     pub fn rights_of(&self, accessor: Uuid) -> Option<Rights> {
-        let state = self.reader.load();
+        self.rights_in(&self.reader.load(), accessor)
+    }
+
+    /// As [`Self::rights_of`], in another state.
+    pub fn rights_in(&self, state: &State, accessor: Uuid) -> Option<Rights> {
         let settings = self.settings();
         let token = state.access_token(accessor).filter(|token| token.is_valid_at(Time::now()))?;
-        Some(Rights::new(&rules_of(&state, &token.grants, &settings.datacenter), settings.allows_by_default))
+        Some(Rights::new(&rules_of(state, &token.grants, &settings.datacenter), settings.allows_by_default))
     }
 
     /// Checks whether a credential allows a command, and returns the premises with which to propose it. A server uses its own credential

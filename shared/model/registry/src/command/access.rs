@@ -43,6 +43,8 @@ pub enum AccessCommand {
     Remove(Vec<AccessRow>),
     /// Apply changes of the primary datacenter. Their grants contain only IDs.
     Replicate(Vec<AccessRow>),
+    /// Execute another command, even if it removes the last management token. The leader checks that before the log.
+    Forced(Box<AccessCommand>),
 }
 
 /// Policies and roles by name.

@@ -22,6 +22,7 @@ use lictor_base::{consul_version::Change, text_file};
 use lictor_registry::{
     command::{AccessCommand, Command, Named, Outcome, Presence},
     fields::Fields,
+    level::Feature,
     model::{AccessToken, Index, Policy, Role, Secret, timeline::Cause},
     state::{AccessRow, State, Topic},
 };
@@ -46,10 +47,10 @@ use lictor_reads::Mode;
 use crate::{
     Context, Failure,
     answer::Answer,
+    params::switch,
     read::{Read, Rows, read},
     remote,
     route::{Origin, Request},
-    tenants,
     versions::AclObject,
 };
 
@@ -90,9 +91,12 @@ pub(crate) async fn read_acl(
 pub(crate) async fn write(
     context: &Context,
     request: &Request,
-    command: AccessCommand,
+    mut command: AccessCommand,
     row: impl FnOnce(&State, &Rows) -> Option<Bytes>,
 ) -> Result<Answer, Failure> {
+    if switch(&request.query, "force")? && !context.lacks(Feature::ManagementGuard).await {
+        command = AccessCommand::Forced(Box::new(command));
+    }
     let written = context.propose(request, Command::Access(command)).await?;
     answer_write(context, request, written.outcome, row)
 }
@@ -318,11 +322,10 @@ async fn put_policy(
     presence: Presence,
 ) -> Result<Answer, Failure> {
     builtin::check_change(&policy)?;
-    tenants::check_rules(&policy.rules)?;
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
-    spellings::check_portable(context, &policy).await?;
+    spellings::check_rules(context, request, &policy).await?;
     let id = policy.id;
     let command = AccessCommand::Put { row: AccessRow::Policy(Arc::new(policy)), named: Named::default(), presence };
     write(context, request, command, |state, rows| Some(rows.value(&PolicyRow::new(state.access_policy(id)?)))).await

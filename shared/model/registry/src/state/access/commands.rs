@@ -67,6 +67,7 @@ impl State {
                 _ => Ok(()),
             },
             AccessCommand::Remove(rows) => self.remove_access(rows, changes),
+            AccessCommand::Forced(command) => self.write_access(command, changes),
             AccessCommand::Replicate(rows) => {
                 rows.iter().for_each(|row| self.replicate(row, changes));
                 Ok(())
