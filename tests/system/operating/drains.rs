@@ -59,16 +59,15 @@ fn a_drain_holds_until_it_ends() {
 
     // A restarted agent takes its registration from the servers, and must not take the drain's weight for its own.
     wait_for_output(&other, writer, &format!("{drain} -weight=2"), &["weight 2"]);
-    let weights = || {
-        lictor_tests::agent::texts(
-            &other.http().json("/v1/lictor/why/web").unwrap()["Instances"][0]["Reasons"],
-            "/Summary",
-        )
-    };
     host.kill();
     host.start();
     assert_eq!(weight(&host), 2);
-    assert_eq!(weights(), ["A drain has changed its weight from 9 to 2"]);
+    // If the server's restart took long enough for an outage, gossip has the host as gone for some seconds more.
+    wait::until("the drain is the only reason", LIMIT, || {
+        let why = other.http().json("/v1/lictor/why/web")?;
+        let reasons = lictor_tests::agent::texts(&why["Instances"][0]["Reasons"], "/Summary");
+        wait::ensure(reasons == ["A drain has changed its weight from 9 to 2"], || why.to_string())
+    });
     wait_for_output(&other, writer, &format!("{drain} -for=1s"), &[]);
     wait_for_output(&other, reader, "drain -list", &["There are no drains"]);
     wait_for_ports(&other, "web", &[2, 3]);

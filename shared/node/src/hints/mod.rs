@@ -40,6 +40,8 @@ use self::{
 
 /// The interval of updates, which also limits how often this host's tag changes.
 const TICK: Duration = Duration::from_millis(500);
+/// The interval of observations while no leader is known, until an outage begins.
+const GRACE_TICK: Duration = Duration::from_millis(100);
 
 pub(super) struct HintExchange {
     pub agent: Agent,
@@ -66,7 +68,8 @@ impl HintExchange {
                 }
             }
             match outages.end_of_grace() {
-                Some(end) => sleep_until(end).await,
+                // A leader that is found and lost again within the grace must begin a new one.
+                Some(end) => sleep_until(end.min(Instant::now() + GRACE_TICK)).await,
                 None => next_tick(TICK).await,
             }
         }
