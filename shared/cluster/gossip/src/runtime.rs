@@ -12,7 +12,10 @@ use std::{
 };
 
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
-use lictor_net::limits::{Capacity, Claimant, Turns};
+use lictor_net::{
+    limits::{Capacity, Claimant, Turns},
+    sources::Explanations,
+};
 use lictor_sys::sockets::{PacketSocket, is_oversized};
 use lictor_telemetry::metrics::{
     ExceededLimit,
@@ -41,9 +44,6 @@ use super::{
 
 /// Pause after a system error, such as a lack of buffers or file descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
-
-/// The most connections from refused addresses that get their reason at the same time.
-const MAX_REFUSALS: usize = 16;
 
 /// The data that the handles and tasks of a pool share.
 pub(super) struct Shared {
@@ -239,7 +239,7 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), !
     let stopping = shared.tasks.stopping();
     let permits = Arc::new(Semaphore::new(MAX_ACCEPTED_STREAMS));
     let shares = Capacity::new(ExceededLimit::GossipConnections, usize::MAX, MAX_ACCEPTED_STREAMS / 2);
-    let refusals = Capacity::new(ExceededLimit::Sources, MAX_REFUSALS, MAX_REFUSALS / 4);
+    let explanations = Explanations::default();
     let turns = Arc::new(Turns::new(MAX_INCOMING_STREAMS, MAX_INCOMING_STREAMS / 4));
     loop {
         let accepted = async {
@@ -253,12 +253,11 @@ async fn run_streams(shared: Arc<Shared>, listener: TcpListener) -> Result<(), !
                 Ok((permit, stream, peer)) => {
                     GOSSIP_TCP_ACCEPT.increment();
                     if let Err(refusal) = shared.admission.enforce(peer.ip()) {
-                        let Some(lease) = refusals.take_if_free(Claimant::client(peer.ip()), 1) else { continue };
                         let envelope = shared.envelope.clone();
-                        shared.tasks.spawn_cancellable(async move {
-                            transport::refuse(stream, &envelope, refusal.to_string()).await;
-                            drop(lease);
-                        });
+                        let exchange = async move { transport::refuse(stream, &envelope, refusal.to_string()).await };
+                        if let Some(explanation) = explanations.admit(peer.ip(), exchange) {
+                            shared.tasks.spawn_cancellable(explanation);
+                        }
                         continue;
                     }
                     let Ok(share) = shares.take(Claimant::node(peer.ip()), 1) else { continue };

@@ -145,19 +145,15 @@ pub(super) async fn serve<Answer: Future<Output = Reply>>(
 }
 
 /// Answers a request with the reason for its refusal. Keeps only the beginning of the request, to which the response must refer.
-pub(super) async fn refuse(mut stream: TcpStream, envelope: &Envelope, reason: String) {
-    let exchange = async {
-        let length = stream.read_u32().await?;
-        let mut request = (&mut stream).take(length.into());
-        let mut beginning = Vec::new();
-        (&mut request).take(SEAL_BYTES as u64).read_to_end(&mut beginning).await?;
-        tokio::io::copy(&mut request, &mut tokio::io::sink()).await?;
+pub(super) async fn refuse(mut stream: TcpStream, envelope: &Envelope, reason: String) -> io::Result<()> {
+    let length = stream.read_u32().await?;
+    let mut request = (&mut stream).take(length.into());
+    let mut beginning = Vec::new();
+    (&mut request).take(SEAL_BYTES as u64).read_to_end(&mut beginning).await?;
+    tokio::io::copy(&mut request, &mut tokio::io::sink()).await?;
 
-        let reply = wire::encode(&Reply::Refused(reason));
-        write_frame(&mut stream, envelope.seal_reply(MessageKind::Reply, Envelope::nonce_of(&beginning), &reply)).await
-    };
-    // A peer that does not listen is no concern of the operator.
-    drop(timeout(FIRST_BYTES_TIMEOUT, exchange).await);
+    let reply = wire::encode(&Reply::Refused(reason));
+    write_frame(&mut stream, envelope.seal_reply(MessageKind::Reply, Envelope::nonce_of(&beginning), &reply)).await
 }
 
 pub(super) async fn write_frame(stream: &mut TcpStream, sealed: Vec<u8>) -> io::Result<()> {

@@ -18,25 +18,18 @@ use lictor_base::{
 };
 use lictor_config::service_proxy::{ProxyPort, ServiceProxy};
 use lictor_net::{
-    limits::{Capacity, Claimant},
+    limits::Claimant,
     listeners::Listeners,
-    sources::{Protection, Stranger},
+    sources::{Explanations, Protection, Stranger},
 };
 use lictor_sys::sockets::SockRef;
-use lictor_telemetry::metrics::ExceededLimit;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    time::timeout,
-};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::DropGuard;
 
 use crate::{Node, Shared, Socket, client, pool::IDLE_LIMIT, tunnel, watchdog};
 
 /// How often unused routes and connections are dropped.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
-/// The most refused clients of a port that get their reason at the same time, and for how long.
-const MAX_REFUSALS: usize = 32;
-const REFUSAL_LIMIT: Duration = Duration::from_secs(1);
 
 /// Why a port cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -129,7 +122,7 @@ fn start_threads(shared: &Arc<Shared>) -> io::Result<Threads> {
 
 async fn accept(shared: Arc<Shared>, address: SocketAddr, socket: TcpListener) {
     let tasks = &shared.node.tasks;
-    let refusals = Capacity::new(ExceededLimit::Sources, MAX_REFUSALS, MAX_REFUSALS / 4);
+    let explanations = Explanations::default();
     loop {
         let (stream, permit) = shared.acceptor.next(&socket).await;
         let Some(port) = shared.settings.load().ports.get(&address).cloned() else { continue };
@@ -137,12 +130,9 @@ async fn accept(shared: Arc<Shared>, address: SocketAddr, socket: TcpListener) {
         if let Err(stranger) = shared.settings.load().sources.check(peer.ip(), Protection::Unavailable) {
             // The protocol of a forwarded port is unknown, so only the log has the reason.
             if port == ProxyPort::Http
-                && let Some(lease) = refusals.take_if_free(Claimant::client(peer.ip()), 1)
+                && let Some(explanation) = explanations.admit(peer.ip(), refuse(stream, stranger))
             {
-                tasks.spawn_short(async move {
-                    drop(timeout(REFUSAL_LIMIT, refuse(stream, stranger)).await);
-                    drop(lease);
-                });
+                tasks.spawn_short(explanation);
             }
             continue;
         }

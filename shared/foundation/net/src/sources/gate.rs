@@ -1,22 +1,13 @@
 //! Applies the rule to a port whose protection can change while it is open.
 
-use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
+use std::{fmt, net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
 use http::{Response, header};
-use lictor_telemetry::metrics::ExceededLimit;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    time::timeout,
-};
+use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Protection, Sources, Stranger};
-use crate::limits::{Capacity, Claimant};
+use super::{Explanations, Protection, Sources, Stranger};
 
-/// The most strangers that get their reason at the same time. Further connections are closed without it.
-const MAX_EXPLANATIONS: usize = 32;
-/// The time for a stranger's handshake and its first calls.
-const EXPLANATION_LIMIT: Duration = Duration::from_secs(2);
 const MAX_CALLS: u32 = 16;
 const MAX_HEADERS_BYTES: u32 = 16 << 10;
 /// The status `UNAVAILABLE`, which clients do not take for a verdict on their token.
@@ -28,7 +19,7 @@ pub struct Gate {
     sources: Sources,
     protection: Protection,
     is_protected: Arc<dyn Fn() -> bool + Send + Sync>,
-    explanations: Capacity,
+    explanations: Explanations,
 }
 
 impl Gate {
@@ -38,8 +29,7 @@ impl Gate {
         protection: Protection,
         is_protected: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
-        let explanations = Capacity::new(ExceededLimit::Sources, MAX_EXPLANATIONS, MAX_EXPLANATIONS / 4);
-        Self { sources, protection, is_protected: Arc::new(is_protected), explanations }
+        Self { sources, protection, is_protected: Arc::new(is_protected), explanations: Explanations::default() }
     }
 
     /// Counts and logs a refusal.
@@ -52,12 +42,9 @@ impl Gate {
 
     /// Fails the gRPC calls of a refused connection with the reason, and closes it soon.
     pub fn explain_by_grpc(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static, stranger: Stranger) {
-        let Some(lease) = self.explanations.take_if_free(Claimant::client(stranger.address), 1) else { return };
-        tokio::spawn(async move {
-            // A stranger that does not listen is no concern of the operator.
-            drop(timeout(EXPLANATION_LIMIT, fail_calls(stream, stranger)).await);
-            drop(lease);
-        });
+        if let Some(explanation) = self.explanations.admit(stranger.address, fail_calls(stream, stranger)) {
+            tokio::spawn(explanation);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! `lictor_node::exposure` says what protects each port. Each interface tells a [`Stranger`] the reason in its own protocol.
 
+mod explanations;
 mod gate;
 
 use std::{
@@ -12,7 +13,7 @@ use std::{
 use lictor_base::network::Network;
 use lictor_telemetry::{log_interval::LogInterval, metrics::ExceededLimit};
 
-pub use self::gate::Gate;
+pub use self::{explanations::Explanations, gate::Gate};
 
 pub const LOOPBACK: [Network; 2] = [v4([127, 0, 0], 8), Network::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 128)];
 /// The other networks that count as private. The internet routes none of them.
