@@ -336,7 +336,7 @@ impl ServerContext {
 
     /// Serves Raft and the Registry service on the RPC port.
     fn serve_rpc(&self, listener: TcpListener, registry: RegistryService) {
-        let Self { config, raft, tls, trust, tasks, .. } = self;
+        let Self { config, raft, tls, trust, authority, tasks, .. } = self;
         let policy = CallMemory::new(config.http_limits.memory_per_client);
         let registry = Metered { service: TracedService::nodes(registry.into_server()), policy };
         let registry = PeerAuthorization::new(registry, tls, &config.datacenter);
@@ -346,8 +346,8 @@ impl ServerContext {
         let raft_service = PeerAuthorization::new(raft_service, tls, &config.datacenter).with_proof(trust.clone());
 
         let router = grpc::server().add_service(registry).add_service(raft_service);
-        let incoming =
-            grpc::accept(listener, direct, tls.clone(), rpc_gate(config, tls), config.rpc_limits, tasks.stopping());
+        let gate = rpc_gate(config, tls, authority);
+        let incoming = grpc::accept(listener, direct, tls.clone(), gate, config.rpc_limits, tasks.stopping());
         tasks.spawn("RPC", grpc::serve(router, incoming, tasks.stopping()));
     }
 

@@ -14,7 +14,7 @@ use std::{
 };
 
 use lictor_acl::{Authority, DownPolicy, OwnTokens, Settings as AclSettings};
-use lictor_config::Config;
+use lictor_config::{Config, Enrollment};
 use lictor_gossip::{Admission, NotAdmitted};
 use lictor_net::{
     sources::{Gate, Protection, Sources, is_private},
@@ -84,7 +84,9 @@ fn open_ports(config: &Config) -> Vec<OpenPort> {
         }
     }
 
-    if config.is_server() && (!config.tls.internal_rpc.verify_incoming || issues_to_anybody(config)) {
+    if config.is_server()
+        && (!config.tls.internal_rpc.verify_incoming || issues_to_anybody(&config.enrollment, &config.acl.settings))
+    {
         let reachable = pools(config).filter(|(_, advertised)| !listen.bind.is_loopback() || !is_private(*advertised));
         ports.extend(reachable.map(|(_, advertised)| OpenPort {
             name: "RPC",
@@ -143,10 +145,12 @@ pub(crate) fn admission(config: &Config, pool: &str, has_key: bool) -> Admission
 }
 
 /// The gate of the servers' port.
-pub fn rpc_gate(config: &Config, tls: &Arc<Tls>) -> Gate {
+pub fn rpc_gate(config: &Config, tls: &Arc<Tls>, authority: &Arc<Authority>) -> Gate {
     let tls = tls.clone();
-    let issues_to_anybody = issues_to_anybody(config);
-    Gate::new(rpc_sources(config), Protection::NodeCertificates, move || tls.rpc_verifies() && !issues_to_anybody)
+    let authority = authority.clone();
+    let enrollment = config.enrollment.clone();
+    let is_protected = move || tls.rpc_verifies() && !issues_to_anybody(&enrollment, &authority.settings());
+    Gate::new(rpc_sources(config), Protection::NodeCertificates, is_protected)
 }
 
 /// Every member of a pool needs the servers' port.
@@ -155,9 +159,7 @@ fn rpc_sources(config: &Config) -> Sources {
 }
 
 /// Whether a host without any credential gets a certificate from this server.
-fn issues_to_anybody(config: &Config) -> bool {
-    let enrollment = &config.enrollment;
-    let acl = &config.acl.settings;
+fn issues_to_anybody(enrollment: &Enrollment, acl: &AclSettings) -> bool {
     if acl.enabled {
         acl.allows_by_default
             && (enrollment.issues_certificates || enrollment.accepts_invitations || enrollment.introductions.is_some())

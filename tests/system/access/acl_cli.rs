@@ -207,6 +207,23 @@ fn an_update_replaces_only_the_kind_that_it_names(operator: &Caller<'_>) {
     assert_eq!(admin.printed(&["kv", "get", "app/x"]), "1\n");
 }
 
+#[test]
+fn an_update_that_names_no_role_keeps_it_except_as_consul_1_10() {
+    for (version, keeps_role) in [("1.21", true), ("1.10", false)] {
+        let settings =
+            format!(r#"-hcl=consul_version = "{version}" acl {{ enabled = true default_policy = "allow" }}"#);
+        let agent = Agent::dev("versions").argument(settings).started();
+        let first = Caller::nobody(&agent).json(&["acl", "bootstrap"]);
+        let operator = Caller::with_secret(&agent, text(&first, "SecretID"));
+        operator.printed(&["acl", "role", "create", "-name=web", "-service-identity=web"]);
+        let token = operator.json(&["acl", "token", "create", "-role-name=web"]);
+
+        let id = format!("-id={}", text(&token, "AccessorID"));
+        let updated = operator.json(&["acl", "token", "update", &id, "-node-identity=host-1:dc1"]);
+        assert_eq!(updated.get("Roles").is_some(), keeps_role, "{version}: {updated}");
+    }
+}
+
 fn an_agent_has_a_token_for_those_who_show_none(operator: &Caller<'_>) {
     let nobody = Caller::nobody(operator.agent);
     nobody.refused(&["kv", "get", "app/a"]);

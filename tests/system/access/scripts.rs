@@ -107,3 +107,20 @@ fn no_address_is_local_at_an_agent_that_relays_for_other_hosts() {
         assert_eq!(takes(&agent.http(), &[], &script()), [is_taken; 3], "{settings}");
     }
 }
+
+#[test]
+fn a_sidecar_without_a_view_takes_a_registered_proxy_for_a_running_mesh() {
+    let mut agent = Agent::sidecar("alone").argument("-enable-script-checks");
+    agent.start();
+    wait::until("the agent answers", Duration::from_secs(20), || agent.http().json("/v1/agent/self"));
+    let register = |path: &str, body: Value| {
+        agent.http().send("PUT", &format!("/v1/agent/{path}/register"), &[], body.to_string().as_bytes()).unwrap()
+    };
+    let check = json!({"Name": "script", "Args": ["true"], "Interval": "1h"});
+    assert_eq!(register("check", check.clone()).status, 200);
+
+    let service = json!({"Name": "db", "Port": 1, "Connect": {"SidecarService": {}}});
+    assert_eq!(register("service", service).status, 200);
+    let refused = register("check", check);
+    assert!(refused.status == 403 && refused.text().contains("the mesh"), "{}", refused.text());
+}

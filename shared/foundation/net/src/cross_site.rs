@@ -5,7 +5,7 @@
 
 use http::{HeaderMap, HeaderName, header};
 
-const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+pub const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 /// Lictor's web page sends this header, because a reverse proxy may replace `Host`. A page of another origin can send it only
 /// after a preflight request has allowed that origin.

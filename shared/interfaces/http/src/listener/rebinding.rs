@@ -2,13 +2,13 @@
 //! `Host` shows it. Over HTTPS, the certificate stops such a page.
 
 use http::{HeaderMap, HeaderName, header, request::Parts};
+use lictor_acl::Denial;
 use lictor_base::query::Query;
-use lictor_net::limits::Claimant;
+use lictor_net::{cross_site::FETCH_SITE, limits::Claimant};
 
-use super::caller::Caller;
-use crate::{Context, Failure, Settings, handlers::agent::scripts::has_own_token};
+use super::caller::{Caller, has_own_token};
+use crate::{Context, Failure, Settings};
 
-const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 const REFUSAL: Failure = Failure::Forbidden(
     "Host refused: a browser without a token needs an IP address, localhost or the node's name. To allow this name, add it to \
@@ -35,10 +35,12 @@ pub(super) async fn check(context: &Context, head: &Parts, claimant: Claimant) -
         return Ok(());
     }
 
-    let nobody = authority.denied_caller();
-    let without_token = authority.identify_for(&authority.own().default, claimant).await;
-    let gets_nothing =
-        without_token.ok().is_none_or(|caller| caller.rights.fingerprint() == nobody.rights.fingerprint());
+    let gets_nothing = match authority.identify_for(&authority.own().default, claimant).await {
+        Ok(caller) => caller.rights.fingerprint() == authority.denied_caller().rights.fingerprint(),
+        Err(Denial::NotFound) => true,
+        // The servers may answer a moment later, when the request itself is checked.
+        Err(unknown) => return Err(unknown.into()),
+    };
     if head.method.is_safe() && gets_nothing { Ok(()) } else { Err(REFUSAL) }
 }
 

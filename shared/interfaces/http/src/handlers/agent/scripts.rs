@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
-use lictor_acl::{AuthenticatedCaller, Credential};
-use lictor_registry::model::CheckDefinition;
+use lictor_registry::model::{CheckDefinition, Index};
 use lictor_sys::interfaces::has_address;
 
 use crate::{
     Context, Failure,
+    listener::caller::has_own_token,
     route::{Origin, Request},
 };
 
@@ -43,14 +43,18 @@ pub(super) fn authorize(context: &Context, request: &Request, checks: &[&CheckDe
     if !is_from_this_host(request) {
         return Err(if has_script { SCRIPT } else { WRITING_CHECK });
     }
-    // Where a proxy of the mesh forwards to is up to the catalog.
-    let may_be_relayed = context.agent.has_relayed() || context.reader.load().mesh_ca().is_some();
+    let may_be_relayed = context.agent.has_relayed() || has_mesh(context);
     if has_script && request.peer.is_some() && may_be_relayed { Err(RELAYED) } else { Ok(()) }
 }
 
-/// Whether access control has recognized a token that the caller itself has sent.
-pub(crate) fn has_own_token(context: &Context, token: &Credential, caller: &AuthenticatedCaller) -> bool {
-    caller.accessor.is_some() && !caller.is_anonymous() && *token != context.authority.own().default
+/// Whether a proxy of the mesh may run on this host. Where it forwards to is up to the catalog.
+fn has_mesh(context: &Context) -> bool {
+    let view = context.reader.load();
+    if view.index() == Index(0) {
+        // An Envoy outlasts the agent that has configured it.
+        return context.agent.services().iter().any(|service| service.proxied().is_some());
+    }
+    view.mesh_ca().is_some()
 }
 
 /// The client of a reverse proxy on this host counts by its own address, if the proxy names it.
