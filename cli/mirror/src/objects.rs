@@ -32,13 +32,23 @@ impl Endpoint {
     /// # Errors
     /// The registry is unavailable.
     pub async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
-        let writes: Vec<_> = batch.changes.iter().map(|change| self.write_one(batch, change)).collect();
+        self.write_with(batch, |query| query).await
+    }
+
+    /// As [`Self::write`], with the parameters that `complete` adds to each request that has a body.
+    pub async fn write_with(&self, batch: &Batch<'_>, complete: fn(Query) -> Query) -> anyhow::Result<Outcome> {
+        let writes: Vec<_> = batch.changes.iter().map(|change| self.write_one(batch, change, complete)).collect();
         let refused: Vec<Option<UnwrittenItem>> =
             stream::iter(writes).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
         Ok(Outcome::Written(refused.into_iter().flatten().collect()))
     }
 
-    async fn write_one(&self, batch: &Batch<'_>, change: &Change<'_>) -> anyhow::Result<Option<UnwrittenItem>> {
+    async fn write_one(
+        &self,
+        batch: &Batch<'_>,
+        change: &Change<'_>,
+        complete: fn(Query) -> Query,
+    ) -> anyhow::Result<Option<UnwrittenItem>> {
         let refused = |reason: String| Ok(Some(UnwrittenItem { name: change.name.into(), reason: Some(reason) }));
         let present = change.present.map(|item| Query::of(self.path, &item.handle));
         let (method, query, body) = match (present, change.wanted) {
@@ -51,6 +61,7 @@ impl Endpoint {
             return refused(format!("{} does not return its token", batch.to.other()));
         }
 
+        let query = if body.is_null() { query } else { complete(query) };
         match batch.target().send(method, query, &body).await {
             Ok(_) => Ok(None),
             Err(error) => match refusal(&error) {

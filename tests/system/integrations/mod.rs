@@ -5,6 +5,7 @@ mod haproxy;
 mod kubernetes;
 mod mirror;
 mod mirror_own_rows;
+mod mirror_policies;
 mod mirror_restore;
 mod patroni;
 mod vault;

@@ -50,7 +50,8 @@ impl Domain for Policies {
     }
 
     async fn write(&self, batch: &Batch<'_>) -> anyhow::Result<Outcome> {
-        ENDPOINT.write(batch).await
+        // A stored policy may have rules without effect, which Lictor refuses in a new one.
+        ENDPOINT.write_with(batch, |query| query.pair("verbatim", "")).await
     }
 }
 

@@ -5,6 +5,7 @@ use std::{io, process::ExitCode};
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use lictor_api_client::{query::Query, target::HttpFlags};
+use lictor_base::hcl;
 use lictor_terminal::input;
 use serde_json::Value;
 
@@ -222,8 +223,8 @@ fn write_content(method: &mut Row, content: &Content) -> anyhow::Result<()> {
     row::set(method, "TokenLocality", content.token_locality.as_deref());
     if let Some(config) = &content.config {
         let text = input::text(config).context("Error loading configuration")?;
-        let config: Value = serde_json::from_str(&text).context("-config is not JSON")?;
-        method.insert("Config".into(), config);
+        let config = hcl::parse_json(&text).context("Error loading configuration")?;
+        method.insert("Config".into(), config.into());
     }
     write_kubernetes_config(method, content)
 }

@@ -236,7 +236,7 @@ fn policy(row: &Value) -> Result<Policy, RowError> {
 }
 
 fn auth_method(name: &str, row: &Value, state: &State) -> Result<AuthMethod, RowError> {
-    let method = login::auth_method(row.to_string().as_bytes(), name, Lenient)?;
+    let method = login::auth_method_of(row, name, Lenient)?;
     let primary_create_index = if state.level().has(Feature::MethodOrigins) { create_index(row) } else { Index(0) };
     Ok(AuthMethod { primary_create_index, ..method })
 }

@@ -10,11 +10,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use lictor_base::{hcl, text_file};
+use lictor_base::{
+    hcl::{Document, SyntaxError},
+    text_file,
+};
 use serde_json::Value;
 use smol_str::SmolStr;
 
 use super::{
+    aliases,
     decode::{decode, decode_issued},
     error::ConfigError,
     layer::Partial,
@@ -116,17 +120,22 @@ fn read_file(path: &Path, format: Format) -> Result<Partial, ConfigError> {
     Ok(partial)
 }
 
+fn parse(format: Format, text: &str) -> Result<Value, SyntaxError> {
+    let document = match format {
+        Format::Hcl => Document::parse(text)?,
+        Format::Json => Document::parse_commented_json(text)?,
+    };
+    aliases::check(&document)?;
+    document.into_value()
+}
+
 fn settings(path: &Path, format: Format, text: &str) -> Result<Partial, ConfigError> {
     let invalid = |problem| ConfigError::File { path: path.into(), problem };
     if text.trim().is_empty() {
         return Ok(Partial::default());
     }
 
-    let value = match format {
-        Format::Hcl => hcl::parse(text).map(Value::Object),
-        Format::Json => hcl::parse_commented_json(text),
-    };
-    let value = value.map_err(|error| ConfigError::Syntax { path: path.into(), error })?;
+    let value = parse(format, text).map_err(|error| ConfigError::Syntax { path: path.into(), error })?;
     if !value.is_object() {
         return Err(invalid("expected an object of settings, such as {\"node_name\": \"n1\"}".into()));
     }

@@ -14,6 +14,7 @@
 //! `settings/table.rs` defines the simple settings, and `CONTRIBUTING.md` describes how to add one.
 
 mod address;
+mod aliases;
 mod arguments;
 mod changed_defaults;
 mod decode;

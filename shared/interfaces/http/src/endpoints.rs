@@ -280,9 +280,9 @@ endpoints! {
         right "node:write service:write" body(objects::CheckReport) => [200, 404, 500];
     PUT "/v1/agent/join/" "{address}" => agent::join, OwnAgent(Write),
         Local "Joins the gossip pool of the member at this address." query "wan" => [200, 500];
-    PUT "/v1/agent/leave" => agent::leave, OwnAgent(Write),
-        Local "Leaves the gossip pool and stops the agent." => [200, 500];
-    PUT "/v1/agent/force-leave/" "{node}" => agent::force_leave, Needs(Operator, Write),
+    PUT "/v1/agent/leave" => agent::leaving::leave, OwnAgent(Write),
+        Local "Leaves the gossip pool and stops the agent." query "force" => [200, 409: Text, 500];
+    PUT "/v1/agent/force-leave/" "{node}" => agent::leaving::force_leave, Needs(Operator, Write),
         Local "Changes the status of a failed member to left." query "wan prune" => [200, 409: Text, 500];
     PUT "/v1/agent/reload" => agent::reload, OwnAgent(Write),
         Local "Reloads the configuration and applies the settings that do not require a restart." => [200, 500];
@@ -394,7 +394,8 @@ endpoints! {
 
     // Drains
     GET "/v1/lictor/drains/" "{service}" => drains::list, Filtered,
-        ServerRead "The drains of a service, or of all services." right "service:read" => [200: Vec<drains::DrainRow>];
+        ServerRead "The drains of a service, or of all services." right "service:read" query "drain.last drain.node drain.id"
+        => [200: Vec<drains::DrainRow>, 200: drains::LastInstancesRow];
     PUT "/v1/lictor/drains/" "{service}" => drains::begin, Written,
         Server "Takes instances of a service out of traffic for some time, or changes their weight."
         right "service:write" query "drain.node drain.id for reason weight force" => [200: True, 409: Text];
@@ -493,13 +494,15 @@ endpoints! {
     GET "/v1/snapshot" => snapshot::save, Needs(Acl, Write),
         Server "The whole registry as a file." query "stale format" => [200: Gzip];
     PUT "/v1/snapshot" => snapshot::restore, Needs(Acl, Write),
-        Server "Replaces the whole registry with that of a snapshot." body(Gzip) => [200];
+        Server "Replaces the whole registry with that of a snapshot." query "force" body(Gzip)
+        => [200, 409: Text];
     GET "/v1/operator/raft/configuration" => operator::raft_configuration, Needs(Operator, Read),
         Server "The servers of the Raft cluster." query "stale" => [200: RaftConfigurationRow];
     POST "/v1/operator/raft/transfer-leader" => operator::transfer_leader, Needs(Operator, Write),
         Server "Transfers the leadership to another server." query "raft.id" => [200: objects::Success];
     DELETE "/v1/operator/raft/peer" => operator::remove_peer, Needs(Operator, Write),
-        Server "Removes a permanently lost server from the Raft cluster." query "raft.id raft.address" => [200];
+        Server "Removes a permanently lost server from the Raft cluster." query "raft.id raft.address"
+        => [200, 409: Text];
     POST "/v1/operator/rotate-secret" => operator::rotate_secret, Needs(Acl, Write),
         Server "Replaces the secret that the servers share, and the CA that issues the certificates of sidecars."
         => [200: bool];
@@ -547,23 +550,23 @@ endpoints! {
         View "A token. Only callers that may write tokens get its secret."
         query "expanded" => [200: TokenRow, 200: ExpandedTokenRow, 401];
     PUT "/v1/acl/token/" "{accessor}" => acl::change_token, Needs(Acl, Write),
-        Server "Changes a token." body(objects::TokenDefinition) => [200: TokenRow, 401],
+        Server "Changes a token." query "force" body(objects::TokenDefinition) => [200: TokenRow, 401, 409: Text],
         "{accessor}/clone" Server "Creates a token with the same permissions."
         body(objects::TokenDefinition, optional) => [200: TokenRow, 401];
     DELETE "/v1/acl/token/" "{accessor}" => acl::delete_token, Needs(Acl, Write),
-        Server "Removes a token." => [200: True, 401, 404];
+        Server "Removes a token." query "force" => [200: True, 401, 404, 409: Text];
     GET "/v1/acl/policies" => acl::policies, READS_ACL,
         View "All policies, without their rules." => [200: Vec<PolicyListRow>, 401];
     PUT "/v1/acl/policy" => acl::create_policy, Needs(Acl, Write),
-        Server "Creates a policy." body(objects::PolicyDefinition) => [200: PolicyRow, 401];
+        Server "Creates a policy." query "verbatim" body(objects::PolicyDefinition) => [200: PolicyRow, 401];
     GET "/v1/acl/policy/name/" "{policy-name}" => acl::policy_named, READS_ACL,
         View "The policy with a name." => [200: PolicyRow, 401, 404];
     GET "/v1/acl/policy/" "{policy-id}" => acl::policy, READS_ACL,
         View "A policy." => [200: PolicyRow, 401, 404];
     PUT "/v1/acl/policy/" "{policy-id}" => acl::change_policy, Needs(Acl, Write),
-        Server "Changes a policy." body(objects::PolicyDefinition) => [200: PolicyRow, 401];
+        Server "Changes a policy." query "force verbatim" body(objects::PolicyDefinition) => [200: PolicyRow, 401, 409: Text];
     DELETE "/v1/acl/policy/" "{policy-id}" => acl::delete_policy, Needs(Acl, Write),
-        Server "Removes a policy." => [200: True, 401, 404];
+        Server "Removes a policy." query "force" => [200: True, 401, 404, 409: Text];
     GET "/v1/acl/templated-policies" => acl::templates, READS_ACL,
         Server "The built-in policy templates, by name." => [200: Map<TemplateRow>, 401];
     GET "/v1/acl/templated-policy/name/" "{template}" => acl::template, READS_ACL,
@@ -580,9 +583,9 @@ endpoints! {
     GET "/v1/acl/role/" "{role-id}" => acl::role, READS_ACL,
         View "A role." => [200: RoleRow, 401, 404];
     PUT "/v1/acl/role/" "{role-id}" => acl::change_role, Needs(Acl, Write),
-        Server "Changes a role." body(objects::RoleDefinition) => [200: RoleRow, 401];
+        Server "Changes a role." query "force" body(objects::RoleDefinition) => [200: RoleRow, 401, 409: Text];
     DELETE "/v1/acl/role/" "{role-id}" => acl::delete_role, Needs(Acl, Write),
-        Server "Removes a role." => [200: True, 401, 404];
+        Server "Removes a role." query "force" => [200: True, 401, 404, 409: Text];
 
     // Logins
     GET "/v1/acl/auth-methods" => login::methods, READS_ACL,

@@ -3,11 +3,9 @@
 
 use http::{HeaderMap, Method};
 use lictor_base::{
-    hcl,
     query::Query,
     tenancy::{self, OtherTenant},
 };
-use lictor_registry::fields::fold;
 
 use crate::Failure;
 
@@ -47,19 +45,5 @@ fn check_name(method: &Method, origin: &str, name: &str) -> Result<(), OtherTena
         tenancy::require_default_or_all(origin, name)
     } else {
         tenancy::require_default(origin, name)
-    }
-}
-
-/// Refuses the rules of a new policy that has blocks for namespaces or partitions. Stored policies are read without these blocks,
-/// so a denial in one would be lost.
-pub(crate) fn check_rules(rules: &str) -> Result<(), Failure> {
-    let blocks = hcl::parse_with_repeats(rules).or_else(|_| hcl::parse_leniently(rules)).unwrap_or_default();
-    let is_tenant = |key: &&String| matches!(fold(key).trim_suffix("prefix"), "namespace" | "partition");
-    match blocks.keys().find(is_tenant) {
-        Some(key) => Err(Failure::BadRequest(format!(
-            "Invalid ACL rules: namespaces and partitions are not supported, so the rules within {key} would have no effect \
-             (move them out of that block, or remove it)"
-        ))),
-        None => Ok(()),
     }
 }

@@ -45,7 +45,7 @@ pub use self::{
         AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource,
         TokenSourceError, new_servers_secret,
     },
-    rules::{Level, Resource, Rules, RulesError},
+    rules::{Flaw, FlawKind, Level, Resource, Rules, RulesError, flaws},
     settings::{DownPolicy, ServerSettings, Settings},
     template::{TEMPLATES, Template, TemplateError, check_template, dns_grants, implied_policies},
 };

@@ -1,5 +1,6 @@
 //! What the decoders of request bodies have in common.
 
+use lictor_base::hcl;
 use lictor_registry::fields::DefinitionError;
 use serde_json::Value;
 use uuid::Uuid;
@@ -47,7 +48,7 @@ pub fn lookup_id(text: &str) -> Result<Option<Uuid>, UuidError> {
 
 /// Parses a body as JSON. Null is accepted and means that no field is set.
 pub fn parse_or_null(body: &[u8]) -> Result<Value, BodyError> {
-    serde_json::from_slice(body).map_err(|error| decode_failed(&error))
+    hcl::parse_request(body).map_err(|error| decode_failed(&error))
 }
 
 /// Parses a body as JSON. Null is rejected.

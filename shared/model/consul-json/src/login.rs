@@ -120,9 +120,13 @@ impl<'a> BindingRuleRow<'a> {
 /// Decodes the body that writes an auth method. The body or the path must have a name. A missing type is empty. The
 /// configuration is not validated here: `acl::login` does that.
 pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result<AuthMethod, BodyError> {
+    auth_method_of(&parse_bounded(body)?, in_path, strictness)
+}
+
+/// As [`auth_method`], for a parsed body or a row.
+pub fn auth_method_of(body: &Value, in_path: &str, strictness: Strictness) -> Result<AuthMethod, BodyError> {
     let refuse = |problem: String| Err(BodyError::Rejected(format!("Invalid Auth Method: {problem}")));
-    let body = parse_bounded(body)?;
-    let mut fields = Fields::of(&body, strictness)?;
+    let mut fields = Fields::of(body, strictness)?;
 
     let name = fields.text("name")?;
     if !in_path.is_empty() && !name.is_empty() && name != in_path {
@@ -135,7 +139,7 @@ pub fn auth_method(body: &[u8], in_path: &str, strictness: Strictness) -> Result
     if !["", JWT, KUBERNETES].contains(&kind.as_str()) {
         return Err(BodyError::Rejected(MethodError::Type.to_string()));
     }
-    if is_negative(&body, "maxtokenttl") {
+    if is_negative(body, "maxtokenttl") {
         return refuse("MaxTokenTTL should be > 0".into());
     }
     let max_token_ttl = fields.duration("maxtokenttl")?;

@@ -411,8 +411,9 @@ mod tests {
             (service(r#", "Template": {"Type": "name_prefix_match", "Regexp": "("}"#), "Bad Template.Regexp '('"),
             (service(r#", "Token": "<hidden>""#), "Bad Token"),
             (service(r#", "Session": "x""#), "invalid session \"x\""),
-            (service(r#", "Service": {"Failover": {"NearestN": -1}}"#), "Bad NearestN '-1'"),
-            (service(r#", "Service": {"Tags": "a"}"#), "Request decode failed"),
+            (r#"{"Name": "n", "Service": {"Failover": {"NearestN": -1}}}"#.into(), "Bad NearestN '-1'"),
+            (r#"{"Name": "n", "Service": {"Tags": "a"}}"#.into(), "Tags: expected a list"),
+            (service(r#", "Service": {"Service": "t"}"#), "with another value"),
             (service(&format!(r#", "x": "{}""#, "x".repeat(MAX_BODY_BYTES))), "max size is 8192 bytes"),
         ] {
             match query(body.as_bytes()) {

@@ -1,7 +1,6 @@
 //! Configuration files in HCL and JSON: parsed, or refused with an error.
 
 use lictor_base::hcl;
-use serde_json::Value;
 
 /// Parses a file.
 pub fn run(data: &[u8]) {
@@ -9,7 +8,7 @@ pub fn run(data: &[u8]) {
     if let Err(error) = hcl::parse(text) {
         assert!(!error.to_string().is_empty());
     }
-    if let Err(error) = hcl::parse_json::<Value>(text) {
+    if let Err(error) = hcl::parse_json(text) {
         assert!(!error.to_string().is_empty());
     }
 }

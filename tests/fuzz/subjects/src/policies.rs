@@ -1,10 +1,13 @@
 //! ACL policy rules: parsed, or refused with an error. The resulting permissions are consistent with each other.
 
-use lictor_acl::{Level, Resource, Rights, Rules};
+use lictor_acl::{Level, Resource, Rights, Rules, flaws};
 
 /// Parses rules and checks the permissions for the names in them.
 pub fn run(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
+    for flaw in flaws(text) {
+        assert!(flaw.to_string().starts_with("line "));
+    }
     let rules = match Rules::parse(text) {
         Ok(rules) => rules,
         Err(error) => return assert!(!error.to_string().is_empty()),

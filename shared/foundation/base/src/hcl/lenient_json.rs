@@ -3,17 +3,14 @@
 //!
 //! HCL 1 also ignores all members after a missing comma or a surplus brace. Those are errors here.
 
-use serde_json::{Map, Value};
-
 use super::{
-    SyntaxError,
+    Member, Node, SyntaxError,
     lexer::{Lexer, Token},
-    repeats::Repeats,
     text::quoted_in_json,
 };
 
 /// Parses a text that starts with `{`.
-pub fn body(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+pub fn body(text: &str) -> Result<Vec<Member>, SyntaxError> {
     let mut parser = Parser { lexer: Lexer::new(text) };
     parser.expect('{')?;
     let body = parser.object(0)?;
@@ -29,39 +26,41 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     /// Parses an object after its opening brace.
-    fn object(&mut self, depth: usize) -> Result<Map<String, Value>, SyntaxError> {
-        let mut object = Map::new();
+    fn object(&mut self, depth: usize) -> Result<Vec<Member>, SyntaxError> {
+        let mut members = Vec::new();
         while !self.is_at_end_of_object() {
             if self.peek() != Some('"') {
                 return Err(self.expected("a string"));
             }
-            let key = quoted_in_json(&mut self.lexer)?;
-            if let Some(value) = self.member(depth + 1)? {
-                Repeats::KeepAll.put(&mut object, key, value);
-            }
+            members.extend(self.member(depth + 1)?);
             if !self.is_at_end_of_object() {
                 self.expect(',')?;
             }
         }
         self.skip('}');
-        Ok(object)
+        Ok(members)
     }
 
-    /// Parses a member after its key. Further keys are labels, as in HCL. `None`: the object ends before a value.
-    fn member(&mut self, depth: usize) -> Result<Option<Value>, SyntaxError> {
+    /// Parses a member, starting at its key. Further keys are labels, as in HCL. `None`: the object ends before a value.
+    fn member(&mut self, depth: usize) -> Result<Option<Member>, SyntaxError> {
+        let offset = self.lexer.source_offset();
+        let key = quoted_in_json(&mut self.lexer)?;
         self.lexer.check_depth(self.lexer.source_offset(), depth)?;
         if self.peek() == Some('"') {
-            let label = quoted_in_json(&mut self.lexer)?;
-            return Ok(self.member(depth + 1)?.map(|value| Value::from_iter([(label, value)])));
+            let labelled = self.member(depth + 1)?;
+            return Ok(labelled.map(|member| Member { key, value: Node::Object(vec![member]), offset }));
         }
         if !self.is_at_end_of_object() {
             self.expect(':')?;
         }
-        if self.is_at_end_of_object() { Ok(None) } else { self.value(depth).map(Some) }
+        if self.is_at_end_of_object() {
+            return Ok(None);
+        }
+        Ok(Some(Member { key, value: self.value(depth)?, offset }))
     }
 
     /// Parses a list after its opening bracket.
-    fn list(&mut self, depth: usize) -> Result<Vec<Value>, SyntaxError> {
+    fn list(&mut self, depth: usize) -> Result<Vec<Node>, SyntaxError> {
         let mut list = Vec::new();
         while !self.skip(']') {
             if !self.skip(',') {
@@ -71,20 +70,20 @@ impl Parser<'_> {
         Ok(list)
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value, SyntaxError> {
+    fn value(&mut self, depth: usize) -> Result<Node, SyntaxError> {
         self.lexer.check_depth(self.lexer.source_offset(), depth)?;
         if self.skip('{') {
-            return self.object(depth).map(Value::Object);
+            return self.object(depth).map(Node::Object);
         }
         if self.skip('[') {
-            return self.list(depth).map(Value::Array);
+            return self.list(depth).map(Node::List);
         }
         if self.peek() == Some('"') {
-            return quoted_in_json(&mut self.lexer).map(Value::String);
+            return quoted_in_json(&mut self.lexer).map(|text| Node::Scalar(text.into()));
         }
         match self.lexer.next()?.0 {
-            Token::Integer(number) | Token::Float(number) => Ok(Value::Number(number)),
-            Token::Word(word) => word.parse().map_err(|_| self.expected("true, false or null")),
+            Token::Integer(number) | Token::Float(number) => Ok(Node::Scalar(number.into())),
+            Token::Word(word) => word.parse().map(Node::Scalar).map_err(|_| self.expected("true, false or null")),
             _ => Err(self.expected("a value")),
         }
     }

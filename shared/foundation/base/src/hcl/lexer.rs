@@ -36,7 +36,16 @@ impl Token {
 
 /// A position in the text, as a byte offset.
 #[derive(Clone, Copy, Debug)]
-pub struct SourceOffset(usize);
+pub struct SourceOffset(pub usize);
+
+impl SourceOffset {
+    /// The line and the character in it, both from 1.
+    pub fn line_and_column(self, text: &[u8]) -> (usize, usize) {
+        let before = String::from_utf8_lossy(&text[..self.0]);
+        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
+        (before.matches('\n').count() + 1, before[line_start..].chars().count() + 1)
+    }
+}
 
 /// Reads the tokens of a text.
 pub struct Lexer<'a> {
@@ -94,15 +103,10 @@ impl<'a> Lexer<'a> {
         SourceOffset(self.at)
     }
 
-    /// Creates an error at `source_offset`. Lines and characters are counted only here.
+    /// Creates an error at `source_offset`.
     pub fn error(&self, source_offset: SourceOffset, problem: impl Into<String>) -> SyntaxError {
-        let before = &self.text[..source_offset.0];
-        let line_start = before.rfind('\n').map_or(0, |at| at + 1);
-        SyntaxError {
-            line: before.matches('\n').count() + 1,
-            column: before[line_start..].chars().count() + 1,
-            problem: without_random_words(&problem.into()),
-        }
+        let (line, column) = source_offset.line_and_column(self.text.as_bytes());
+        SyntaxError { line, column, problem: without_random_words(&problem.into()) }
     }
 
     /// Fails if the block or list at `source_offset` is nested too deeply.

@@ -6,15 +6,19 @@
 //! value := string | heredoc | number | bool | list | object
 //! ```
 //!
-//! `lexer` creates tokens, `text` parses quoted strings and heredocs, `parser` builds the tree, `repeats` combines
-//! repeated keys, and `print` writes a tree. `lenient_json` reads the invalid JSON that HCL 1 accepts.
+//! `lexer` creates tokens, `text` parses quoted strings and heredocs, and `parser` builds a `document`. So do `json`, and
+//! `lenient_json` for the invalid JSON that HCL 1 accepts. `repeats` turns a document into a tree, and `print` writes one.
 //!
 //! As in HCL 1's own decoder, several objects with the same key become a list, a label becomes
 //! an object around its block, and `${...}` in a string stays as it is. A body that starts with `{` is JSON.
+//! Any other key that is repeated with another value is an error, in all spellings that `keys` takes for the same.
 //!
 //! HCL 2 (expressions, functions, `for`) is not supported. This
 //! module does not interpret settings: `lictor-config` does.
 
+mod document;
+mod json;
+mod keys;
 mod lenient_json;
 mod lexer;
 mod parser;
@@ -24,11 +28,15 @@ mod repeats;
 mod tests;
 mod text;
 
-use serde::de::DeserializeOwned;
+use serde::de::Error;
 use serde_json::{Map, Value};
 
-pub use self::print::Printed;
-use self::repeats::Repeats;
+pub use self::{
+    document::{Document, Member, Node},
+    keys::{fold, is_map},
+    print::Printed,
+    repeats::Repeats,
+};
 
 /// Maximum nesting depth of objects and lists.
 pub const DEPTH_MAX: usize = 64;
@@ -48,39 +56,32 @@ pub struct SyntaxError {
 /// Parses a body: the settings of one file.
 ///
 /// # Errors
-/// The first syntax error, or nesting deeper than [`DEPTH_MAX`].
+/// The first syntax error, nesting deeper than [`DEPTH_MAX`], or a key that is repeated with another value.
 pub fn parse(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parser::Parser::new(text, Repeats::KeepLast).body()
+    object(Document::parse(text)?)
 }
 
-/// As [`parse`], but no value replaces another: the values of a repeated key become one list, also in JSON.
-pub fn parse_with_repeats(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    parser::Parser::new(text, Repeats::KeepAll).body()
-}
-
-/// As [`parse_with_repeats`], and accepts the common mistakes that HCL 1's own parser overlooks, unless that parser loses a value by them.
-pub fn parse_leniently(text: &str) -> Result<Map<String, Value>, SyntaxError> {
-    match text.trim_start().starts_with('{') {
-        true => lenient_json::body(text),
-        false => parser::Parser::lenient(text).body(),
-    }
+/// Parses a JSON object, with the same errors.
+pub fn parse_json(text: &str) -> Result<Map<String, Value>, SyntaxError> {
+    object(Document::parse_json(text)?)
 }
 
 /// Parses JSON as people write it: with comments, and with commas after last items.
 pub fn parse_commented_json(text: &str) -> Result<Value, SyntaxError> {
-    // Comments and trailing commas become spaces, so positions stay the same. If a comment or a string has no end, the
-    // parser reports it.
-    let mut plain = text.to_owned();
-    parse_json(if json_strip_comments::strip(&mut plain).is_ok() { &plain } else { text })
+    Document::parse_commented_json(text)?.into_value()
 }
 
-/// Parses JSON, with the same type of errors.
-pub fn parse_json<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
-    serde_json::from_str(text.trim_prefix('\u{feff}')).map_err(|error| {
-        let message = error.to_string();
-        // The message ends in the position, which `SyntaxError` has already.
-        let problem = message.rsplit_once(" at line ").map_or(message.as_str(), |(problem, _)| problem);
-        let remedy = if problem == "invalid escape" { r#" (write "\\" for a backslash)"# } else { "" };
-        SyntaxError { line: error.line(), column: error.column(), problem: format!("not JSON: {problem}{remedy}") }
+/// Parses the body of a request as `serde_json` does, but refuses a key that is repeated with another value.
+pub fn parse_request(text: &[u8]) -> serde_json::Result<Value> {
+    let document = Document { root: json::bytes(text)?, text, has_blocks: false };
+    document.into_value().map_err(|SyntaxError { line, column, problem }| {
+        serde_json::Error::custom(format!("{problem} at line {line} column {column}"))
     })
+}
+
+fn object(document: Document<'_>) -> Result<Map<String, Value>, SyntaxError> {
+    match document.into_value()? {
+        Value::Object(members) => Ok(members),
+        _ => Err(SyntaxError { line: 1, column: 1, problem: "expected a JSON object".into() }),
+    }
 }

@@ -1,12 +1,10 @@
-//! A recursive-descent parser that builds the tree from tokens.
+//! A recursive-descent parser that builds a document from tokens.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::{
-    DEPTH_MAX, SyntaxError,
+    DEPTH_MAX, Document, Member, Node, SyntaxError,
     lexer::{Lexer, SourceOffset, Token},
-    parse_json,
-    repeats::{JsonWithRepeats, Repeats},
 };
 use crate::secrets::{is_secret_name, without_quoted};
 
@@ -15,33 +13,29 @@ pub struct Parser<'a> {
     text: &'a str,
     lexer: Lexer<'a>,
     lookahead: Option<(Token, SourceOffset)>,
-    repeats: Repeats,
     is_lenient: bool,
 }
 
 impl<'a> Parser<'a> {
-    pub fn new(text: &'a str, repeats: Repeats) -> Self {
-        Self { text, lexer: Lexer::new(text), lookahead: None, repeats, is_lenient: false }
+    pub fn new(text: &'a str) -> Self {
+        Self { text, lexer: Lexer::new(text), lookahead: None, is_lenient: false }
     }
 
     /// A parser that also accepts surplus commas in lists, and a last setting without a value.
     pub fn lenient(text: &'a str) -> Self {
-        Self { is_lenient: true, ..Self::new(text, Repeats::KeepAll) }
+        Self { is_lenient: true, ..Self::new(text) }
     }
 
     /// Parses the whole text, as JSON if it begins with `{`.
-    pub fn body(mut self) -> Result<Map<String, Value>, SyntaxError> {
+    pub fn document(mut self) -> Result<Document<'a>, SyntaxError> {
         if *self.peek()? == Token::Symbol('{') {
-            return match self.repeats {
-                Repeats::KeepLast => parse_json(self.text),
-                Repeats::KeepAll => parse_json(self.text).map(JsonWithRepeats::into_object),
-            };
+            return Document::parse_json(self.text);
         }
 
-        let object = self.items(0)?;
+        let members = self.items(0)?;
         let (token, offset) = self.take()?;
         match token {
-            Token::End => Ok(object),
+            Token::End => Ok(Document::new(self.text, Node::Object(members), true)),
             token => Err(self.lexer.error(offset, format!("unexpected {} (no block is open)", token.describe()))),
         }
     }
@@ -61,22 +55,22 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the items of a body or an object, up to its end.
-    fn items(&mut self, depth: usize) -> Result<Map<String, Value>, SyntaxError> {
-        let mut object = Map::new();
+    fn items(&mut self, depth: usize) -> Result<Vec<Member>, SyntaxError> {
+        let mut members = Vec::new();
         while !matches!(self.peek()?, Token::End | Token::Symbol('}' | ']' | '[' | '{' | '=' | ',')) {
-            let (key, value) = self.item(depth)?;
+            let member = self.item(depth)?;
             // Null comes only from a last `name =` without a value in lenient mode. That setting is dropped.
-            if !value.is_null() {
-                self.repeats.put(&mut object, key, value);
+            if !matches!(member.value, Node::Scalar(Value::Null)) {
+                members.push(member);
             }
             if *self.peek()? == Token::Symbol(',') {
                 self.take()?;
             }
         }
-        Ok(object)
+        Ok(members)
     }
 
-    fn item(&mut self, depth: usize) -> Result<(String, Value), SyntaxError> {
+    fn item(&mut self, depth: usize) -> Result<Member, SyntaxError> {
         let (token, offset) = self.take()?;
         let first = match token {
             Token::Word(key) | Token::Text(key) => key,
@@ -87,7 +81,7 @@ impl<'a> Parser<'a> {
         };
 
         match self.item_value(&first, depth) {
-            Ok(value) => Ok((first, value)),
+            Ok(value) => Ok(Member { key: first, value, offset }),
             Err(error) if is_secret_name(&first) => {
                 Err(SyntaxError { problem: without_quoted(&error.problem, |text| text == first), ..error })
             }
@@ -96,7 +90,7 @@ impl<'a> Parser<'a> {
     }
 
     /// What follows the first key of an item.
-    fn item_value(&mut self, first: &str, depth: usize) -> Result<Value, SyntaxError> {
+    fn item_value(&mut self, first: &str, depth: usize) -> Result<Node, SyntaxError> {
         let mut labels = Vec::new();
         loop {
             let (token, offset) = self.take()?;
@@ -104,12 +98,14 @@ impl<'a> Parser<'a> {
                 Token::Symbol('=') if labels.is_empty() => return self.value(depth),
                 Token::Symbol('{') => {
                     let mut value = self.object(offset, depth + 1 + labels.len())?;
-                    for label in labels.into_iter().rev() {
-                        value = Value::Object(Map::from_iter([(label, value)]));
+                    for (key, offset) in labels.into_iter().rev() {
+                        value = Node::Object(vec![Member { key, value, offset }]);
                     }
                     return Ok(value);
                 }
-                Token::Text(label) | Token::Word(label) if depth + labels.len() < DEPTH_MAX => labels.push(label),
+                Token::Text(label) | Token::Word(label) if depth + labels.len() < DEPTH_MAX => {
+                    labels.push((label, offset));
+                }
                 token => {
                     let problem = format!("{first:?}: expected \"=\" or \"{{\", found {}", token.describe());
                     return Err(self.lexer.error(offset, problem));
@@ -118,37 +114,37 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn value(&mut self, depth: usize) -> Result<Value, SyntaxError> {
+    fn value(&mut self, depth: usize) -> Result<Node, SyntaxError> {
         let (token, offset) = self.take()?;
         match token {
-            Token::Text(text) => Ok(Value::String(text)),
-            Token::Integer(number) | Token::Float(number) => Ok(Value::Number(number)),
-            Token::Word(word) if word == "true" || word == "false" => Ok(Value::Bool(word == "true")),
+            Token::Text(text) => Ok(Node::Scalar(text.into())),
+            Token::Integer(number) | Token::Float(number) => Ok(Node::Scalar(number.into())),
+            Token::Word(word) if word == "true" || word == "false" => Ok(Node::Scalar(Value::Bool(word == "true"))),
             Token::Word(word) => {
                 let problem = format!("unexpected {word:?} (write text in quotes: \"{word}\")");
                 Err(self.lexer.error(offset, problem))
             }
             Token::Symbol('{') => self.object(offset, depth + 1),
             Token::Symbol('[') => self.list(offset, depth + 1),
-            Token::End if self.is_lenient => Ok(Value::Null),
+            Token::End if self.is_lenient => Ok(Node::Scalar(Value::Null)),
             token => Err(self.lexer.error(offset, format!("expected a value, found {}", token.describe()))),
         }
     }
 
     /// Parses an object after its opening brace.
-    fn object(&mut self, start: SourceOffset, depth: usize) -> Result<Value, SyntaxError> {
+    fn object(&mut self, start: SourceOffset, depth: usize) -> Result<Node, SyntaxError> {
         self.lexer.check_depth(start, depth)?;
-        let object = self.items(depth)?;
+        let members = self.items(depth)?;
         let (token, offset) = self.take()?;
         match token {
-            Token::Symbol('}') => Ok(Value::Object(object)),
+            Token::Symbol('}') => Ok(Node::Object(members)),
             Token::End => Err(self.lexer.error(start, "this \"{\" is never closed")),
             token => Err(self.lexer.error(offset, format!("expected a setting or \"}}\", found {}", token.describe()))),
         }
     }
 
     /// Parses a list after its opening bracket.
-    fn list(&mut self, start: SourceOffset, depth: usize) -> Result<Value, SyntaxError> {
+    fn list(&mut self, start: SourceOffset, depth: usize) -> Result<Node, SyntaxError> {
         self.lexer.check_depth(start, depth)?;
         let mut list = Vec::new();
         loop {
@@ -157,7 +153,7 @@ impl<'a> Parser<'a> {
             }
             if *self.peek()? == Token::Symbol(']') {
                 self.take()?;
-                return Ok(Value::Array(list));
+                return Ok(Node::List(list));
             }
             if *self.peek()? == Token::End {
                 return Err(self.lexer.error(start, "this \"[\" is never closed"));
@@ -166,7 +162,7 @@ impl<'a> Parser<'a> {
             list.push(self.value(depth)?);
             let (token, offset) = self.take()?;
             match token {
-                Token::Symbol(']') => return Ok(Value::Array(list)),
+                Token::Symbol(']') => return Ok(Node::List(list)),
                 Token::Symbol(',') => {}
                 Token::End => return Err(self.lexer.error(start, "this \"[\" is never closed")),
                 token => {

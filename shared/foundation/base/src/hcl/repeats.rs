@@ -1,11 +1,16 @@
-//! Combines the values of a key that occurs several times in one object.
+//! Turns a document into its meaning, in which each key occurs once.
 
-use std::fmt;
+use std::collections::{HashMap, hash_map::Entry};
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-/// Which values of a repeated key remain.
+use super::{Document, Member, Node, SyntaxError, fold, is_map, lexer::SourceOffset};
+use crate::{secrets::without_random_words, text::beginning};
+
+/// The most bytes of a key in a message.
+const SHOWN_BYTES: usize = 80;
+
+/// Which values of a repeated key remain in a policy, whose stored text must keep its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repeats {
     /// Objects in HCL become a list. Otherwise the last value counts.
@@ -14,95 +19,136 @@ pub enum Repeats {
     KeepAll,
 }
 
-impl Repeats {
-    /// Adds a key to an object.
-    pub fn put(self, object: &mut Map<String, Value>, key: String, value: Value) {
-        let are_objects = |value: &Value| match value {
-            Value::Array(list) => list.iter().all(Value::is_object),
-            value => value.is_object(),
-        };
-        let are_blocks = |old: &Value| are_objects(old) && are_objects(&value) && (old.is_array() || value.is_object());
-        let joined = match object.remove(&key) {
-            Some(old) if self == Self::KeepAll || are_blocks(&old) => {
-                let mut list = items(old);
-                list.extend(items(value));
-                Value::Array(list)
-            }
-            _ => value,
-        };
-        object.insert(key, joined);
+impl Document<'_> {
+    /// The meaning of the document. Repeated blocks of HCL become a list, and null yields to another value.
+    ///
+    /// # Errors
+    /// Any other key is repeated with another value, in any spelling.
+    pub fn into_value(self) -> Result<Value, SyntaxError> {
+        Strict { text: self.text, has_blocks: self.has_blocks }.value(self.root, false)
     }
+
+    /// The members of the top level, without refusing a repeated key.
+    pub fn merged(self, repeats: Repeats) -> Map<String, Value> {
+        match repeats.value(self.root, self.has_blocks) {
+            Value::Object(members) => members,
+            _ => Map::new(),
+        }
+    }
+
+    /// The error for two keys that mean the same and have different values.
+    pub fn conflict(&self, first: &Member, second: &Member) -> SyntaxError {
+        conflict(self.text, (&first.key, first.offset), (&second.key, second.offset))
+    }
+}
+
+fn conflict(text: &[u8], first: (&str, SourceOffset), second: (&str, SourceOffset)) -> SyntaxError {
+    let [first_key, key] = [first.0, second.0].map(shown);
+    let (first_line, _) = first.1.line_and_column(text);
+    let (line, column) = second.1.line_and_column(text);
+    let problem = format!("{key:?} repeats {first_key:?} of line {first_line} with another value (remove one)");
+    SyntaxError { line, column, problem }
+}
+
+/// A token may stand in the place of a key. A long name has underscores.
+fn shown(key: &str) -> String {
+    let words = Vec::from_iter(key.split('_').map(without_random_words));
+    beginning(&words.join("_"), SHOWN_BYTES).into()
+}
+
+struct Strict<'a> {
+    text: &'a [u8],
+    has_blocks: bool,
+}
+
+/// A key with its value so far.
+struct Kept {
+    key: String,
+    offset: SourceOffset,
+    value: Value,
+    is_blocks: bool,
+}
+
+impl Strict<'_> {
+    /// The keys of a map (`in_map`) are data, and differ if their spellings do.
+    fn value(&self, node: Node, in_map: bool) -> Result<Value, SyntaxError> {
+        match node {
+            Node::Scalar(value) => Ok(value),
+            Node::List(items) => items.into_iter().map(|item| self.value(item, in_map)).collect(),
+            Node::Object(members) => self.object(members, in_map),
+        }
+    }
+
+    fn object(&self, members: Vec<Member>, in_map: bool) -> Result<Value, SyntaxError> {
+        let mut kept: Vec<Kept> = Vec::with_capacity(members.len());
+        let mut places = HashMap::with_capacity(members.len());
+        for Member { key, value, offset } in members {
+            let name = if in_map { key.clone() } else { fold(&key) };
+            let value = self.value(value, !in_map && is_map(&name))?;
+            let member = Kept { key, offset, is_blocks: self.has_blocks && are_objects(&value), value };
+            match places.entry(name) {
+                Entry::Occupied(place) => self.repeat(&mut kept[*place.get()], member)?,
+                Entry::Vacant(place) => {
+                    place.insert(kept.len());
+                    kept.push(member);
+                }
+            }
+        }
+        Ok(kept.into_iter().map(|member| (member.key, member.value)).collect())
+    }
+
+    fn repeat(&self, first: &mut Kept, second: Kept) -> Result<(), SyntaxError> {
+        if first.is_blocks && second.is_blocks {
+            first.value = joined(first.value.take(), second.value);
+        } else if first.value.is_null() {
+            // Some clients send each field in two spellings, one of them null.
+            *first = second;
+        } else if !second.value.is_null() && first.value != second.value {
+            return Err(conflict(self.text, (&first.key, first.offset), (&second.key, second.offset)));
+        }
+        Ok(())
+    }
+}
+
+impl Repeats {
+    fn value(self, node: Node, has_blocks: bool) -> Value {
+        let members = match node {
+            Node::Scalar(value) => return value,
+            Node::List(items) => return items.into_iter().map(|item| self.value(item, has_blocks)).collect(),
+            Node::Object(members) => members,
+        };
+
+        let mut object = Map::new();
+        for Member { key, value, .. } in members {
+            let value = self.value(value, has_blocks);
+            let are_blocks =
+                |old: &Value| are_objects(old) && are_objects(&value) && (old.is_array() || value.is_object());
+            let value = match object.remove(&key) {
+                Some(old) if self == Self::KeepAll || (has_blocks && are_blocks(&old)) => joined(old, value),
+                _ => value,
+            };
+            object.insert(key, value);
+        }
+        Value::Object(object)
+    }
+}
+
+fn are_objects(value: &Value) -> bool {
+    match value {
+        Value::Array(list) => list.iter().all(Value::is_object),
+        value => value.is_object(),
+    }
+}
+
+fn joined(first: Value, second: Value) -> Value {
+    let mut list = items(first);
+    list.extend(items(second));
+    Value::Array(list)
 }
 
 fn items(value: Value) -> Vec<Value> {
     match value {
         Value::Array(list) => list,
         value => vec![value],
-    }
-}
-
-/// A JSON value that is decoded with [`Repeats::KeepAll`].
-pub struct JsonWithRepeats(Value);
-
-impl JsonWithRepeats {
-    /// The members of an object; empty for any other value.
-    pub fn into_object(self) -> Map<String, Value> {
-        if let Value::Object(object) = self.0 { object } else { Map::new() }
-    }
-}
-
-impl<'de> Deserialize<'de> for JsonWithRepeats {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ValueVisitor).map(Self)
-    }
-}
-
-struct ValueVisitor;
-
-impl<'de> Visitor<'de> for ValueVisitor {
-    type Value = Value;
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("a JSON value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::Null)
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-        Ok(value.into())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
-        let mut list = Vec::new();
-        while let Some(JsonWithRepeats(item)) = items.next_element()? {
-            list.push(item);
-        }
-        Ok(Value::Array(list))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Value, A::Error> {
-        let mut object = Map::new();
-        while let Some((key, JsonWithRepeats(value))) = entries.next_entry()? {
-            Repeats::KeepAll.put(&mut object, key, value);
-        }
-        Ok(Value::Object(object))
     }
 }

@@ -1,3 +1,5 @@
+use std::collections::{BTreeMap, BTreeSet};
+
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -41,7 +43,11 @@ fn hcl_reads_as_the_same_settings_in_json() {
         ("services { name = \"a\" }\nservices { name = \"b\" }", json!({"services": [{"name": "a"}, {"name": "b"}]})),
         ("c {}\nc {}\nc {}", json!({"c": [{}, {}, {}]})),
         ("c = [{ a = 1 }]\nc { a = 2 }\nc = [{ a = 3 }]", json!({"c": [{"a": 1}, {"a": 2}, {"a": 3}]})),
-        ("a = 1\na = 2", json!({"a": 2})),
+        ("c { a = 1 }\nC = [{ a = 2 }]", json!({"c": [{"a": 1}, {"a": 2}]})),
+        ("a_b = [1]\na_b = [1]\nAB = [1]", json!({"a_b": [1]})),
+        ("node_meta { a = 1 A = 2 }", json!({"node_meta": {"a": 1, "A": 2}})),
+        (r#"{"Meta": [{"a_b": 1, "ab": 2}]}"#, json!({"Meta": [{"a_b": 1, "ab": 2}]})),
+        (r#"{"ID": null, "id": "a", "Id": null, "c": {}, "c": {}}"#, json!({"id": "a", "c": {}})),
         ("a = [[1], [], [{ b = [true] }]]", json!({"a": [[1], [], [{"b": [true]}]]})),
         (" { \"a\": [1, null] } ", json!({"a": [1, null]})),
     ];
@@ -91,16 +97,53 @@ fn hcl_errors_have_a_position() {
 }
 
 #[test]
+fn a_key_that_is_repeated_with_another_value_is_refused() {
+    for (text, position, first, second) in [
+        ("a = 1\n\n a = 2", "3:2", "a", "a"),
+        ("a = [\"x\"]\na = [\"y\"]", "2:1", "a", "a"),
+        ("a = []\na = [\"y\"]", "2:1", "a", "a"),
+        ("a {}\na = 1", "2:1", "a", "a"),
+        ("acl { default_policy = 1\nDefaultPolicy = 2 }", "2:1", "default_policy", "DefaultPolicy"),
+        ("s = [{}, { Action = 1\naction = 2 }]", "2:1", "Action", "action"),
+        ("meta { a = 1\na = 2 }", "2:1", "a", "a"),
+        ("tagged_addresses { meta { port = 1\nPort = 2 } }", "2:1", "port", "Port"),
+        ("\u{feff}{\"a\": 1,\n\"é\": 1, \"\\u0061\": 2}", "2:9", "a", "a"),
+        ("{\"acl\": {\"a\": 1},\n\"acl\": {\"b\": 1}\n}", "2:1", "acl", "acl"),
+        ("{\"a\": 1, \"a\": null,\n\"A\": 2}", "2:1", "a", "A"),
+    ] {
+        let expected = format!("{position}: {second:?} repeats {first:?} of line 1 with another value (remove one)");
+        assert_eq!(parse(text).expect_err(text).to_string(), expected);
+    }
+
+    let commented = parse_commented_json("/* é\n */ {\"a\": 1, // one\n\"a\": 2,}").unwrap_err();
+    assert_eq!((commented.line, commented.column), (3, 1));
+    let request = parse_request(b"[{\"Local\": true,\n \"local\": false}]").unwrap_err().to_string();
+    assert_eq!(request, r#""local" repeats "Local" of line 1 with another value (remove one) at line 2 column 2"#);
+}
+
+#[test]
+fn many_repetitions_take_linear_time() {
+    let count = 200_000;
+    assert_eq!(parse(&"a {}\n".repeat(count)).unwrap()["a"].as_array().unwrap().len(), count);
+}
+
+#[test]
 fn depth_is_limited_whatever_makes_it() {
     let count = 100_000;
     for deep in ["a {".repeat(count), format!("a = {}", "[".repeat(count)), format!("a {} {{", "b ".repeat(count))] {
         parse(&deep).expect_err("too deep");
     }
     for deep in ["{\"a\":".repeat(count), format!("{{\"a\": {}", "[".repeat(count))] {
-        parse_leniently(&deep).expect_err("too deep");
+        Document::parse_leniently(&deep).expect_err("too deep");
     }
     let fits = format!("{}{}", "a {".repeat(DEPTH_MAX), "}".repeat(DEPTH_MAX));
     parse(&fits).expect("as deep as allowed");
+}
+
+/// Keeps one spelling of each key.
+fn in_one_spelling(map: BTreeMap<String, Value>) -> Map<String, Value> {
+    let mut seen = BTreeSet::new();
+    map.into_iter().filter(|(key, _)| seen.insert(fold(key))).collect()
 }
 
 fn values() -> impl Strategy<Value = Value> {
@@ -116,7 +159,7 @@ fn values() -> impl Strategy<Value = Value> {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..6).prop_map(Value::from),
             prop::collection::btree_map("[a-z_]{1,8}|.*", inner, 0..6)
-                .prop_map(|map| Value::Object(map.into_iter().collect())),
+                .prop_map(|map| Value::Object(in_one_spelling(map))),
         ]
     })
 }
@@ -125,7 +168,7 @@ proptest! {
     #[test]
     fn no_text_panics(text in ".*") {
         let _ = parse(&text);
-        let _ = parse_leniently(&format!("{{\"a\": {text}"));
+        let _ = Document::parse_leniently(&format!("{{\"a\": {text}"));
     }
 
     #[test]
@@ -138,7 +181,7 @@ proptest! {
 
     #[test]
     fn hcl_round_trip(map in prop::collection::btree_map("[a-z_]{1,8}|.*", values(), 0..6)) {
-        let map: Map<String, Value> = map.into_iter().collect();
+        let map = in_one_spelling(map);
         let printed = Printed(&map).to_string();
         prop_assert_eq!(parse(&printed), Ok(map), "{}", printed);
     }

@@ -2,6 +2,8 @@
 //!
 //! Existing files have Consul's keys, with any content. So only a server with `mesh.enabled` decodes them, and all other agents ignore them.
 
+use std::collections::BTreeMap;
+
 use lictor_acl::Settings as AclSettings;
 use lictor_mesh::{
     Action,
@@ -33,7 +35,7 @@ pub struct MeshSettings {
 pub struct MeshSwitch {
     /// For the first root.
     pub ca: CaSettings,
-    /// They are written if they are missing.
+    /// Each is written once, unless it exists.
     pub entries: Vec<NewEntry>,
     pub default_policy: DefaultPolicy,
     /// The origin of a mesh that a further datacenter copies, although it has another one.
@@ -70,8 +72,21 @@ pub(crate) fn mesh(given: &Partial, acl: &AclSettings, is_server: bool) -> Resul
         let read = switch.read(Fields::of_map(keys, Strictness::File));
         read.map_err(|error| ConfigError::setting("mesh.enabled", error.within(name).explain()))?;
     }
+    check_repeated(&switch.entries)?;
     switch.ca.lives(Lives::default()).map_err(|error| ConfigError::setting("connect.ca_config", error.explain()))?;
     Ok(MeshSettings { switch: Some(switch), proxy_for })
+}
+
+/// Only the first of two entries with one name would be written, and the other may have a denial.
+fn check_repeated(entries: &[NewEntry]) -> Result<(), ConfigError> {
+    let mut contents = BTreeMap::new();
+    for NewEntry { id, content } in entries {
+        if contents.insert(id.key(), content).is_some_and(|first| first != content) {
+            let problem = format!("{}/{} is repeated with other content (merge them)", id.kind.as_str(), id.name);
+            return Err(ConfigError::setting("config_entries.bootstrap", problem));
+        }
+    }
+    Ok(())
 }
 
 /// Advice for a server whose files seem to want the mesh.
@@ -139,6 +154,7 @@ mod tests {
             ("connect { enabled = false }", "contradicts"),
             (r#"connect { ca_config { leaf_cert_ttl = "1m" } }"#, "LeafCertTTL is"),
             (r#"config_entries { bootstrap { kind = "service-router" name = "a" } }"#, "not supported"),
+            (r#"config_entries { bootstrap = [{ kind = "mesh" }, { kind = "mesh" meta { a = "b" } }] }"#, "repeated"),
             (r#"default_intention_policy = "maybe""#, "\"maybe\""),
         ] {
             assert_eq!((switch(&[file], true), switch(&[file, ON], false)), (Ok(None), Ok(None)), "{file}");

@@ -1,13 +1,12 @@
 //! Turns the text of a policy into its rules.
 
-use lictor_base::hcl::{self, SyntaxError};
-use lictor_registry::fields::fold;
+use lictor_base::hcl::{Document, Repeats, fold};
 use serde_json::{Map, Value};
 
 use super::{Level, Resource, Rules, RulesError, add};
 
 /// Length limit of a policy's rules in bytes, since every node holds all of them.
-const MAX_RULES_BYTES: usize = 64 * 1024;
+pub(super) const MAX_RULES_BYTES: usize = 64 * 1024;
 /// Length limit of a label in bytes.
 const MAX_LABEL_BYTES: usize = 1024;
 
@@ -18,18 +17,18 @@ type Block = Map<String, Value>;
 pub(super) enum Dialect {
     /// Those that release 0.2.0 reads.
     Portable,
-    /// Also levels with capitals, empty values, blocks without a label, and [`hcl::parse_leniently`].
+    /// Also levels with capitals, empty values, blocks without a label, and [`Document::parse_leniently`].
     Consul,
 }
 
 impl Dialect {
-    pub fn parse(self, text: &str, syntax: fn(&str) -> Result<Block, SyntaxError>) -> Result<Rules, RulesError> {
+    pub fn parse(self, text: &str, repeats: Repeats) -> Result<Rules, RulesError> {
         if text.len() > MAX_RULES_BYTES {
             return Err(RulesError(format!("the rules exceed {MAX_RULES_BYTES} bytes")));
         }
-        let body = syntax(text).or_else(|error| match self {
+        let body = Document::parse(text).map(|document| document.merged(repeats)).or_else(|error| match self {
             Self::Portable => Err(error),
-            Self::Consul => hcl::parse_leniently(text),
+            Self::Consul => Document::parse_leniently(text).map(|document| document.merged(Repeats::KeepAll)),
         });
 
         let mut rules = Rules::default();
@@ -41,7 +40,7 @@ impl Dialect {
 
     /// Also accepts an invalid value that a later one replaces.
     pub fn parse_stored(self, text: &str) -> Result<Rules, RulesError> {
-        self.parse(text, hcl::parse_with_repeats).or_else(|_| self.parse(text, hcl::parse))
+        self.parse(text, Repeats::KeepAll).or_else(|_| self.parse(text, Repeats::KeepLast))
     }
 
     fn add(self, rules: &mut Rules, key: &str, value: &Value) -> Result<(), RulesError> {

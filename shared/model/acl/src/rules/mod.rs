@@ -10,23 +10,24 @@
 //! `mesh` and `operator` have no label. Rules for intentions are a field of a service's block: `intentions = "write"`. `peering`
 //! is parsed but has no effect.
 //!
-//! A repeated key never replaces a rule. Several blocks for one name are combined by [`Level::merge`], also in JSON. If
-//! one field has several values, the lowest level counts.
+//! Several blocks for one name are combined by [`Level::merge`], also in JSON.
 //!
-//! Unknown resources and fields are ignored with their content, as in Consul. This accepts policies for its enterprise
-//! edition (`namespace_prefix`, `partition`) and for newer versions (`identity`).
+//! Stored policies may have [`Flaw`]s, for which new rules are refused. Unknown resources and fields are then ignored with their
+//! content, as in Consul. If one field has several values, the lowest level counts.
 
 mod decode;
+mod flaws;
 #[cfg(test)]
 mod tests;
 
 use std::{collections::BTreeMap, fmt};
 
-use lictor_base::hcl;
+use lictor_base::hcl::Repeats;
 use serde_json::Value;
 use smol_str::SmolStr;
 
 use self::decode::Dialect;
+pub use self::flaws::{Flaw, FlawKind, flaws};
 
 /// A level of access.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -192,7 +193,7 @@ impl Rules {
 
     /// Parses the rules of a policy.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
-        Dialect::Consul.parse(text, hcl::parse_with_repeats)
+        Dialect::Consul.parse(text, Repeats::KeepAll)
     }
 
     /// The rules of a stored policy, which Consul or another release may have validated. Those may read only the last

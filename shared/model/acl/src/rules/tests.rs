@@ -153,3 +153,48 @@ fn intentions_and_the_mesh_follow_other_rules_unless_they_have_their_own() {
         assert_eq!(found, [of_db, of_wildcard, of_mesh], "{policies:?}");
     }
 }
+
+#[test]
+fn flaws_are_named_with_their_line() {
+    use FlawKind::{Mistake, Sentinel, Tenant};
+
+    for (text, kind, expected) in [
+        (
+            "\nkey_prefx \"a\" { policy = \"deny\" }",
+            Mistake,
+            r#"unknown rule "key_prefx" (did you mean "key_prefix"?)"#,
+        ),
+        ("{\n\"Services\": {\"a\": {\"policy\": \"deny\"}},}", Mistake, r#"(did you mean "service"?)"#),
+        ("\nintention \"db\" { policy = \"deny\" }", Mistake, r#"unknown rule "intention" (remove it)"#),
+        ("\nacl_prefix \"\" { policy = \"deny\" }", Mistake, r#"unknown rule "acl_prefix""#),
+        ("service \"a\" { policy = \"write\"\nintention = \"deny\" }", Mistake, r#"(did you mean "intentions"?)"#),
+        ("node \"a\" { policy = \"write\"\nintentions = \"deny\" }", Mistake, r#"unknown key "intentions""#),
+        ("key \"a\" { policy = \"write\"\nkey \"b\" { policy = \"deny\" } }", Mistake, r#"unknown key "key""#),
+        ("operator { policy = \"write\"\npolcy = \"deny\" }", Mistake, r#"(did you mean "policy"?)"#),
+        ("key \"a\" { policy = \"deny\"\nPolicy = \"write\" }", Mistake, r#""Policy" repeats "policy" of line 1"#),
+        ("key \"a\" {\npolicy = [\"deny\", \"write\"] }", Mistake, "with another value"),
+        ("key { policy = \"deny\"\npolicy = \"write\" }", Mistake, "with another value"),
+        ("{\"key\": {\"a\": {\"policy\": \"deny\",\n\"policy\": \"write\"}}}", Mistake, "with another value"),
+        ("acl = \"read\"\nACL = \"write\"", Mistake, r#""ACL" repeats "acl" of line 1"#),
+        ("acl = \"read\"\nacl { policy = \"write\" }", Mistake, r#""policy" repeats "acl" of line 1"#),
+        ("\nnamespace_prefix \"\" { acl = \"deny\" }", Tenant, "within namespace_prefix have no effect"),
+        ("key \"a\" { policy = \"write\"\nsentinel { code = \"x\" } }", Sentinel, "sentinel has no effect"),
+    ] {
+        let [flaw] = &flaws(text)[..] else { panic!("{text}: {:?}", flaws(text)) };
+        let message = flaw.to_string();
+        assert!(flaw.kind == kind && message.starts_with("line 2: ") && message.contains(expected), "{text}: {flaw}");
+    }
+}
+
+#[test]
+fn repeated_blocks_and_the_rules_of_every_consul_are_no_flaws() {
+    for text in [
+        r#"key "a" { policy = "deny" } key "a" { policy = "write" } key "A" { policy = "read" }"#,
+        r#"{"key": {"a": {"policy": "deny"}, "a": {"policy": "write"}}, "key": [{"b": [{"policy": "read"}]}]}"#,
+        r#"acl = "read" acl = "read" KeyPrefix "" { policy = "read" Policy = "read" }"#,
+        r#"peering = "read" identity_prefix "" { policy = "read" intentions = "read" }"#,
+        &Rules::management().to_string(),
+    ] {
+        assert_eq!(flaws(text), [], "{text}");
+    }
+}

@@ -5,9 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use lictor_acl::{
-    Level, Resource, Rules, check_template, is_node_identity_name, is_policy_name, is_service_identity_name,
-};
+use lictor_acl::{Level, Resource, check_template, is_node_identity_name, is_policy_name, is_service_identity_name};
 use lictor_base::time::{Time, parse_moment};
 use lictor_registry::{
     command::Named,
@@ -135,20 +133,18 @@ pub(crate) fn is_negative(body: &Value, name: &str) -> bool {
     })
 }
 
-/// Decodes the body that writes a policy. The ID is nil if not set.
+/// Decodes the body that writes a policy. The ID is nil if not set, and the rules are not validated.
 pub fn policy(body: &[u8], strictness: Strictness) -> Result<Policy, BodyError> {
     let body = parse_bounded(body)?;
     let mut fields = Fields::of(&body, strictness)?;
     let name = fields.text("name")?;
     check_name("Policy", &name, is_policy_name(&name))?;
-    let rules = fields.text("rules")?;
-    Rules::parse(&rules).map_err(|error| BodyError::Rejected(error.to_string()))?;
 
     let policy = Policy {
         id: optional_id(&fields.text("id")?, "ID")?.unwrap_or_default(),
         name,
         description: fields.text("description")?,
-        rules,
+        rules: fields.text("rules")?,
         datacenters: fields.texts("datacenters")?,
         create_index: Index(0),
         modify_index: Index(0),

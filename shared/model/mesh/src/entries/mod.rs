@@ -4,11 +4,9 @@ mod members;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
-
 use lictor_registry::{
     fields::{
-        DefinitionError, Fields, Strictness, fold,
+        DefinitionError, Fields, Strictness,
         members::{self as table, Member, MemberType},
     },
     model::{EntryId, EntryKind},
@@ -53,7 +51,6 @@ pub struct NewEntry {
 
 /// Decodes an entry of a request or a file.
 pub fn decode(value: &Value, strictness: Strictness) -> Result<NewEntry, DefinitionError> {
-    refuse_second_spellings(value)?;
     let mut fields = Fields::of(value, strictness)?;
     let kind = fields.text("kind")?;
     let Some(kind) = EntryKind::parse(&kind) else {
@@ -74,26 +71,6 @@ pub fn decode(value: &Value, strictness: Strictness) -> Result<NewEntry, Definit
     let content = content(kind, fields)?;
     check_name_and_size(&id, &content)?;
     Ok(NewEntry { id, content })
-}
-
-/// `Fields` keeps only one of `Sources` and `sources`, and the other may have a denial.
-fn refuse_second_spellings(value: &Value) -> Result<(), DefinitionError> {
-    let members = match value {
-        Value::Array(items) => return items.iter().try_for_each(refuse_second_spellings),
-        Value::Object(members) => members,
-        _ => return Ok(()),
-    };
-    let mut seen = HashSet::new();
-    for (key, value) in members {
-        let folded = fold(key);
-        if !matches!(folded.as_str(), "config" | "meta" | "legacymeta") {
-            refuse_second_spellings(value)?;
-        }
-        if !seen.insert(folded) {
-            return Err(DefinitionError::invalid(format!("{key} occurs in two spellings (merge them)")));
-        }
-    }
-    Ok(())
 }
 
 /// Checks an entry in a command.

@@ -45,7 +45,6 @@ fn what_is_not_enforced_is_refused() {
     for (entry, reason) in [
         (intentions(&json!([])), "Sources is empty"),
         (intentions(&json!([{"Name": "default/a", "Action": "deny"}])), "namespace"),
-        (intentions(&json!([{"Name": "a", "Action": "deny", "action": "allow"}])), "two spellings"),
         (intentions(&json!([{"Name": "a"}])), "Action is \"\""),
         (intentions(&json!([{"Name": "a", "Acton": "deny"}])), "Acton"),
         (intentions(&json!([{"Name": "a*", "Action": "deny"}])), "wildcard"),

@@ -10,9 +10,11 @@ pub mod placement;
 
 use std::{cell::RefCell, collections::BTreeMap, fmt, time::Duration};
 
+pub use lictor_base::hcl::fold;
 use lictor_base::{
     boolean,
     duration::{self, DurationError},
+    hcl::is_map,
     secrets::without_random_words,
     suggestion::nearest,
     tenancy,
@@ -108,14 +110,6 @@ impl DefinitionError {
     }
 }
 
-/// Folds a key: converts it to lower case and removes underscores.
-pub fn fold(key: &str) -> String {
-    let mut folded =
-        if key.is_ascii() { key.to_ascii_lowercase() } else { key.chars().flat_map(char::to_lowercase).collect() };
-    folded.retain(|c| c != '_');
-    folded
-}
-
 /// Whether a value is null, false, zero or empty. Consul treats such a field like an absent one.
 pub fn is_unset(value: &Value) -> bool {
     match value {
@@ -151,8 +145,8 @@ pub struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    /// The fields of `value`; empty for null. If a key occurs
-    /// several times in different letter case, the last one counts.
+    /// The fields of `value`; empty for null. The parsers refuse a key with several spellings and values. If stored data has
+    /// one, the last spelling counts.
     ///
     /// # Errors
     /// `value` is neither an object nor null.
@@ -326,6 +320,7 @@ impl<'a> Fields<'a> {
 
     /// Takes the entries of an object, in order; empty if absent.
     pub fn object(&mut self, name: &str) -> Result<Vec<(&'a str, &'a Value)>, DefinitionError> {
+        debug_assert!(is_map(name), "add {name:?} to the maps in `hcl/keys.rs`");
         match self.take_one(name) {
             None => Ok(Vec::new()),
             Some((_, Value::Object(map))) => Ok(map.iter().map(|(key, value)| (key.as_str(), value)).collect()),

@@ -1,13 +1,13 @@
 //! The CA of the service mesh. The mesh is on in a registry that has one.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use lictor_base::time::Time;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::{Index, Meta, Secret};
+use super::{EntryKind, Index, Key, Meta, Secret};
 
 /// What all hosts need in order to decide alike. It has no secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +30,10 @@ pub struct MeshCa {
     pub default_policy: DefaultPolicy,
     /// Consul's `State` of the provider. It has no effect.
     pub provider_state: Meta,
+    /// The entries of `config_entries.bootstrap` that have existed, and that no leader writes again. `None` until the cluster has
+    /// [`Feature::BootstrapMemory`](crate::level::Feature::BootstrapMemory). Other datacenters do not copy it.
+    #[serde(skip)]
+    pub bootstrapped: Option<BTreeSet<(EntryKind, Key)>>,
     pub create_index: Index,
     pub modify_index: Index,
 }

@@ -101,6 +101,8 @@ const RULES: &[&str] = &[
      environment, and flags. Later values replace earlier ones, but lists are concatenated and maps are merged by key.",
     "Keys are case-insensitive, and underscores are optional. An unknown key is an error that names the file and the \
      key.",
+    "Within one file, a key that is repeated with another value is an error that names its line, also in another spelling or \
+     as an older key. In HCL, blocks such as `service` and `check` can be repeated.",
     "An agent reads Consul's files, and logs warnings about settings that are ignored or not used as written. It \
      refuses a gossip key of 24 bytes, and settings for [protections](#refused) that Lictor does not provide.",
     "A time is a text with a unit: `\"300ms\"`, `\"10s\"`, `\"1h30m\"`.",
@@ -112,8 +114,8 @@ const RULES: &[&str] = &[
      a file is invalid, nothing changes.",
 ];
 
-const TABLES: &str = "In the tables below, a setting's flag is below its key. Keys after `or` have the same meaning, \
-    and apply if the first key is not set. The default is below the type; a setting without a default is not set. \
+const TABLES: &str = "In the tables below, a setting's flag is below its key. Keys after `or` have the same meaning. \
+    The default is below the type; a setting without a default is not set. \
     [Differences](differences.md) lists the differences from Consul.";
 
 /// Generates the page.

@@ -112,3 +112,38 @@ async fn new_spellings_wait_until_no_older_agent_can_read_them() {
     assert_eq!(create(&server, "b", &WITH_CAPITALS.to_lowercase()).await.0, 200);
     assert_eq!(findings(&server, &Rights::all()), ["The policy \"a\" cannot be parsed by older agents, such as old"]);
 }
+
+#[tokio::test]
+async fn new_rules_without_effect_are_refused_and_stored_ones_are_named() {
+    let server = server().await;
+    let rules = "key_prefix \"\" { policy = \"read\" }\nkey_prefx \"secret\" { policy = \"deny\" }";
+    let flaw = r#"line 2: unknown rule "key_prefx" (did you mean "key_prefix"?)"#;
+    assert_eq!(create(&server, "a", rules).await, (400, format!("Failed to parse ACL rules: {flaw}")));
+    assert!(server.context.reader.load().access_policy_named("a").is_none());
+
+    let copied = put(&server, "/v1/acl/policy?verbatim", &json!({"Name": "a", "Rules": rules})).await;
+    let path = format!("/v1/acl/policy/{}", copied["ID"].as_str().unwrap());
+    put(&server, &path, &json!({"Name": "b", "Description": "renamed", "Rules": rules})).await;
+    let changed = json!({"Name": "b", "Rules": format!("{rules} acl = \"read\"")});
+    assert_eq!(send(&server, Method::PUT, &path, &changed).await.status, 400);
+
+    assert_eq!(findings(&server, &Rights::all()), [format!("The policy \"b\" has rules without effect: {flaw}")]);
+    assert_eq!(findings(&server, &Rights::none()), ["Policies have rules without effect"]);
+}
+
+#[tokio::test]
+async fn a_body_with_two_values_for_a_key_is_refused() {
+    let server = server().await;
+    for (path, body) in [
+        ("acl/token", json!({"Local": true, "local": false})),
+        ("acl/policy", json!({"Name": "a", "Rules": "acl = \"deny\"", "rules": "acl = \"write\""})),
+        ("acl/role", json!({"Name": "a", "Policies": [], "policies": [{"Name": "global-management"}]})),
+        ("acl/auth-method", json!({"Name": "a", "Config": {"BoundIssuer": "a", "bound_issuer": ""}})),
+        ("acl/binding-rule", json!({"Selector": "value.a == b", "selector": ""})),
+        ("agent/service/register", json!({"Name": "a", "name": "b"})),
+        ("txn", json!([{"KV": {"Verb": "get", "verb": "delete", "Key": "a"}}])),
+    ] {
+        let (status, text) = status_and_text(&send(&server, Method::PUT, &format!("/v1/{path}"), &body).await);
+        assert!(status == 400 && text.contains("with another value (remove one) at line 1"), "{path}: {text}");
+    }
+}
