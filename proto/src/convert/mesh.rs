@@ -1,11 +1,13 @@
 //! The tables of the service mesh, and their commands.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use lictor_base::time::Time;
 use lictor_registry::{
     command::MeshCommand,
-    model::{CaKey, ConfigEntry, DefaultPolicy, EntryId, EntryKind, Index, Intermediate, Lives, MeshCa, Root, Secret},
+    model::{
+        CaKey, ConfigEntry, DefaultPolicy, EntryId, EntryKind, Index, Intermediate, Key, Lives, MeshCa, Root, Secret,
+    },
     state::MeshRow,
 };
 
@@ -93,6 +95,15 @@ impl From<internal::MeshIntermediate> for Intermediate {
     }
 }
 
+fn encode_bootstrapped(ids: &BTreeSet<(EntryKind, Key)>) -> internal::BootstrappedEntries {
+    let ids = ids.iter().map(|(kind, name)| (&EntryId::new(*kind, name.as_str())).into());
+    internal::BootstrappedEntries { ids: ids.collect() }
+}
+
+fn decode_bootstrapped(entries: internal::BootstrappedEntries) -> Result<BTreeSet<(EntryKind, Key)>, DecodeError> {
+    entries.ids.into_iter().map(|id| Ok(EntryId::try_from(id)?.key())).collect()
+}
+
 impl From<&MeshCa> for internal::MeshCa {
     fn from(ca: &MeshCa) -> Self {
         let retired =
@@ -111,6 +122,7 @@ impl From<&MeshCa> for internal::MeshCa {
             allows_by_default: ca.default_policy.allows,
             is_default_explicit: ca.default_policy.is_explicit,
             provider_state: texts(&ca.provider_state),
+            bootstrapped: ca.bootstrapped.as_ref().map(encode_bootstrapped),
             create_index: ca.create_index.0,
             modify_index: ca.modify_index.0,
         }
@@ -139,6 +151,7 @@ impl TryFrom<internal::MeshCa> for MeshCa {
             },
             default_policy: DefaultPolicy { allows: ca.allows_by_default, is_explicit: ca.is_default_explicit },
             provider_state: pairs(ca.provider_state),
+            bootstrapped: ca.bootstrapped.map(decode_bootstrapped).transpose()?,
             create_index: Index(ca.create_index),
             modify_index: Index(ca.modify_index),
         })

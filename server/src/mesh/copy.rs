@@ -97,6 +97,7 @@ impl<'a> Round<'a> {
             primary: self.primary.into(),
             intermediate: copy.intermediate.clone().or(present.intermediate),
             default_policy: default_policy(own_policy, copy.ca.default_policy),
+            bootstrapped: None,
             create_index: present.create_index,
             modify_index: present.modify_index,
             ..copy.ca.clone()

@@ -4,14 +4,9 @@ use lictor_base::time::{Time, moment};
 use lictor_config::MeshSwitch;
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_mesh::ca::CaError;
-use lictor_registry::{
-    command::MeshCommand,
-    level::Feature,
-    model::{Index, MeshCa},
-    state::State,
-};
+use lictor_registry::{command::MeshCommand, level::Feature, model::MeshCa, state::State};
 
-use super::{active_key, copy, roots};
+use super::{active_key, bootstrap, copy, roots};
 
 /// The commands that a state needs, in order. `switch` is `None` at a server without the setting, and `primary` is empty in the primary
 /// datacenter.
@@ -26,8 +21,9 @@ pub fn commands(
     let Some(present) = state.mesh_ca() else {
         let Some(switch) = switch.filter(|_| is_on(state, true) && primary.is_empty()) else { return Ok(Vec::new()) };
         // The root comes last, so that no call is decided without these entries.
-        let root = roots::first(&switch.ca, switch.default_policy, now)?;
-        return Ok(missing_entries(state, switch).chain([root]).collect());
+        let bootstrapped = bootstrap::remembered(state, Some(switch));
+        let root = roots::first(&switch.ca, switch.default_policy, bootstrapped, now)?;
+        return Ok(bootstrap::new_entries(state, Some(switch)).chain([root]).collect());
     };
 
     let mut ca = MeshCa { primary: primary.into(), ..MeshCa::clone(present) };
@@ -43,22 +39,16 @@ pub fn commands(
         return Ok(vec![roots::after_restore(&ca, switch.map(|switch| &switch.ca), now)?]);
     }
     ca.retired.retain(|(_, until)| now < *until);
-    Ok(Vec::from_iter((ca != **present).then(|| roots::command(ca, None))))
+
+    // An entry is remembered only after it is written, so that a failure in between does not lose it.
+    ca.bootstrapped = bootstrap::remembered(state, switch);
+    let change = (ca != **present).then(|| roots::command(ca, None));
+    Ok(bootstrap::new_entries(state, switch).chain(change).collect())
 }
 
 /// Whether the cluster has a mesh, or its leader is about to begin one.
 pub fn is_on(state: &State, has_switch: bool) -> bool {
     state.mesh_ca().is_some() || (has_switch && state.level().has(Feature::Mesh))
-}
-
-/// The entries of the servers' files that the registry lacks. They never replace one.
-pub fn missing_entries<'a>(state: &'a State, switch: &'a MeshSwitch) -> impl Iterator<Item = MeshCommand> + 'a {
-    let missing = switch.entries.iter().filter(|entry| state.config_entry(entry.id.kind, &entry.id.name).is_none());
-    missing.map(|entry| MeshCommand::SetEntry {
-        id: entry.id.clone(),
-        content: Some(entry.content.clone()),
-        expected: Some(Index(0)),
-    })
 }
 
 /// Fails if the settings have a key that cannot be used.

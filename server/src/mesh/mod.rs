@@ -3,9 +3,11 @@
 //! - `key` reads and makes keys, and `certificates` makes roots, intermediates and leaves, which `issuer` signs.
 //! - `roots` turns settings and rotations into commands.
 //! - `duties` has what the leader does by itself: the first root, a root after a restore, and the end of retired ones.
+//! - `bootstrap` decides which entries of the servers' files the leader writes.
 //! - `screening` validates commands before the log.
 //! - `copy` turns the mesh of the primary datacenter into the commands of a further one.
 
+pub mod bootstrap;
 mod certificates;
 pub mod copy;
 pub mod duties;

@@ -1,12 +1,12 @@
 //! The commands that create and change the CA.
 
-use std::{mem, sync::Arc};
+use std::{collections::BTreeSet, mem, sync::Arc};
 
 use lictor_base::time::Time;
 use lictor_mesh::ca::{CaError, CaSettings, Rotation};
 use lictor_registry::{
     command::MeshCommand,
-    model::{CaKey, DefaultPolicy, Lives, MeshCa},
+    model::{CaKey, DefaultPolicy, EntryKind, Key, Lives, MeshCa},
 };
 use uuid::Uuid;
 
@@ -16,13 +16,19 @@ use super::{certificates, issuer, key::SigningKey};
 const MAX_RETIRED_ROOTS: usize = 64;
 
 /// Turns the mesh on.
-pub(super) fn first(settings: &CaSettings, default_policy: DefaultPolicy, now: Time) -> Result<MeshCommand, CaError> {
+pub(super) fn first(
+    settings: &CaSettings,
+    default_policy: DefaultPolicy,
+    bootstrapped: Option<BTreeSet<(EntryKind, Key)>>,
+    now: Time,
+) -> Result<MeshCommand, CaError> {
     let key = given_key(settings)?.map_or_else(SigningKey::generate, Ok)?;
     let mut ca = MeshCa {
         id: settings.id.unwrap_or_else(Uuid::new_v4),
         lives: settings.lives(Lives::default())?,
         default_policy,
         provider_state: settings.test_state.clone(),
+        bootstrapped,
         ..MeshCa::default()
     };
     ca.active = certificates::root(&ca, &key, None, now)?;

@@ -53,6 +53,9 @@ fn check_ca(present: &MeshCa, ca: &MeshCa, key: Option<&CaKey>) -> Result<(), Ca
     if !ca.continues(present) || ca.is_copy() || ca.default_policy != present.default_policy {
         return Err(CaError::Unavailable("the trust domain or the default policy has changed (try again)".into()));
     }
+    if ca.bootstrapped != present.bootstrapped {
+        return Err(CaError::Unavailable("the leader has written entries of its files (try again)".into()));
+    }
     if serde_json::to_vec(ca).map_or(true, |written| written.len() > MAX_CA_BYTES) {
         return Err(CaError::Invalid(format!("the CA's configuration exceeds {MAX_CA_BYTES} bytes")));
     }

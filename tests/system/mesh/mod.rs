@@ -2,6 +2,7 @@
 
 mod agent_proxy;
 mod authority;
+mod bootstrap;
 mod commands;
 mod datacenters;
 mod envoy;

@@ -42,6 +42,9 @@ fn ca() -> impl Strategy<Value = MeshCa> {
             origin: active.name.clone(),
             longer_leaves_end: active.not_after,
             primary: active.key_type.clone(),
+            bootstrapped: default_policy
+                .allows
+                .then(|| provider_state.keys().map(|name| EntryId::new(EntryKind::Mesh, name).key()).collect()),
             intermediate: active.cross_signed.clone().map(|(certificate, not_after)| {
                 lictor_registry::model::Intermediate {
                     id: active.key_id.clone(),

@@ -5,22 +5,19 @@ mod copier;
 use lictor_base::time::Time;
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_reads::awaits_restore;
-use lictor_registry::{
-    command::{Command, MeshCommand},
-    model::Index,
-};
+use lictor_registry::command::{Command, MeshCommand};
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
 use self::copier::Copier;
 use super::Duties;
-use crate::mesh::duties;
+use crate::mesh::{bootstrap, duties};
 
 /// What a server carries from one pass to the next.
 #[derive(Default)]
 pub(super) struct MeshProgress {
-    /// The last restore before this process has written the config entries of its files. It writes them once for each.
-    entries_written_after: Option<Index>,
+    /// Whether this process has logged the config entries of its files that it does not write.
+    has_named_missing_entries: bool,
     copier: Option<RunningCopier>,
 }
 
@@ -53,15 +50,10 @@ impl Duties {
         let symptoms = [duties::symptom(&state, switch, Time::now()), duties::unadopted_symptom(&state), of_copier];
         self.notices.set(SymptomKind::Mesh, symptoms.into_iter().flatten());
 
-        let mut commands = match duties::commands(&state, switch, primary, Time::now()) {
+        let commands = match duties::commands(&state, switch, primary, Time::now()) {
             Ok(commands) => commands,
             Err(error) => return tracing::error!(%error, "cannot make a root for the mesh"),
         };
-        let are_entries_due = primary.is_empty() && progress.entries_written_after != Some(state.restored());
-        if let Some(switch) = switch.filter(|_| are_entries_due && state.mesh_ca().is_some()) {
-            commands.extend(duties::missing_entries(&state, switch));
-        }
-
         for command in commands {
             match self.raft.propose(Command::Mesh(command.clone())).await {
                 Ok(written) if written.outcome.is_done() => log(&command),
@@ -69,8 +61,14 @@ impl Duties {
                 Err(error) => return tracing::debug!(%error, "cannot update the mesh; retrying"),
             }
         }
-        if self.reader.base().mesh_ca().is_some() {
-            progress.entries_written_after = Some(state.restored());
+
+        let state = self.reader.base();
+        if primary.is_empty() && state.mesh_ca().is_some() && !progress.has_named_missing_entries {
+            progress.has_named_missing_entries = true;
+            for entry in bootstrap::missing(&state, switch) {
+                let kind = entry.id.kind.as_str();
+                tracing::info!(kind, name = %entry.id.name, "an entry of config_entries.bootstrap stays deleted");
+            }
         }
     }
 
@@ -97,7 +95,7 @@ fn log(command: &MeshCommand) {
         MeshCommand::SetCa { ca, key: Some(_), .. } => tracing::info!(root = %ca.active.id, "the mesh has a new key"),
         MeshCommand::SetCa { .. } | MeshCommand::Copy { .. } => {}
         MeshCommand::SetEntry { id, .. } => {
-            tracing::info!(kind = id.kind.as_str(), name = %id.name, "wrote a missing entry of config_entries.bootstrap");
+            tracing::info!(kind = id.kind.as_str(), name = %id.name, "wrote a new entry of config_entries.bootstrap");
         }
     }
 }

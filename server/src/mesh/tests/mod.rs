@@ -1,5 +1,6 @@
 //! The CA through its life, with certificates that a TLS library verifies.
 
+mod bootstrap;
 mod copy;
 
 use std::time::Duration;

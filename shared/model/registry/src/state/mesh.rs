@@ -41,6 +41,7 @@ impl MeshTables {
     /// Completes the tables of an archive, which are about to replace the `present` ones.
     pub fn restore_over(&mut self, present: &Self) {
         let Some(present_ca) = &present.ca else { return };
+        let archived_ids = self.ca.as_ref().and_then(|archived| archived.bootstrapped.clone());
         match &mut self.ca {
             // The leaves of that other mesh stay valid. The rest belongs to the settings of these servers.
             Some(archived) if !archived.continues(present_ca) => {
@@ -55,6 +56,12 @@ impl MeshTables {
                 self.ca = Some(present_ca.clone());
                 self.key.clone_from(&present.key);
             }
+        }
+
+        // An entry of the servers' files stays deleted, whichever state has deleted it. One that the archive never had is written again.
+        if let (Some(ca), Some(present_ids)) = (&mut self.ca, &present_ca.bootstrapped) {
+            let deleted = present_ids.iter().filter(|id| !present.entries.contains_key(*id)).cloned();
+            Arc::make_mut(ca).bootstrapped = Some(deleted.chain(archived_ids.unwrap_or_default()).collect());
         }
     }
 }
