@@ -149,7 +149,7 @@ fn symptom(kind: ProblemKind) -> Symptom {
         ProblemKind::Query => Symptom::warning(
             SymptomKind::MeshProxy,
             "Proxies of the mesh cannot read what they need",
-            "Remove that cause; the agent keeps trying",
+            "Remove that cause. If the token lacks a permission, or was lost with the data directory, register the service again",
         ),
     }
 }

@@ -91,8 +91,9 @@ impl Mesh {
         Self { application_port, settled: Mutex::default(), calling: Arc::default(), records }
     }
 
-    /// Registers the services that the sidecar lacks, as applications do on a new or emptied host.
-    fn register(&self, sidecar: &Node) -> Result<(), String> {
+    /// Registers the services that the sidecar lacks, as applications do on a new host. An emptied one may have taken them from the
+    /// registry, but not their tokens.
+    fn register(&self, sidecar: &Node, lacks_tokens: bool) -> Result<(), String> {
         let agent = sidecar.http().showing(Some(tokens::WRITER));
         let present = agent.json("/v1/agent/services")?;
         let application = own_ip(sidecar.address()).ok_or("no route to its host")?;
@@ -102,7 +103,7 @@ impl Mesh {
         for ((name, proxy), port) in
             SERVICES.iter().zip([serves, calls(ADMITTED.1), calls(BARRED.1)]).zip(FIRST_PUBLIC_PORT..)
         {
-            if present[format!("{name}-sidecar-proxy")].is_null() {
+            if lacks_tokens || present[format!("{name}-sidecar-proxy")].is_null() {
                 let checks = json!([{"Name": "ready", "TTL": "8760h", "Status": "passing"}]);
                 let sidecar = json!({"Port": port, "Checks": checks, "Proxy": proxy});
                 let service =
@@ -230,7 +231,13 @@ impl Workload for Mesh {
         let sidecars = || agents.iter().filter(|node| !node.is_server);
         let violated =
             |node: &Node, error: String| Oracle::Mesh.violated(format!("{} without any fault: {error}", node.name));
-        sidecars().try_for_each(|node| self.register(node).map_err(|error| violated(node, error)))?;
+        for at in installation.select(|node| !node.is_server) {
+            let node = &installation.nodes[at];
+            let timeline = installation.timeline().clone();
+            let lacks_tokens =
+                timeline.times(Trouble::Replaced(at)) > 0 || installation.may_have_lost_journal(&timeline, at);
+            self.register(node, lacks_tokens).map_err(|error| violated(node, error))?;
+        }
 
         let mut denied = vec![BARRED.0.to_owned()];
         if installation.timeline().rollbacks.is_empty() {
