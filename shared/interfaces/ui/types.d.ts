@@ -76,6 +76,7 @@ interface CheckCounts {
 interface ServiceSummary extends CheckCounts {
   Name: string;
   InstanceCount: number;
+  VacantRoles?: string[];
   /** Missing if a server of an earlier release has answered. */
   Instances?: StateCounts;
   InstanceStates?: StateCounts;

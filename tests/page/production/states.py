@@ -69,7 +69,7 @@ def fill(registry):
 
 
 def status(registry, flag, stdout=subprocess.PIPE):
-    command = [os.environ["LICTOR_PROGRAM"], "status", f"-http-addr={registry.base}", f"-token={registry.token}", flag]
+    command = [os.environ["LICTOR_PROGRAM"], "status", f"-http-addr={registry.base}", f"-token={registry.token}", *flag.split()]
     return subprocess.run(command, check=False, stdout=stdout, text=True).stdout
 
 
@@ -100,6 +100,22 @@ def everything(page, registry):
         assert page.js("return document.querySelector('overview-servers').getBoundingClientRect().bottom < innerHeight")
         is_readable(page)
     views(page)
+    with step("states: a role that no healthy instance has makes its service down", page):
+        role = {"Name": "role", "ServiceID": "vacant", "Definition": {"TCP": "127.0.0.1:9", "Interval": "1h", "Tag": "primary"}}
+        node = {"Node": "role-host", "Address": "127.0.0.9", "NodeMeta": {"external-node": "true"}}
+        registry.put("/v1/catalog/register", {**node, "Service": {"Service": "vacant"}, "Check": role})
+        assert json.loads(status(registry, "-format=json -service=vacant"))["Services"][0]["Status"] == "down"
+        page.go("")
+        page.sees("vacant", "overview-down")
+        page.go("services?filter=vacant&state=down")
+        page.sees("no healthy instance has the role “primary”")
+        page.go("services/vacant")
+        page.sees("down", ".sub .badge")
+        page.sees("the role “primary”", ".notice.roles")
+        is_readable(page)
+        registry.put("/v1/catalog/deregister", {"Node": "role-host", "CheckID": "role"})
+        page.sees("passing", ".sub .badge")
+        registry.put("/v1/catalog/deregister", {"Node": "role-host"})
     with step("states: a drained host returns in one step", page):
         page.go("nodes/case-drained")
         page.click("End all drains …")

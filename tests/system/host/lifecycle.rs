@@ -116,7 +116,12 @@ fn a_host_that_returns_runs_its_checks_first() {
     let programs = [("alive", Web::start("alive")), ("dead", Web::start("dead"))];
     for (id, program) in &programs {
         let url = format!("http://127.0.0.1:{}/health", program.port);
-        register(host, id, &json!({"HTTP": url, "Interval": "100000h", "Status": "passing"}));
+        // Each process runs the check once within a minute, which does not reach this threshold.
+        register(
+            host,
+            id,
+            &json!({"HTTP": url, "Interval": "100000h", "Status": "passing", "FailuresBeforeCritical": 3}),
+        );
     }
     programs[1].1.set_health(503);
 

@@ -5,14 +5,14 @@ use lictor_tests::{cluster::Cluster, former};
 use super::*;
 
 /// Runs a command of the operator. Returns the exit code, and the output with single spaces.
-fn admin(cluster: &Cluster, command: &str) -> (i32, String) {
+pub(super) fn admin(cluster: &Cluster, command: &str) -> (i32, String) {
     let output = cluster.files().admin(&command.split(' ').collect::<Vec<_>>()).output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     (output.status.code().unwrap(), text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 #[track_caller]
-fn expect(cluster: &Cluster, command: &str, code: i32, text: &str) -> String {
+pub(super) fn expect(cluster: &Cluster, command: &str, code: i32, text: &str) -> String {
     let (found, output) = admin(cluster, command);
     assert!(found == code && output.contains(text), "{command}: {found}: {output}");
     output
@@ -33,7 +33,7 @@ fn register_all(cluster: &Cluster, instances: &[(&str, &str, &str)]) {
     }
 }
 
-fn new_token(cluster: &Cluster, rules: &str) -> String {
+pub(super) fn new_token(cluster: &Cluster, rules: &str) -> String {
     put(&cluster.servers[0], "/v1/acl/policy", &json!({"Name": "limited", "Rules": rules}));
     let token = expect(cluster, "acl token create -policy-name=limited -expires-ttl=1d -format=json", 0, "Expiration");
     serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().into()

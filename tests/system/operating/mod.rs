@@ -4,6 +4,7 @@ mod doctor;
 mod drains;
 mod everyday;
 mod probes;
+mod roles;
 mod usage;
 mod why;
 

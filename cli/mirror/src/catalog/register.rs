@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     domain::{Batch, Change, UnwrittenItem},
+    item::Item,
     registry::{Registry, refusal},
     side::Side,
 };
@@ -132,7 +133,8 @@ fn requests(batch: &Batch<'_>, target: Target, node: &str, changes: &[Change<'_>
         let (kind, id) = kind_and_id(change.name);
         let own_checks: Vec<Change<'_>> = checks.extract_if(.., |check| service_of(check) == id).collect();
         let mut body = base.clone();
-        body["Checks"] = own_checks.iter().map(|change| check(change, target)).collect();
+        let kept = if is_renamed(&change) { unchanged_checks(batch, node, id, changes) } else { Vec::new() };
+        body["Checks"] = own_checks.iter().chain(&kept).map(|change| check(change, target)).collect();
         if kind == "service" {
             body["SkipNodeUpdate"] = true.into();
             body["Service"] = service(&change, id, target);
@@ -147,6 +149,21 @@ fn requests(batch: &Batch<'_>, target: Target, node: &str, changes: &[Change<'_>
         requests.push(Request::new(Write::Put(REGISTER, body), checks));
     }
     requests
+}
+
+/// Whether an instance gets another service name. Lictor then removes the checks that the request does not have.
+fn is_renamed(change: &Change<'_>) -> bool {
+    let name = |item: &Item| item.fields().remove("Service");
+    change.wanted.zip(change.present).is_some_and(|(wanted, present)| name(wanted) != name(present))
+}
+
+/// The checks that an instance has in both registries, and that are not among the changes.
+fn unchanged_checks<'a>(batch: &Batch<'a>, node: &str, id: &str, changes: &[Change<'_>]) -> Vec<Change<'a>> {
+    let prefix = format!("{node}/check/");
+    let of_node = batch.seen[batch.to].range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));
+    let unchanged = of_node.filter(|(name, _)| !changes.iter().any(|change| change.name == *name));
+    let checks = unchanged.map(|(name, item)| Change { name, wanted: Some(item), present: Some(item), locks: false });
+    checks.filter(|check| service_of(check) == id).collect()
 }
 
 fn deregistrations(batch: &Batch<'_>, node: &str, deleted: &[Change<'_>]) -> Vec<Request> {

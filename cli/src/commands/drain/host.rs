@@ -1,6 +1,6 @@
 //! Drains a whole host, with one drain for each service that it has.
 //!
-//! The drains are separate writes. So the reasons for which the servers would refuse one are checked before the first.
+//! The drains are separate writes. So the reasons for which the servers would refuse one are asked for before the first.
 
 use std::{collections::BTreeSet, io};
 
@@ -14,15 +14,17 @@ use lictor_api_client::{
 };
 use lictor_base::{
     duration,
+    error_phrases::FORCE_LAST_DRAIN,
     path_names::fits_in_path,
     text::shell_word,
     time::{Time, parse_moment},
 };
 use lictor_consul_json::acl::MAX_AUTHORIZATIONS;
 use lictor_registry::model::{self, SERVER_SERVICE};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{Drain, DrainFlags, UndrainFlags, instances::Weights, table};
+use super::{Drain, DrainFlags, UndrainFlags, explain, instances::Weights, table};
 
 pub async fn begin(agent: &Agent, node: &str, flags: &DrainFlags) -> anyhow::Result<()> {
     let mut services = services_on(agent, node, &flags.http).await?;
@@ -155,17 +157,40 @@ fn require_no_weights(drains: &[Drain]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The servers' answer to `?last`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct LastInstances {
+    of_service: bool,
+    of_roles: Vec<String>,
+}
+
+async fn last_instances(agent: &Agent, service: &str, flags: &DrainFlags) -> anyhow::Result<LastInstances> {
+    let query = flags.selectors.query(service).pair("last", "").in_datacenter(&flags.http);
+    let answer: Value = agent.get(query.as_str()).await.map_err(explain)?;
+    if !answer.is_array() {
+        return Ok(LastInstances::deserialize(answer)?);
+    }
+
+    // A server before 0.6.0 has listed the drains instead. It protects no roles.
+    let weights = Weights::read(agent, service, flags).await?;
+    Ok(LastInstances { of_service: !weights.selected.is_empty() && weights.others.is_empty(), of_roles: Vec::new() })
+}
+
 async fn require_other_instances(agent: &Agent, services: &BTreeSet<String>, flags: &DrainFlags) -> anyhow::Result<()> {
     let mut last = Vec::new();
     for service in services {
-        let weights = Weights::read(agent, service, flags).await?;
-        if !weights.selected.is_empty() && weights.others.is_empty() {
-            last.push(format!("{service:?}{}", if weights.is_partial { " (that the token may read)" } else { "" }));
+        let found = last_instances(agent, service, flags).await;
+        let found = found.with_context(|| format!("Nothing was drained, because {service:?} cannot be checked"))?;
+        if found.of_service {
+            last.push(format!("{service:?}"));
+        } else {
+            last.extend(found.of_roles.iter().map(|role| format!("{service:?} in the role {role:?}")));
         }
     }
     if !last.is_empty() {
         bail!(
-            "Nothing was drained, because the node has the last healthy instances of {}: add -force if that is intended",
+            "Nothing was drained, because the node has the last healthy instances of {}: {FORCE_LAST_DRAIN} (-force)",
             last.join(", ")
         );
     }

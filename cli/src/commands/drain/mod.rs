@@ -87,7 +87,7 @@ pub struct DrainFlags {
     /// Give the instances about this part of the traffic, such as 5%, by raising the weight of the others
     #[arg(long, value_name = "PERCENT", conflicts_with = "weight")]
     share: Option<Share>,
-    /// Drain even the last healthy instances, or instances that are not registered yet
+    /// Drain even the last healthy instances of a service or of a role, or instances that are not registered yet
     #[arg(long)]
     force: bool,
     /// List the drains: all, or those that name the given service, node and ID

@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 
 const EXAMPLES: &str = "\
 A service is down if instances fail and none is healthy, and degraded if some fail. Instances in maintenance mode count as drained.
+It is also down if a role is vacant: its checks can give a tag, such as primary, and no healthy instance has it.
 Without a leader, instances that gossip doubts count as failing.
 It exits with 2 if a service is down, and with 1 if the agent cannot be asked or the token may read no service.
 
@@ -79,6 +80,8 @@ struct Service {
     status: Health,
     #[serde(flatten)]
     instances: Counts,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    vacant_roles: Vec<String>,
     #[serde(skip)]
     nodes: Vec<String>,
 }
@@ -98,6 +101,8 @@ impl Service {
 struct Summary {
     name: String,
     instance_count: usize,
+    #[serde(default)]
+    vacant_roles: Vec<String>,
     nodes: Vec<String>,
 }
 
@@ -153,7 +158,8 @@ pub async fn run(flags: StatusFlags, out: &mut impl io::Write) -> anyhow::Result
     for service in &mut services {
         if let Some(instances) = outage.services.get(&service.name) {
             service.instances = *instances;
-            service.status = instances.health();
+            service.vacant_roles = outage.vacant_roles.remove(&service.name).unwrap_or_default();
+            service.status = instances.health(!service.vacant_roles.is_empty());
         }
     }
     services.sort_by_key(|service| service.status);
@@ -223,13 +229,13 @@ async fn services(agent: &Agent, http: &HttpFlags) -> Result<(Vec<Service>, Head
     let critical = count(format!("Checks.Status == critical and not Checks.Type == {MAINTENANCE}")).await?;
     let warning = count("Checks.Status == warning and not Checks.Status == critical".into()).await?;
 
-    let service = |Summary { name, instance_count, nodes }| {
+    let service = |Summary { name, instance_count, vacant_roles, nodes }| {
         let [warning, critical, drained] =
             [&warning, &critical, &drained].map(|counts| counts.get(&name).copied().unwrap_or(0));
         // An instance may have changed between the requests.
         let passing = instance_count.saturating_sub(warning + critical + drained);
         let instances = Counts { passing, warning, critical, drained, doubted: 0 };
-        Service { name, status: instances.health(), instances, nodes }
+        Service { name, status: instances.health(!vacant_roles.is_empty()), instances, vacant_roles, nodes }
     };
     Ok((all.into_iter().map(service).collect(), response.headers))
 }
@@ -278,6 +284,7 @@ impl Report {
             let header = ["Service", "Status", "Passing", "Warning", "Critical", "Drained"];
             text += &(aligned(&header, self.services.iter().map(service_row)) + "\n");
         }
+        text += &self.role_table();
         if !self.failing_checks.is_empty() {
             let header = ["Node", "Instance", "Check", "Status", "Output"];
             let rows = || self.failing_checks.iter().map(check_row);
@@ -294,5 +301,17 @@ impl Report {
             }
         }
         text + &self.hint_table()
+    }
+
+    /// The table of vacant roles, followed by an empty line; empty without any.
+    fn role_table(&self) -> String {
+        let mut rows = Vec::new();
+        for service in &self.services {
+            rows.extend(service.vacant_roles.iter().map(|role| vec![one_line(&service.name), one_line(role)]));
+        }
+        if rows.is_empty() {
+            return String::new();
+        }
+        aligned(&["Service", "Role without a healthy instance"], rows.into_iter()) + "\n"
     }
 }

@@ -64,6 +64,7 @@ pub enum SymptomKind {
     Gossip,
     Lag,
     Host,
+    Role,
     /// Anything else, such as a kind of a later release.
     #[serde(other)]
     Other,

@@ -434,7 +434,8 @@ impl Agent {
     }
 
     /// Registers a service with its checks, replacing one with the same ID. Checks of that
-    /// service that the definition does not have are kept, unless `replace_existing_checks`.
+    /// service that the definition does not have are kept, unless `replace_existing_checks`. A service
+    /// with another name loses its checks and its proxy. Maintenance mode always stays.
     /// On return, the change is durable (see `acknowledgement`) and visible in this node's view.
     ///
     /// # Errors
@@ -453,13 +454,18 @@ impl Agent {
         let now = Instant::now();
         let commits = self.change(|local| {
             self.authorize_in(local, LocalChange::RegisterService(&definition))?;
+            let former_sidecar = local.sidecar_group(&definition.service.id.key());
             local.put_service(&definition, Origin::Agent, replace_existing_checks, token, now)?;
+
             let groups = definition.with_sidecar().map(|service| (service.service.id.key(), service.token.or(token)));
             let commits = groups.map(|(group, token)| {
                 local.set_token(&group, token);
                 local.pending_commit(group)
             });
-            Ok::<_, AgentError>(commits.collect::<Vec<_>>())
+            let mut commits: Vec<_> = commits.collect();
+            let removed = former_sidecar.filter(|group| !local.services.contains_key(group));
+            commits.extend(removed.map(|group| local.pending_commit(group)));
+            Ok::<_, AgentError>(commits)
         })?;
         self.acknowledge_all(commits).await
     }

@@ -110,8 +110,10 @@ impl LocalTable {
             return Err(AgentError::NoService(service.id.clone()));
         }
         match self.checks.get(&row.id.key()) {
-            Some(check) if check.row.service_id.key() == row.service_id.key() => return Ok(()),
-            // Another service may have taken the ID before this one was registered.
+            Some(check) if check.is_maintenance_mode() && check.row.service_id.key() == row.service_id.key() => {
+                return Ok(());
+            }
+            // A registration may have taken the ID, also that of another service.
             Some(_) => drop(self.remove_check(&row.id, state)),
             None => {}
         }

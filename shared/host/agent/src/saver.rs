@@ -220,7 +220,7 @@ impl Agent {
             local.restore(journal.header(), wanted, Moment::now());
             if journal.header().is_some_and(|header| header.boot != *BOOT) {
                 local.suspend_containers();
-                local.withdraw_tags();
+                local.note_reboot();
             }
         });
         journal.set_header(Header::default());

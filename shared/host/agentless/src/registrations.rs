@@ -15,6 +15,7 @@ use lictor_base::ticks::next_tick;
 use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
+    level::Feature,
     model::{
         AGENTLESS_NODE, Check, CheckId, Key, NODE_MAINTENANCE, Node, Origin, SERF_HEALTH, SERVICE_MAINTENANCE, Service,
         ServiceName, Status,
@@ -78,20 +79,32 @@ impl Registrations {
             return Err(InvalidRegistration::Sidecar);
         }
         let service = Service { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..definition.service.clone() };
-        let mut checks = definition.checks.iter().map(|check| self.row(check, true)).collect::<Result<Vec<_>, _>>()?;
+        let takes_over = self.service(&service.id).is_some_and(|former| former.name.key() != service.name.key());
+        let rows = definition.checks.iter().map(|check| self.row(check, !takes_over));
+        let mut checks = rows.collect::<Result<Vec<_>, _>>()?;
 
         if let Some(copy) = self.former_copy(&service) {
             inherit(&mut checks, copy);
         }
 
-        // A check that stays would keep the former name, and with it the permissions for that.
-        let is_obsolete = |old: &&Arc<Check>| {
-            (replaces_checks || old.service_name.key() != service.name.key())
-                && !old.is_drain()
-                && !checks.iter().any(|new| new.id.key() == old.id.key())
-        };
-        let mut commands: Vec<_> =
-            self.checks_of(&service).iter().filter(is_obsolete).map(|old| deregister_check(old)).collect();
+        // The servers then remove the former checks, and a service's token may not deregister a missing one.
+        if takes_over && self.0.as_ref().is_some_and(|state| state.level().has(Feature::Safeguards)) {
+            return Ok(vec![register(Some(service), checks)]);
+        }
+
+        let mut commands = Vec::new();
+        for old in self.checks_of(&service) {
+            if old.is_drain() || checks.iter().any(|new| new.id.key() == old.id.key()) {
+                continue;
+            }
+            // A check that stays as it is would keep the former name, and with it the permissions for that.
+            let has_former_name = old.service_name.key() != service.name.key();
+            if old.is_set_by_operator() {
+                checks.extend(has_former_name.then(|| Check::clone(&old)));
+            } else if replaces_checks || has_former_name {
+                commands.push(deregister_check(&old));
+            }
+        }
         commands.insert(0, register(Some(service), checks));
         Ok(commands)
     }
@@ -106,9 +119,9 @@ impl Registrations {
         // Through the catalog, another instance may have taken the ID.
         let current = self.check(&row.id).filter(|check| check.service_id.key() == service.id.key());
         match (current, reason) {
-            (None, Some(_)) => Some(register(None, vec![row])),
-            (Some(check), None) => Some(deregister_check(check)),
-            _ => None,
+            (Some(check), Some(_)) if check.is_set_by_operator() => None,
+            (_, Some(_)) => Some(register(None, vec![row])),
+            (check, None) => check.map(|check| deregister_check(check)),
         }
     }
 
@@ -134,6 +147,10 @@ impl Registrations {
         } else if self.check(&check.id).is_some_and(|old| old.service_id.key() != check.service_id.key()) {
             // The other instance would have no check left, and pass for ever.
             return Err(InvalidRegistration::TakenId(check.id.clone()));
+        }
+
+        if let Some(maintenance) = self.check(&check.id).filter(|old| old.is_set_by_operator()) {
+            return Ok(Check::clone(maintenance));
         }
 
         let mut row = Check { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..check.row() };

@@ -108,6 +108,12 @@ pub enum Feature {
     MethodOrigins,
     /// Under access control that denies, no server is accepted without the handshake.
     ServerProofs,
+    /// The state refuses mistakes that it can see beforehand, and keeps an operator's decisions.
+    Safeguards,
+    /// The registry remembers the entries of `config_entries.bootstrap`, so that a deleted one stays deleted.
+    BootstrapMemory,
+    /// The leader refuses a write that removes the last management token, unless it is forced.
+    ManagementGuard,
 }
 
 impl Feature {
@@ -131,7 +137,7 @@ impl Feature {
             | Self::TagChecks
             | Self::Mesh
             | Self::MethodOrigins => ClusterLevel::V5,
-            Self::ServerProofs => ClusterLevel::V6,
+            Self::ServerProofs | Self::Safeguards | Self::BootstrapMemory | Self::ManagementGuard => ClusterLevel::V6,
         }
     }
 }

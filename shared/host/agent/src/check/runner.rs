@@ -19,6 +19,8 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum interval between two runs.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// The longest time before the first run, during which a new check has only its initial status.
+const FIRST_RUN_MAX: Duration = Duration::from_mins(1);
 /// The time in which this process opens the port of a proxy, also at a start without servers. An earlier run would fail the proxy at
 /// each restart, and other hosts would keep that result if the servers were then lost.
 const OWN_PROXY_DELAY: Duration = Duration::from_secs(4);
@@ -133,9 +135,9 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// The first regular run is at a random time within the interval. This spreads checks registered together.
+    /// The first regular run is at a random time within the interval, and within a minute. This spreads checks registered together.
     pub fn new(interval: Duration, runs_immediately: bool) -> Self {
-        let first = Instant::now() + interval.mul_f64(rand::random_range(0.0..1.0));
+        let first = Instant::now() + interval.min(FIRST_RUN_MAX).mul_f64(rand::random_range(0.0..1.0));
         let mut ticks = tokio::time::interval_at(first, interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         Self { ticks, runs_immediately }
@@ -152,5 +154,23 @@ impl Schedule {
     async fn next_with<'a>(&mut self, permits: &'a Semaphore) -> Option<SemaphorePermit<'a>> {
         self.next().await;
         permits.acquire().await.ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_run_comes_within_a_minute_and_the_next_after_the_interval() {
+        for interval in [Duration::from_secs(10), Duration::from_mins(30), Duration::from_hours(1_000_000)] {
+            let start = Instant::now();
+            let mut schedule = Schedule::new(interval, false);
+            let first = schedule.ticks.tick().await;
+            assert!(first - start < interval.min(Duration::from_mins(1)), "{interval:?}");
+            if interval < Duration::from_hours(1) {
+                assert_eq!(schedule.ticks.tick().await - first, interval);
+            }
+        }
     }
 }

@@ -24,15 +24,22 @@ impl Streak {
         *self = Self { result, length: before.saturating_add(1).min(longest) };
     }
 
+    /// Whether it is long enough to make a check passing or critical.
+    pub(crate) fn is_conclusive(self, definition: &CheckDefinition) -> bool {
+        let needed =
+            if self.is_failure() { definition.failures_before_critical } else { definition.success_before_passing };
+        self.length >= needed
+    }
+
     /// The status of a check that has the status `present`; `None` if no threshold is reached, and it stays.
     pub fn status(self, definition: &CheckDefinition, present: Option<Status>) -> Option<Status> {
         let warning_after = definition.failures_before_warning;
         match self.result {
-            Status::Critical if self.length >= definition.failures_before_critical => Some(Status::Critical),
+            result if self.is_conclusive(definition) => Some(result),
             // A new streak counts from zero, but a failure must not bring an instance back.
             Status::Critical if present == Some(Status::Critical) => present,
             Status::Critical => (warning_after > 0 && self.length >= warning_after).then_some(Status::Warning),
-            success => (self.length >= definition.success_before_passing).then_some(success),
+            Status::Passing | Status::Warning => None,
         }
     }
 }

@@ -84,7 +84,10 @@ impl LocalTable {
                 || self.restored.contains(&key)
                 || is_forgotten(key.clone())
                 || service.sidecar_of().is_some_and(is_forgotten);
-            if service.origin != Origin::Agent || forgotten {
+            // A proxy ends with its service when another service takes that ID.
+            let parent = service.sidecar_of().and_then(|id| state.node_service(node, id.as_str()));
+            let is_orphaned = parent.is_some_and(|parent| self.has_other_service(&parent.id.key(), &parent.name));
+            if service.origin != Origin::Agent || forgotten || is_orphaned {
                 continue;
             }
 
@@ -104,6 +107,9 @@ impl LocalTable {
     /// Adds the missing checks. A check that the table has already takes the registry's status, unless it has its own.
     fn adopt_checks(&mut self, node: &NodeName, state: &State, now: Instant) {
         for check in state.node_checks(node) {
+            if self.is_of_former_service(check) {
+                continue;
+            }
             let key = check.id.key();
             if let Some(local) = self.checks.get_mut(&key) {
                 let same = proof::same_definition(&local.row, check) && group_of(&local.row) == group_of(check);
@@ -173,7 +179,8 @@ impl LocalTable {
 
     /// Restores a check of an earlier process. If `status_is_known`, its status takes precedence over the registry's.
     pub(super) fn adopt_check(&mut self, check: &Check, status_is_known: bool, now: Instant) {
-        let mut row = Check { node: self.node.name.clone(), ..check.clone() };
+        let service_name = self.service_name(&check.service_id);
+        let mut row = Check { node: self.node.name.clone(), service_name, ..check.clone() };
         let runs = row.runs.as_deref().map(|runs| check::runnable_kind(runs, Origin::Agent, self.script_checks));
         let kind = match runs {
             None => None,

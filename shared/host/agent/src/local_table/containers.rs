@@ -32,7 +32,10 @@ impl LocalTable {
             let container = container_of(service)?.as_str();
             (!unknown.contains(container) && !wanted.contains(&(key.clone(), container))).then(|| key.clone())
         });
+        let mut maintenance = Vec::new();
         for key in gone.collect::<Vec<_>>() {
+            let of_operator = self.checks_of(&key).filter(|check| check.is_maintenance_mode());
+            maintenance.extend(of_operator.map(|check| Check::clone(&check.row)));
             self.remove_service_entry(key);
         }
 
@@ -44,7 +47,15 @@ impl LocalTable {
             }
             Some((*wanted, self.put_container(wanted, now).err()?))
         };
-        services.iter().filter_map(put).collect()
+        let refused = services.iter().filter_map(put).collect();
+
+        // A container that replaces another one under its ID registers the instance again.
+        for check in maintenance {
+            if self.services.contains_key(&group_of(&check)) {
+                self.add_reported_check(Check { service_name: self.service_name(&check.service_id), ..check }, now);
+            }
+        }
+        refused
     }
 
     /// Makes the checks of containers critical for the next process: a container may end while no agent runs.

@@ -2,8 +2,8 @@
 //!
 //! Checks keep their status only through a restart in place. After any other end of the process, the host's programs may be
 //! gone: a TTL ends when it would have ended anyway, and other checks are critical until a run, which starts
-//! immediately. A tag stays as the registry has it until that run, except after a reboot. The check of a proxy in this process keeps
-//! its status, because that proxy starts with the agent.
+//! immediately. One success is enough for a check that was not critical, and a tag stays as the registry has it until a threshold is
+//! reached. Neither holds after a reboot. The check of a proxy in this process keeps its status, because that proxy starts with the agent.
 
 use std::{mem, sync::Arc, time::Duration};
 
@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::{LocalTable, RowKey};
 use crate::{
+    check::Streak,
     clock::Moment,
     journal::{Entry, Header, JournaledGroup},
     proof,
@@ -92,7 +93,11 @@ impl LocalTable {
         let is_recent = |time: Time| Duration::from_millis(time.0.abs_diff(now.time.0)) <= RESTART_LIMIT;
         let keeps_health = header.is_none_or(|header| header.restart.is_some_and(is_recent));
 
+        let mut taken_over = Vec::new();
         for (group, wanted) in journal {
+            if wanted.service.as_ref().is_some_and(|saved| self.has_other_service(&group, &saved.name)) {
+                taken_over.push(group.clone());
+            }
             self.restore_service(&group, &wanted, now.instant);
             if wanted.is_only_token() {
                 continue;
@@ -114,15 +119,24 @@ impl LocalTable {
                 self.restored.insert(group);
             }
         }
+        // A file has given these IDs to other services. The proxies of the former ones end with them.
+        for group in taken_over {
+            if self.sidecar_group(&group).is_some_and(|sidecar| !self.is_from_file(&sidecar)) {
+                self.remove_sidecar_of(&group);
+            }
+        }
         // An expired TTL must not reach the registry as passing.
         self.tick(now.instant);
     }
 
-    /// After a reboot, no program has the role that it had before.
-    pub(crate) fn withdraw_tags(&mut self) {
-        for check in self.checks.values_mut().filter(|check| check.row.tag.is_some()) {
-            check.forget_result();
-            check.set(Status::Critical, "".into());
+    /// After a reboot, no program has the role that it had before, and each one warms up again.
+    pub(crate) fn note_reboot(&mut self) {
+        for check in self.checks.values_mut() {
+            check.streak = Streak::default();
+            if check.row.tag.is_some() {
+                check.forget_result();
+                check.set(Status::Critical, "".into());
+            }
         }
     }
 
@@ -140,6 +154,9 @@ impl LocalTable {
 
     /// Returns whether the table now has the check with its saved status.
     fn restore_check(&mut self, group: &Key, saved: &Check, now: Instant) -> bool {
+        if self.is_of_former_service(saved) {
+            return false;
+        }
         let is_wanted = saved.origin == Origin::Agent && !self.is_deregistered(group);
         match self.checks.get_mut(&saved.id.key()) {
             Some(check) if proof::same_definition(&check.row, saved) && check.row.service_id == saved.service_id => {
@@ -162,6 +179,11 @@ impl LocalTable {
         let Some(check) = self.checks.get_mut(key) else { return };
         let Some(kind) = check.kind else { return };
         if !kind.is_reported() {
+            // The earlier process has seen enough successes, so a restart of the agent alone costs no further intervals.
+            if let Some(result) = check.row.result().filter(|result| *result != Status::Critical) {
+                let length = check.row.any_definition().success_before_passing;
+                check.streak = Streak { result, length };
+            }
             check.forget_result();
             check.runs_immediately = check.definition().is_some_and(|definition| !definition.interval.is_zero());
         } else if let Some(end) = ttl_end.and_then(|end| now.instant_of(end)) {

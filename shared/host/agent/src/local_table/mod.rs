@@ -24,7 +24,10 @@ use std::{
 
 use lictor_acl::Credential;
 use lictor_registry::{
-    model::{Check, CheckDefinition, CheckId, Key, Node, Origin, Service, ServiceId, Status, mesh::SIDECAR_SUFFIX},
+    model::{
+        Check, CheckDefinition, CheckId, Key, Node, Origin, Service, ServiceId, ServiceName, Status,
+        mesh::SIDECAR_SUFFIX,
+    },
     state::State,
 };
 use serde::{Deserialize, Serialize};
@@ -158,7 +161,7 @@ pub(super) struct LocalCheck {
     /// When the current series of critical results began. The status before the first result does not count.
     critical_since: Option<Instant>,
     ttl_ends: Option<Instant>,
-    /// Whether a result has set the status since the registration. After that, the thresholds apply.
+    /// Whether a result has set the status since the registration.
     has_result: bool,
     /// Whether the check gets a run ahead of its schedule: it has a tag, or has lost its status with the earlier process.
     pub(super) runs_immediately: bool,
@@ -169,6 +172,10 @@ impl LocalCheck {
     /// What the check runs; `None` if it was registered without a definition.
     pub(super) fn definition(&self) -> Option<&CheckDefinition> {
         self.row.runs.as_deref()
+    }
+
+    pub(super) fn is_maintenance_mode(&self) -> bool {
+        self.row.is_set_by_operator()
     }
 
     /// When to deregister the service if the check stays critical.
@@ -300,7 +307,7 @@ impl LocalTable {
         std::mem::take(&mut self.to_start)
     }
 
-    /// Adds or replaces a service with its checks and its proxy. Checks that exist already keep their state.
+    /// Adds or replaces a service with its checks and its proxy. Checks that the same service has already keep their state.
     pub(super) fn put_service(
         &mut self,
         definition: &ServiceDefinition,
@@ -331,16 +338,21 @@ impl LocalTable {
         if origin == Origin::File {
             self.set_token(&key, definition.token.clone());
         }
-        if self.is_from_container(&key) && container_of(&service).is_none() {
-            // The checks of a container do not apply to the service that takes its ID.
-            self.remove_checks_of(&key, |_| true);
+        // The checks of another service, or of a container, do not apply to the service that takes its ID.
+        let takes_over = self.has_other_service(&key, &service.name);
+        if takes_over || (self.is_from_container(&key) && container_of(&service).is_none()) {
+            self.remove_registered_checks(&key, |_| true);
+        }
+        if takes_over && definition.sidecar.is_none() {
+            self.remove_sidecar_of(&key);
         }
 
         self.containers.remove(&key);
         let before = self.services.insert(key.clone(), Arc::new(service));
         // Reading an unchanged file again must not overwrite tags that other clients have changed.
-        let has_own_tags =
-            origin == Origin::Agent || before.is_some_and(|before| before.tags != definition.service.tags);
+        let has_own_tags = origin == Origin::Agent
+            || takes_over
+            || before.is_some_and(|before| before.tags != definition.service.tags);
         if definition.service.enable_tag_override && has_own_tags {
             self.tags_to_write.insert(key.clone());
         }
@@ -350,13 +362,23 @@ impl LocalTable {
         if replace_checks {
             let attached = self.attached_checks.get(&key).into_iter().flatten();
             let wanted: BTreeSet<Key> = definition.checks.iter().chain(attached).map(|check| check.id.key()).collect();
-            self.remove_checks_of(&key, |id| !wanted.contains(id));
+            self.remove_registered_checks(&key, |id| !wanted.contains(id));
         }
         for check in &definition.checks {
             self.insert_check(check, origin, &definition.token.or(token), true, now);
         }
         self.attach_file_checks(&key, now);
         self.rename_checks_of(&key);
+    }
+
+    /// Whether the instance with this ID belongs to a service with another name.
+    fn has_other_service(&self, id: &Key, name: &ServiceName) -> bool {
+        self.services.get(id).is_some_and(|found| found.name.key() != name.key())
+    }
+
+    /// Whether a check of an earlier process was registered for a service whose ID another one has taken since.
+    fn is_of_former_service(&self, check: &Check) -> bool {
+        self.has_other_service(&group_of(check), &check.service_name) && !check.is_set_by_operator()
     }
 
     /// Adds or replaces a check that a client registers.
@@ -381,7 +403,7 @@ impl LocalTable {
     }
 
     /// Adds or replaces a check. With `keep_state`, an existing check keeps its status and output. It keeps its runner
-    /// if its definition is unchanged.
+    /// if its definition is unchanged. Maintenance mode is never replaced.
     fn insert_check(
         &mut self,
         registration: &CheckRegistration,
@@ -390,6 +412,10 @@ impl LocalTable {
         keep_state: bool,
         now: Instant,
     ) {
+        if self.checks.get(&registration.id.key()).is_some_and(LocalCheck::is_maintenance_mode) {
+            return;
+        }
+
         let mut row = self.row(registration, origin);
         let token = registration.token.or(token);
         if let Some(definition) = row.runs.as_mut().filter(|_| origin == Origin::Agent) {
@@ -421,6 +447,10 @@ impl LocalTable {
                 status_is_known = old.status_is_known;
             }
             if proof::same_definition(&old.row, &row) && old.kind.is_some() {
+                // The thresholds count from the status that the registration sets.
+                if old.row.result() != row.result() {
+                    old.streak = check::Streak::default();
+                }
                 old.row = Arc::new(row);
                 old.registrant = Some(token);
                 old.status_is_known = status_is_known;
@@ -442,9 +472,13 @@ impl LocalTable {
     }
 
     fn row(&self, registration: &CheckRegistration, origin: Origin) -> Check {
-        let service = self.services.get(&registration.service_id.key());
-        let service_name = service.map_or_default(|service| service.name.clone());
+        let service_name = self.service_name(&registration.service_id);
         Check { node: self.node.name.clone(), service_name, origin, ..registration.row() }
+    }
+
+    /// Empty for the node, and for an unknown ID.
+    fn service_name(&self, id: &ServiceId) -> ServiceName {
+        self.services.get(&id.key()).map_or_default(|service| service.name.clone())
     }
 
     /// Inserts a check with fresh local state, and requests a runner if its kind needs one.
@@ -522,8 +556,14 @@ impl LocalTable {
         }
     }
 
-    fn remove_checks_of(&mut self, group: &Key, gone: impl Fn(&Key) -> bool) {
-        let checks: Vec<Key> = self.checks_of(group).map(|check| check.row.id.key()).filter(gone).collect();
+    /// Removes checks that a new registration replaces. Maintenance mode is no part of a registration, so it stays.
+    fn remove_registered_checks(&mut self, group: &Key, is_gone: impl Fn(&Key) -> bool) {
+        self.remove_checks_of(group, |check| !check.is_maintenance_mode() && is_gone(&check.row.id.key()));
+    }
+
+    fn remove_checks_of(&mut self, group: &Key, is_gone: impl Fn(&LocalCheck) -> bool) {
+        let gone = self.checks_of(group).filter(|check| is_gone(check));
+        let checks: Vec<Key> = gone.map(|check| check.row.id.key()).collect();
         checks.iter().for_each(|check| _ = self.remove_check_entry(check));
     }
 
@@ -547,11 +587,22 @@ impl LocalTable {
     /// Does nothing if the service does not exist. Returns the changed groups.
     pub(super) fn remove_service(&mut self, id: &ServiceId) -> Vec<Key> {
         let key = id.key();
-        let sidecar = Key::new(&format!("{id}{SIDECAR_SUFFIX}"));
-        let has_sidecar = self.services.get(&sidecar).is_some_and(|found| found.sidecar_of().as_ref() == Some(&key));
-        let groups: Vec<Key> = std::iter::once(key).chain(has_sidecar.then_some(sidecar)).collect();
-        groups.iter().for_each(|group| self.remove_service_entry(group.clone()));
-        groups
+        self.remove_service_entry(key.clone());
+        let sidecar = self.remove_sidecar_of(&key);
+        std::iter::once(key).chain(sidecar).collect()
+    }
+
+    /// The group of the proxy that is registered with a service.
+    pub(super) fn sidecar_group(&self, service: &Key) -> Option<Key> {
+        let sidecar = Key::new(&format!("{service}{SIDECAR_SUFFIX}"));
+        let belongs_to_it = self.services.get(&sidecar)?.sidecar_of().as_ref() == Some(service);
+        belongs_to_it.then_some(sidecar)
+    }
+
+    fn remove_sidecar_of(&mut self, service: &Key) -> Option<Key> {
+        let sidecar = self.sidecar_group(service)?;
+        self.remove_service_entry(sidecar.clone());
+        Some(sidecar)
     }
 
     fn remove_service_entry(&mut self, key: Key) {

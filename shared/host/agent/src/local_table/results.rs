@@ -18,11 +18,22 @@ pub(crate) struct TickResult {
 }
 
 impl LocalCheck {
-    /// Computes the status after a result, from the thresholds in the definition.
-    fn apply_thresholds(&mut self, result: Status) -> Status {
-        let Some(definition) = self.row.runs.as_deref().filter(|_| self.has_result) else { return result };
+    /// Computes the status after a result, from the thresholds in the definition. `None`: the check stays as it has begun.
+    /// `is_adopted`: the registry has no other status of an earlier process.
+    fn apply_thresholds(&mut self, result: Status, is_adopted: bool) -> Option<Status> {
+        // An alias has no interval, and no next result until its target changes.
+        let Some(definition) = self.row.runs.as_deref().filter(|runs| !runs.interval.is_zero()) else {
+            return Some(result);
+        };
         self.streak.add(result, definition);
-        self.streak.status(definition, self.row.result()).or(self.row.result()).unwrap_or(result)
+
+        // A result below the thresholds must not confirm a status that is only assumed.
+        if !is_adopted && !self.status_is_known && !self.streak.is_conclusive(definition) {
+            return None;
+        }
+        // Nor must a success count as the first critical result, with which the time until the service's removal begins.
+        let present = self.row.result();
+        self.streak.status(definition, present).or(present.filter(|_| self.has_result))
     }
 }
 
@@ -66,11 +77,14 @@ impl LocalTable {
         std::mem::take(&mut self.new_deadline)
     }
 
-    /// Records the result of a run. The first result sets the status; later ones change it when
-    /// the definition's thresholds are reached. Returns whether the registry must be updated now.
+    /// Records the result of a run. It changes the status when the definition's thresholds are
+    /// reached. Returns whether the registry must be updated now.
     pub(crate) fn record(&mut self, key: &Key, run: u64, result: Status, output: &str, now: Instant) -> bool {
         let Some(check) = self.checks.get_mut(key).filter(|check| check.run == run) else { return false };
-        let status = check.apply_thresholds(result);
+        let Some(status) = check.apply_thresholds(result, self.adopted) else {
+            check.runs_immediately = false;
+            return false;
+        };
         self.set_status(key, status, output, now)
     }
 

@@ -5,6 +5,7 @@ mod check_tags;
 mod journaling;
 mod kinds;
 mod lag;
+mod maintenance;
 mod mesh;
 mod real_targets;
 mod registration;
@@ -12,6 +13,8 @@ mod restart;
 mod results;
 mod servers;
 mod sidecar;
+mod takeover;
+mod thresholds;
 mod without_servers;
 
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -23,6 +23,7 @@ async fn files_that_are_read_again_say_new_tags_only() {
 async fn restarted_agent_adopts_its_registrations() {
     let registry = Registry::new();
     let (agent, tasks) = started(&registry).await;
+    agent.inner.request_permits.close();
     let body = json!({"Name": "web", "Port": 80, "Checks": [
         {"CheckID": "ttl", "TTL": "1h", "Status": "passing"},
         {"CheckID": "tcp", "TCP": "127.0.0.1:9", "Interval": "1h", "Status": "passing"}]});

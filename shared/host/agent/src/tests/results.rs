@@ -116,40 +116,11 @@ async fn a_service_critical_for_too_long_is_deregistered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn first_result_sets_the_status_and_thresholds_count_from_the_second() {
-    use Status::{Critical, Passing, Warning};
-    let thresholds = json!({"SuccessBeforePassing": 2, "FailuresBeforeWarning": 2, "FailuresBeforeCritical": 3});
-    for (results, expected) in [
-        (&[Passing][..], Passing),
-        (&[Warning], Warning),
-        (&[Critical], Critical),
-        (&[Critical, Critical, Critical], Critical),
-        (&[Critical, Passing], Critical),
-        (&[Critical, Passing, Critical, Critical], Critical),
-        (&[Critical, Passing, Passing], Passing),
-        (&[Passing, Critical], Passing),
-        (&[Passing, Critical, Critical], Warning),
-        (&[Passing, Critical, Critical, Critical], Critical),
-        (&[Passing, Critical, Critical, Passing, Critical], Warning),
-    ] {
-        let registry = Registry::new();
-        let (agent, _tasks) = started(&registry).await;
-        let mut body = json!({"Name": "c", "TCP": "127.0.0.1:9", "Interval": "10h"});
-        body.as_object_mut().unwrap().extend(thresholds.as_object().unwrap().clone());
-        agent.register_check(check(&body), &Credential::none()).await.unwrap();
-        let run = agent.inner.local().checks[&Key::new("c")].run;
-        for result in results {
-            agent.record(&Key::new("c"), run, *result, "");
-        }
-        assert_eq!(agent.check("c").unwrap().status, expected, "{results:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn service_is_removed_a_minute_after_its_first_critical_result_at_the_earliest() {
     let registry = Registry::new();
     let (agent, _tasks) = started(&registry).await;
-    // The first run is at a random time of the interval. It must not happen during the test.
+    // No run gets its turn.
+    agent.inner.request_permits.close();
     let body = json!({"Name": "web", "Check": {
         "CheckID": "c", "TCP": "127.0.0.1:9", "Interval": "1000000h", "DeregisterCriticalServiceAfter": "5s"}});
     agent.register_service(service(&body), false, &Credential::none()).await.unwrap();
@@ -187,6 +158,7 @@ async fn first_output_is_written_at_once_also_if_another_follows() {
     for status in [Status::Critical, Status::Warning, Status::Passing] {
         let registry = Registry::new();
         let (agent, _tasks) = started(&registry).await;
+        agent.inner.request_permits.close();
         let body = json!({"Name": "c", "TCP": "127.0.0.1:9", "Interval": "1000000h", "Status": status.to_string()});
         agent.register_check(check(&body), &Credential::none()).await.unwrap();
         let run = agent.inner.local().checks[&Key::new("c")].run;

@@ -13,6 +13,7 @@ use lictor_agent::{
 use lictor_base::time::Time;
 use lictor_registry::{
     command::Command,
+    level::{ClusterLevel, LevelRise},
     model::{
         AGENTLESS_NODE, Index,
         Status::{self, Critical, Passing, Warning},
@@ -184,6 +185,50 @@ fn thresholds_apply_and_a_new_checker_does_not_revive_an_instance() {
     assert_eq!(cluster.run(20), 0);
     cluster.set(&["b"], Some(Passing));
     assert_eq!([1; 2].map(|seconds| cluster.status_after(seconds).unwrap()), [Critical, Passing]);
+}
+
+#[test]
+fn thresholds_count_from_the_initial_status() {
+    for (initial, finds) in [(Critical, Passing), (Passing, Critical)] {
+        let mut cluster = Cluster::new(&[]);
+        let check = json!({"TCP": "10.0.0.1:1", "Interval": "1s", "Status": initial.as_str(),
+            "SuccessBeforePassing": 3, "FailuresBeforeCritical": 3});
+        cluster.register("web", &check);
+        cluster.set(&["a"], Some(finds));
+        let runs =
+            |cluster: &Cluster| cluster.checkers["a"].jobs.values().map(|(_, streak)| streak.length).sum::<u32>();
+        for _ in 0..20 {
+            let status = cluster.status_after(1);
+            assert_eq!(status, Some(if runs(&cluster) < 3 { initial } else { finds }));
+        }
+        assert_eq!(runs(&cluster), 3);
+    }
+}
+
+#[test]
+fn a_registration_keeps_the_maintenance_and_no_check_of_another_service() {
+    for level in [ClusterLevel::V5, ClusterLevel::V6] {
+        let mut cluster = Cluster::new(&[]);
+        cluster.apply(&Command::RaiseLevel(LevelRise::without_archive(level).into()));
+        cluster.register("web", &json!({"CheckID": "first", "TTL": "1h"}));
+        let known = Registrations(Some(cluster.snapshot()));
+        cluster.apply(&known.set_maintenance(known.service("web").unwrap(), Some("disk")).unwrap());
+
+        for (name, id, replaces_checks, expected) in [
+            ("web", "second", true, "second"),
+            ("web", "_service_maintenance:web", false, "second"),
+            ("api", "third", false, "third"),
+        ] {
+            let body = json!({"ID": "web", "Name": name, "Check": {"CheckID": id, "TTL": "1h", "Status": "passing"}});
+            let definition = ServiceDefinition::from_json(&body).unwrap();
+            let known = Registrations(Some(cluster.snapshot()));
+            known.register_service(&definition, replaces_checks).unwrap().iter().for_each(|write| cluster.apply(write));
+
+            let checks = cluster.state.checks().map(|own| (own.id.as_str(), own.service_name.as_str(), own.status));
+            let expected = [("_service_maintenance:web", name, Critical), (expected, name, Passing)];
+            assert_eq!(Vec::from_iter(checks), expected, "{level}: {body}");
+        }
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use lictor_registry::{
     command::{Command, DrainCommand, NewDrain},
     level::Feature,
     model::{Drain, Selector},
-    state::State,
+    state::{LastInstances, State},
 };
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -53,6 +53,16 @@ struct DrainedRow<'a> {
     id: &'a str,
 }
 
+/// The lookups that a drain would leave without an instance. It then needs `force`.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename = "LastInstances", rename_all = "PascalCase")]
+pub struct LastInstancesRow<'a> {
+    /// Whether it selects the last healthy instances of the service.
+    of_service: bool,
+    /// The tags from checks whose last healthy instances it selects.
+    of_roles: Vec<&'a str>,
+}
+
 impl<'a> DrainRow<'a> {
     fn new(drain: &'a Drain, state: &'a State, rights: &Rights) -> Self {
         let Selector { service, node, id } = &drain.selector;
@@ -90,6 +100,10 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
     let rows = Rows::for_request(request, None)?;
     let freshness = context.reads.ensure(mode).await?;
     let state = context.reader.base();
+    if switch(&request.query, "last")? {
+        return Ok(read::with_freshness(last_instances(context, request, &state)?, mode, freshness));
+    }
+
     let sees_any = rows.rights().sees_any_service();
     let body = scans::run_if(sees_any, request.claimant, || {
         let drains: Vec<_> = match request.parameter.as_str() {
@@ -101,6 +115,14 @@ pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer,
         rows.value(&visible.map(|drain| DrainRow::new(drain, &state, rows.rights())).collect::<Vec<_>>())
     });
     Ok(read::with_freshness(Answer::json(body.await).with_header(INDEX, state.index().0), mode, freshness))
+}
+
+/// Tells what the refusal of a drain would tell, so it needs the same permission.
+fn last_instances(context: &Context, request: &Request, state: &State) -> Result<Answer, Failure> {
+    let selector = selector(context, request)?;
+    request.caller.rights.require(Resource::Service, Level::Write, &selector.service)?;
+    let LastInstances { of_service, of_roles } = state.last_instances(&selector);
+    Ok(request.json_answer(&LastInstancesRow { of_service, of_roles }).with_header(INDEX, state.index().0))
 }
 
 pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer, Failure> {

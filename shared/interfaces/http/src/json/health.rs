@@ -128,9 +128,11 @@ impl Counts {
         }
     }
 
-    /// The state of a service with these instances. A doubted one counts as failing.
-    pub fn health(self) -> Health {
+    /// The state of a service with these instances. A doubted one counts as failing. The clients of a vacant role get no instance,
+    /// however many others are healthy.
+    pub fn health(self, has_vacant_role: bool) -> Health {
         match self {
+            _ if has_vacant_role => Health::Down,
             Self { passing: 0, warning: 0, critical: 0, doubted: 0, .. } => Health::Drained,
             Self { passing: 0, warning: 0, .. } => Health::Down,
             Self { critical: 1.., .. } | Self { doubted: 1.., .. } => Health::Degraded,

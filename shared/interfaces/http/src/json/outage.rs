@@ -23,6 +23,9 @@ pub struct OutageRow {
     pub hints: Vec<HintRow>,
     /// The instances of each service that has a hint or a critical instance.
     pub services: BTreeMap<String, Counts>,
+    /// The vacant roles of these services.
+    #[serde(default)]
+    pub vacant_roles: BTreeMap<String, Vec<String>>,
     /// Only if the agent has a complete copy of the catalog.
     #[serde(skip_serializing_if = "Option::is_none")]
     totals: Option<Totals>,
@@ -91,11 +94,13 @@ impl OutageRow {
         let mut instances = Counts::default();
         let mut health = Vec::new();
         let mut services = BTreeMap::new();
+        let mut vacant_roles = BTreeMap::new();
         for service in state.services() {
             let visible = |instance: &&_| is_visible(instance, rights);
+            let of_service = || state.instances(&service.name).map(|instance| &**instance).filter(visible);
             let rows_before = rows.len();
             let mut counts = Counts::default();
-            for instance in state.instances(&service.name).map(|instance| &**instance).filter(visible) {
+            for instance in of_service() {
                 let of_checks = Condition::of_checks(instance.checks.iter());
                 let mut hint = instance.hint;
                 if hint.is_none() && is_missing(&instance.node) && of_checks < Condition::Doubted {
@@ -111,12 +116,17 @@ impl OutageRow {
                 }));
             }
 
+            let vacant: Vec<String> =
+                state.vacant_roles(of_service()).into_values().flatten().map(Into::into).collect();
             if counts != Counts::default() {
-                health.push(counts.health());
+                health.push(counts.health(!vacant.is_empty()));
             }
             // A cached summary may still count a critical instance as passing, because its host was reachable.
             if rows.len() > rows_before || counts.critical > 0 {
                 services.insert(service.name.to_string(), counts);
+                if !vacant.is_empty() {
+                    vacant_roles.insert(service.name.to_string(), vacant);
+                }
             }
         }
 
@@ -125,6 +135,7 @@ impl OutageRow {
             servers,
             hints: rows,
             services,
+            vacant_roles,
             totals: is_complete.then(|| Totals { services: ServiceCounts::of(health.into_iter()), instances, nodes }),
         }
     }

@@ -188,6 +188,8 @@ impl Overview {
         let worst = |node: &Arc<Node>| {
             state.node_checks(&node.name).filter(visible).map(|check| check.status).max().unwrap_or(Status::Passing)
         };
+        let vacant = state.vacant_roles(instances());
+        let health = services.iter().map(|(name, (_, counts))| counts.health(vacant.contains_key(name)));
         Self {
             services: Tally::of(services.values().map(|(tally, _)| tally.worst())),
             instances: Tally::of(instances().map(Instance::status)),
@@ -195,7 +197,7 @@ impl Overview {
             checks: Tally::of(state.checks().filter(visible).map(|check| check.status)),
             services_down: services.values().filter(|(tally, _)| tally.passing + tally.warning == 0).count(),
             nodes_by_own_status: Tally::of(nodes().map(|node| own_status(node, state))),
-            service_states: ServiceCounts::of(services.values().map(|(_, counts)| counts.health())),
+            service_states: ServiceCounts::of(health),
             instance_states,
             node_states: Counts::of(nodes().map(|node| Condition::of_node(node, None, state, rights))),
             check_states: Counts::of(state.checks().filter(visible).map(|check| Condition::of_check(check))),
@@ -213,6 +215,9 @@ pub struct ServiceSummaryRow<'a> {
     nodes: BTreeSet<&'a str>,
     external_sources: Option<BTreeSet<&'a str>>,
     instance_count: usize,
+    /// The tags that checks can give, and that no healthy instance has. Omitted if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    vacant_roles: Option<Vec<&'a str>>,
     /// Only with `?instances`.
     #[serde(skip_serializing_if = "Option::is_none")]
     instances: Option<Tally>,
@@ -240,12 +245,22 @@ impl<'a> ServiceSummaryRow<'a> {
         tallies_instances: bool,
     ) -> Vec<Self> {
         let mut rows: BTreeMap<&str, Self> = BTreeMap::new();
+        let mut with_roles = Vec::new();
         for instance in instances {
             let name = state.service(&instance.service.name).map_or(&*instance.service.name, |entry| &entry.name);
             let row = rows.entry(name).or_insert_with(|| Self::empty(name, datacenter));
             row.add(instance);
             if tallies_instances {
                 row.tally(instance);
+            }
+            if instance.offered_roles().next().is_some() {
+                with_roles.push(instance);
+            }
+        }
+
+        for (service, roles) in state.vacant_roles(with_roles.into_iter()) {
+            if let Some(row) = state.service(service.as_str()).and_then(|entry| rows.get_mut(entry.name.as_str())) {
+                row.vacant_roles = Some(roles);
             }
         }
         rows.into_values().collect()
@@ -259,6 +274,7 @@ impl<'a> ServiceSummaryRow<'a> {
             nodes: BTreeSet::new(),
             external_sources: None,
             instance_count: 0,
+            vacant_roles: None,
             instances: None,
             instance_states: None,
             check_states: None,

@@ -4,9 +4,9 @@
 import { h } from "./dom.js";
 import { Cell, freshness } from "./api.js";
 import { POLL_MS, watch } from "./live.js";
-import { fromJson, instancesOf, STATES } from "./states.js";
+import { fromJson, instancesOf, serviceState, STATES } from "./states.js";
 
-/// `{ servers, hints, byService, services, totals }`, or null without an outage. `totals` is missing at an agent with a partial copy.
+/// `{ servers, hints, byService, services, vacantRoles, totals }`, or null without an outage. `totals` is missing at an agent with a partial copy.
 export const outage = new Cell(null);
 
 const key = (node, id = "") => `${node}\n${id}`;
@@ -29,15 +29,24 @@ export function currentInstances(summary) {
   return counts ? fromJson(counts) : instancesOf(summary);
 }
 
+/// The vacant roles in the summary of a service, with the hints.
+export function currentVacancies({ Name: name, VacantRoles: roles }) {
+  return (outage.value?.services.has(name) ? outage.value.vacantRoles.get(name) : roles) ?? [];
+}
+
+/// The state of a service by its summary, with the hints.
+export const currentState = (summary) => serviceState(currentInstances(summary), currentVacancies(summary));
+
 /// The options of a filter for nodes or instances. `wanted` is its value.
 export const stateOptions = (wanted) => (outage.value || wanted === "doubted" ? STATES.toSpliced(2, 0, ["doubted", "Doubted"]) : STATES);
 
-function indexed({ Servers: servers, Hints: hints, Services: services, Totals: totals }) {
+function indexed({ Servers: servers, Hints: hints, Services: services, VacantRoles: vacantRoles, Totals: totals }) {
   return {
     servers,
     hints: new Map(hints.map((hint) => [key(hint.Node, hint.ServiceID), hint])),
     byService: Map.groupBy(hints, (hint) => hint.Service),
     services: new Map(Object.entries(services)),
+    vacantRoles: new Map(Object.entries(vacantRoles ?? {})),
     totals: totals && Object.fromEntries(Object.entries(totals).map(([name, counts]) => [name, fromJson(counts)])),
   };
 }

@@ -66,8 +66,10 @@ export function instancesOf(row) {
 /**
  * The state of a service with these instances. A doubted one counts as failing.
  * @param {Tally} instances
+ * @param {string[]} vacantRoles The tags of checks that no healthy instance has.
  */
-export function serviceState({ passing, warning, critical, doubted }) {
+export function serviceState({ passing, warning, critical, doubted }, vacantRoles) {
+  if (vacantRoles.length > 0) return "down";
   const isFailing = critical || doubted;
   if (!passing && !warning) return isFailing ? "down" : "drained";
   if (isFailing) return "degraded";

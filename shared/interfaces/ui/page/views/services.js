@@ -5,7 +5,7 @@ import { h, Part } from "../lib/dom.js";
 import { agent, datacenter, isUnaskable, NameError, part } from "../lib/api.js";
 import { curlExample, digExample, examplesHint } from "../lib/examples.js";
 import { watch } from "../lib/live.js";
-import { currentInstances, hintOf, hintsOf, outage, reasonOf, stateOptions } from "../lib/outage.js";
+import { currentInstances, currentState, currentVacancies, hintOf, hintsOf, outage, reasonOf, stateOptions } from "../lib/outage.js";
 import { look, place, to, toInstance, withQuery } from "../lib/route.js";
 import { badge, choice, counts, empty, head, isSameName, matches, menu, panel, rowTags, search, some, table, tabs, tags, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
@@ -15,6 +15,7 @@ import { Drains } from "./services/drains.js";
 import { HealthHistory } from "./services/health.js";
 import { addressOf, instancePage, instanceTexts } from "./services/instance.js";
 import { removeButton } from "./services/removal.js";
+import { Roles, vacancyText } from "./services/roles.js";
 import { isDnsName, Why } from "./services/why.js";
 
 /// The options of the filter for services that have an instance in a state.
@@ -24,14 +25,15 @@ const byName = new Intl.Collator("en", { numeric: true });
 
 /// The summary of a service, with its state and the tally of its instances.
 function classified(row) {
-  const instances = currentInstances(row);
-  return { ...row, instances, state: serviceState(instances) };
+  return { ...row, instances: currentInstances(row), state: currentState(row) };
 }
 
-/// The instances that do not pass, in words.
+/// The vacant roles, and the instances that do not pass, in words.
 function exceptions(row) {
   const states = ["critical", "doubted", "drained", "warning"].filter((name) => row.instances[name]);
-  return states.map((name, at) => `${row.instances[name]}${at === 0 ? ` of ${row.InstanceCount}` : ""} ${name}`).join(", ");
+  const numbers = states.map((name, at) => `${row.instances[name]}${at === 0 ? ` of ${row.InstanceCount}` : ""} ${name}`);
+  const roles = currentVacancies(row);
+  return (roles.length > 0 ? [vacancyText(roles), ...numbers] : numbers).join(", ");
 }
 
 class Services extends Part {
@@ -117,11 +119,13 @@ class ServicePage extends Part {
   #history = null;
   #drains = null;
   #why = null;
+  #roles = null;
 
   start(signal) {
     this.#history = new HealthHistory(this.name, signal, () => this.update());
     this.#drains = new Drains(this.name, signal, () => this.update());
     this.#why = new Why(this.name, signal, () => this.update());
+    this.#roles = new Roles(signal, () => this.update());
     const again = watch(`/v1/health/service/${part(this.name)}`, {
       query: { since: "1", uncounted: true },
       tables: ["services", "checks", "nodes"], service: this.name, signal,
@@ -142,6 +146,7 @@ class ServicePage extends Part {
     this.#rows = instances(rows);
     this.#tags = [...new Set(this.#rows.flatMap((row) => row.Service.Tags))].sort();
     this.#history.follow(this.#rows);
+    this.#roles.follow(this.#rows);
     this.#error = null;
     this.update();
   }
@@ -159,12 +164,13 @@ class ServicePage extends Part {
     return [
       head(this.name, {
         back: [to("services"), "Services"],
-        sub: this.#rows && [all.length > 0 && [badge(serviceState(numbers)), " "],
+        sub: this.#rows && [all.length > 0 && [badge(serviceState(numbers, this.#roles.vacant)), " "],
           counts(numbers), ` of ${some(all.length, "instance")} `, tags(this.#tags, 20)],
         actions: [readOnly("service", this.name), this.#dashboard(), h("a", { class: "button", href: withQuery(to("timeline"), { service: this.name }) }, "Timeline")],
       }),
       tabs("Parts of the service", [["Instances", to("services", this.name), !isConsumers], ["Consumers", to("services", this.name, "consumers"), isConsumers]]),
       trouble(this.#error),
+      !isConsumers && this.#roles.notice(),
       !isConsumers && this.#why.notice(),
       isConsumers ? h("service-consumers", { key: "consumers", class: "view", ".name": this.name })
         : !this.#rows ? !this.#error && waiting() : all.length === 0 ? empty("No instances, or none that this token may see.") : [

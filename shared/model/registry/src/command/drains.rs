@@ -27,6 +27,6 @@ pub struct NewDrain {
     pub reason: SmolStr,
     /// Counts from the leader's timestamp.
     pub duration: Duration,
-    /// Whether it may select no instance, or the last healthy ones.
+    /// Whether it may select no instance, or the last healthy ones of a service or a role.
     pub is_forced: bool,
 }

@@ -6,7 +6,9 @@ use lictor_base::time::Time;
 use serde::{Deserialize, Serialize};
 use smol_str::{SmolStr, format_smolstr};
 
-use super::{Check, CheckId, Key, MAINTENANCE, NodeName, Service, ServiceId, ServiceName, Weights, timeline::Stamp};
+use super::{
+    Check, CheckId, Key, MAINTENANCE, NodeName, Service, ServiceId, ServiceName, Status, Weights, timeline::Stamp,
+};
 
 /// The ID of the check for a node's maintenance mode, as in Consul.
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
@@ -84,6 +86,15 @@ impl Check {
     /// Whether it stands for maintenance mode or a drain.
     pub fn is_maintenance(&self) -> bool {
         self.kind == MAINTENANCE || self.id.as_str() == NODE_MAINTENANCE || self.id.starts_with(SERVICE_MAINTENANCE)
+    }
+
+    /// Whether an operator has set it. It is then no part of a registration, and outlasts the next one. A client's own check may
+    /// have the ID or the kind of maintenance, too.
+    pub fn is_set_by_operator(&self) -> bool {
+        self.is_maintenance()
+            && self.status == Status::Critical
+            && self.runs.is_none()
+            && self.definition.get().is_none()
     }
 
     /// Whether it stands for a drain. The servers keep such a check, not the node's agent.

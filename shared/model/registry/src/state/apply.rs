@@ -10,6 +10,7 @@ use lictor_base::time::Time;
 use super::{Change, ChangedTopics, Row, State, StateWithKeys, check_tags};
 use crate::{
     command::{Command, Deregistration, Outcome, Refusal, Registration},
+    level::Feature,
     model::{Autopilot, Check, Index, Key, Node, NodeCoordinate, NodeName, Service, timeline::Author},
 };
 
@@ -177,10 +178,32 @@ impl State {
         self.change(Row::Node(Arc::new(row)), changes);
     }
 
+    /// Whether this instance takes the ID of another service's instance, whose checks then end.
+    pub(super) fn takes_over_id(&self, node: &str, service: &Service) -> bool {
+        let former = self.node_service(node, &service.id);
+        former.is_some_and(|former| former.name.key() != service.name.key()) && self.level().has(Feature::Safeguards)
+    }
+
+    /// Removes the checks of an instance, with their sessions. Returns those of an operator, which stay.
+    fn remove_registered_checks(&mut self, service: &Service, changes: &mut Changes) -> Vec<Arc<Check>> {
+        let (kept, removed): (Vec<_>, Vec<_>) = self
+            .checks_about(&service.node.key(), &service.id.key())
+            .cloned()
+            .partition(|check| check.is_set_by_operator());
+        for check in removed {
+            self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
+        }
+        kept
+    }
+
     fn register_service(&mut self, node: &NodeName, service: &Service, checks: &[Check], changes: &mut Changes) {
         let mut row =
             Service { node: node.clone(), create_index: self.index, modify_index: self.index, ..service.clone() };
         row.tags = self.tags_with_checks(&row, checks);
+        // A check of the former service must not decide about the health or the tags of this one, even with the same ID.
+        let takes_over = self.takes_over_id(node, service);
+        let maintenance = if takes_over { self.remove_registered_checks(&row, changes) } else { Vec::new() };
+
         let old = self.node_service(node, &row.id);
         // Under the same name, the same drains select it. Copy their weight, because a sidecar that applies its pending
         // commands has no drains.
@@ -198,6 +221,10 @@ impl State {
         let has_new_name = same_name.is_none();
         let existed = old.is_some();
         self.change(Row::Service(row.clone()), changes);
+        for check in maintenance {
+            // It gets the new name of its service, on which permissions depend.
+            self.register_check(node, &check, changes);
+        }
         if has_new_name {
             self.update_drain_check(&row, existed, changes);
         }

@@ -24,7 +24,9 @@ impl State {
 
     /// The tags of an instance that is registered with those in its row, before the `checks` of that registration.
     pub(super) fn tags_with_checks(&self, service: &Service, checks: &[Check]) -> Vec<SmolStr> {
-        if let Some(old) = self.node_service(&service.node, &service.id) {
+        if let Some(old) = self.node_service(&service.node, &service.id)
+            && !self.takes_over_id(&service.node, service)
+        {
             return CheckTag::apply(&service.tags, &self.check_tags(service), &old.tags).into_owned();
         }
         let own = checks.iter().filter(|check| check.service_id.key() == service.id.key());

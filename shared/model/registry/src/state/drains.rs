@@ -7,7 +7,10 @@
 //! So sidecars, other datacenters and Consul's clients need nothing new. `drain_weight` is separate from the registered
 //! weights, so that an agent never takes it for its own.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use imbl::OrdMap;
 use lictor_base::{
@@ -18,6 +21,7 @@ use lictor_base::{
 use super::{Instance, Policies, Row, State, apply::Changes, keys::time_after};
 use crate::{
     command::{DrainCommand, NewDrain, Refusal},
+    level::Feature,
     model::{Check, Drain, Key, MAINTENANCE, SERVICE_MAINTENANCE_NAME, Selector, Service, ServiceName, Status},
 };
 
@@ -36,10 +40,20 @@ enum DrainError {
     NoInstance(Selector),
     #[error("The drain would leave {:?} without a healthy instance: {FORCE_LAST_DRAIN}", .0.as_str())]
     LastHealthy(ServiceName),
+    #[error("The drain would leave {:?} without a healthy instance in the role {roles}: {FORCE_LAST_DRAIN}", .service.as_str())]
+    LastOfRole { service: ServiceName, roles: String },
     #[error("There is no drain of {selector}, but one of {other}: end that one")]
     OtherSelector { selector: Selector, other: Box<Selector> },
     #[error("There is no drain of {0}")]
     NotFound(Selector),
+}
+
+/// The lookups that a drain would leave without an instance.
+#[derive(Debug)]
+pub struct LastInstances<'a> {
+    pub of_service: bool,
+    /// The tags that checks give.
+    pub of_roles: Vec<&'a str>,
 }
 
 impl State {
@@ -123,8 +137,8 @@ impl State {
         if !is_forced && is_new && self.selected_by(&selector).next().is_none() {
             return Err(DrainError::NoInstance(selector));
         }
-        if !is_forced && weight.is_none() && self.selects_last_served(&selector) {
-            return Err(DrainError::LastHealthy(selector.service));
+        if !is_forced && weight.is_none() {
+            self.refuse_last_instances(&selector)?;
         }
 
         let until = time_after(changes.time, duration);
@@ -134,9 +148,34 @@ impl State {
         Ok(())
     }
 
-    /// Whether lookups return instances, and the selector selects all of them. All servers must agree on that, so no setting counts.
-    fn selects_last_served(&self, selector: &Selector) -> bool {
-        let all = || self.instances(&selector.service).map(|instance| &**instance);
+    fn refuse_last_instances(&self, selector: &Selector) -> Result<(), DrainError> {
+        let service = selector.service.clone();
+        let last = self.last_instances(selector);
+        if last.of_service {
+            return Err(DrainError::LastHealthy(service));
+        }
+        if !last.of_roles.is_empty() && self.level().has(Feature::Safeguards) {
+            let roles: Vec<String> = last.of_roles.iter().map(|role| format!("{role:?}")).collect();
+            return Err(DrainError::LastOfRole { service, roles: roles.join(" or ") });
+        }
+        Ok(())
+    }
+
+    /// What a drain with this selector would take from the clients.
+    pub fn last_instances(&self, selector: &Selector) -> LastInstances<'_> {
+        let offered = self.instances(&selector.service).flat_map(|instance| instance.offered_roles());
+        let roles: BTreeMap<Key, &str> = offered.map(|role| (Key::new(role), role)).collect();
+        LastInstances {
+            of_service: self.selects_last_served(selector, None),
+            of_roles: roles.into_values().filter(|role| self.selects_last_served(selector, Some(role))).collect(),
+        }
+    }
+
+    /// Whether a lookup with this tag returns instances, and the selector selects all of them. All servers must agree on that, so no
+    /// setting counts.
+    fn selects_last_served(&self, selector: &Selector, tag: Option<&str>) -> bool {
+        let matches = |instance: &&Instance| tag.is_none_or(|tag| instance.has_tag(tag));
+        let all = || self.instances(&selector.service).map(|instance| &**instance).filter(matches);
         let is_healthy = |instance: &Instance| instance.status() != Status::Critical;
         let is_last_resort = !all().any(is_healthy) && Policies::of(all()).has_last_resort;
         let mut served = all()

@@ -31,7 +31,7 @@
 //! - `with_keys` has the only type that reads keys and the timeline.
 //! - `row_set` orders rows by names in them, so that large tables need no keys.
 //! - `topic` defines what a reader can wait for, and `minimum_index` handles changes without a log index.
-//! - `check_tags` gives instances the tags that their checks decide about.
+//! - `check_tags` gives instances the tags that their checks decide about, and `roles` finds those that no instance has.
 //! - `steering`, `protection` and `hints` decide which instances a lookup returns, beyond their health.
 //! - `difference` compares two states, and `stored` lists the edits with which a database follows a state.
 //! - `copies` handles states with only some services and nodes, `parts` computes their changes, and `use_marks` records
@@ -58,6 +58,7 @@ mod protection;
 mod proxies;
 mod queries;
 mod restore;
+mod roles;
 mod row_set;
 mod rows;
 mod sessions;
@@ -83,6 +84,7 @@ pub use self::{
     access::AccessRow,
     apply::Applied,
     difference::Difference,
+    drains::LastInstances,
     hints::{Endpoint, Hint, HintCounts, Hints, HostCondition, HostHint, InstanceDigest},
     hosts::{HostError, check_host_name, describes_membership},
     keys::HeldLock,

@@ -11,7 +11,7 @@ use crate::{
         CatalogName, CatalogRow, Deregistration, KeyCommand, Operation, OperationError, OperationResult, Outcome,
         Refusal,
     },
-    model::{Index, KeyValue},
+    model::{Check, Index, KeyValue, Service},
 };
 
 /// Limit on the bytes of keys and values in a transaction's result, so that it fits into a message.
@@ -85,7 +85,7 @@ impl State {
         let mut errors = Vec::new();
         let mut bytes = 0;
         for (place, operation) in (0..).zip(operations) {
-            match self.execute_operation(operation, changes) {
+            match self.execute_operation(operation, &operations[..place as usize], changes) {
                 Ok(found) => {
                     bytes += found.iter().map(result_bytes).sum::<usize>();
                     if bytes <= MAX_RESULT_BYTES {
@@ -105,6 +105,7 @@ impl State {
     fn execute_operation<'a>(
         &mut self,
         operation: &'a Operation,
+        earlier: &[Operation],
         changes: &mut Changes,
     ) -> Result<Vec<OperationResult>, OperationFailure<'a>> {
         match operation {
@@ -138,7 +139,7 @@ impl State {
             }
             Operation::CheckAbsent(key) if self.keys.rows.get(key).is_some() => Err(OperationFailure::KeyExists(key)),
             Operation::CheckAbsent(_) => Ok(Vec::new()),
-            Operation::Put(row, expected) => self.put_row(row, *expected, changes),
+            Operation::Put(row, expected) => self.put_row(row, *expected, earlier, changes),
             Operation::Get(name) => self.find(name).map(|found| vec![found]).ok_or(OperationFailure::RowMissing(name)),
             Operation::Remove(name, expected) => {
                 if let Some(found) = self.find(name) {
@@ -197,6 +198,7 @@ impl State {
         &mut self,
         row: &CatalogRow,
         expected: Option<Index>,
+        earlier: &[Operation],
         changes: &mut Changes,
     ) -> Result<Vec<OperationResult>, OperationFailure<'static>> {
         let name = row.name();
@@ -208,8 +210,28 @@ impl State {
             return Err(OperationFailure::Refused(Refusal::MissingNode));
         }
 
-        self.register(&row.registration(), changes).map_err(OperationFailure::Refused)?;
+        let mut registration = row.registration();
+        if let CatalogRow::Service(service) = row
+            && self.takes_over_id(&service.node, service)
+        {
+            registration.checks = self.checks_written_for(service, earlier);
+        }
+        self.register(&registration, changes).map_err(OperationFailure::Refused)?;
         Ok(self.find(&name).into_iter().collect())
+    }
+
+    /// The checks that these operations have given an instance. They belong to its registration, although they come first.
+    fn checks_written_for(&self, service: &Service, operations: &[Operation]) -> Vec<Check> {
+        let mut checks = Vec::new();
+        for operation in operations {
+            if let Operation::Put(CatalogRow::Check(check), _) = operation
+                && check.node.key() == service.node.key()
+                && self.node_check(&check.node, &check.id).is_some_and(|row| row.service_id.key() == service.id.key())
+            {
+                checks.push(Check::clone(check));
+            }
+        }
+        checks
     }
 
     fn find(&self, name: &CatalogName) -> Option<OperationResult> {

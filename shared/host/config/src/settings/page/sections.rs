@@ -296,9 +296,9 @@ const CHECK: &[Row] = rows! {
     "service_id" "", TEXT, words("the node"), RELOAD;
     "The instance that the check belongs to. A check inside a service always belongs to that service."
     "status" "", format("`passing`, `warning` or `critical`", "\"passing\""), words("`critical`"), RELOAD;
-    "The status until the first run. Any other text means critical."
+    "The status until the results reach a threshold. Any other text means critical."
     "interval" "", TIME, words("required unless it is a TTL or alias check"), RELOAD;
-    "The time between two runs. The first run starts at a random time within the first interval."
+    "The time between two runs. The first run starts at a random time within the first interval, and within a minute."
     "timeout" "", TIME, words("`10s`; `30s` for checks that start a process"), RELOAD;
     "The maximum duration of a run."
     "ttl" "", TIME, NOTHING, RELOAD;

@@ -60,6 +60,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         let mut symptoms = unparsable_policies(context, &state, &request.caller.rights);
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));
         symptoms.extend(agentless::second_copies(&state, &request.caller.rights));
+        symptoms.extend(vacant_roles(&state, &context.settings.dns.0, &request.caller.rights));
         symptoms.extend(invalid_metadata(&state, &request.caller.rights));
         symptoms.extend(overwritten_hosts(&state, &request.caller.rights));
         symptoms.extend(of_other_datacenters);
@@ -70,6 +71,26 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         encode(&lictor_doctor::diagnose(&cluster), request.query.has("pretty"))
     });
     Ok(Answer::json(diagnosis.await))
+}
+
+/// A symptom for each of the first roles that no healthy instance has.
+fn vacant_roles(state: &State, domain: &str, rights: &Rights) -> Vec<Symptom> {
+    const MAX_ROLES: usize = 20;
+
+    let instances = state.all_instances().map(|instance| &**instance);
+    let visible = instances.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
+    let mut symptoms = Vec::new();
+    for (service, roles) in state.vacant_roles(visible) {
+        for role in roles.into_iter().take(MAX_ROLES - symptoms.len()) {
+            let summary = format!("No healthy instance of {:?} has the role {role:?}", service.as_str());
+            let remedy = format!(
+                "Give an instance the role, or end its drain. `lictor why {}` shows the reason for each one",
+                shell_word(&format!("{role}.{service}.service.{}", domain.trim_end_matches('.')))
+            );
+            symptoms.push(Symptom::error(SymptomKind::Role, &summary, &remedy));
+        }
+    }
+    symptoms
 }
 
 /// A symptom for each of the first services with `proxy-*` metadata that has no effect.

@@ -2,10 +2,9 @@
 
 import { h, Part } from "../../lib/dom.js";
 import { watch } from "../../lib/live.js";
-import { currentInstances, outage } from "../../lib/outage.js";
+import { currentState, outage } from "../../lib/outage.js";
 import { badge, choice, empty, isSameName, MARKS, matches, search, some, table } from "../../lib/parts.js";
 import { go, look, place, to } from "../../lib/route.js";
-import { serviceState } from "../../lib/states.js";
 import { mapOf, rate, Usage } from "../../lib/usage.js";
 import { callerKey, MOST_BOXES, strongest, targetKey, untangled } from "./drawing.js";
 
@@ -98,7 +97,7 @@ class MapGraph extends Part {
   /// The content of a box: a name with the state of its service unless that is passing, and a note.
   #label(href, name, isService, note) {
     const summary = isService && this.#services?.get(name);
-    const state = summary ? serviceState(currentInstances(summary)) : "passing";
+    const state = summary ? currentState(summary) : "passing";
     return h(href ? "a" : "div", { href, class: "box", title: `${name}: ${note}` },
       state !== "passing" && h("span", { class: `badge ${state}`, role: "img", "aria-label": state, title: state }, MARKS[state]),
       h("span", { class: "name" }, name), " ", h("span", { class: "hint" }, note));

@@ -3,9 +3,8 @@
 
 import { h, Part } from "../../lib/dom.js";
 import { watch } from "../../lib/live.js";
-import { currentInstances, outage } from "../../lib/outage.js";
+import { currentState, outage } from "../../lib/outage.js";
 import { to, withQuery } from "../../lib/route.js";
-import { serviceState } from "../../lib/states.js";
 
 /** The number of names that are shown. */
 const SHOWN = 6;
@@ -27,7 +26,7 @@ class Down extends Part {
   }
 
   show() {
-    const down = this.#services.filter((service) => serviceState(currentInstances(service)) === "down");
+    const down = this.#services.filter((service) => currentState(service) === "down");
     const links = down.slice(0, SHOWN).map((service, at) => [at > 0 && ", ", h("a", { href: to("services", service.Name) }, service.Name)]);
     const more = down.length > SHOWN && [" and ", h("a", { href: withQuery(to("services"), { state: "down" }) }, `${down.length - SHOWN} more`)];
     return down.length > 0 && h("p", { class: "notice critical down" }, h("strong", null, "Down: "), links, more);

@@ -7,12 +7,8 @@ use uuid::Uuid;
 use super::*;
 use crate::{
     command::SessionCommand,
-    model::{CheckDefinition, CheckTag, EXTERNAL_NODE, Session},
+    model::{CheckDefinition, EXTERNAL_NODE, Session},
 };
-
-fn tag_check(id: &str, service_id: &str, name: &str, result: Option<Status>) -> Check {
-    Check { tag: Some(Box::new(CheckTag { name: name.into(), result })), ..check(id, service_id, Status::Passing) }
-}
 
 #[test]
 fn a_definition_with_a_tag_needs_an_external_node() {

@@ -15,7 +15,7 @@ fn selector(text: &str) -> Selector {
     Selector { service: next().into(), node: next().into(), id: next().into() }
 }
 
-fn drain(text: &str, weight: Option<u32>, is_forced: bool) -> Command {
+pub(super) fn drain(text: &str, weight: Option<u32>, is_forced: bool) -> Command {
     let selector = selector(text);
     let reason = "why".into();
     let duration = Duration::from_secs(10);

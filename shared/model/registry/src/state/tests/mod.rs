@@ -4,6 +4,8 @@ mod copies;
 mod drains;
 mod mesh;
 mod queries;
+mod roles;
+mod takeover;
 mod tombstones;
 
 use lictor_base::{coordinate::Coordinate, time::Time};
@@ -12,7 +14,8 @@ use proptest::prelude::*;
 use super::{stored::tests::Database, *};
 use crate::{
     command::{Command, Deregistration, Outcome, Refusal, Registration},
-    model::{CheckId, MeshFields, ServiceId},
+    level::{ClusterLevel, LevelRise},
+    model::{CheckId, CheckTag, MeshFields, ServiceId},
 };
 
 fn node(name: &str) -> Node {
@@ -27,6 +30,10 @@ fn check(id: &str, service_id: &str, status: Status) -> Check {
     Check { id: id.into(), service_id: service_id.into(), status, ..Check::default() }
 }
 
+fn tag_check(id: &str, service_id: &str, name: &str, result: Option<Status>) -> Check {
+    Check { tag: Some(Box::new(CheckTag { name: name.into(), result })), ..check(id, service_id, Status::Passing) }
+}
+
 fn register(node: Node, service: Option<Service>, checks: Vec<Check>) -> Command {
     Command::Register(Box::new(Registration { node, skip_node_update: false, service, checks }))
 }
@@ -39,6 +46,12 @@ struct Log {
 impl Log {
     fn new() -> Self {
         Self { state: StateWithKeys::default(), next: 10 }
+    }
+
+    fn at(level: ClusterLevel) -> Self {
+        let mut log = Self::new();
+        log.apply(&Command::RaiseLevel(LevelRise::without_archive(level).into()));
+        log
     }
 
     fn apply(&mut self, command: &Command) -> Applied {
