@@ -46,7 +46,7 @@ use crate::{
         maint::MaintFlags,
         man::ManFlags,
         members::MembersFlags,
-        membership::{ForceLeaveFlags, JoinFlags},
+        membership::{ForceLeaveFlags, JoinFlags, LeaveFlags},
         monitor::MonitorFlags,
         operator::OperatorCommand,
         ready::ReadyFlags,
@@ -143,7 +143,7 @@ pub enum Command {
     #[command(subcommand)]
     Kubernetes(KubernetesCommand),
     /// Make an agent leave its cluster and stop
-    Leave(HttpFlags),
+    Leave(LeaveFlags),
     /// Run a program while holding a lock or a semaphore slot
     Lock(Box<LockFlags>),
     /// Exchange a bearer token of an identity provider for a token

@@ -23,7 +23,7 @@ pub fn to_status(error: &AskError) -> Status {
     let code = match error {
         AskError::Unsent(_) => Code::ResourceExhausted,
         AskError::Denied(..) => Code::PermissionDenied,
-        AskError::Rejected(_) | AskError::Shed => Code::FailedPrecondition,
+        AskError::Rejected(_) | AskError::Harmful(_) | AskError::Shed => Code::FailedPrecondition,
         AskError::NotLeader { .. } | AskError::Unknown(_) => Code::Unavailable,
     };
     let mut status = Status::new(code, error.to_string());
@@ -41,7 +41,7 @@ impl From<AskError> for Outcome {
             AskError::Unsent(reason) => Self::Unsent(internal::Unsent { reason }),
             AskError::Unknown(reason) => Self::Unknown(internal::Unknown { reason }),
             AskError::Denied(_, reason) => Self::Denied(internal::Denied { reason, code }),
-            AskError::Rejected(_) | AskError::Shed => Self::Rejected(error.into()),
+            AskError::Rejected(_) | AskError::Harmful(_) | AskError::Shed => Self::Rejected(error.into()),
         }
     }
 }
@@ -57,6 +57,7 @@ fn code_of(error: &AskError) -> ErrorCode {
         AskError::Denied(DenialCause::UnknownToken, _) => ErrorCode::UnknownToken,
         AskError::Denied(DenialCause::HostEnded, _) => ErrorCode::HostEnded,
         AskError::Shed => ErrorCode::Shed,
+        AskError::Harmful(_) => ErrorCode::Harmful,
         _ => ErrorCode::Other,
     }
 }
@@ -64,6 +65,7 @@ fn code_of(error: &AskError) -> ErrorCode {
 fn decode_rejection(code: ErrorCode, reason: String) -> AskError {
     match code {
         ErrorCode::Shed => AskError::Shed,
+        ErrorCode::Harmful => AskError::Harmful(reason),
         ErrorCode::Unspecified if SHED.begins(&reason) => AskError::Shed,
         _ => AskError::Rejected(reason),
     }
@@ -150,6 +152,7 @@ mod tests {
         for error in [
             AskError::Shed,
             AskError::Rejected(SHED.to_string()),
+            AskError::Harmful("no quorum would remain".into()),
             AskError::Denied(DenialCause::UnknownToken, "in other words".into()),
             AskError::Denied(DenialCause::HostEnded, "removed".into()),
             AskError::Denied(DenialCause::Other, ACL_NOT_FOUND.to_string()),

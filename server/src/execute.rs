@@ -27,6 +27,7 @@ use tokio::sync::{Mutex, OnceCell};
 use crate::{
     backups::ArchiveService,
     consensus::Consensus,
+    last_management,
     leader::{sessions::SessionTimers, upgrade::Upgrades},
     mesh,
     raft::{AwaitedAt, Initiator},
@@ -162,9 +163,9 @@ impl Executor {
                 None => Err(AskError::NotLeader { leader: self.consensus.leader() }),
             },
             Request::SaveArchive(options) => self.archives.save(*options).await.map(Response::Archive),
-            Request::RestoreArchive(archive) => {
+            Request::RestoreArchive { pieces, is_forced } => {
                 let author = Author { token: self.authority.accessor(by), ..Cause::Request.into() };
-                self.archives.restore(mem::take(archive), author).await.map(Response::Restored)
+                self.archives.restore(mem::take(pieces), *is_forced, author).await.map(Response::Restored)
             }
             Request::ListBackups { .. } => Ok(Response::Backups(self.archives.list().await)),
             Request::ChangeServers(change) => self.consensus.change_servers(change).await.map(Response::Changed),
@@ -222,6 +223,7 @@ impl Executor {
             screening::check_queries(&self.reader.load(), &caller.rights, command)?;
         }
 
+        premises.extend(last_management::check(&self.authority, &self.reader, by, command)?);
         screening::check_drains(&self.reader.load(), command)?;
         mesh::screening::check(&self.reader.load(), command)?;
         if self.limiter.sheds_write(command) {
@@ -243,7 +245,7 @@ impl Executor {
             // authorizes the requests that it answers, and `admit` the writes.
             Request::Write(_) | Request::Commit(_) | Request::Barrier | Request::Fetch(_) => return Ok(()),
             Request::Servers { .. } | Request::ListBackups { .. } => (Resource::Operator, Level::Read),
-            Request::SaveArchive(_) | Request::RestoreArchive(_) => (Resource::Acl, Level::Write),
+            Request::SaveArchive(_) | Request::RestoreArchive { .. } => (Resource::Acl, Level::Write),
             Request::ChangeServers(_) | Request::FinishUpgrade => (Resource::Operator, Level::Write),
         };
         Ok(self.authority.require(by, resource, level, "").await?)

@@ -88,9 +88,14 @@ impl RemoteServers for RemoteDatacenterClient {
         let (client, _) = self.client(server, datacenter);
         // Any response proves that the server is reachable, whether or not it is the leader.
         match client.servers(server, false, &Credential::none()).await {
-            Ok(_) | Err(AskError::NotLeader { .. } | AskError::Rejected(_) | AskError::Denied(..) | AskError::Shed) => {
-                true
-            }
+            Ok(_)
+            | Err(
+                AskError::NotLeader { .. }
+                | AskError::Rejected(_)
+                | AskError::Harmful(_)
+                | AskError::Denied(..)
+                | AskError::Shed,
+            ) => true,
             Err(AskError::Unsent(_) | AskError::Unknown(_)) => false,
         }
     }

@@ -150,13 +150,18 @@ pub fn agent(flags: &HttpFlags) -> Result<Agent, TargetError> {
 /// `admin.env` selects a server. So it says on standard error if the environment has selected another agent.
 pub async fn single_agent(flags: &HttpFlags) -> Result<Agent, TargetError> {
     let agent = agent(flags)?.for_itself();
-    if flags.http_addr.is_none() && local_agent::is_other(&agent, DEFAULT_ADDRESS).await {
+    if is_other_agent(&agent, flags).await {
         let address = agent.address();
         warn(&format!(
             "Using the agent at {address} (from CONSUL_HTTP_ADDR). For this host's, add -http-addr={DEFAULT_ADDRESS}"
         ));
     }
     Ok(agent)
+}
+
+/// Whether the environment, and not a flag, has selected another agent than this host's.
+pub async fn is_other_agent(agent: &Agent, flags: &HttpFlags) -> bool {
+    flags.http_addr.is_none() && local_agent::is_other(agent, DEFAULT_ADDRESS).await
 }
 
 fn agent_from(flags: &HttpFlags, environment: impl Fn(&str) -> Option<String>) -> Result<Agent, TargetError> {

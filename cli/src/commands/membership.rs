@@ -10,7 +10,9 @@ use lictor_api_client::{
     target::{self, HttpFlags},
 };
 use lictor_terminal::warning::warn;
+use serde_json::Value;
 
+use super::force;
 use crate::warnings;
 
 const JOIN_EXAMPLES: &str = "\
@@ -29,6 +31,16 @@ pub struct JoinFlags {
     /// Addresses of members of the cluster
     #[arg(value_name = "ADDRESS", required = true, value_parser = NonEmptyStringValueParser::new())]
     pub addresses: Vec<String>,
+    #[command(flatten)]
+    pub http: HttpFlags,
+}
+
+/// Flags of `leave`.
+#[derive(Args, Debug)]
+pub struct LeaveFlags {
+    /// Let a server leave and stop, although the others may have no quorum without it
+    #[arg(long)]
+    pub force: bool,
     #[command(flatten)]
     pub http: HttpFlags,
 }
@@ -79,9 +91,22 @@ pub async fn join(flags: JoinFlags, out: &mut impl io::Write) -> anyhow::Result<
 /// Makes the agent leave its cluster and stop.
 ///
 /// # Errors
-/// The request fails, or the agent cannot leave.
-pub async fn leave(flags: HttpFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
-    target::single_agent(&flags).await?.put("/v1/agent/leave", "").await.context("Error leaving")?;
+/// The request fails, the agent cannot leave, or it is another host's server that only the environment has selected.
+pub async fn leave(flags: LeaveFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let agent = target::single_agent(&flags.http).await?;
+    if target::is_other_agent(&agent, &flags.http).await {
+        let description: Value = agent.get("/v1/agent/self").await.context("Error leaving")?;
+        let config = &description["Config"];
+        anyhow::ensure!(
+            config["Server"] != true,
+            "Error leaving: CONSUL_HTTP_ADDR selects the server {}. To remove it from the cluster, add -http-addr={}",
+            config["NodeName"],
+            agent.address()
+        );
+    }
+
+    let query = Query::new("/v1/agent/leave").maybe("force", flags.force.then_some("1"));
+    agent.put(query.as_str(), "").await.map_err(force::name_flag).context("Error leaving")?;
     writeln!(out, "Graceful leave complete")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -13,6 +13,7 @@ mod documents;
 pub mod drain;
 pub mod event;
 mod flush_dns;
+mod force;
 pub mod forward;
 pub mod history;
 pub mod hosts;

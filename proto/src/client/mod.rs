@@ -63,6 +63,8 @@ const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 pub const TOKEN: &str = "x-consul-token";
 /// The metadata key for the name of a node that sends a request on its own behalf.
 pub const NODE: &str = "x-lictor-node";
+/// The metadata key that a forced restore has, with any value.
+pub const FORCED: &str = "x-lictor-forced";
 
 /// Returns the node's own token.
 type TokenProvider = Arc<dyn Fn() -> Credential + Send + Sync>;

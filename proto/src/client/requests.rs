@@ -20,10 +20,10 @@ use lictor_registry::{
     view::Contact,
 };
 use parking_lot::Mutex;
-use tonic::Code;
+use tonic::{Code, metadata::MetadataValue};
 use uuid::Uuid;
 
-use super::{Client, FETCHES_PER_CONNECTION, SparseView, fetch, registry, request_with_token};
+use super::{Client, FETCHES_PER_CONNECTION, FORCED, SparseView, fetch, registry, request_with_token};
 use crate::{
     encode_command,
     errors::{from_status, missing, unreadable},
@@ -55,8 +55,8 @@ impl Client {
             Request::Fetch(fetch) => self.fetch(server, fetch).map_ok(Response::Fetched).boxed(),
             Request::Renew(session) => self.renew(server, *session, by).map_ok(Response::Renewed).boxed(),
             Request::SaveArchive(options) => self.save_archive(server, *options, by).map_ok(Response::Archive).boxed(),
-            Request::RestoreArchive(archive) => {
-                self.restore_archive(server, mem::take(archive), by).map_ok(Response::Restored).boxed()
+            Request::RestoreArchive { pieces, is_forced } => {
+                self.restore_archive(server, mem::take(pieces), *is_forced, by).map_ok(Response::Restored).boxed()
             }
             Request::ListBackups { .. } => self.list_backups(server, by).map_ok(Response::Backups).boxed(),
             Request::ChangeServers(change) => self.change_servers(server, change, by).map_ok(Response::Changed).boxed(),
@@ -160,12 +160,16 @@ impl Client {
         &self,
         server: &str,
         pieces: ByteStream,
+        is_forced: bool,
         by: &Credential,
     ) -> Result<Restored, AskError> {
         let upload_error = UploadError::default();
         let pieces = UploadChunks { pieces, upload_error: upload_error.clone() };
-        let reply =
-            self.registry(server)?.restore_archive(request_with_token(pieces, by)).await.map_err(from_status)?;
+        let mut request = request_with_token(pieces, by);
+        if is_forced {
+            request.metadata_mut().insert(FORCED, MetadataValue::from_static("1"));
+        }
+        let reply = self.registry(server)?.restore_archive(request).await.map_err(from_status)?;
 
         let upload_error = upload_error.lock().take();
         let internal::RestoreArchiveReply { reply, warnings, previous } = reply.into_inner();
@@ -177,7 +181,7 @@ impl Client {
             Some(restore_archive_reply::Reply::NotLeader(hint)) => Err(hint.into()),
             Some(restore_archive_reply::Reply::Unknown(unknown)) => Err(unknown.into()),
             Some(restore_archive_reply::Reply::Rejected(rejected)) => {
-                Err(AskError::Rejected(upload_error.unwrap_or(rejected.reason)))
+                Err(upload_error.map_or_else(|| rejected.into(), AskError::Rejected))
             }
             None => Err(missing("RestoreArchiveReply.reply")),
         }

@@ -93,6 +93,7 @@ impl From<&ServersChange> for internal::ChangeServersRequest {
             ServersChange::TransferLeader(None) => Change::TransferLeader(internal::ServerName::default()),
             ServersChange::TransferLeader(Some(to)) => Change::TransferLeader(to.into()),
             ServersChange::Remove(server) => Change::Remove(server.into()),
+            ServersChange::CheckRemoval(server) => Change::CheckRemoval(server.into()),
         };
         Self { change: Some(change) }
     }
@@ -105,6 +106,9 @@ impl TryFrom<internal::ChangeServersRequest> for ServersChange {
         Ok(match required(request.change, "ChangeServersRequest.change")? {
             Change::TransferLeader(to) => Self::TransferLeader(name(to)),
             Change::Remove(server) => Self::Remove(required(name(server), "ChangeServersRequest.remove")?),
+            Change::CheckRemoval(server) => {
+                Self::CheckRemoval(required(name(server), "ChangeServersRequest.check_removal")?)
+            }
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Warnings about the hosts and services that a restore admits or cuts off.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -10,6 +10,7 @@ use lictor_registry::{
     model::{AccessToken, Grants, Key, SERF_HEALTH},
     state::State,
 };
+use smol_str::SmolStr;
 use uuid::Uuid;
 
 /// The most hosts that a warning names. It has to fit into an HTTP header.
@@ -66,10 +67,10 @@ pub fn nodes_without_token(archived: &[Arc<AccessToken>], present: &State, datac
 
 /// A warning that names the agents in the pool that have never registered, and for which the archive has no node either. In a new
 /// cluster, they are those that have joined the former one after the archive.
-pub fn unknown_nodes(archived_nodes: &HashSet<Key>, present: &State) -> Option<String> {
+pub fn unknown_nodes(archived_nodes: &HashMap<Key, SmolStr>, present: &State) -> Option<String> {
     let members = present.nodes().filter(|node| present.node_check(&node.name, SERF_HEALTH).is_some());
     let refused = members.filter(|node| present.is_unregistered(node));
-    let unknown = refused.filter(|node| !archived_nodes.contains(&node.name.key()));
+    let unknown = refused.filter(|node| !archived_nodes.contains_key(&node.name.key()));
     let names = list_names(&unknown.map(|node| node.name.as_str()).collect())?;
     Some(format!(
         "these nodes have not registered, and the snapshot lacks them: {names}. They may need a new token, or an invitation from \

@@ -22,11 +22,22 @@ pub struct KeptAccess {
     pub(super) initial_tokens: InitialTokens,
     /// `acl.keep_on_restore`.
     policy_names: Vec<SmolStr>,
+    /// Whether the primary datacenter sends the policies, roles and global tokens again.
+    pub(super) is_replicated: bool,
 }
 
 impl KeptAccess {
     pub fn new(acl: &Acl) -> Self {
-        Self { initial_tokens: InitialTokens::new(acl), policy_names: acl.keep_on_restore.clone() }
+        Self {
+            initial_tokens: InitialTokens::new(acl),
+            policy_names: acl.keep_on_restore.clone(),
+            is_replicated: acl.settings.has_other_primary(),
+        }
+    }
+
+    /// Whether this policy of `present` outlives a restore, with its tokens.
+    pub(super) fn keeps(&self, policy: Uuid, present: &State) -> bool {
+        self.policy_names.iter().filter_map(|name| present.access_policy_named(name)).any(|kept| kept.id == policy)
     }
 
     /// A policy that `present` lacks comes from the archive, with its tokens.

@@ -1,5 +1,5 @@
-//! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `warnings` looks for
-//! signs of a wrong archive, `previous` keeps the current state, and `hosts` the tokens of hosts. The leader
+//! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `refusals` looks for
+//! signs of a wrong archive, `warnings` for what the operator must do afterwards, and `previous` keeps the current state. The leader
 //! also saves archives at regular times (`scheduled`), in a directory or a `bucket`. They have fixed `names`, and `listing` finds them.
 
 pub mod bucket;
@@ -9,6 +9,7 @@ mod kept_access;
 pub mod listing;
 mod names;
 mod previous;
+mod refusals;
 mod removals;
 mod restore;
 mod save;
@@ -126,6 +127,7 @@ impl ArchiveService {
             term: self.consensus.term(),
             configuration: Configuration { servers: servers.collect() },
             datacenter: self.datacenter.clone(),
+            cluster: self.reader.base().cluster(),
             initial_tokens: Some(self.kept_access.initial_tokens.0.clone()),
             ..Manifest::default()
         }

@@ -34,7 +34,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{
-    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts, save_failed,
+    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts, refusals, save_failed,
     warnings::{self, ArchiveSummary},
 };
 use crate::{
@@ -50,11 +50,11 @@ const PART_BYTES: usize = 512 << 10;
 const PART_TOKENS: usize = 1024;
 
 impl ArchiveService {
-    /// Replaces the registry by an archive.
+    /// Replaces the registry by an archive. Unless it `is_forced`, one that seems to be the wrong one replaces no data.
     ///
     /// # Errors
     /// [`AskError`]; only `Unknown` leaves the outcome open.
-    pub async fn restore(&self, pieces: ByteStream, author: Author) -> Result<Restored, AskError> {
+    pub async fn restore(&self, pieces: ByteStream, is_forced: bool, author: Author) -> Result<Restored, AskError> {
         let busy = |_| AskError::Rejected("another restore is in progress; try again later".into());
         let _one_at_a_time = self.restores.try_acquire().map_err(busy)?;
 
@@ -72,6 +72,11 @@ impl ArchiveService {
             return Err(AskError::Rejected(format!(
                 "the snapshot has a service mesh, and nothing was changed: {remedy}"
             )));
+        }
+        // A cluster that waits for a restore has not served anybody.
+        if !is_forced && !self.awaits_restore() {
+            let present = self.reader.base_with_keys();
+            refusals::check(&manifest, &summary, &self.manifest(), &present, &self.kept_access)?;
         }
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
@@ -132,8 +137,8 @@ impl ArchiveService {
         previous: Option<&PreviousArchive>,
     ) -> Vec<String> {
         let present = self.reader.base().with_hosts().into_owned();
-        let found =
-            [warnings::other_datacenter(manifest, &self.datacenter), warnings::all_tokens_removed(summary, &present)];
+        let other_datacenter = refusals::other_datacenter(manifest, &self.datacenter).map(|sign| sign.to_string());
+        let found = [other_datacenter, warnings::all_tokens_removed(summary, &present)];
         let mut found: Vec<_> =
             found.iter().flatten().map(|warning| warnings::with_remedy(warning, previous)).collect();
         for reason in &found {

@@ -1,15 +1,13 @@
-//! Finds signs that an archive is the wrong one for this registry, and auth methods and policies in it that do not work here.
-//!
-//! They do not prevent the restore: an operator may rename a datacenter, or fill a new cluster, on purpose.
+//! Summarizes an archive, and words what the operator must know after its restore, such as policies that do not work here.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 use lictor_acl::{
     Rules, RulesError,
     login::{Method, MethodError},
 };
 use lictor_archive::{
-    Entry, Manifest,
+    Entry,
     consul::mesh::{Imported, Loss},
 };
 use lictor_backend::PreviousArchive;
@@ -23,7 +21,7 @@ use smol_str::SmolStr;
 use super::removals::ArchivedRows;
 
 /// The most characters of a name from the archive that a warning repeats. It has to fit into an HTTP header.
-const MAX_NAME_CHARACTERS: usize = 128;
+pub(super) const MAX_NAME_CHARACTERS: usize = 128;
 /// The most characters of a warning about the mesh of Consul, for the same reason.
 const MAX_LOSS_CHARACTERS: usize = 1024;
 /// The most policies that a warning names, for the same reason.
@@ -33,7 +31,8 @@ const MAX_NAMED_POLICIES: usize = 32;
 #[derive(Default)]
 pub struct ArchiveSummary {
     pub tokens: Vec<Arc<AccessToken>>,
-    pub nodes: HashSet<Key>,
+    /// The address of each node.
+    pub nodes: HashMap<Key, SmolStr>,
     pub rows: ArchivedRows,
     pub has_mesh: bool,
     /// The mesh of an archive of Consul, if the restore converts it.
@@ -50,6 +49,15 @@ impl ArchiveSummary {
     /// A state with the archive's tokens, hosts and invitations.
     pub fn memberships(self) -> State {
         self.access.finish(Index(1)).with_hosts().into_owned()
+    }
+
+    /// The number of tokens in `present`, other than those of hosts, if there are any and the archive has none of their secrets.
+    pub fn lacks_all_tokens_of(&self, present: &State) -> Option<usize> {
+        let tokens = present.access_tokens();
+        let count =
+            tokens.filter(|token| token.accessor != ANONYMOUS && !present.is_membership(token.accessor)).count();
+        let mut shared = self.tokens.iter().filter_map(|token| present.access_token_by_secret(token.secret.digest()));
+        (count > 0 && shared.all(|token| present.is_membership(token.accessor))).then_some(count)
     }
 
     pub fn add_consul_mesh(&mut self, mesh: Imported) {
@@ -72,7 +80,7 @@ impl ArchiveSummary {
                     self.unparsable_policies.extend(error.map(|error| (policy.name.clone(), error)));
                 }
                 Record::Mesh(_) => self.has_mesh = true,
-                Record::Node(node, ..) => _ = self.nodes.insert(node.name.key()),
+                Record::Node(node, ..) => _ = self.nodes.insert(node.name.key(), node.address.clone()),
                 Record::Access(AccessRow::Bootstrapped(_)) => self.is_bootstrapped = true,
                 Record::Service(service) => self.release = self.release.max(server_release(service)),
                 _ => {}
@@ -99,25 +107,9 @@ pub fn newer_consul(archived: &ArchiveSummary, present: &State) -> Option<String
     consul_version::advice(archived.release?, ours)
 }
 
-/// A warning if the archive was saved in another datacenter than `ours`.
-pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<String> {
-    let origin = manifest.origin().filter(|origin| !origin.eq_ignore_ascii_case(ours))?;
-    let origin: String = origin.chars().take(MAX_NAME_CHARACTERS).collect();
-    Some(format!(
-        "the snapshot is of the datacenter {origin:?}, but this is {ours:?}: its services and keys replace those of {ours:?}"
-    ))
-}
-
 /// A warning if no secret that works in `present` works after the restore, other than those of hosts.
 pub fn all_tokens_removed(archived: &ArchiveSummary, present: &State) -> Option<String> {
-    let count = present
-        .access_tokens()
-        .filter(|token| token.accessor != ANONYMOUS && !present.is_membership(token.accessor))
-        .count();
-    if count == 0 || archived.tokens.iter().any(|token| present.access_token_by_secret(token.secret.digest()).is_some())
-    {
-        return None;
-    }
+    let count = archived.lacks_all_tokens_of(present)?;
     let advice = if archived.is_bootstrapped {
         "Use a token of the snapshot, or that of acl.tokens.initial_management"
     } else {
@@ -194,25 +186,6 @@ mod tests {
             let warning = all_tokens_removed(&archived, &loader.finish(Index(9)));
             assert_eq!(warning.is_some(), expected.is_some(), "{present:?} {in_archive:?}");
             assert!(warning.zip(expected).is_none_or(|(warning, expected)| warning.contains(expected)));
-        }
-    }
-
-    #[test]
-    fn a_datacenter_causes_a_warning_only_if_it_is_known_to_differ() {
-        let long = "x".repeat(100_000);
-        for (datacenter, of_nodes, warns) in [
-            ("dc1", "", false),
-            ("DC1", "", false),
-            ("", "", false),
-            ("dc2", "", true),
-            ("", "dc2", true),
-            (&long, "", true),
-        ] {
-            let manifest =
-                Manifest { datacenter: datacenter.into(), nodes_datacenter: of_nodes.into(), ..Manifest::default() };
-            let warning = other_datacenter(&manifest, "dc1");
-            assert_eq!(warning.is_some(), warns, "{warning:?}");
-            assert!(warning.unwrap_or_default().len() < 1024);
         }
     }
 

@@ -354,7 +354,7 @@ impl Registry for RegistryService {
         request: Request<Streaming<RestoreArchivePiece>>,
     ) -> Result<Response<RestoreArchiveReply>, Status> {
         let by = self.inner.caller(&request);
-        self.inner.restore_archive(request.into_inner(), &by).await.map(Response::new)
+        self.inner.restore_archive(request, &by).await.map(Response::new)
     }
 
     async fn list_backups(

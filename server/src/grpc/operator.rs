@@ -6,10 +6,13 @@ use futures_util::{StreamExt, stream, stream::BoxStream};
 use lictor_backend::{
     Archive, BackendError, ByteStream, Request, Response, Restored, SaveOptions, ServersChange, forward::AskError,
 };
-use lictor_proto::internal::{
-    ArchiveHead, ChangeServersReply, ChangeServersRequest, ListBackupsReply, PreviousArchive, RestoreArchivePiece,
-    RestoreArchiveReply, SaveArchivePiece, SaveArchiveRequest, ServersChanged, Unknown, change_servers_reply,
-    restore_archive_reply, save_archive_piece::Piece,
+use lictor_proto::{
+    client::FORCED,
+    internal::{
+        ArchiveHead, ChangeServersReply, ChangeServersRequest, ListBackupsReply, PreviousArchive, RestoreArchivePiece,
+        RestoreArchiveReply, SaveArchivePiece, SaveArchiveRequest, ServersChanged, Unknown, change_servers_reply,
+        restore_archive_reply, save_archive_piece::Piece,
+    },
 };
 use tonic::{Status, Streaming};
 
@@ -33,22 +36,26 @@ impl Inner {
 
     pub(super) async fn restore_archive(
         &self,
-        pieces: Streaming<RestoreArchivePiece>,
+        request: tonic::Request<Streaming<RestoreArchivePiece>>,
         by: &Caller,
     ) -> Result<RestoreArchiveReply, Status> {
-        let pieces = pieces.map(|piece| match piece {
+        let is_forced = request.metadata().contains_key(FORCED);
+        let pieces = request.into_inner().map(|piece| match piece {
             Ok(piece) => Ok(piece.bytes),
             Err(status) => Err(BackendError::Refused(status.message().to_owned())),
         });
         use restore_archive_reply::Reply;
-        let reply = match self.execute(Request::RestoreArchive(ByteStream::new(pieces)), by).await {
+        let reply = match self.execute(Request::RestoreArchive { pieces: ByteStream::new(pieces), is_forced }, by).await
+        {
             Ok(Response::Restored(Restored { index, warnings, previous })) => {
                 let previous = previous.map(|file| PreviousArchive { server: file.server, path: file.path });
                 return Ok(RestoreArchiveReply { reply: Some(Reply::Index(index.0)), warnings, previous });
             }
             Err(AskError::NotLeader { leader }) => Reply::NotLeader(not_leader(leader)),
             Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),
-            Err(error @ (AskError::Rejected(_) | AskError::Unsent(_))) => Reply::Rejected(error.into()),
+            Err(error @ (AskError::Rejected(_) | AskError::Harmful(_) | AskError::Unsent(_))) => {
+                Reply::Rejected(error.into())
+            }
             other => return Err(status(other)),
         };
         Ok(RestoreArchiveReply { reply: Some(reply), ..RestoreArchiveReply::default() })
@@ -80,7 +87,9 @@ impl Inner {
             Ok(Response::Changed(())) => Reply::Done(ServersChanged {}),
             Err(AskError::NotLeader { leader }) => Reply::NotLeader(not_leader(leader)),
             Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),
-            Err(error @ (AskError::Rejected(_) | AskError::Unsent(_))) => Reply::Rejected(error.into()),
+            Err(error @ (AskError::Rejected(_) | AskError::Harmful(_) | AskError::Unsent(_))) => {
+                Reply::Rejected(error.into())
+            }
             other => return Err(status(other)),
         };
         Ok(ChangeServersReply { reply: Some(reply) })

@@ -46,7 +46,10 @@ enum ChangeError {
 
 impl From<ChangeError> for AskError {
     fn from(error: ChangeError) -> Self {
-        Self::Rejected(error.to_string())
+        match error {
+            ChangeError::LosesQuorum { .. } => Self::Harmful(error.to_string()),
+            _ => Self::Rejected(error.to_string()),
+        }
     }
 }
 
@@ -74,6 +77,14 @@ pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskEr
                 operator's request");
             remove(raft, server).await
         }
+        ServersChange::CheckRemoval(name) => match find(&servers, name) {
+            // The only server is never removed, and has its quorum again when it returns.
+            Ok(server) if servers.len() > 1 => {
+                wait_until_safe(raft, |report, within| check_quorum_without(server.address.node_id, report, within))
+                    .await
+            }
+            _ => Ok(()),
+        },
     }
 }
 
@@ -137,21 +148,21 @@ fn check_successor(server: &ServerInfo, report: &ServersReport, within: Duration
     }
 }
 
-/// Checks that the cluster keeps a majority without this server. Only servers that have answered within `within` count.
 fn check_removable(id: Uuid, report: &ServersReport, within: Duration) -> Result<(), ChangeError> {
-    let Some(server) = report.servers.iter().find(|server| server.node_id == id) else { return Ok(()) };
-    let name = &server.name;
-    if server.leader {
-        return Err(ChangeError::RemovesLeader(name.clone()));
+    match report.servers.iter().find(|server| server.node_id == id && server.leader) {
+        Some(leader) => Err(ChangeError::RemovesLeader(leader.name.clone())),
+        None => check_quorum_without(id, report, within),
     }
-    if !server.voter {
-        return Ok(());
-    }
+}
+
+/// Checks that the cluster keeps a majority without this server. Only servers that have answered within `within` count.
+fn check_quorum_without(id: Uuid, report: &ServersReport, within: Duration) -> Result<(), ChangeError> {
+    let Some(server) = report.servers.iter().find(|server| server.node_id == id && server.voter) else { return Ok(()) };
     let (alive, voters) = count_voters_without(id, report, within);
     if alive >= quorum(voters) {
         return Ok(());
     }
-    Err(ChangeError::LosesQuorum { name: name.clone(), alive, voters })
+    Err(ChangeError::LosesQuorum { name: server.name.clone(), alive, voters })
 }
 
 /// The number of voters that are alive, and of all voters, without this server.
@@ -250,6 +261,20 @@ mod tests {
                 Ok(()) => assert_eq!(found, Ok(()), "{answers:?} without {gone}"),
                 Err(reason) => assert!(found.unwrap_err().to_string().contains(reason), "{answers:?} without {gone}"),
             }
+        }
+    }
+
+    #[test]
+    fn the_leader_may_leave_if_the_others_have_a_quorum() {
+        for (answers, may_leave) in [
+            (&[true, true, true][..], true),
+            (&[true, true], true),
+            (&[true, true, false], false),
+            (&[true, true, true, false], true),
+            (&[true, true, true, false, false], false),
+        ] {
+            let checked = check_quorum_without(Uuid::from_u128(1), &report(answers), Duration::ZERO);
+            assert_eq!(checked.is_ok(), may_leave, "{answers:?}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! The first commands of a new cluster and of a new leader.
 
-use lictor_backend::upgrade::Progress;
+use lictor_backend::upgrade::{LevelSupport, Progress};
 use lictor_gossip::Member;
 use lictor_registry::{
     command::Command,
@@ -47,10 +47,18 @@ impl Duties {
     async fn set_first_level(&self) -> Result<(), RaiseError> {
         let raise = |level, initiator| self.raft.raise_level(LevelRise::without_archive(level), initiator);
         match raise(ClusterLevel::SUPPORTED, Initiator::Leader).await {
-            // A hold keeps the way back to the previous release, whose features a rebuilt cluster may need.
-            Err(RaiseError::Held) => raise(ClusterLevel::PREVIOUS, Initiator::Operator).await,
+            Err(RaiseError::Held) => raise(held_level(self.raft.local_report().supports()), Initiator::Operator).await,
             raised => raised,
         }
+    }
+}
+
+/// The first level of a cluster with a hold. A hold keeps the way back to the release before that of its own server, whose
+/// features a rebuilt cluster may need.
+fn held_level(supports: impl Iterator<Item = LevelSupport>) -> ClusterLevel {
+    match supports.filter(|support| support.holds).map(|support| support.program).min() {
+        Some(oldest) if oldest > ClusterLevel::SUPPORTED => ClusterLevel::SUPPORTED,
+        _ => ClusterLevel::PREVIOUS,
     }
 }
 
@@ -75,6 +83,15 @@ fn autopilot_command(stored: Option<&Autopilot>, configured: &Autopilot) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_hold_of_a_later_release_allows_the_level_of_this_one() {
+        let own = ClusterLevel::SUPPORTED;
+        let server = |program, holds| LevelSupport { program, data: ClusterLevel::V2, holds };
+        let later = server(ClusterLevel(own.0 + 1), true);
+        assert_eq!(held_level([server(own, false), later].into_iter()), own);
+        assert_eq!(held_level([server(own, true), later].into_iter()), ClusterLevel::PREVIOUS);
+    }
 
     #[test]
     fn the_file_decides_about_autopilot_until_the_cluster_has_its_own_settings() {

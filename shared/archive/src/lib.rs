@@ -22,6 +22,7 @@ mod write;
 
 use std::{borrow::Cow, collections::BTreeMap, fmt};
 
+use lictor_base::cluster::ClusterId;
 use lictor_proto::frames::{Format, FrameError};
 use lictor_registry::model::SecretDigest;
 use lictor_registry::state::Record;
@@ -65,6 +66,9 @@ pub struct Manifest {
     /// The datacenter; empty in Consul's.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub datacenter: String,
+    /// `None` in Consul's, and before 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterId>,
     /// The secrets of `initial_management` and `initial_dns` at the server that saved it. `None` in Consul's, and
     /// before 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]

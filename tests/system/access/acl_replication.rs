@@ -165,7 +165,7 @@ fn the_secondary_follows_a_restore_of_another_cluster() {
     };
     let one = primary();
     let two = secondary("two", &one);
-    restore(&one, &archive);
+    one.http().with_time_out(LIMIT).require("PUT", "/v1/snapshot?force", &archive).unwrap();
     expect(&two, &[(LEAKED, 403), (LATER, 200), (APP, 200), (MANAGEMENT, 200)]);
     let policy = |agent: &Agent| agent.http().json("/v1/acl/policy/name/replication").unwrap()["ID"].clone();
     assert_eq!(policy(&two), policy(&one));

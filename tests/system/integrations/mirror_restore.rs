@@ -42,7 +42,7 @@ pub(super) fn save(server: &Agent, format: &str) -> Vec<u8> {
 }
 
 pub(super) fn restore(server: &Agent, snapshot: &[u8]) {
-    send(&server.http(), "PUT", "/v1/snapshot", snapshot);
+    send(&server.http(), "PUT", "/v1/snapshot?force", snapshot);
 }
 
 fn rows(client: &Client, path: &str) -> Result<Vec<Value>, String> {

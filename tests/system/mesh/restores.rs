@@ -17,7 +17,7 @@ fn save(agent: &Agent) -> Vec<u8> {
 
 /// Returns the warnings.
 fn restore(cluster: &Cluster, archive: &[u8]) -> String {
-    let headers = cluster.servers[0].http().require("PUT", "/v1/snapshot", archive).unwrap().headers;
+    let headers = cluster.servers[0].http().require("PUT", "/v1/snapshot?force", archive).unwrap().headers;
     headers.into_iter().filter(|(name, _)| name == "x-lictor-warning").map(|(_, text)| text + "\n").collect()
 }
 

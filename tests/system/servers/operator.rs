@@ -76,7 +76,7 @@ fn a_dead_server_can_be_removed_and_no_command_costs_the_quorum() {
     let sidecar = &cluster.sidecars[0];
     // Checked immediately: the killed server responded a moment ago, but must not count as alive.
     let answer = send(sidecar, "DELETE", &format!("/v1/operator/raft/peer?id={alive_id}"), "");
-    assert!(answer.text().contains("only 1 of 2 voters would be alive"), "{} {}", answer.status, answer.text());
+    assert!(answer.status == 409 && answer.text().contains("only 1 of 2 voters would be alive"), "{}", answer.text());
     for (query, status, reason) in [
         (format!("id={leader_id}"), 500, "transfer the leadership to another server first"),
         ("id=nobody".into(), 500, "was not found in the Raft configuration"),

@@ -42,9 +42,13 @@ fn rebuild(cluster: &mut Cluster) {
     cluster.settle();
 }
 
-/// Restores a snapshot, and returns the descriptions of the tokens after the leader has completed the registry.
 fn restore(client: Client, snapshot: &[u8]) -> Vec<String> {
-    client.require("PUT", "/v1/snapshot", snapshot).unwrap();
+    restore_at("/v1/snapshot", client, snapshot)
+}
+
+/// Restores a snapshot, and returns the descriptions of the tokens after the leader has completed the registry.
+fn restore_at(path: &str, client: Client, snapshot: &[u8]) -> Vec<String> {
+    client.require("PUT", path, snapshot).unwrap();
     let client = client.showing(Some(SECRET));
     wait::until("the servers have a secret again", LIMIT, || client.require("POST", "/v1/operator/rotate-secret", &[]));
     texts(&client.json("/v1/acl/tokens").unwrap(), "/Description")
@@ -172,7 +176,9 @@ fn a_restore_leaves_a_kept_policy_and_its_tokens_as_they_are() {
     let own = server.http().showing(None).send("GET", "/v1/acl/token/self", &[("X-Consul-Token", &archived)], b"");
     let own: Value = serde_json::from_slice(&own.unwrap().body).unwrap();
     server.http().require("DELETE", &format!("/v1/acl/token/{}", own["AccessorID"].as_str().unwrap()), &[]).unwrap();
-    assert_eq!(added(restore(server.http(), &snapshot)), ["Sync, new"]);
+    let refusal = server.http().require("PUT", "/v1/snapshot", &snapshot).err().unwrap();
+    assert!(refusal.contains("409 the snapshot is of the cluster"), "{refusal}");
+    assert_eq!(added(restore_at("/v1/snapshot?force", server.http(), &snapshot)), ["Sync, new"]);
 
     // Without a present policy, there is nothing to keep.
     rebuild(&mut cluster);

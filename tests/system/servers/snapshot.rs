@@ -158,6 +158,8 @@ fn a_fresh_cluster_gives_the_same_answers_and_goes_on_from_the_saved_index() {
     let mut new = Cluster::start(3, 1);
     put(&new.sidecars[0], "/v1/kv/new", "x");
     assert!(index(&new.sidecars[0], "/v1/kv/new") < saved, "the new cluster is younger");
+    assert_eq!(restore(&new.sidecars[0], &archive).status, 409);
+    new.sidecars[0].http().require("DELETE", "/v1/kv/new", &[]).unwrap();
     assert_eq!(restore(&new.sidecars[0], &archive).status, 200);
     let check = |agent: &Agent| {
         assert_eq!(keys(agent).unwrap(), keys_before, "{}", agent.name);

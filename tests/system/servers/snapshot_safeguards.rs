@@ -1,4 +1,4 @@
-//! What operators learn when they restore the wrong snapshot or save one for Consul, and their way back.
+//! The wrong snapshot is refused. What operators learn when they force it or save one for Consul, and their way back.
 
 use std::{fs, io::Read, os::unix::fs::PermissionsExt, path::Path, time::Duration};
 
@@ -28,6 +28,14 @@ fn snapshot(agent: &Agent, arguments: &[&str]) -> String {
     err.into_owned()
 }
 
+/// Runs `lictor snapshot restore`, which must be refused for this cause.
+fn assert_refused(agent: &Agent, arguments: &[&str], cause: &str) {
+    let output = agent.command(&[&["snapshot", "restore"], arguments, &[&format!("-token={MANAGEMENT}")]].concat());
+    let err = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{err}");
+    assert_has(&err, &["409", cause, "force it if that is intended", "(-force)"]);
+}
+
 /// Saves a snapshot in the agent's directory. Returns its path and the standard error.
 fn save(agent: &Agent, format: &str) -> (String, String) {
     let path = agent.directory().join(format!("{format}.snap")).display().to_string();
@@ -55,7 +63,7 @@ fn assert_logged(agent: &Agent, parts: &[&str]) {
 }
 
 #[test]
-fn a_snapshot_of_another_datacenter_gives_a_warning_and_can_be_undone() {
+fn a_snapshot_of_another_datacenter_needs_force_and_can_be_undone() {
     let cluster = Cluster::start(1, 1);
     let server = &cluster.servers[0];
     let sidecar = &cluster.sidecars[0];
@@ -65,7 +73,10 @@ fn a_snapshot_of_another_datacenter_gives_a_warning_and_can_be_undone() {
     for (number, format, agent) in [(1, "lictor", sidecar), (3, "consul", &other)] {
         let file = save(&other, format).0;
         let previous = kept(server, number);
-        let err = snapshot(agent, &["restore", "-datacenter=dc1", &file]);
+        assert_refused(agent, &["-datacenter=dc1", &file], r#""dc2", but this is "dc1""#);
+        assert!(owner(sidecar) == "ours" && !Path::new(&previous).exists());
+
+        let err = snapshot(agent, &["restore", "-force", "-datacenter=dc1", &file]);
         let location = format!("{previous} on the server {}", server.name);
         assert_has(&err, &["Warning: ", r#""dc2", but this is "dc1""#, &format!("restore {location}")]);
         assert_has(&err, &[&format!("\nThe previous state is saved in {location}\n")]);
@@ -79,7 +90,7 @@ fn a_snapshot_of_another_datacenter_gives_a_warning_and_can_be_undone() {
         assert_eq!(owner(sidecar), "ours");
     }
     let archive = fs::read(save(&other, "lictor").0).unwrap();
-    let answer = sidecar.http().with_time_out(LIMIT).send("PUT", "/v1/snapshot", &[], &archive).unwrap();
+    let answer = sidecar.http().with_time_out(LIMIT).send("PUT", "/v1/snapshot?force", &[], &archive).unwrap();
     assert_eq!((answer.status, answer.text().as_str()), (200, ""));
     assert_has(answer.header("x-lictor-warning").unwrap(), &["dc1", "dc2"]);
     assert_eq!(answer.header("x-lictor-previous-server"), Some(server.name.as_str()));
@@ -89,12 +100,19 @@ fn a_snapshot_of_another_datacenter_gives_a_warning_and_can_be_undone() {
 }
 
 #[test]
-fn a_snapshot_that_removes_all_tokens_gives_a_warning() {
+fn a_snapshot_of_another_cluster_that_removes_all_tokens_needs_force() {
     let open = ready(Agent::dev("open"));
     let server = ready(with_access_control(Agent::server("server", 1)));
     let err = snapshot(&server, &["restore", &save(&server, "lictor").0]);
     assert!(!err.contains("Warning"), "{err}");
-    let err = snapshot(&server, &["restore", &save(&open, "lictor").0]);
+    for (format, cause) in [("lictor", "of the cluster"), ("consul", "none of the present servers")] {
+        for cause in [cause, "none of the present tokens"] {
+            assert_refused(&server, &[&save(&open, format).0], cause);
+        }
+    }
+    assert_eq!(owner(&server), "server");
+
+    let err = snapshot(&server, &["restore", "-force", &save(&open, "lictor").0]);
     assert_has(&err, &["Warning: the restore removes all tokens", "present 1", "acl bootstrap", &kept(&server, 2)]);
     assert_logged(&server, &["[WARN]", "removes all tokens"]);
 }
@@ -155,7 +173,7 @@ fn a_snapshot_for_consul_has_no_ids_of_agents() {
         .put("/v1/catalog/register", &json!({"ID": EXTERNAL, "Node": "ext", "Address": "192.0.2.1"}))
         .unwrap();
     let reader = ready(Agent::dev("reader"));
-    snapshot(&reader, &["restore", &save(sidecar, "consul").0]);
+    snapshot(&reader, &["restore", "-force", &save(sidecar, "consul").0]);
     for (node, id) in [(sidecar.name.as_str(), ""), ("ext", EXTERNAL)] {
         assert_eq!(reader.http().json(&format!("/v1/catalog/node/{node}")).unwrap()["Node"]["ID"], id, "{node}");
     }

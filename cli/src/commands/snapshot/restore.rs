@@ -12,11 +12,14 @@ use lictor_archive::UnusedRecords;
 use tokio::fs::File;
 
 use super::{TRANSFER_TIMEOUT, notices, read, source::SourceFlags};
-use crate::commands::mesh;
+use crate::commands::{force, mesh};
 
 /// Flags of `snapshot restore`.
 #[derive(Args, Debug, Default)]
 pub struct RestoreFlags {
+    /// Also restore a snapshot of another datacenter or cluster, or one with none of the present tokens
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     source: SourceFlags,
     #[command(flatten)]
@@ -32,11 +35,12 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let local = flags.source.fetch().await?;
     let file = File::open(local.path()).await;
     let file = file.with_context(|| format!("Error opening snapshot file {}", flags.source))?;
-    let query = Query::new("/v1/snapshot").in_datacenter(&flags.http);
+    let query = Query::new("/v1/snapshot").maybe("force", flags.force.then_some("1")).in_datacenter(&flags.http);
 
     // Read the file while the servers verify it. If they reject it, the thread ends with the process.
     let reading = thread::spawn(move || unused(local.path()));
-    let answer = agent.put_file(query.as_str(), file).await.context("Error restoring snapshot")?;
+    let answer =
+        agent.put_file(query.as_str(), file).await.map_err(force::name_flag).context("Error restoring snapshot")?;
 
     writeln!(out, "Restored snapshot")?;
     notices::print(&answer.headers);

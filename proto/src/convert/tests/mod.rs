@@ -655,6 +655,7 @@ fn a_change_of_the_servers_comes_back() {
     for change in [
         ServersChange::TransferLeader(None),
         ServersChange::TransferLeader(Some(id.clone())),
+        ServersChange::CheckRemoval(id.clone()),
         ServersChange::Remove(id),
         ServersChange::Remove(address),
     ] {

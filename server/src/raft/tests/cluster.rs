@@ -440,7 +440,7 @@ async fn concurrent_removals_keep_the_quorum() {
     let results =
         within(async { tokio::join!(servers::change(leader, &first), servers::change(leader, &second)) }).await;
     assert!(
-        matches!(&results, (Ok(()), Err(AskError::Rejected(reason))) if reason.contains("only 1 of 2 voters")),
+        matches!(&results, (Ok(()), Err(AskError::Harmful(reason))) if reason.contains("only 1 of 2 voters")),
         "{results:?}"
     );
     running[0].write("after").await;

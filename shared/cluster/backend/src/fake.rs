@@ -243,7 +243,7 @@ impl Backend for Fake {
             Request::Fetch(fetch) => self.fetch(fetch).await.map(Response::Fetched),
             Request::Renew(session) => self.renew(session, by).map(Response::Renewed),
             Request::SaveArchive(_) => Ok(Response::Archive(self.save_archive())),
-            Request::RestoreArchive(archive) => self.restore_archive(archive).await.map(Response::Restored),
+            Request::RestoreArchive { pieces, .. } => self.restore_archive(pieces).await.map(Response::Restored),
             _ => Err(BackendError::NoServers),
         }
     }

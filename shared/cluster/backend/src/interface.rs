@@ -67,6 +67,9 @@ pub enum BackendError {
     /// The request was refused, with a complete message. Nothing was changed, unless the message states otherwise.
     #[error("{0}")]
     Refused(String),
+    /// The leader has refused a request that would do harm, with a complete message. Nothing was changed.
+    #[error("{0}")]
+    Harmful(String),
 }
 
 impl From<Denial> for BackendError {

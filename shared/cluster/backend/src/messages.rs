@@ -240,4 +240,6 @@ pub enum ServersChange {
     TransferLeader(Option<ServerName>),
     /// Remove this server from the cluster.
     Remove(ServerName),
+    /// Change nothing, but fail as `Remove` does if the others have no quorum without this server. It may be the leader.
+    CheckRemoval(ServerName),
 }

@@ -42,7 +42,12 @@ pub enum Request {
     /// Save the registry as a file. The response is [`Response::Archive`].
     SaveArchive(SaveOptions),
     /// Replace the registry with the content of a file. The response is [`Response::Restored`].
-    RestoreArchive(ByteStream),
+    RestoreArchive {
+        /// The content of the file.
+        pieces: ByteStream,
+        /// Whether the leader accepts a file that seems to be the wrong one.
+        is_forced: bool,
+    },
     /// List backups. The response is [`Response::Backups`].
     ListBackups {
         /// The RPC addresses that a backend asks. A server that gets the request lists only its own files.
@@ -140,7 +145,7 @@ impl Request {
             Self::SaveArchive(options) => Delivery::Read { any_server: options.any_server },
             Self::ListBackups { .. } => Delivery::Read { any_server: true },
             // An upload cannot be sent twice, and may take any time.
-            Self::RestoreArchive(_) => Delivery::Once { limit: Duration::MAX },
+            Self::RestoreArchive { .. } => Delivery::Once { limit: Duration::MAX },
             // A change may succeed although its response is lost.
             Self::ChangeServers(_) => Delivery::Once { limit: CHANGE_LIMIT },
             Self::FinishUpgrade => Delivery::Once { limit: FINISH_LIMIT },
@@ -154,7 +159,7 @@ impl Request {
         match self {
             // The agent's own reports and probes are few and short, so an idle host needs no connection for them.
             Self::Fetch(fetch) => !fetch.is_self_monitoring(),
-            Self::SaveArchive(_) | Self::RestoreArchive(_) | Self::ListBackups { .. } => true,
+            Self::SaveArchive(_) | Self::RestoreArchive { .. } | Self::ListBackups { .. } => true,
             Self::Write(_)
             | Self::Commit(_)
             | Self::Barrier
@@ -234,8 +239,13 @@ impl dyn Backend + '_ {
     ///
     /// # Errors
     /// [`BackendError`]. Nothing was changed, except after `TimedOut`, when the outcome is unknown.
-    pub async fn restore_archive(&self, archive: ByteStream, by: &Credential) -> Result<Restored, BackendError> {
-        content!(self.send(Request::RestoreArchive(archive), by).await?, Restored)
+    pub async fn restore_archive(
+        &self,
+        pieces: ByteStream,
+        is_forced: bool,
+        by: &Credential,
+    ) -> Result<Restored, BackendError> {
+        content!(self.send(Request::RestoreArchive { pieces, is_forced }, by).await?, Restored)
     }
 
     /// Lists the backups of these servers, also without a leader. The list names the servers that did not respond.

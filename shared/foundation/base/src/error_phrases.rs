@@ -30,6 +30,8 @@ pub const INVALID_SESSION: Phrase = Phrase("invalid session");
 
 /// A server rejects a request beyond its limits.
 pub const SHED: Phrase = Phrase("rate limit exceeded at the servers (limits.request_limits); try again later");
+/// Ends the refusal of a destructive request that succeeds with `force`.
+pub const FORCE: Phrase = Phrase("force it if that is intended");
 /// The remedies for a drain that succeeds with `force`.
 pub const FORCE_EMPTY_DRAIN: Phrase = Phrase("force the drain to cover later ones");
 pub const FORCE_LAST_DRAIN: Phrase = Phrase("force it if that is intended");

@@ -154,7 +154,10 @@ impl Failure {
             | Self::Refused(Refusal::Bootstrapped(_)) => StatusCode::FORBIDDEN,
             Self::NoAccessControl | Self::NoToken => StatusCode::UNAUTHORIZED,
             Self::NotFound(_) | Self::NoEndpoint | Self::Agent(AgentError::NoService(_)) => StatusCode::NOT_FOUND,
-            Self::Conflict(_) | Self::Incomplete(_) | Self::Refused(Refusal::Drain(_)) => StatusCode::CONFLICT,
+            Self::Conflict(_)
+            | Self::Backend(BackendError::Harmful(_))
+            | Self::Incomplete(_)
+            | Self::Refused(Refusal::Drain(_)) => StatusCode::CONFLICT,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooLarge(_) | Self::TooManyOperations { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             Self::BodyTimeout => StatusCode::REQUEST_TIMEOUT,

@@ -76,10 +76,11 @@ fn discard_writes(
 }
 
 fn send_backup(installation: &mut Installation, datacenter: usize) -> Result<(), Violation> {
+    // The backup may be that of a lost cluster, and clients write to its successor at once.
+    let path = if installation.was_rebuilt { "/v1/snapshot?force" } else { "/v1/snapshot" };
     installation.put(datacenter, AFTER_BACKUP, &json!(true))?;
     let server = installation.operator(datacenter).with_time_out(LIMIT);
-    installation
-        .retry(|installation| Ok(server.require("PUT", "/v1/snapshot", &installation.backups[&datacenter].0)?))?;
+    installation.retry(|installation| Ok(server.require("PUT", path, &installation.backups[&datacenter].0)?))?;
     // A mirror copies the key back.
     if datacenter == 0 && installation.mirror.is_some() {
         return Ok(());
@@ -126,6 +127,10 @@ pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed 
             wait_for_empty_cluster(installation, datacenter)?;
         } else {
             settle(installation, datacenter)?;
+        }
+        // A leader of 0.5.0 gives a new cluster level 4 if a later server has a hold. The request fails if the level cannot rise.
+        if !installation.older_servers(datacenter).is_empty() {
+            drop(installation.operator(datacenter).require("POST", "/v1/lictor/upgrade/finish", b""));
         }
         send_backup(installation, datacenter)
     })

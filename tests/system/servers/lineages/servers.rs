@@ -36,22 +36,36 @@ fn leave_succeeds_after_the_removal_is_committed() {
 }
 
 #[test]
-fn leave_fails_if_no_leader_removes_the_server() {
+fn without_a_leader_a_server_leaves_only_by_force() {
     let mut cluster = Cluster::start(3, 0);
     cluster.servers[1..].iter_mut().for_each(Agent::kill);
-    let left = cluster.servers[0].command(&["leave"]);
-    let error = String::from_utf8_lossy(&left.stderr);
-    assert!(!left.status.success() && error.contains("no leader has confirmed its removal"), "{error}");
+    for (arguments, cause) in [
+        (&["leave"][..], "no leader confirms that the others have a quorum"),
+        (&["leave", "-force"], "no leader has confirmed its removal"),
+    ] {
+        let left = cluster.servers[0].command(arguments);
+        let error = String::from_utf8_lossy(&left.stderr);
+        assert!(!left.status.success() && error.contains(cause), "{error}");
+    }
     assert!(cluster.servers[0].wait_for_end().success());
 }
 
 #[test]
-fn a_server_that_the_quorum_needs_stays_a_voter_after_leave() {
-    let mut cluster = Cluster::start(3, 0);
+fn a_server_that_the_quorum_needs_refuses_to_leave_and_stays_a_voter_if_forced() {
+    let mut cluster = Cluster::init(3, 0);
     let leader = cluster.leader();
     cluster.servers[(leader + 1) % 3].kill();
+    for needed in [leader, (leader + 2) % 3] {
+        let needed = &cluster.servers[needed];
+        let answer = needed.http().with_time_out(LIMIT).send("PUT", "/v1/agent/leave", &[], b"").unwrap();
+        assert!(answer.status == 409 && answer.text().contains("only 1 of 2 voters"), "{}", answer.text());
+        assert_eq!(needed.http().json("/v1/agent/self").unwrap()["Member"]["Status"], 1);
+        put(needed, "refused").unwrap();
+    }
+
     let needed = &mut cluster.servers[(leader + 2) % 3];
-    assert!(!needed.command(&["leave"]).status.success());
+    let forced = needed.http().with_time_out(LIMIT).send("PUT", "/v1/agent/leave?force", &[], b"").unwrap();
+    assert!(forced.text().contains("no leader has confirmed its removal"), "{}", forced.text());
     needed.wait_for_end();
     needed.start();
     fill(needed, "after", 1);

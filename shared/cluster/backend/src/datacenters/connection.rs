@@ -171,6 +171,7 @@ impl DatacenterConnection {
             Ok(fetched) => Ok(Ok(fetched)),
             Err(AskError::Shed) => Ok(Err(BackendError::Shed)),
             Err(AskError::Rejected(reason)) => Ok(Err(BackendError::Failed(reason))),
+            Err(AskError::Harmful(reason)) => Ok(Err(BackendError::Harmful(reason))),
             Err(AskError::Denied(_, reason)) => Ok(Err(BackendError::Denied(reason))),
             Err(AskError::Unsent(reason)) => Err(RequestError::Unsent(reason)),
             Err(AskError::NotLeader { .. }) => Err(RequestError::Unsent("not the leader".into())),

@@ -74,11 +74,14 @@ impl<S: Servers> Route<S> {
                 let error = match sent.unwrap_or_else(|_| Err(AskError::Unknown("no response in time".into()))) {
                     Ok(response) => return Ok(Delivered { server, response, is_repetition }),
                     // The earlier attempt may have been executed, although this one was refused.
-                    Err(AskError::Rejected(_) | AskError::Denied(..) | AskError::Shed) if is_write && is_repetition => {
+                    Err(AskError::Rejected(_) | AskError::Harmful(_) | AskError::Denied(..) | AskError::Shed)
+                        if is_write && is_repetition =>
+                    {
                         return Err(timed_out(started));
                     }
                     Err(AskError::Shed) => return Err(BackendError::Shed),
                     Err(AskError::Rejected(reason)) => return Err(BackendError::Failed(reason)),
+                    Err(AskError::Harmful(reason)) => return Err(BackendError::Harmful(reason)),
                     Err(AskError::Denied(_, reason)) => return Err(BackendError::Denied(reason)),
                     Err(AskError::Unknown(_)) if !delivery.is_repeatable() => return Err(timed_out(started)),
                     Err(error) => error,
@@ -118,12 +121,13 @@ impl<S: Servers> Route<S> {
         limit: Duration,
     ) -> Result<Response, BackendError> {
         let leader = self.retry(&mut Request::Barrier, &Credential::none(), Instant::now()).await?.server;
-        let is_restore = matches!(request, Request::RestoreArchive(_));
+        let is_restore = matches!(request, Request::RestoreArchive { .. });
         let sent = timeout(limit, self.servers.send_to(&leader, request, by)).await;
         sent.map_err(|_| BackendError::TimedOut(limit))?.map_err(|error| match error {
             AskError::NotLeader { .. } => BackendError::NoLeader,
             AskError::Rejected(reason) => BackendError::Refused(reason),
             AskError::Denied(_, reason) => BackendError::Denied(reason),
+            AskError::Harmful(reason) => BackendError::Harmful(reason),
             AskError::Shed => BackendError::Shed,
             AskError::Unknown(reason) if is_restore => {
                 BackendError::Refused(format!("the restore may or may not happen: {reason}"))

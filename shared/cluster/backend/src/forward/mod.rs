@@ -98,6 +98,9 @@ pub enum AskError {
     /// The request was rejected; another server would reject it too.
     #[error("{0}")]
     Rejected(String),
+    /// The request would do harm, for example cost the quorum. Nothing was changed.
+    #[error("{0}")]
+    Harmful(String),
     /// The leader gets more writes than `limits.request_limits` allows.
     #[error("{SHED}")]
     Shed,

@@ -103,7 +103,7 @@ impl Servers for Scripted {
             Request::Fetch(_) => {
                 Ok(Response::Fetched(Fetched { body: server.to_owned().into(), ..Fetched::default() }))
             }
-            Request::RestoreArchive(_) => Ok(Response::Restored(Restored { index, ..Restored::default() })),
+            Request::RestoreArchive { .. } => Ok(Response::Restored(Restored { index, ..Restored::default() })),
             Request::ChangeServers(_) => Ok(Response::Changed(())),
             _ => Err(AskError::Rejected("not scripted".into())),
         }
@@ -291,8 +291,11 @@ async fn change_of_servers_and_restore_are_sent_once_to_the_confirmed_leader() {
     assert_eq!(forward.change_servers(change(), &by).await, Err(BackendError::Failed("reset".into())));
     assert_eq!(asked(&forward), ["a", "b", "b"]);
     let unknown = BackendError::Refused("the restore may or may not happen: reset".into());
-    assert_eq!(forward.restore_archive(ByteStream::default(), &by).await, Err(unknown));
-    assert_eq!(forward.restore_archive(ByteStream::default(), &by).await.map(|restored| restored.index), Ok(Index(7)));
+    assert_eq!(forward.restore_archive(ByteStream::default(), false, &by).await, Err(unknown));
+    assert_eq!(
+        forward.restore_archive(ByteStream::default(), false, &by).await.map(|restored| restored.index),
+        Ok(Index(7))
+    );
     assert_eq!(asked(&forward), ["b"; 4]);
 }
 

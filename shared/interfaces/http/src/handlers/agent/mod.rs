@@ -8,9 +8,10 @@ pub mod consul_metrics;
 pub mod description;
 pub mod diagnostics;
 pub mod health;
+pub mod leaving;
 pub mod maintenance;
 pub mod profile;
-pub mod scripts;
+mod scripts;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -33,7 +34,6 @@ use lictor_registry::{
 };
 use smol_str::SmolStr;
 
-use super::hosts::{Pruned, end_pruned_host};
 use crate::{
     Context, Failure,
     answer::Answer,
@@ -73,25 +73,6 @@ pub(crate) async fn join(context: &Context, request: &Request) -> Result<Answer,
     let found = lictor_net::resolve::addresses(address, port).await;
     let found = found.map_err(|reason| Failure::Rejected(format!("1 error occurred:\n\t* {reason}\n\n")))?;
     pool.join(&found).await.map_err(|error| Failure::Rejected(error.to_string()))?;
-    Ok(Answer::empty())
-}
-
-pub(crate) async fn force_leave(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let name = request.required_parameter("Missing node name")?;
-    let (pool, _) = pool(context, request)?;
-    let left = pool.force_leave(name, request.query.has("prune"));
-    // Also if the pool has forgotten the member, so that a failed request can be repeated.
-    let prunes_host = request.query.has("prune") && !wants_wan(request);
-    let pruned = if prunes_host { end_pruned_host(context, request, name).await? } else { Pruned::NoTokens };
-    match (pruned, left) {
-        (Pruned::TokensEnded, _) | (Pruned::NoTokens, Ok(())) => Ok(Answer::empty()),
-        (Pruned::TokensStay(warning), Ok(())) => Ok(Answer::empty().with_warnings([warning])),
-        (_, Err(error)) => Err(Failure::Rejected(format!("agent: {error}"))),
-    }
-}
-
-pub(crate) async fn leave(context: &Context, _: &Request) -> Result<Answer, Failure> {
-    context.control.leave().await?;
     Ok(Answer::empty())
 }
 
