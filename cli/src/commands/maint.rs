@@ -19,6 +19,8 @@ use lictor_terminal::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::consul_syntax::Selector;
+
 /// The kind of entry for a drain, which this command cannot end.
 const DRAIN: &str = "Drain";
 
@@ -48,7 +50,7 @@ pub struct MaintFlags {
     reason: String,
     /// ID of the service instance [default: the whole host]
     #[arg(long, value_name = "ID")]
-    service: Option<String>,
+    service: Option<Selector>,
     #[command(flatten)]
     format: FormatFlags,
     #[command(flatten)]
@@ -60,9 +62,6 @@ impl MaintFlags {
         match (self.enable, self.disable) {
             (true, true) => Some("Only one of -enable or -disable may be provided"),
             (false, _) if !self.reason.is_empty() => Some("Reason may only be provided with -enable"),
-            _ if self.service.as_deref() == Some("") => {
-                Some("-service is empty: give an ID, or omit the flag for the whole host")
-            }
             (false, false) if self.service.is_some() => Some("Service requires either -enable or -disable"),
             _ => None,
         }
@@ -87,20 +86,20 @@ pub async fn run(flags: MaintFlags, out: &mut impl io::Write) -> anyhow::Result<
     }
 
     let (verb, state) = if flags.enable { ("enabling", "enabled") } else { ("disabling", "disabled") };
-    let (query, kind) = match &flags.service {
+    let (query, kind) = match flags.service.as_deref() {
         None => (Query::new("/v1/agent/maintenance"), "node"),
         Some(id) => (Query::of("/v1/agent/service/maintenance", id), "service"),
     };
     let query = query.pair("enable", if flags.enable { "true" } else { "false" });
     let query = query.maybe("reason", flags.enable.then_some(flags.reason.as_str()));
     agent.put(query.as_str(), "").await.with_context(|| format!("Error {verb} {kind} maintenance"))?;
-    match &flags.service {
+    match flags.service.as_deref() {
         None => writeln!(out, "Node maintenance is now {state}")?,
         Some(id) => writeln!(out, "Service maintenance is now {state} for {id:?}")?,
     }
 
     let remaining = if flags.disable { list_maintenance(&agent).await.unwrap_or_default() } else { Vec::new() };
-    let is_selected = |entry: &&MaintenanceEntry| flags.service.as_ref().is_none_or(|id| entry.name == *id);
+    let is_selected = |entry: &&MaintenanceEntry| flags.service.as_deref().is_none_or(|id| entry.name == id);
     for drained in remaining.iter().filter(|entry| entry.kind == DRAIN).filter(is_selected) {
         warn(&format!("A drain keeps {:?} out of traffic: see lictor drain -list", drained.name));
     }

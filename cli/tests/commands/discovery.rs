@@ -154,8 +154,8 @@ fn maintenance_begins_and_ends_and_is_listed() {
     assert_eq!(agent.invoke("maint"), ok("Node:\n  Name:   host-1\n  Reason: new disk\n\n"));
     assert_eq!(agent.invoke("maint -enable -disable"), failed("Only one of -enable or -disable may be provided\n"));
     assert_eq!(agent.invoke("maint -reason=x"), failed("Reason may only be provided with -enable\n"));
-    let empty = failed("-service is empty: give an ID, or omit the flag for the whole host\n");
-    assert_eq!(agent.invoke("maint -enable -service="), empty);
+    let empty = agent.invoke("maint -enable -service=");
+    assert!(empty.code != 0 && empty.err.contains("a value is required"), "{empty:?}");
     assert_eq!(agent.invoke("maint -service=x"), failed("Service requires either -enable or -disable\n"));
 }
 

@@ -3,7 +3,7 @@
 use std::{io, net::SocketAddr, time::Duration};
 
 use futures_util::future::BoxFuture;
-use lictor_net::peers;
+use lictor_net::{peers, tls::Holder};
 use lictor_proto::{
     client::preamble::{Exchange, Preamble, Socket},
     connection::Connection,
@@ -55,8 +55,9 @@ impl Trust {
 
     /// Checks that the certificate at the claimed address names no other server.
     pub(super) async fn check_certificate(&self, claimed: &ServerAddress) -> io::Result<()> {
+        let holder = Holder { node_name: claimed.name.to_string(), rpc: claimed.rpc.parse().ok() };
         match timeout(LIMIT, self.connect(&claimed.rpc)).await?? {
-            Either::Right(stream) => self.tls.check_node(&stream, &claimed.name).map_err(io::Error::other),
+            Either::Right(stream) => self.tls.check_node(&stream, &holder).map_err(io::Error::other),
             Either::Left(_) => Ok(()),
         }
     }

@@ -52,8 +52,8 @@ pub fn files(existing: &ExistingDatacenter, server: &Address) -> anyhow::Result<
 }
 
 /// The operator's files in the first server's folder that the new folder lacks. They may be meant for only that server.
-pub fn omitted_files(existing: &ExistingDatacenter, folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let join_files: Vec<String> = existing.addresses().iter().map(join_file).collect();
+pub fn omitted_files(existing: &ExistingDatacenter, server: &Address, folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let join_files: Vec<String> = existing.addresses().iter().chain([server]).map(join_file).collect();
     let mut files = list(&existing.template().path)?;
     files.retain(|file| {
         let name = file.file_name().unwrap_or_default();

@@ -137,7 +137,7 @@ fn add_server(server: &Address, directory: &Path, out: &mut impl io::Write) -> a
         writeln!(out, "3. Copy the new file {file} from the other folders to their servers. They need no restart.")?;
         writeln!(out, "   Without it, servers that lose their disks may form a second cluster.")?;
     }
-    for file in added_server::omitted_files(&existing, &folder)? {
+    for file in added_server::omitted_files(&existing, server, &folder)? {
         warn(&format!(
             "Warning: {} was not copied. If the new server needs it, copy it to {}",
             file.display(),

@@ -38,6 +38,7 @@ fn an_added_server_has_the_operators_settings_and_an_identity_of_its_own() {
     fs::write(&further, "{}").unwrap();
     init(&home, "--add-server=10.0.0.4 --out=~").unwrap();
     fs::remove_dir_all(home.path().join("10.0.0.4")).unwrap();
+    let before = ExistingDatacenter::load(home.path()).unwrap();
     init(&home, "--add-server=10.0.0.5 --out=~").unwrap();
 
     let existing = ExistingDatacenter::load(home.path()).unwrap();
@@ -51,7 +52,7 @@ fn an_added_server_has_the_operators_settings_and_an_identity_of_its_own() {
     ] {
         assert_eq!(added.get(key), expected, "{key}");
     }
-    assert_eq!(added_server::omitted_files(&existing, &added.path).unwrap(), [further]);
+    assert_eq!(added_server::omitted_files(&before, &added.address, &added.path).unwrap(), [further]);
     assert!(!added.text.contains("bootstrap"));
     assert_eq!(existing.folders.iter().map(|folder| folder.joins.len()).collect::<Vec<_>>(), [5, 5, 5, 4]);
 }

@@ -15,10 +15,8 @@ use lictor_base::{path_names::fits_in_path, tenancy};
 use lictor_terminal::{input, text::field, warning::warn};
 use serde_json::json;
 
-use super::{
-    export_format::{self, Imported},
-    required_prefix,
-};
+use super::export_format::{self, Imported};
+use crate::consul_syntax::Selector;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -27,7 +25,7 @@ Examples:
     lictor kv import -datacenter=dc2 -prefix=copies @web.json";
 
 /// Flags of `kv import`.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct ImportFlags {
     /// The JSON data; - reads standard input, @FILE a file
@@ -35,7 +33,7 @@ pub struct ImportFlags {
     data: String,
     /// Prefix for the keys: with copies or copies/, web/limit becomes copies/web/limit
     #[arg(long, value_name = "PREFIX", default_value = "/", hide_default_value = true)]
-    prefix: String,
+    prefix: Selector,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -48,9 +46,8 @@ pub async fn run(flags: ImportFlags, out: &mut impl io::Write) -> anyhow::Result
     if flags.data.is_empty() {
         bail!("Error! Missing DATA argument");
     }
-    required_prefix(&flags.prefix).context("-prefix")?;
     if !fits_in_path(flags.prefix.trim_matches('/')) {
-        bail!("-prefix={}: remove doubled slashes, and the parts \".\" and \"..\"", flags.prefix);
+        bail!("-prefix={}: remove doubled slashes, and the parts \".\" and \"..\"", &*flags.prefix);
     }
     let entries = export_format::read(input::bytes(&flags.data)?)?;
     for entry in &entries {

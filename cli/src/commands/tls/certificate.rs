@@ -42,7 +42,7 @@ pub struct CertificateFlags {
     /// Domain of the registry
     #[arg(long, value_name = "DOMAIN", default_value = "consul")]
     domain: String,
-    /// Node name of the server; no other node can use the certificate
+    /// Node name of the server; no other server can use the certificate
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
     /// Additional DNS name; repeatable
@@ -262,13 +262,13 @@ pub mod tests {
         let file = |name: &str| Source::new("file", path.join(name));
         let mut settings = Settings { verify_server_hostname: true, ..Settings::default() };
         settings.domain = "consul".into();
-        settings.node_name = "node-1".into();
+        settings.holder.node_name = "node-1".into();
         settings.internal_rpc.ca_file = Some(file("consul-agent-ca.pem"));
         let certificate = file("dc1-server-consul-0.pem");
         let key = file("dc1-server-consul-0-key.pem");
         settings.internal_rpc.pair = Some(lictor_net::tls::settings::Pair { certificate, key });
         assert!(Tls::open(&settings).unwrap().secures_rpc());
-        settings.node_name = "node-2".into();
+        settings.holder.node_name = "node-2".into();
         assert!(Tls::open(&settings).unwrap_err().to_string().contains("belongs to the server node-1, not to node-2"));
     }
 

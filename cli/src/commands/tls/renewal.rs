@@ -38,7 +38,7 @@ pub struct RenewalFlags {
     /// Validity in days, from now [default: that of the existing certificate, and at least 365]
     #[arg(long, value_name = "N")]
     days: Option<i64>,
-    /// Node name of the server; no other node can use the certificate [default: that of the existing certificate, if any]
+    /// Node name of the server; no other server can use the certificate [default: that of the existing certificate, if any]
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
     /// Additional DNS name; repeatable

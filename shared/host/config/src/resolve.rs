@@ -65,6 +65,9 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
     let request_limits = limits::requests(&given)?;
     let http_limits = limits::http(&given)?;
     let rpc_rate = limits::rpc_rate(&given)?;
+    let advertise = advertise(&given, bind, host)?;
+    let rpc = is_server.then_some((advertise, listen.server).into());
+    let holder = lictor_net::tls::Holder { node_name: node_name.clone(), rpc };
 
     let mut config = Config {
         values: given.values(),
@@ -74,13 +77,13 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         rejoin_age_max: given.server_rejoin_age_max.filter(|age| !age.is_zero()),
         expected_cluster: expected_cluster(&given)?,
         role,
-        advertise: advertise(&given, bind, host)?,
+        advertise,
         tagged_addresses: tagged_addresses(&given, host)?,
         sidecar_ports: sidecar_ports(&given)?,
         script_checks: script_checks(&given),
         without_servers: without_servers(&given)?,
         protection: protection(&given)?,
-        tls: tls::settings(&given, &node_name, &datacenter, &dns.domain.to_string(), &listen)?,
+        tls: tls::settings(&given, holder, &datacenter, &dns.domain.to_string(), &listen)?,
         enrollment: enrollment::enrollment(&given, is_server, host)?,
         dns,
         gossip: gossip::gossip(&given)?,

@@ -33,7 +33,6 @@ impl Installation {
                 init.arg("-primary").arg(self.init_directory(0));
             }
             attempt(&mut init)?;
-            servers.iter().try_for_each(|&at| self.rename_in_certificate(&self.nodes[at]))?;
         }
 
         let file = self.folder(&self.nodes[0]).unwrap_or_default().join("server.hcl");
@@ -50,20 +49,7 @@ impl Installation {
 
     /// Writes the folder of a further server.
     pub fn add_folder(&self, server: &Node) -> Result<(), String> {
-        attempt(self.init(server)?.args(["-add-server", &server.address().to_string()]))?;
-        self.rename_in_certificate(server)
-    }
-
-    /// The campaign's servers have other names than those of `init`.
-    fn rename_in_certificate(&self, server: &Node) -> Result<(), String> {
-        let directory = self.init_directory(server.datacenter);
-        let file = self.folder(server).unwrap_or_default().join("server.pem");
-        let mut renew = self.programs.command();
-        renew.current_dir(&directory).args(["tls", "cert", "renew", "-node", &server.name]);
-        attempt(renew.arg("-existingcert").arg(&file).arg("-existingkey").arg(file.with_file_name("server-key.pem")))?;
-
-        let renewed = directory.join(format!("{}-server-consul-0.pem", datacenter_name(server.datacenter)));
-        fs::rename(&renewed, &file).map_err(|error| format!("{}: {error}", renewed.display()))
+        attempt(self.init(server)?.args(["-add-server", &server.address().to_string()])).map(drop)
     }
 
     /// Puts a rotated key into the files, as `certificates.md` says.

@@ -4,7 +4,9 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Output};
 
 use lictor_tests::{
     agent::{Agent, texts},
-    binary, child, ports, wait,
+    binary, child,
+    command::succeeded,
+    ports, wait,
 };
 use serde_json::Value;
 
@@ -190,8 +192,14 @@ fn a_host_needs_its_invitation_only_once() {
 fn a_host_finds_the_servers_that_have_replaced_those_of_its_invitation() {
     let mut first = Server::start();
     let mut host = invited("host", &first.invite("").1).started_unsettled();
-    let second = Agent::server("server-2", 0).joining([&first.agent.ports]);
-    let second = with_files_of(second, &first.agent.directory().join("moved"), first.token).started();
+    let [written, folder] = ["it's new", "moved"].map(|name| first.agent.directory().join(name));
+    let renew = "tls cert renew -node=server-2 -existingcert=../moved/server.pem -existingkey=../moved/server-key.pem";
+    succeeded(child::command(binary::path("lictor")).args(renew.split(' ')).current_dir(&written));
+    let certificate = written.join("home-server-consul-0.pem");
+    let second = Agent::server("server-2", 0)
+        .joining([&first.agent.ports])
+        .argument(format!(r#"-hcl=tls {{ defaults {{ cert_file = "{}" }} }}"#, certificate.display()));
+    let second = with_files_of(second, &folder, first.token).started();
     wait::until("both servers vote", LIMIT, || {
         let peers = second.http().json("/v1/status/peers")?;
         wait::ensure(peers.as_array().map(Vec::len) == Some(2), || peers.to_string())

@@ -155,7 +155,7 @@ impl TlsConfigs {
         self.rpc_fingerprint = set_fingerprint(&self.rpc_authorities);
         let own = self.own_certificate(RPC, interface, issued)?;
         if let (Some(pair), Some(own)) = (&interface.pair, own.as_ref().and_then(|own| own.chain.first())) {
-            let checked = Names::new(settings).check_node(own, &settings.node_name);
+            let checked = Names::new(settings).check_node(own, &settings.holder);
             checked.map_err(|error| TlsError::new(&pair.certificate, format!("{error}. {OTHER_SERVER_REMEDY}")))?;
         }
         self.rpc_verifies = interface.verify_incoming;

@@ -72,7 +72,7 @@ pub use self::{
     names::OtherServer,
     peer::{Peer, PeerCell},
     rejections::TlsRejection,
-    settings::Settings,
+    settings::{Holder, Settings},
 };
 use crate::limits;
 pub use tokio_rustls::client::TlsStream;
@@ -327,9 +327,7 @@ impl Tls {
 
     /// Whether any of these certificates is valid for an address.
     pub fn has_own_address(&self, address: IpAddr) -> bool {
-        let configs = self.configs.load();
-        let mut parsed = configs.own.iter().filter_map(|own| webpki::EndEntityCert::try_from(own).ok());
-        parsed.any(|own| own.verify_is_valid_for_subject_name(&address.into()).is_ok())
+        self.configs.load().own.iter().any(|own| names::has_address(own, address))
     }
 
     /// The name in the certificates of a datacenter's servers.
@@ -361,10 +359,10 @@ impl Tls {
         })
     }
 
-    /// Checks that the server of a connection may have this node name, according to its certificate.
-    pub fn check_node(&self, stream: &TlsStream<TcpStream>, node: &str) -> Result<(), OtherServer> {
+    /// Checks that the certificate of a connection names no other server than this one.
+    pub fn check_node(&self, stream: &TlsStream<TcpStream>, holder: &Holder) -> Result<(), OtherServer> {
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        certificate.map_or(Ok(()), |certificate| self.names.check_node(certificate, node))
+        certificate.map_or(Ok(()), |certificate| self.names.check_node(certificate, holder))
     }
 
     /// The configuration for DNS over QUIC, which has its own handshake; `None`: disabled.

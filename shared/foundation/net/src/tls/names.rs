@@ -4,12 +4,18 @@
 //! Only the subject alternative names of verified certificates count; webpki extracts them. Wildcards are ignored:
 //! `*.dc1.consul` does not identify a server.
 //!
-//! A server's certificate with a `NODE` is valid only for that node, so that a copy of its files makes no second server.
+//! A server's certificate with a `NODE` is valid only for that server, so that a copy of its files makes no second one. The server may
+//! take another name while it keeps an IP address of the certificate and the default port, which no second process can have.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use rustls::pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use smol_str::SmolStr;
 
-use super::{Peer, Settings};
+use super::{Peer, Settings, settings::Holder};
+
+/// The default of `ports.server`.
+const DEFAULT_RPC_PORT: u16 = 8300;
 
 /// The role that a name denotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,8 +105,17 @@ impl Names {
         Ok(())
     }
 
-    /// Checks that a certificate names no server's node, or this one among them.
-    pub fn check_node(&self, certificate: &CertificateDer<'_>, node: &str) -> Result<(), OtherServer> {
+    /// Checks that a certificate names no server's node, or that the holder is that server.
+    pub fn check_node(&self, certificate: &CertificateDer<'_>, holder: &Holder) -> Result<(), OtherServer> {
+        // Every certificate has 127.0.0.1.
+        let is_own_address = |rpc: SocketAddr| {
+            rpc.port() == DEFAULT_RPC_PORT && rpc.ip() != Ipv4Addr::LOCALHOST && has_address(certificate, rpc.ip())
+        };
+        if holder.rpc.is_some_and(is_own_address) {
+            return Ok(());
+        }
+
+        let node = &holder.node_name;
         let names = dns_names(certificate);
         let owners = names.iter().filter_map(|name| match self.parse(name)? {
             (owner, Role::Server, _) => owner,
@@ -110,7 +125,7 @@ impl Names {
         if owners.is_empty() || owners.iter().any(|owner| owner.eq_ignore_ascii_case(node)) {
             return Ok(());
         }
-        Err(OtherServer { owners: owners.join(" or "), node: node.into() })
+        Err(OtherServer { owners: owners.join(" or "), node: node.clone() })
     }
 
     /// The role and the datacenter in a lower-case name.
@@ -138,6 +153,11 @@ impl Names {
 pub(super) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
     let parsed = webpki::EndEntityCert::try_from(certificate);
     parsed.map_or_else(|_| Vec::new(), |parsed| parsed.valid_dns_names().map(str::to_lowercase).collect())
+}
+
+pub(super) fn has_address(certificate: &CertificateDer<'_>, address: IpAddr) -> bool {
+    let parsed = webpki::EndEntityCert::try_from(certificate);
+    parsed.is_ok_and(|parsed| parsed.verify_is_valid_for_subject_name(&address.into()).is_ok())
 }
 
 fn listed(names: &[String]) -> String {
@@ -233,7 +253,19 @@ mod tests {
             (&["server.dc1.consul", "*.server.dc1.consul"], "two", true),
             (&["one.client.dc1.consul"], "two", true),
         ] {
-            assert_eq!(names().check_node(&certificate(given), node).is_ok(), is_accepted, "{given:?} {node}");
+            let holder = Holder { node_name: node.into(), rpc: None };
+            assert_eq!(names().check_node(&certificate(given), &holder).is_ok(), is_accepted, "{given:?} {node}");
+        }
+    }
+
+    #[test]
+    fn a_server_may_take_another_name_only_at_its_own_address() {
+        let certificate = certificate(&["one.server.dc1.consul", "10.0.0.1", "127.0.0.1"]);
+        for (rpc, is_accepted) in
+            [("10.0.0.1:8300", true), ("10.0.0.1:18300", false), ("10.0.0.5:8300", false), ("127.0.0.1:8300", false)]
+        {
+            let holder = Holder { node_name: "two".into(), rpc: rpc.parse().ok() };
+            assert_eq!(names().check_node(&certificate, &holder).is_ok(), is_accepted, "{rpc}");
         }
     }
 

@@ -2,13 +2,13 @@
 //!
 //! `config/src/sections/tls.rs` creates them from the old and the new form of Consul's keys. `configs` reads the files.
 
-use std::path::PathBuf;
+use std::{net::SocketAddr, path::PathBuf};
 
 /// All TLS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// The node's name. Its certificate for other nodes must not be that of another server.
-    pub node_name: String,
+    /// This node. Its certificate for other nodes must not be that of another server.
+    pub holder: Holder,
     /// The node's datacenter, which is part of the names in certificates.
     pub datacenter: String,
     /// The domain of these names, in lower case and without a trailing dot.
@@ -25,6 +25,14 @@ pub struct Settings {
     pub verify_server_hostname: bool,
     /// Whether the servers issue this node's certificate. Interfaces without their own use it.
     pub has_issued_certificate: bool,
+}
+
+/// A node that presents a certificate.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Holder {
+    pub node_name: String,
+    /// The advertised address of the RPC port. `None` for a sidecar.
+    pub rpc: Option<SocketAddr>,
 }
 
 /// The settings of one interface.

@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use lictor_net::tls::{
     Settings,
-    settings::{Interface, MinVersion, Pair, Source},
+    settings::{Holder, Interface, MinVersion, Pair, Source},
 };
 use lictor_registry::fields::{DefinitionError, Fields};
 use smol_str::SmolStr;
@@ -215,7 +215,7 @@ pub fn warnings(given: &Partial) -> Vec<String> {
 /// Validates the settings of all interfaces in use.
 pub fn settings(
     given: &Partial,
-    node_name: &str,
+    holder: Holder,
     datacenter: &str,
     domain: &str,
     listen: &Listen,
@@ -234,7 +234,7 @@ pub fn settings(
     }
 
     Ok(Settings {
-        node_name: node_name.into(),
+        holder,
         datacenter: datacenter.to_lowercase(),
         domain: domain.trim_end_matches('.').to_lowercase(),
         internal_rpc,
@@ -266,7 +266,7 @@ mod tests {
     }
 
     fn read(text: &str, https: bool) -> Result<Settings, String> {
-        settings(&given(text), "n", "dc1", "consul.", &listen(https)).map_err(|error| error.to_string())
+        settings(&given(text), Holder::default(), "dc1", "consul.", &listen(https)).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -318,7 +318,7 @@ mod tests {
             let warnings = warnings(&given);
             assert_eq!(warnings.len(), expected.len(), "{text}: {warnings:?}");
             assert!(warnings.iter().zip(expected).all(|(warning, start)| warning.starts_with(start)), "{warnings:?}");
-            let settings = settings(&given, "n", "dc1", "consul.", &listen(false)).unwrap();
+            let settings = settings(&given, Holder::default(), "dc1", "consul.", &listen(false)).unwrap();
             assert_eq!(settings.internal_rpc.pair.is_some(), text.contains(pair), "{text}");
         }
     }
