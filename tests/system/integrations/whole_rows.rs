@@ -77,6 +77,24 @@ fn the_mirror_copies_every_field_there_and_back() {
 }
 
 #[test]
+fn the_mirror_brings_the_checks_of_an_instance_that_gets_another_name() {
+    let mut mirrored = Mirrored::start();
+    let [consul, lictor] = mirrored.clients();
+    mirrored.mirror(&["-both"]);
+
+    let mut registration = registration();
+    for name in ["former", "proxy"] {
+        registration["Service"]["Service"] = name.into();
+        put(&consul, REGISTER, &registration);
+        let copy = wait::until(name, LIMIT, || {
+            let rows = lictor.json(&format!("/v1/health/service/{name}"))?;
+            rows.get(0).cloned().ok_or_else(|| rows.to_string())
+        });
+        assert_eq!(copy["Checks"][0]["CheckID"], "ping", "{copy}");
+    }
+}
+
+#[test]
 fn both_forms_of_archive_have_every_field() {
     let server = Agent::server("server", 1).started();
     let client = server.http();

@@ -41,7 +41,7 @@ fn the_only_primary_is_drained_only_by_force_and_then_missed() {
     let server = &cluster.servers[0];
     assert_eq!(server.http().json(&path), Ok(json!({"OfService": false, "OfRoles": ["primary"]})));
     let reader = token(server, "reader", READS_CATALOG);
-    assert_eq!(server.http().get(&format!("{path}&token={reader}")).unwrap().status, 403);
+    assert_eq!(server.http().showing(Some(reader)).get(&path).unwrap().status, 403);
 
     expect(&cluster, &format!("drain -node={replica} -reason=kernel"), 0, "no traffic");
     expect(&cluster, &format!("undrain -node={replica}"), 0, "have ended");
@@ -54,10 +54,10 @@ fn the_only_primary_is_drained_only_by_force_and_then_missed() {
     expect(&cluster, "doctor", 3, r#"ERROR No healthy instance of "db" has the role "primary""#);
     assert_eq!(server.http().json("/v1/internal/ui/overview").unwrap()["ServiceStates"]["Down"], 1);
 
-    let host = &cluster.sidecars[1];
-    let at_replica = format!("status -http-addr=http://{}", host.address(host.ports.http));
-    wait_for(&cluster, &at_replica, 2, vacancy);
+    let host = &cluster.sidecars[0];
+    let at_host = format!("status -http-addr=http://{}", host.address(host.ports.http));
+    wait_for(&cluster, &at_host, 2, vacancy);
     cluster.kill_servers();
-    wait_for(&cluster, &at_replica, 2, "No leader is known");
-    expect(&cluster, &at_replica, 2, vacancy);
+    wait_for(&cluster, &at_host, 2, "No leader is known");
+    expect(&cluster, &at_host, 2, vacancy);
 }

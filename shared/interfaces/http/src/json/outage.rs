@@ -23,8 +23,8 @@ pub struct OutageRow {
     pub hints: Vec<HintRow>,
     /// The instances of each service that has a hint or a critical instance.
     pub services: BTreeMap<String, Counts>,
-    /// The vacant roles of these services.
-    #[serde(default)]
+    /// The vacant roles of these services, if there are any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub vacant_roles: BTreeMap<String, Vec<String>>,
     /// Only if the agent has a complete copy of the catalog.
     #[serde(skip_serializing_if = "Option::is_none")]
