@@ -48,13 +48,21 @@ pub fn lookup_id(text: &str) -> Result<Option<Uuid>, UuidError> {
 
 /// Parses a body as JSON. Null is accepted and means that no field is set.
 pub fn parse_or_null(body: &[u8]) -> Result<Value, BodyError> {
-    hcl::parse_request(body).map_err(|error| decode_failed(&error))
+    serde_json::from_slice(body).map_err(|error| decode_failed(&error))
 }
 
-/// Parses a body as JSON. Null is rejected.
+/// Parses a body as JSON. Null is rejected. As in Consul, the last value of a repeated key counts: scripts override defaults so.
 pub fn parse(body: &[u8]) -> Result<Value, BodyError> {
-    let value = parse_or_null(body)?;
-    if value == Value::Null { Err(decode_failed(&"the body is null")) } else { Ok(value) }
+    refuse_null(parse_or_null(body)?)
+}
+
+/// As [`parse`], for a body that grants or denies something: a key that is repeated with another value is rejected.
+pub fn parse_unambiguous(body: &[u8]) -> Result<Value, BodyError> {
+    refuse_null(hcl::parse_request(body).map_err(|error| decode_failed(&error))?)
+}
+
+fn refuse_null(body: Value) -> Result<Value, BodyError> {
+    if body.is_null() { Err(decode_failed(&"the body is null")) } else { Ok(body) }
 }
 
 pub(crate) fn decode_failed(reason: &dyn std::fmt::Display) -> BodyError {
@@ -76,6 +84,7 @@ mod tests {
         let deep = "[".repeat(100_000);
         for body in ["", "null", "not json", "{\"a\":", "\u{0}", "{} {}", deep.as_str()] {
             let error = parse(body.as_bytes()).unwrap_err();
+            assert_eq!(parse_unambiguous(body.as_bytes()).as_ref(), Err(&error));
             assert!(matches!(&error, BodyError::Invalid(text) if text.starts_with("Request decode failed: ")));
         }
     }

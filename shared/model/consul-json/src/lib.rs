@@ -23,7 +23,7 @@ pub mod usage;
 
 use lictor_acl::Rights;
 
-pub use self::body::{BodyError, UuidError, lookup_id, parse, parse_or_null, uuid};
+pub use self::body::{BodyError, UuidError, lookup_id, parse, parse_or_null, parse_unambiguous, uuid};
 
 /// A row whose visibility depends on the caller's permissions.
 pub trait AccessControlled {

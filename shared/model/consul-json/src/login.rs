@@ -229,7 +229,7 @@ pub fn login(body: &[u8], strictness: Strictness) -> Result<LoginBody, BodyError
     if body.len() > MAX_LOGIN_BYTES {
         return Err(BodyError::TooLarge(MAX_LOGIN_BYTES));
     }
-    let body = super::parse(body)?;
+    let body = super::parse_unambiguous(body)?;
     let mut fields = Fields::of(&body, strictness)?;
     let method = fields.text("authmethod")?;
     let bearer = fields.text("bearertoken")?;

@@ -17,7 +17,7 @@ use smol_str::SmolStr;
 use uuid::Uuid;
 
 use super::{
-    parse,
+    parse_unambiguous,
     rows::{InstanceRow, Texts, filled},
 };
 use crate::{AccessControlled, BodyError};
@@ -233,7 +233,7 @@ pub fn query(body: &[u8]) -> Result<(PreparedQuery, SmolStr), BodyError> {
         return Err(BodyError::TooLarge(MAX_BODY_BYTES));
     }
 
-    let body = parse(body)?;
+    let body = parse_unambiguous(body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let id = fields.text("id")?;
     let session = fields.text("session")?;

@@ -6,7 +6,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use lictor_agent::definition::validate_service_address;
-use lictor_base::{error_phrases::is_missing_session, hcl};
+use lictor_base::error_phrases::is_missing_session;
 use lictor_consul_json::{
     kv::KeyRow,
     rows::{CheckRow, NodeRow, ServiceRow},
@@ -50,7 +50,7 @@ pub type NodeNames<'a> = &'a dyn Fn(Uuid) -> Option<NodeName>;
 /// Status 400 if the body cannot be decoded.
 pub fn operations(body: &[u8], names: NodeNames<'_>) -> Result<Operations, Failure> {
     let failed = |reason: &dyn std::fmt::Display| Failure::BadRequest(format!("Failed to parse body: {reason}"));
-    let body = hcl::parse_request(body).map_err(|error| failed(&error))?;
+    let body: Value = serde_json::from_slice(body).map_err(|error| failed(&error))?;
     let list = match &body {
         Value::Null => &[][..],
         Value::Array(list) => list,

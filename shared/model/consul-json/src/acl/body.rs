@@ -16,8 +16,7 @@ use serde_json::Value;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-use super::super::parse;
-use crate::BodyError;
+use crate::{BodyError, parse_unambiguous};
 
 /// Maximum number of operations in one authorization request.
 pub const MAX_AUTHORIZATIONS: usize = 64;
@@ -210,7 +209,7 @@ pub(crate) fn parse_bounded(body: &[u8]) -> Result<Value, BodyError> {
     if body.len() > MAX_BODY_BYTES {
         return Err(BodyError::TooLarge(MAX_BODY_BYTES));
     }
-    parse(body)
+    parse_unambiguous(body)
 }
 
 /// Whether a name has only letters, digits, `-` and `_`, and at most `longest` bytes.

@@ -221,7 +221,7 @@ fn bootstrap_secret(context: &Context, request: &Request) -> Result<Option<Secre
     if request.body.is_empty() {
         return Ok(None);
     }
-    let body = lictor_consul_json::parse(&request.body)?;
+    let body = lictor_consul_json::parse_unambiguous(&request.body)?;
     let mut fields = Fields::of(&body, context.strictness())?;
     let secret = fields.text("bootstrapsecret")?;
     fields.finish()?;

@@ -157,7 +157,7 @@ async fn next_line(watch: &mut Watch, as_json: bool) -> (Bytes, bool) {
 /// the data directory if that is enabled.
 pub(crate) async fn token(context: &Context, request: &Request) -> Result<Answer, Failure> {
     acl::require_enabled(context)?;
-    let body = lictor_consul_json::parse(&request.body)?;
+    let body = lictor_consul_json::parse_unambiguous(&request.body)?;
     let mut fields = Fields::of(&body, Strictness::Body)?;
     let token = Credential::new(&fields.text("token")?);
     fields.finish()?;

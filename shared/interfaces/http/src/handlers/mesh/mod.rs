@@ -78,7 +78,7 @@ fn off() -> Failure {
 }
 
 fn json_body(request: &Request) -> Result<Value, Failure> {
-    Ok(lictor_consul_json::parse(&request.body)?)
+    Ok(lictor_consul_json::parse_unambiguous(&request.body)?)
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "as `map_err` gives it")]

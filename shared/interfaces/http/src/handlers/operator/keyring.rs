@@ -135,7 +135,7 @@ fn change(request: &Request, strictness: Strictness) -> Result<Option<KeyringCha
     if request.method == Method::GET {
         return Ok(None);
     }
-    let body = lictor_consul_json::parse(&request.body)?;
+    let body = lictor_consul_json::parse_unambiguous(&request.body)?;
     let mut fields = Fields::of(&body, strictness)?;
     let key = GossipKey::parse(&fields.text("key")?);
     fields.finish()?;

@@ -132,7 +132,7 @@ async fn new_rules_without_effect_are_refused_and_stored_ones_are_named() {
 }
 
 #[tokio::test]
-async fn a_body_with_two_values_for_a_key_is_refused() {
+async fn a_body_that_grants_has_one_value_for_a_key() {
     let server = server().await;
     for (path, body) in [
         ("acl/token", json!({"Local": true, "local": false})),
@@ -140,10 +140,11 @@ async fn a_body_with_two_values_for_a_key_is_refused() {
         ("acl/role", json!({"Name": "a", "Policies": [], "policies": [{"Name": "global-management"}]})),
         ("acl/auth-method", json!({"Name": "a", "Config": {"BoundIssuer": "a", "bound_issuer": ""}})),
         ("acl/binding-rule", json!({"Selector": "value.a == b", "selector": ""})),
-        ("agent/service/register", json!({"Name": "a", "name": "b"})),
-        ("txn", json!([{"KV": {"Verb": "get", "verb": "delete", "Key": "a"}}])),
+        ("agent/token/default", json!({"Token": "a", "token": "b"})),
     ] {
         let (status, text) = status_and_text(&send(&server, Method::PUT, &format!("/v1/{path}"), &body).await);
         assert!(status == 400 && text.contains("with another value (remove one) at line 1"), "{path}: {text}");
     }
+    let registration = json!({"Name": "a", "TTL": "1s", "ttl": "1h"});
+    assert_eq!(send(&server, Method::PUT, "/v1/agent/check/register", &registration).await.status, 200);
 }
