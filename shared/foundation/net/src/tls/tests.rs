@@ -65,7 +65,8 @@ impl Authority {
         };
         let datacenter = "dc1".into();
         let domain = "consul".into();
-        Settings { datacenter, domain, internal_rpc, verify_server_hostname: true, ..Settings::default() }
+        let holder = Holder { node_name: "n".into(), rpc: None };
+        Settings { holder, datacenter, domain, internal_rpc, verify_server_hostname: true, ..Settings::default() }
     }
 
     fn server(&self) -> Settings {
