@@ -69,7 +69,7 @@ fn rebuild(cluster: &mut Cluster) {
     server.kill();
     fs::remove_dir_all(server.data_directory()).unwrap();
     server.start();
-    wait::until("the new cluster takes a write", LIMIT, || server.http().put("/v1/kv/new", &json!(1)));
+    wait::until("the new cluster takes a write", LIMIT, || server.http().require("DELETE", "/v1/kv/new", b""));
 }
 
 fn finds(host: &Agent, name: &str) -> Result<(), String> {
