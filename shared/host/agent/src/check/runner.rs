@@ -1,6 +1,6 @@
 //! The task of a check: runs it at each interval and records the results, from its registration until it is removed.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use lictor_base::tasks::Tasks;
 use lictor_net::outbound::Outbound;
@@ -19,8 +19,8 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum interval between two runs.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
-/// The longest time before the first run, during which a new check has only its initial status.
-const FIRST_RUN_MAX: Duration = Duration::from_mins(1);
+/// When a check with a longer interval first runs. Its service gets some time to start, because a failure lasts for a whole interval.
+const FIRST_RUN: Range<Duration> = Duration::from_secs(10)..Duration::from_mins(1);
 /// The time in which this process opens the port of a proxy, also at a start without servers. An earlier run would fail the proxy at
 /// each restart, and other hosts would keep that result if the servers were then lost.
 const OWN_PROXY_DELAY: Duration = Duration::from_secs(4);
@@ -137,8 +137,8 @@ pub(super) struct Schedule {
 impl Schedule {
     /// The first regular run is at a random time within the interval, and within a minute. This spreads checks registered together.
     pub fn new(interval: Duration, runs_immediately: bool) -> Self {
-        let first = Instant::now() + interval.min(FIRST_RUN_MAX).mul_f64(rand::random_range(0.0..1.0));
-        let mut ticks = tokio::time::interval_at(first, interval);
+        let delays = if interval > FIRST_RUN.end { FIRST_RUN } else { Duration::ZERO..interval };
+        let mut ticks = tokio::time::interval_at(Instant::now() + rand::random_range(delays), interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         Self { ticks, runs_immediately }
     }
@@ -163,14 +163,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_first_run_comes_within_a_minute_and_the_next_after_the_interval() {
-        for interval in [Duration::from_secs(10), Duration::from_mins(30), Duration::from_hours(1_000_000)] {
+        for (seconds, expected) in [(10, 0..10), (60, 0..60), (61, 10..60), (1800, 10..60)] {
+            let interval = Duration::from_secs(seconds);
             let start = Instant::now();
             let mut schedule = Schedule::new(interval, false);
             let first = schedule.ticks.tick().await;
-            assert!(first - start < interval.min(Duration::from_mins(1)), "{interval:?}");
-            if interval < Duration::from_hours(1) {
-                assert_eq!(schedule.ticks.tick().await - first, interval);
-            }
+            assert!(expected.contains(&(first - start).as_secs()), "{interval:?}");
+            assert_eq!(schedule.ticks.tick().await - first, interval);
         }
     }
 }

@@ -56,6 +56,7 @@ async fn restarted_agent_adopts_its_registrations() {
     registry.leads.store(false, Ordering::SeqCst);
     let agent = idle(&registry, false);
     let tasks = Tasks::new();
+    agent.inner.request_permits.forget_permits(usize::MAX);
     agent.load_files(&[file], &[]).unwrap();
     agent.start(&tasks);
     agent.register_service(service(&json!({"Name": "old", "Port": 2})), false, &Credential::none()).await.unwrap();
@@ -77,6 +78,7 @@ async fn restarted_agent_adopts_its_registrations() {
         assert_eq!(status(&state, id), Some(Status::Passing), "{id} keeps its last status");
     }
     assert!(state.node_check("here", "script").unwrap().output.contains("not restored from the registry"));
+    agent.inner.request_permits.add_permits(2);
     registry
         .shows_within(Duration::from_secs(7200), "checks run again", |state| {
             status(state, "tcp") == Some(Status::Critical)
