@@ -1,8 +1,9 @@
 //! Names the flag that overrides a refusal. The servers do not know whether their caller is a command.
 
-use lictor_api_client::client::ClientError;
-use lictor_base::error_phrases::FORCE;
+use lictor_base::error_phrases::{FORCE, FORCE_EMPTY_DRAIN};
 
-pub fn name_flag(error: ClientError) -> anyhow::Error {
-    if FORCE.is_in(&error.to_string()) { anyhow::anyhow!("{error} (-force)") } else { error.into() }
+pub fn name_flag(error: impl Into<anyhow::Error>) -> anyhow::Error {
+    let error = error.into();
+    let can_be_forced = [FORCE, FORCE_EMPTY_DRAIN].iter().any(|remedy| remedy.is_in(&error.to_string()));
+    if can_be_forced { anyhow::anyhow!("{error} (-force)") } else { error }
 }

@@ -19,13 +19,13 @@ use super::{
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WrongArchive {
     #[error("the snapshot is of the datacenter {theirs:?}, but this is {ours:?}")]
-    OtherDatacenter { theirs: String, ours: String },
+    Datacenter { theirs: String, ours: String },
     #[error("the snapshot is of the cluster {theirs}, but this is {ours}")]
-    OtherCluster { theirs: ClusterId, ours: ClusterId },
+    Cluster { theirs: ClusterId, ours: ClusterId },
     #[error("the snapshot is of a cluster that had none of the present servers")]
-    OtherServers,
+    Servers,
     #[error("the snapshot has none of the present tokens")]
-    OtherTokens,
+    Tokens,
 }
 
 /// Checks an archive against the registry `present`, whose own archive would have the manifest `ours`.
@@ -42,7 +42,7 @@ pub fn check(
     let with_hosts = present.with_hosts();
     let signs = [
         other_datacenter(manifest, &ours.datacenter).or_else(|| other_cluster(manifest, ours)),
-        archived.lacks_all_tokens_of(&with_hosts).map(|_| WrongArchive::OtherTokens),
+        archived.lacks_all_tokens_of(&with_hosts).map(|_| WrongArchive::Tokens),
     ];
     let signs: Vec<_> = signs.iter().flatten().map(ToString::to_string).collect();
 
@@ -55,21 +55,18 @@ pub fn check(
 
 pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<WrongArchive> {
     let origin = manifest.origin().filter(|origin| !origin.eq_ignore_ascii_case(ours))?;
-    Some(WrongArchive::OtherDatacenter {
-        theirs: beginning(origin, MAX_NAME_CHARACTERS).to_string(),
-        ours: ours.into(),
-    })
+    Some(WrongArchive::Datacenter { theirs: beginning(origin, MAX_NAME_CHARACTERS).to_string(), ours: ours.into() })
 }
 
 fn other_cluster(manifest: &Manifest, ours: &Manifest) -> Option<WrongArchive> {
     if let (Some(theirs), Some(ours)) = (manifest.cluster, ours.cluster) {
-        return (theirs != ours).then_some(WrongArchive::OtherCluster { theirs, ours });
+        return (theirs != ours).then_some(WrongArchive::Cluster { theirs, ours });
     }
 
     // Consul's format, and that of releases up to 0.5.0, name only the servers.
     let theirs = &manifest.configuration.servers;
     let has_common_server = ours.configuration.servers.iter().any(|own| theirs.iter().any(|other| other.id == own.id));
-    (!theirs.is_empty() && !has_common_server).then_some(WrongArchive::OtherServers)
+    (!theirs.is_empty() && !has_common_server).then_some(WrongArchive::Servers)
 }
 
 /// The registry that an archive is about to replace.

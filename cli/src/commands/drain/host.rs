@@ -14,7 +14,7 @@ use lictor_api_client::{
 };
 use lictor_base::{
     duration,
-    error_phrases::FORCE_LAST_DRAIN,
+    error_phrases::FORCE,
     path_names::fits_in_path,
     text::shell_word,
     time::{Time, parse_moment},
@@ -190,7 +190,7 @@ async fn require_other_instances(agent: &Agent, services: &BTreeSet<String>, fla
     }
     if !last.is_empty() {
         bail!(
-            "Nothing was drained, because the node has the last healthy instances of {}: {FORCE_LAST_DRAIN} (-force)",
+            "Nothing was drained, because the node has the last healthy instances of {}: {FORCE} (-force)",
             last.join(", ")
         );
     }

@@ -19,10 +19,7 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_base::{
-    error_phrases::{FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN},
-    path_names::fits_in_path,
-};
+use lictor_base::path_names::fits_in_path;
 use lictor_terminal::{
     age::relative,
     format::{self, FormatFlags},
@@ -126,9 +123,7 @@ struct Drain {
 }
 
 fn explain(error: ClientError) -> anyhow::Error {
-    let error = own_endpoints::explain(error, "have no drains");
-    let can_be_forced = [FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN].iter().any(|remedy| remedy.is_in(&error.to_string()));
-    if can_be_forced { anyhow::anyhow!("{error} (-force)") } else { error }
+    super::force::name_flag(own_endpoints::explain(error, "have no drains"))
 }
 
 /// What a command changes.

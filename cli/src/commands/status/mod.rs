@@ -312,6 +312,6 @@ impl Report {
         if rows.is_empty() {
             return String::new();
         }
-        aligned(&["Service", "Role without a healthy instance"], rows.into_iter()) + "\n"
+        aligned(&["Service", "Role without a healthy instance"], rows) + "\n"
     }
 }

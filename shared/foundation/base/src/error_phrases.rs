@@ -32,9 +32,8 @@ pub const INVALID_SESSION: Phrase = Phrase("invalid session");
 pub const SHED: Phrase = Phrase("rate limit exceeded at the servers (limits.request_limits); try again later");
 /// Ends the refusal of a destructive request that succeeds with `force`.
 pub const FORCE: Phrase = Phrase("force it if that is intended");
-/// The remedies for a drain that succeeds with `force`.
+/// Likewise for a drain that selects no instance.
 pub const FORCE_EMPTY_DRAIN: Phrase = Phrase("force the drain to cover later ones");
-pub const FORCE_LAST_DRAIN: Phrase = Phrase("force it if that is intended");
 /// A gossip member refuses a node of another cluster.
 pub const WRONG_CLUSTER: Phrase = Phrase("wrong cluster: ");
 /// A server's Raft service is older than the request.

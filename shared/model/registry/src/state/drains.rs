@@ -14,7 +14,7 @@ use std::{
 
 use imbl::OrdMap;
 use lictor_base::{
-    error_phrases::{FORCE_EMPTY_DRAIN, FORCE_LAST_DRAIN},
+    error_phrases::{FORCE, FORCE_EMPTY_DRAIN},
     time::moment,
 };
 
@@ -38,9 +38,9 @@ enum DrainError {
     TooMany,
     #[error("No instance of {0} is registered: check the names, or {FORCE_EMPTY_DRAIN}")]
     NoInstance(Selector),
-    #[error("The drain would leave {:?} without a healthy instance: {FORCE_LAST_DRAIN}", .0.as_str())]
+    #[error("The drain would leave {:?} without a healthy instance: {FORCE}", .0.as_str())]
     LastHealthy(ServiceName),
-    #[error("The drain would leave {:?} without a healthy instance in the role {roles}: {FORCE_LAST_DRAIN}", .service.as_str())]
+    #[error("The drain would leave {:?} without a healthy instance in the role {roles}: {FORCE}", .service.as_str())]
     LastOfRole { service: ServiceName, roles: String },
     #[error("There is no drain of {selector}, but one of {other}: end that one")]
     OtherSelector { selector: Selector, other: Box<Selector> },
