@@ -10,6 +10,7 @@ mod disks;
 mod files;
 mod hosts;
 mod impostor;
+mod mistakes;
 mod network;
 mod processes;
 mod secrets;
@@ -101,6 +102,8 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::Backup => data::backup(installation, datacenter),
         Action::Restore => data::restore(installation, datacenter),
         Action::Rebuild => data::rebuild(installation, datacenter),
+        Action::WrongRestore => mistakes::wrong_restore(installation, step),
+        Action::LeaveInOutage => mistakes::leave_in_outage(installation, step),
         Action::DeleteTree => data::delete_tree(installation, datacenter),
         Action::Overwrite => data::overwrite(installation, datacenter),
         Action::ChangePolicy => secrets::change_policy(installation),

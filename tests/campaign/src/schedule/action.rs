@@ -109,6 +109,10 @@ pub enum Action {
     Rebuild,
     /// Lose all servers but one, and recover it with peers.json
     Recover,
+    /// Restore the snapshot of another cluster, which must be refused (not with init-files)
+    WrongRestore,
+    /// Kill so many servers that the quorum needs the target, whose `leave` must be refused
+    LeaveInOutage,
     /// Give a token another policy, or take it back (needs access-control)
     ChangePolicy,
     /// Delete a token, or create it again (needs access-control)
@@ -143,7 +147,7 @@ impl Action {
             | Self::ReplaceCa
             | Self::Impostor => schedule.has(Feature::InitFiles),
             // `lictor init` gives no two clusters the same keys.
-            Self::ForeignDisk | Self::ForeignJoin => !schedule.has(Feature::InitFiles),
+            Self::ForeignDisk | Self::ForeignJoin | Self::WrongRestore => !schedule.has(Feature::InitFiles),
             Self::Upgrade | Self::RollBack => schedule.has(Feature::PreviousRelease),
             Self::FinishUpgrade => schedule.has(Feature::HeldUpgrade),
             Self::ChangePolicy | Self::DeleteToken | Self::RotateSecret | Self::RotateToken => {
@@ -160,12 +164,13 @@ impl Action {
     pub(super) fn is_fault(self) -> bool {
         use Action::{
             ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, DamageFile, FillDisk,
-            ForeignDisk, Freeze, HangDisk, Isolate, JumpClock, Kill, LosePackets, NarrowLink, Reset, ShutDown,
-            SlowDisk, SlowServer, Split,
+            ForeignDisk, Freeze, HangDisk, Isolate, JumpClock, Kill, LeaveInOutage, LosePackets, NarrowLink, Reset,
+            ShutDown, SlowDisk, SlowServer, Split,
         };
         matches!(
             self,
             Kill | ShutDown
+                | LeaveInOutage
                 | Freeze
                 | SlowServer
                 | SlowDisk
@@ -193,7 +198,7 @@ impl Action {
         let needs_token =
             schedule.has(Feature::AccessControl) && !schedule.has(Feature::GossipKey) && !schedule.has(Feature::Tls);
         match self {
-            Self::FinishUpgrade | Self::ForeignDisk | Self::Impostor => true,
+            Self::FinishUpgrade | Self::ForeignDisk | Self::Impostor | Self::WrongRestore | Self::LeaveInOutage => true,
             // A new server of the previous release cannot prove a token.
             Self::EmptyDisk | Self::Recover | Self::AddServer | Self::Rebuild if needs_token => true,
             // Without a hold, the level rises as soon as no older server is a member.
