@@ -67,6 +67,19 @@ fn folded(key: &str) -> String {
     key.replace('_', "")
 }
 
+pub(crate) fn min_version(text: &str) -> Option<MinVersion> {
+    match text.to_ascii_lowercase().replace(['v', '_'], "").as_str() {
+        // Older versions are accepted here but never used.
+        "tls10" | "tls11" | "tls12" | "tlsauto" => Some(MinVersion::Tls12),
+        "tls13" => Some(MinVersion::Tls13),
+        _ => None,
+    }
+}
+
+pub(crate) fn suite_names(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|name| !name.is_empty())
+}
+
 /// The settings of one interface.
 struct InterfaceSettings<'a> {
     partial: &'a Partial,
@@ -101,19 +114,14 @@ impl InterfaceSettings<'_> {
 
     fn min_version(&self) -> Result<MinVersion, ConfigError> {
         let Some((key, text)) = self.get("tls_min_version") else { return Ok(MinVersion::default()) };
-        match text.to_ascii_lowercase().replace(['v', '_'], "").as_str() {
-            // Older versions are accepted here but never used.
-            "tls10" | "tls11" | "tls12" | "tlsauto" => Ok(MinVersion::Tls12),
-            "tls13" => Ok(MinVersion::Tls13),
-            _ => Err(ConfigError::setting(key, format!("invalid version {text:?} (give \"TLSv1_2\" or \"TLSv1_3\")"))),
-        }
+        let problem = || format!("invalid version {text:?} (give \"TLSv1_2\" or \"TLSv1_3\")");
+        min_version(&text).ok_or_else(|| ConfigError::setting(key, problem()))
     }
 
     /// Names of suites that Lictor lacks are accepted, and select nothing.
     fn cipher_suites(&self) -> Result<Vec<String>, ConfigError> {
         let Some((key, text)) = self.get("tls_cipher_suites") else { return Ok(Vec::new()) };
-        let names: Vec<String> =
-            text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect();
+        let names: Vec<String> = suite_names(&text).map(String::from).collect();
         if let Some(name) = names.iter().find(|name| !name.starts_with("TLS_")) {
             let problem = format!("invalid cipher suite {name:?} (example: TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384)");
             return Err(ConfigError::setting(key, problem));
