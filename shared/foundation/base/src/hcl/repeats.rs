@@ -4,7 +4,7 @@ use std::collections::{HashMap, hash_map::Entry};
 
 use serde_json::{Map, Value};
 
-use super::{Document, Member, Node, SyntaxError, fold, is_map, lexer::SourceOffset};
+use super::{Document, Member, Node, SyntaxError, keys::Scope, lexer::SourceOffset};
 use crate::{secrets::without_random_words, text::beginning};
 
 /// The most bytes of a key in a message.
@@ -25,7 +25,7 @@ impl Document<'_> {
     /// # Errors
     /// Any other key is repeated with another value, in any spelling.
     pub fn into_value(self) -> Result<Value, SyntaxError> {
-        Strict { text: self.text, has_blocks: self.has_blocks }.value(self.root, false)
+        Strict { text: self.text, has_blocks: self.has_blocks }.value(self.root, Scope::Fields)
     }
 
     /// The members of the top level, without refusing a repeated key.
@@ -70,21 +70,21 @@ struct Kept {
 }
 
 impl Strict<'_> {
-    /// The keys of a map (`in_map`) are data, and differ if their spellings do.
-    fn value(&self, node: Node, in_map: bool) -> Result<Value, SyntaxError> {
+    fn value(&self, node: Node, scope: Scope) -> Result<Value, SyntaxError> {
         match node {
             Node::Scalar(value) => Ok(value),
-            Node::List(items) => items.into_iter().map(|item| self.value(item, in_map)).collect(),
-            Node::Object(members) => self.object(members, in_map),
+            Node::List(items) => items.into_iter().map(|item| self.value(item, scope)).collect(),
+            Node::Object(members) => self.object(members, scope),
         }
     }
 
-    fn object(&self, members: Vec<Member>, in_map: bool) -> Result<Value, SyntaxError> {
+    fn object(&self, members: Vec<Member>, scope: Scope) -> Result<Value, SyntaxError> {
+        let scope = scope.of_object(&members);
         let mut kept: Vec<Kept> = Vec::with_capacity(members.len());
         let mut places = HashMap::with_capacity(members.len());
         for Member { key, value, offset } in members {
-            let name = if in_map { key.clone() } else { fold(&key) };
-            let value = self.value(value, !in_map && is_map(&name))?;
+            let name = scope.name(&key);
+            let value = self.value(value, scope.within(&name))?;
             let member = Kept { key, offset, is_blocks: self.has_blocks && are_objects(&value), value };
             match places.entry(name) {
                 Entry::Occupied(place) => self.repeat(&mut kept[*place.get()], member)?,

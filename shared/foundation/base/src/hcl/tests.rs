@@ -122,6 +122,23 @@ fn a_key_that_is_repeated_with_another_value_is_refused() {
 }
 
 #[test]
+fn below_the_config_of_a_proxy_only_identical_keys_repeat() {
+    for (template, is_opaque) in [
+        (r#"{"Config": {"x": [{KEYS}]}, "Kind": "proxy-defaults"}"#, true),
+        (r#"{"Proxy": {"Config": {KEYS}}}"#, true),
+        (r#"{"proxy": {"upstreams": [{"config": {"meta": {"x": {KEYS}}}}]}}"#, true),
+        (r#"{"Kind": "proxy-defaults", KEYS}"#, false),
+        (r#"{"Proxy": {"Upstreams": [{KEYS}]}}"#, false),
+        (r#"{"Provider": "consul", "Config": {KEYS}}"#, false),
+        (r#"{"Type": "jwt", "Config": {KEYS}}"#, false),
+    ] {
+        let is_accepted = |keys| parse(&template.replace("KEYS", keys)).is_ok();
+        assert_eq!(is_accepted(r#""a_b": 1, "ab": 2"#), is_opaque, "{template}");
+        assert!(!is_accepted(r#""ab": 1, "ab": 2"#), "{template}");
+    }
+}
+
+#[test]
 fn many_repetitions_take_linear_time() {
     let count = 200_000;
     assert_eq!(parse(&"a {}\n".repeat(count)).unwrap()["a"].as_array().unwrap().len(), count);
