@@ -9,14 +9,14 @@ use lictor_base::{
 };
 use serde_json::Value;
 
-use super::{Resource, decode::MAX_RULES_BYTES};
+use super::{Level, Resource, decode::MAX_RULES_BYTES};
 
 /// The most flaws of one kind that are reported for a policy. Each costs a scan of its text.
 const MAX_OF_KIND: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlawKind {
-    /// A rule or key that no release of Consul knows, or a key that is repeated with another value.
+    /// A rule or key that no release of Consul knows, a rule that misses its purpose, or a key that is repeated with another value.
     Mistake,
     /// A block for a namespace or partition of Consul's enterprise edition.
     Tenant,
@@ -72,10 +72,10 @@ impl<'a> Review<'a> {
         let name = fold(&rule.key);
         let resource = name.trim_suffix("prefix");
         if single_resources().any(|known| known == name) {
-            self.value(&name, rule, values);
+            self.single(&name, rule, values);
             for field in members(rule) {
                 match fold(&field.key).as_str() {
-                    "policy" => self.value(&name, field, values),
+                    "policy" => self.single(&name, field, values),
                     _ => self.unknown_key(field, &["policy"]),
                 }
             }
@@ -98,16 +98,31 @@ impl<'a> Review<'a> {
         }
     }
 
+    /// The level of a resource without names. With capitals, only a denial has an effect.
+    fn single(&mut self, resource: &str, member: &'a Member, values: &mut Values<'a>) {
+        self.value(resource, member, values);
+        for item in member.value.items() {
+            let Node::Scalar(Value::String(written)) = item else { continue };
+            let level = written.to_lowercase();
+            if level != *written && matches!(Level::parse(&level), Some(Level::Read | Level::Write)) {
+                self.report(FlawKind::Mistake, member, |_| {
+                    format!("{resource} = {written:?} grants nothing (write {level:?}, or remove it)")
+                });
+            }
+        }
+    }
+
     fn named(&mut self, resource: &str, rule: &'a Member) {
         let known: &[&str] = match resource {
             "service" | "identity" => &["policy", "intentions"],
             _ => &["policy"],
         };
-        // The values of a rule without a name: `key { policy = "read" }`.
-        let mut unlabelled = Values::new();
         for label in members(rule) {
-            if label.key.eq_ignore_ascii_case("policy") {
-                self.value("policy", label, &mut unlabelled);
+            let has_level = label.value.items().iter().any(|item| matches!(item, Node::Scalar(_)));
+            if has_level && label.key.eq_ignore_ascii_case("policy") {
+                self.report(FlawKind::Mistake, rule, |key| {
+                    format!("{key} has no name, so it applies only to {:?} (write {key} \"NAME\" {{ ... }})", label.key)
+                });
             }
             for block in label.value.items() {
                 self.block(block, known);

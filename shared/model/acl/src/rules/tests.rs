@@ -173,7 +173,10 @@ fn flaws_are_named_with_their_line() {
         ("operator { policy = \"write\"\npolcy = \"deny\" }", Mistake, r#"(did you mean "policy"?)"#),
         ("key \"a\" { policy = \"deny\"\nPolicy = \"write\" }", Mistake, r#""Policy" repeats "policy" of line 1"#),
         ("key \"a\" {\npolicy = [\"deny\", \"write\"] }", Mistake, "with another value"),
-        ("key { policy = \"deny\"\npolicy = \"write\" }", Mistake, "with another value"),
+        ("\nkey_prefix { policy = \"deny\" }", Mistake, r#"key_prefix has no name, so it applies only to "policy""#),
+        ("{\n\"node\": [{\"Policy\": \"read\"}]}", Mistake, "node has no name"),
+        ("\nacl = \"Write\"", Mistake, r#"acl = "Write" grants nothing (write "write", or remove it)"#),
+        ("\noperator { policy = \"READ\" }", Mistake, r#"operator = "READ" grants nothing"#),
         ("{\"key\": {\"a\": {\"policy\": \"deny\",\n\"policy\": \"write\"}}}", Mistake, "with another value"),
         ("acl = \"read\"\nACL = \"write\"", Mistake, r#""ACL" repeats "acl" of line 1"#),
         ("acl = \"read\"\nacl { policy = \"write\" }", Mistake, r#""policy" repeats "acl" of line 1"#),
@@ -193,6 +196,8 @@ fn repeated_blocks_and_the_rules_of_every_consul_are_no_flaws() {
         r#"{"key": {"a": {"policy": "deny"}, "a": {"policy": "write"}}, "key": [{"b": [{"policy": "read"}]}]}"#,
         r#"acl = "read" acl = "read" KeyPrefix "" { policy = "read" Policy = "read" }"#,
         r#"peering = "read" identity_prefix "" { policy = "read" intentions = "read" }"#,
+        r#"acl = "Deny" operator = "" key "policy" { policy = "Write" } service "a" { policy = "READ" intentions = "Read" }"#,
+        r#"{"key": {"policy": [{"policy": "read"}]}, "acl": {"policy": "write"}, "mesh": null}"#,
         &Rules::management().to_string(),
     ] {
         assert_eq!(flaws(text), [], "{text}");
