@@ -37,6 +37,24 @@ pub(super) fn remembered(state: &State, switch: Option<&MeshSwitch>) -> Option<B
     Some(ids)
 }
 
+/// Why the registry lacks entries of the files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Absence {
+    Deleted,
+    /// They may never have existed.
+    Unknown,
+}
+
+impl Absence {
+    /// `state` precedes the leader's pass. `last_restore` is its `restored()` at the last message of this process, if there was one.
+    pub fn of(state: &State, last_restore: Option<Index>) -> Self {
+        // A restored row does not tell whether its archive had the memory.
+        let is_newly_restored = last_restore.is_some_and(|index| index != state.restored());
+        let has_memory = state.mesh_ca().is_some_and(|ca| ca.bootstrapped.is_some());
+        if has_memory && !is_newly_restored { Self::Deleted } else { Self::Unknown }
+    }
+}
+
 /// The entries of the files that the registry lacks.
 pub fn missing<'a>(state: &State, switch: Option<&'a MeshSwitch>) -> impl Iterator<Item = &'a NewEntry> {
     let entries = switch.into_iter().flat_map(|switch| &switch.entries);

@@ -5,19 +5,25 @@ mod copier;
 use lictor_base::time::Time;
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_reads::awaits_restore;
-use lictor_registry::command::{Command, MeshCommand};
+use lictor_registry::{
+    command::{Command, MeshCommand},
+    model::{EntryId, Index},
+};
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
 use self::copier::Copier;
 use super::Duties;
-use crate::mesh::{bootstrap, duties};
+use crate::mesh::{
+    bootstrap::{self, Absence},
+    duties,
+};
 
 /// What a server carries from one pass to the next.
 #[derive(Default)]
 pub(super) struct MeshProgress {
-    /// Whether this process has logged the config entries of its files that it does not write.
-    has_named_missing_entries: bool,
+    /// The state's last restore when this process logged the config entries of its files that it does not write.
+    named_missing_entries_after: Option<Index>,
     copier: Option<RunningCopier>,
 }
 
@@ -62,12 +68,12 @@ impl Duties {
             }
         }
 
-        let state = self.reader.base();
-        if primary.is_empty() && state.mesh_ca().is_some() && !progress.has_named_missing_entries {
-            progress.has_named_missing_entries = true;
-            for entry in bootstrap::missing(&state, switch) {
-                let kind = entry.id.kind.as_str();
-                tracing::info!(kind, name = %entry.id.name, "an entry of config_entries.bootstrap stays deleted");
+        let updated = self.reader.base();
+        let last_restore = progress.named_missing_entries_after;
+        if primary.is_empty() && updated.mesh_ca().is_some() && last_restore != Some(state.restored()) {
+            progress.named_missing_entries_after = Some(state.restored());
+            for entry in bootstrap::missing(&updated, switch) {
+                log_missing(&entry.id, Absence::of(&state, last_restore));
             }
         }
     }
@@ -87,6 +93,19 @@ impl Duties {
         let running = stop.clone().run_until_cancelled_owned(copier.run());
         self.tasks.spawn_short(async move { running.await.unwrap_or_default() });
         RunningCopier { symptom, _stop: stop.drop_guard() }
+    }
+}
+
+fn log_missing(id: &EntryId, absence: Absence) {
+    let kind = id.kind.as_str();
+    let name = &id.name;
+    match absence {
+        Absence::Deleted => tracing::info!(kind, %name, "an entry of config_entries.bootstrap stays deleted"),
+        Absence::Unknown => tracing::warn!(
+            kind,
+            %name,
+            "an entry of config_entries.bootstrap is missing and is not written; `lictor config write` creates it"
+        ),
     }
 }
 

@@ -1,6 +1,7 @@
 //! The entries of the servers' files, after deletions, restores and an upgrade.
 
 use super::*;
+use crate::mesh::bootstrap::Absence;
 
 impl Cluster {
     fn with_memory() -> Self {
@@ -68,12 +69,23 @@ fn an_upgrade_brings_no_entry_back() {
     cluster.delete("*");
     assert_eq!(cluster.names(), "");
     assert_eq!(cluster.state.mesh_ca().unwrap().bootstrapped, None);
+    assert_eq!(Absence::of(&cluster.state, None), Absence::Unknown);
     let archive = cluster.state.clone();
 
     cluster.apply(&Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::V6).into()));
     assert_eq!(cluster.names(), "");
     cluster.add_to_file("new");
     assert_eq!(cluster.names(), "new");
+    assert_eq!(Absence::of(&cluster.state, None), Absence::Deleted);
+
+    // The archive cannot tell whether it has deleted an entry.
+    let last_restore = cluster.state.restored();
     cluster.restore(&archive);
-    assert_eq!(cluster.names(), "new");
+    assert_eq!(cluster.names(), "");
+    assert_eq!(Absence::of(&cluster.state, Some(last_restore)), Absence::Unknown);
+
+    let mut rebuilt = Cluster::with_memory();
+    assert_eq!(rebuilt.names(), "*");
+    rebuilt.restore(&archive);
+    assert_eq!(rebuilt.names(), "");
 }

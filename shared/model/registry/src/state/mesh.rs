@@ -41,7 +41,10 @@ impl MeshTables {
     /// Completes the tables of an archive, which are about to replace the `present` ones.
     pub fn restore_over(&mut self, present: &Self) {
         let Some(present_ca) = &present.ca else { return };
-        let archived_ids = self.ca.as_ref().and_then(|archived| archived.bootstrapped.clone());
+        // A mesh without that memory may have deleted any entry that it lacks.
+        let archived_ids =
+            self.ca.as_ref().and_then(|archived| archived.bootstrapped.as_ref().or(present_ca.bootstrapped.as_ref()));
+        let archived_ids = archived_ids.cloned();
         match &mut self.ca {
             // The leaves of that other mesh stay valid. The rest belongs to the settings of these servers.
             Some(archived) if !archived.continues(present_ca) => {
