@@ -61,3 +61,20 @@ fn the_only_primary_is_drained_only_by_force_and_then_missed() {
     wait_for(&cluster, &at_host, 2, "No leader is known");
     expect(&cluster, &at_host, 2, vacancy);
 }
+
+#[test]
+fn a_primary_on_a_lost_server_is_missed_in_the_outage() {
+    let mut cluster = Cluster::init(1, 1);
+    for (agent, result) in cluster.agents().zip(["pass", "fail"]) {
+        let role = json!({"CheckID": "role", "TTL": "1h", "Tag": "primary"});
+        put(agent, "/v1/agent/service/register", &json!({"Name": "db", "Check": role}));
+        put(agent, &format!("/v1/agent/check/{result}/role"), &Value::Null);
+    }
+    let host = &cluster.sidecars[0];
+    let at_host = format!("-http-addr=http://{}", host.address(host.ports.http));
+    wait_for(&cluster, &format!("status {at_host}"), 0, "db passing 2 0 0 0");
+
+    cluster.kill_servers();
+    wait_for(&cluster, &format!("status {at_host}"), 2, "Role without a healthy instance db primary");
+    expect(&cluster, &format!("doctor {at_host}"), 3, r#"No healthy instance of "db" has the role "primary""#);
+}

@@ -72,11 +72,9 @@ impl OutageRow {
     /// Describes what `rights` allow. `state` is the visible state of the view, and `members` are the servers of the pool.
     pub(crate) fn new(state: &State, hints: &Hints, members: &[Member], rights: &Rights) -> Self {
         let sees_node = |node: &Node| rights.allow(Resource::Node, Level::Read, &node.name);
-        let server_nodes = state.instances(SERVER_SERVICE).map(|instance| &*instance.node);
-        let servers: Vec<_> =
-            server_nodes.filter(|node| sees_node(node)).map(|node| ServerRow::new(node, members)).collect();
+        let servers = ServerRow::all(state, members, rights);
         // An agent that is alone has no hints against hosts, but must not count a server as both missing and passing.
-        let is_missing = |node: &Node| servers.iter().any(|server| server.missing && server.node == node.name.as_str());
+        let is_missing = |node: &Node| servers.iter().any(|server| server.is_missing_on(node));
         let mut rows = Vec::new();
 
         let mut nodes = Counts::default();
@@ -117,7 +115,7 @@ impl OutageRow {
             }
 
             let vacant: Vec<String> =
-                state.vacant_roles(of_service()).into_values().flatten().map(Into::into).collect();
+                state.vacant_roles(of_service(), is_missing).into_values().flatten().map(Into::into).collect();
             if counts != Counts::default() {
                 health.push(counts.health(!vacant.is_empty()));
             }
@@ -146,6 +144,18 @@ fn is_visible(instance: &Instance, rights: &Rights) -> bool {
 }
 
 impl ServerRow {
+    /// The servers of the catalog that `rights` allow. `members` are the servers of the pool.
+    pub(crate) fn all(state: &State, members: &[Member], rights: &Rights) -> Vec<Self> {
+        let nodes = state.instances(SERVER_SERVICE).map(|instance| &*instance.node);
+        let visible = nodes.filter(|node| rights.allow(Resource::Node, Level::Read, &node.name));
+        visible.map(|node| Self::new(node, members)).collect()
+    }
+
+    /// Whether it is this node, and missing.
+    pub(crate) fn is_missing_on(&self, node: &Node) -> bool {
+        self.missing && self.node == node.name.as_str()
+    }
+
     /// Hints cannot tell whether a server is missing: an agent may be set to ignore failed hosts.
     fn new(node: &Node, servers: &[Member]) -> Self {
         let namesakes = servers.iter().filter(|member| member.name.eq_ignore_ascii_case(&node.name));

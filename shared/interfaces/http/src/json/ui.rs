@@ -188,7 +188,7 @@ impl Overview {
         let worst = |node: &Arc<Node>| {
             state.node_checks(&node.name).filter(visible).map(|check| check.status).max().unwrap_or(Status::Passing)
         };
-        let vacant = state.vacant_roles(instances());
+        let vacant = state.vacant_roles(instances(), |_| false);
         let health = services.iter().map(|(name, (_, counts))| counts.health(vacant.contains_key(name)));
         Self {
             services: Tally::of(services.values().map(|(tally, _)| tally.worst())),
@@ -258,7 +258,7 @@ impl<'a> ServiceSummaryRow<'a> {
             }
         }
 
-        for (service, roles) in state.vacant_roles(with_roles.into_iter()) {
+        for (service, roles) in state.vacant_roles(with_roles.into_iter(), |_| false) {
             if let Some(row) = state.service(service.as_str()).and_then(|entry| rows.get_mut(entry.name.as_str())) {
                 row.vacant_roles = Some(roles);
             }

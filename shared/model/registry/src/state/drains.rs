@@ -18,7 +18,7 @@ use lictor_base::{
     time::moment,
 };
 
-use super::{Instance, Policies, Row, State, apply::Changes, keys::time_after};
+use super::{Instance, Policies, Row, State, apply::Changes, keys::time_after, roles::Holders};
 use crate::{
     command::{DrainCommand, NewDrain, Refusal},
     level::Feature,
@@ -163,25 +163,14 @@ impl State {
 
     /// What a drain with this selector would take from the clients.
     pub fn last_instances(&self, selector: &Selector) -> LastInstances<'_> {
-        let offered = self.instances(&selector.service).flat_map(|instance| instance.offered_roles());
+        let instances: Vec<&Instance> = self.instances(&selector.service).map(|instance| &**instance).collect();
+        let offered = instances.iter().flat_map(|instance| instance.offered_roles());
         let roles: BTreeMap<Key, &str> = offered.map(|role| (Key::new(role), role)).collect();
+        let holders = Holders::new(self, &selector.service);
         LastInstances {
-            of_service: self.selects_last_served(selector, None),
-            of_roles: roles.into_values().filter(|role| self.selects_last_served(selector, Some(role))).collect(),
+            of_service: selects_last_served(selector, &instances),
+            of_roles: roles.into_values().filter(|role| selects_last_served(selector, holders.of(role))).collect(),
         }
-    }
-
-    /// Whether a lookup with this tag returns instances, and the selector selects all of them. All servers must agree on that, so no
-    /// setting counts.
-    fn selects_last_served(&self, selector: &Selector, tag: Option<&str>) -> bool {
-        let matches = |instance: &&Instance| tag.is_none_or(|tag| instance.has_tag(tag));
-        let all = || self.instances(&selector.service).map(|instance| &**instance).filter(matches);
-        let is_healthy = |instance: &Instance| instance.status() != Status::Critical;
-        let is_last_resort = !all().any(is_healthy) && Policies::of(all()).has_last_resort;
-        let mut served = all()
-            .filter(|instance| is_healthy(instance) || (is_last_resort && !instance.is_in_maintenance()))
-            .peekable();
-        served.peek().is_some() && served.all(|instance| selector.selects(&instance.service))
     }
 
     fn end_drains(&mut self, selector: &Selector, changes: &mut Changes) -> Result<(), DrainError> {
@@ -238,4 +227,15 @@ impl State {
             self.change(Row::CheckGone(check.node.clone(), check.id.clone()), changes);
         }
     }
+}
+
+/// Whether a lookup among these instances returns some, and the selector selects all of those. All servers must agree on that, so
+/// no setting counts.
+fn selects_last_served(selector: &Selector, instances: &[&Instance]) -> bool {
+    let all = || instances.iter().copied();
+    let is_healthy = |instance: &Instance| instance.status() != Status::Critical;
+    let is_last_resort = !all().any(is_healthy) && Policies::of(all()).has_last_resort;
+    let mut served =
+        all().filter(|instance| is_healthy(instance) || (is_last_resort && !instance.is_in_maintenance())).peekable();
+    served.peek().is_some() && served.all(|instance| selector.selects(&instance.service))
 }

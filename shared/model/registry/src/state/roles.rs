@@ -3,10 +3,10 @@
 //! Clients look up `primary.db` as they look up a service. So a role without a healthy instance is an outage, and drains
 //! protect its last one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::{Hint, Instance, State, Topic};
-use crate::model::{Key, Status};
+use crate::model::{Key, Node, Status};
 
 impl Instance {
     /// The roles that its checks can give it, whatever their results are.
@@ -16,9 +16,33 @@ impl Instance {
     }
 
     /// A drain is a critical check, and an instance that gossip doubts counts as failing.
-    fn fills(&self, role: &str) -> bool {
-        let is_doubted = matches!(self.hint, Some(Hint::HostGone | Hint::Reported));
-        self.has_tag(role) && self.status() != Status::Critical && !is_doubted
+    fn is_available(&self, is_lost: impl Fn(&Node) -> bool) -> bool {
+        let is_doubted = match self.hint {
+            Some(Hint::HostGone | Hint::Reported) => true,
+            Some(Hint::Reachable) => false,
+            None => is_lost(&self.node),
+        };
+        self.status() != Status::Critical && !is_doubted
+    }
+}
+
+/// The instances of one service that have each tag, whatever their health is.
+pub(super) struct Holders<'a>(HashMap<String, Vec<&'a Instance>>);
+
+impl<'a> Holders<'a> {
+    pub fn new(state: &'a State, service: &str) -> Self {
+        let mut holders: HashMap<_, Vec<&Instance>> = HashMap::new();
+        for instance in state.instances(service) {
+            for tag in &instance.service.tags {
+                holders.entry(tag.to_ascii_lowercase()).or_default().push(instance);
+            }
+        }
+        Self(holders)
+    }
+
+    /// The letter case does not matter, as in [`Instance::has_tag`].
+    pub fn of(&self, role: &str) -> &[&'a Instance] {
+        self.0.get(&role.to_ascii_lowercase()).map_or(&[], Vec::as_slice)
     }
 }
 
@@ -27,20 +51,31 @@ impl State {
     ///
     /// All instances of a service count as holders, so a caller that may read only a replica gets no false alarm. For the
     /// same reason, a partial state judges only the services that it has completely.
-    pub fn vacant_roles<'a>(&self, instances: impl Iterator<Item = &'a Instance>) -> BTreeMap<Key, Vec<&'a str>> {
-        let mut offered: BTreeMap<(Key, Key), &str> = BTreeMap::new();
+    ///
+    /// `is_lost` names the nodes that are gone although their instances have no hint.
+    pub fn vacant_roles<'a>(
+        &self,
+        instances: impl Iterator<Item = &'a Instance>,
+        is_lost: impl Fn(&Node) -> bool,
+    ) -> BTreeMap<Key, Vec<&'a str>> {
+        let mut offered: BTreeMap<Key, BTreeMap<Key, &str>> = BTreeMap::new();
         for instance in instances {
             for role in instance.offered_roles() {
-                offered.entry((instance.service.name.key(), Key::new(role))).or_insert(role);
+                offered.entry(instance.service.name.key()).or_default().entry(Key::new(role)).or_insert(role);
             }
         }
 
-        let mut vacant: BTreeMap<Key, Vec<&str>> = BTreeMap::new();
-        for ((service, _), role) in offered {
+        let mut vacant = BTreeMap::new();
+        for (service, roles) in offered {
             let topic = Topic::Service(service.clone());
-            let is_complete = !self.lacks(&topic) && !self.has_own_only(&topic);
-            if is_complete && !self.instances(service.as_str()).any(|instance| instance.fills(role)) {
-                vacant.entry(service).or_default().push(role);
+            if self.lacks(&topic) || self.has_own_only(&topic) {
+                continue;
+            }
+            let holders = Holders::new(self, service.as_str());
+            let is_filled = |role: &str| holders.of(role).iter().any(|holder| holder.is_available(&is_lost));
+            let roles: Vec<&str> = roles.into_values().filter(|role| !is_filled(role)).collect();
+            if !roles.is_empty() {
+                vacant.insert(service, roles);
             }
         }
         vacant

@@ -15,7 +15,7 @@ use crate::{
     Context, Failure,
     answer::{Answer, encode},
     handlers::{acl::unparsable_policies, agentless},
-    json::{operator::HealthRow, upgrade},
+    json::{operator::HealthRow, outage::ServerRow, upgrade},
     route::Request,
     scans,
 };
@@ -60,7 +60,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
         let mut symptoms = unparsable_policies(context, &state, &request.caller.rights);
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));
         symptoms.extend(agentless::second_copies(&state, &request.caller.rights));
-        symptoms.extend(vacant_roles(&state, &context.settings.dns.0, &request.caller.rights));
+        symptoms.extend(vacant_roles(context, &state, &request.caller.rights));
         symptoms.extend(invalid_metadata(&state, &request.caller.rights));
         symptoms.extend(overwritten_hosts(&state, &request.caller.rights));
         symptoms.extend(of_other_datacenters);
@@ -74,13 +74,17 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
 }
 
 /// A symptom for each of the first roles that no healthy instance has.
-fn vacant_roles(state: &State, domain: &str, rights: &Rights) -> Vec<Symptom> {
+fn vacant_roles(context: &Context, state: &State, rights: &Rights) -> Vec<Symptom> {
     const MAX_ROLES: usize = 20;
 
+    // A leader records the loss of a server in the catalog.
+    let servers = if context.leads() { Vec::new() } else { ServerRow::all(state, &context.members.servers(), rights) };
+    let domain = &context.settings.dns.0;
     let instances = state.all_instances().map(|instance| &**instance);
     let visible = instances.filter(|instance| rights.sees_instance(&instance.node.name, &instance.service.name));
     let mut symptoms = Vec::new();
-    for (service, roles) in state.vacant_roles(visible) {
+    for (service, roles) in state.vacant_roles(visible, |node| servers.iter().any(|server| server.is_missing_on(node)))
+    {
         for role in roles.into_iter().take(MAX_ROLES - symptoms.len()) {
             let summary = format!("No healthy instance of {:?} has the role {role:?}", service.as_str());
             let remedy = format!(

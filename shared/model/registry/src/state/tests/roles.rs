@@ -23,7 +23,7 @@ fn cluster(level: ClusterLevel) -> Log {
 /// The vacant roles for a caller that sees the instances on these nodes.
 fn vacant(state: &State, nodes: &str) -> String {
     let visible = state.all_instances().map(|own| &**own).filter(|own| nodes.contains(own.node.name.as_str()));
-    state.vacant_roles(visible).into_values().flatten().collect::<Vec<_>>().join(" ")
+    state.vacant_roles(visible, |_| false).into_values().flatten().collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -82,4 +82,14 @@ fn a_holder_that_the_caller_or_the_copy_lacks_is_no_vacancy() {
     let mut copy = log.state.restricted_to([Topic::Node(Key::new("b"))]);
     copy.stand_alone();
     assert_eq!((copy.instances("db").count(), vacant(&copy, "b").as_str()), (1, ""));
+}
+
+#[test]
+fn a_holder_on_a_lost_node_fills_no_role() {
+    let log = cluster(ClusterLevel::V6);
+    for (lost, expected) in [("a", &["primary"][..]), ("b", &[]), ("bc", &["replica"])] {
+        let instances = log.state.all_instances().map(|own| &**own);
+        let vacant = log.state.vacant_roles(instances, |node| lost.contains(node.name.as_str()));
+        assert_eq!(Vec::from_iter(vacant.into_values().flatten()), expected, "{lost}");
+    }
 }
