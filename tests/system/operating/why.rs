@@ -174,3 +174,26 @@ fn keeps_to_the_rights(server: &Agent, host: &Agent) {
         assert!(code == 1 && text.contains("Permission denied"), "{name}: {text}");
     }
 }
+
+#[test]
+fn results_below_a_threshold_are_logged_and_not_taken_for_a_fault() {
+    let cluster = lictor_tests::cluster::Cluster::init(1, 0);
+    let server = &cluster.servers[0];
+    let open = server.address(server.ports.http).to_string();
+    for (name, target, status, message) in [
+        (
+            "warming",
+            open.as_str(),
+            "critical",
+            "Check passed but has not reached success threshold: check=service:warming",
+        ),
+        ("dying", "127.0.0.1:1", "passing", "Check failed but has not reached failure threshold: check=service:dying"),
+    ] {
+        let check = json!({"TCP": target, "Interval": "1s", "Status": status,
+            "SuccessBeforePassing": 1000, "FailuresBeforeCritical": 1000});
+        put(server, "/v1/agent/service/register", &json!({"Name": name, "Check": check}));
+        server.wait_for_log(message, LIMIT);
+    }
+    let text = super::everyday::expect(&cluster, "why warming", 2, "or not have reached its threshold");
+    assert!(!text.contains("fix the cause"), "{text}");
+}

@@ -15,7 +15,6 @@ use lictor_base::ticks::next_tick;
 use lictor_reads::Mode;
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
-    level::Feature,
     model::{
         AGENTLESS_NODE, Check, CheckId, Key, NODE_MAINTENANCE, Node, Origin, SERF_HEALTH, SERVICE_MAINTENANCE, Service,
         ServiceName, Status,
@@ -79,7 +78,7 @@ impl Registrations {
             return Err(InvalidRegistration::Sidecar);
         }
         let service = Service { node: AGENTLESS_NODE.into(), origin: Origin::Agent, ..definition.service.clone() };
-        let takes_over = self.service(&service.id).is_some_and(|former| former.name.key() != service.name.key());
+        let takes_over = self.service(&service.id).is_some_and(|former| !former.is_instance_of(&service.name));
         let rows = definition.checks.iter().map(|check| self.row(check, !takes_over));
         let mut checks = rows.collect::<Result<Vec<_>, _>>()?;
 
@@ -88,7 +87,7 @@ impl Registrations {
         }
 
         // The servers then remove the former checks, and a service's token may not deregister a missing one.
-        if takes_over && self.0.as_ref().is_some_and(|state| state.level().has(Feature::Safeguards)) {
+        if self.0.as_ref().is_some_and(|state| state.takes_over_id(AGENTLESS_NODE, &service)) {
             return Ok(vec![register(Some(service), checks)]);
         }
 
@@ -98,7 +97,7 @@ impl Registrations {
                 continue;
             }
             // A check that stays as it is would keep the former name, and with it the permissions for that.
-            let has_former_name = old.service_name.key() != service.name.key();
+            let has_former_name = !service.is_instance_of(&old.service_name);
             if old.is_set_by_operator() {
                 checks.extend(has_former_name.then(|| Check::clone(&old)));
             } else if replaces_checks || has_former_name {

@@ -127,6 +127,8 @@ pub(super) struct LocalTable {
 
     /// Whether `clock` must be woken for a new deadline.
     new_deadline: bool,
+    /// The services that maintenance mode kept from removal at the last [`LocalTable::tick`].
+    spared: BTreeSet<Key>,
     /// The checks that need a new runner.
     to_start: BTreeSet<Key>,
     /// The highest [`LocalCheck::run`] so far.
@@ -259,6 +261,7 @@ impl LocalTable {
             waiting: BTreeMap::new(),
             rejections: BTreeMap::new(),
             new_deadline: false,
+            spared: BTreeSet::new(),
             to_start: BTreeSet::new(),
             last_run: 0,
             output_delay,
@@ -373,7 +376,7 @@ impl LocalTable {
 
     /// Whether the instance with this ID belongs to a service with another name.
     fn has_other_service(&self, id: &Key, name: &ServiceName) -> bool {
-        self.services.get(id).is_some_and(|found| found.name.key() != name.key())
+        self.services.get(id).is_some_and(|found| !found.is_instance_of(name))
     }
 
     /// Whether a check of an earlier process was registered for a service whose ID another one has taken since.

@@ -51,6 +51,16 @@ fn log_status(row: &Check, status: Status, output: &str) {
     }
 }
 
+/// The messages are Consul's.
+fn log_below_threshold(row: &Check, result: Status, output: &str) {
+    let Check { id: check, service_id: service, .. } = row;
+    if result == Status::Critical {
+        tracing::warn!(%check, %service, output, "Check failed but has not reached failure threshold");
+    } else {
+        tracing::info!(%check, %service, output, "Check passed but has not reached success threshold");
+    }
+}
+
 impl LocalTable {
     /// Records a report for a TTL check. Returns its group, and whether the registry must be updated now.
     pub(crate) fn report(
@@ -80,8 +90,14 @@ impl LocalTable {
     /// Records the result of a run. It changes the status when the definition's thresholds are
     /// reached. Returns whether the registry must be updated now.
     pub(crate) fn record(&mut self, key: &Key, run: u64, result: Status, output: &str, now: Instant) -> bool {
+        let logged_output = self.kept_output(result, output);
         let Some(check) = self.checks.get_mut(key).filter(|check| check.run == run) else { return false };
-        let Some(status) = check.apply_thresholds(result, self.adopted) else {
+        let status = check.apply_thresholds(result, self.adopted);
+        if status.or(check.row.result()) != Some(result) {
+            log_below_threshold(&check.row, result, beginning(logged_output, check::output::limit(check.definition())));
+        }
+
+        let Some(status) = status else {
             check.runs_immediately = false;
             return false;
         };
@@ -151,6 +167,7 @@ impl LocalTable {
             }
         }
 
+        self.spare_services_in_maintenance(now);
         let reaped: BTreeSet<ServiceId> =
             self.due(now, LocalCheck::reap_at).map(|(_, check)| check.row.service_id.clone()).collect();
         for service in &reaped {
@@ -159,6 +176,25 @@ impl LocalTable {
 
         let next = self.checks.values().flat_map(|check| [check.ttl_ends, check.reap_at()]).flatten().min();
         TickResult { reaped: reaped.into_iter().collect(), next }
+    }
+
+    /// A removal would end maintenance mode, also that of the service's proxy. So its time begins again at each tick in that mode,
+    /// and at the first one after it.
+    fn spare_services_in_maintenance(&mut self, now: Instant) {
+        let mut spared = BTreeSet::new();
+        for check in self.checks.values().filter(|check| check.is_maintenance_mode()) {
+            let group = group_of(&check.row);
+            spared.extend(self.services.get(&group).and_then(|service| service.sidecar_of()));
+            spared.insert(group);
+        }
+
+        let before = std::mem::replace(&mut self.spared, spared);
+        for check in self.checks.values_mut().filter(|check| check.critical_since.is_some()) {
+            let group = group_of(&check.row);
+            if self.spared.contains(&group) || before.contains(&group) {
+                check.critical_since = Some(now);
+            }
+        }
     }
 
     fn due(

@@ -82,3 +82,22 @@ async fn it_outlasts_the_replacement_of_a_container() {
     assert_kept(&registry, "web", 3).await;
     assert!(agent.check("container:web").is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_critical_instance_is_removed_only_the_usual_time_after_its_end() {
+    for id in ["web", "web-sidecar-proxy"] {
+        let (agent, _tasks) = started(&Registry::new()).await;
+        let ttl = json!({"TTL": "2s", "Status": "passing", "DeregisterCriticalServiceAfter": "1m"});
+        register(&agent, &json!({"Name": "web", "Port": 80, "Check": ttl, "Connect": {"SidecarService": {}}})).await;
+        agent.inner.request_permits.close();
+        enable(&agent, id).await;
+        let stays_for = async |seconds| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            agent.service("web").is_some()
+        };
+        assert!(stays_for(630).await, "{id}");
+
+        agent.set_service_maintenance(&id.into(), None).await.unwrap();
+        assert_eq!([stays_for(58).await, stays_for(5).await], [true, false], "{id}");
+    }
+}

@@ -80,7 +80,7 @@ impl Table {
                 }
                 Method::Probe(_) | Method::Impossible(_) => return None,
             };
-            check.write_for(verdict, self.now, self.output_delay)
+            check.write_for(verdict, &self.state, self.now, self.output_delay)
         });
         most_urgent(writes)
     }
@@ -98,7 +98,7 @@ impl Table {
         }
 
         let verdict = check.take_heartbeat(heartbeat, self.now);
-        check.write_for(verdict, self.now, self.output_delay).ok_or(Receipt::Unchanged)
+        check.write_for(verdict, &self.state, self.now, self.output_delay).ok_or(Receipt::Unchanged)
     }
 
     pub(super) fn describe(&self, check: &Check, method: Method, leader: &NodeName) -> CheckState {

@@ -241,6 +241,22 @@ fn a_service_is_deregistered_only_while_its_check_is_run() {
 }
 
 #[test]
+fn a_service_in_maintenance_is_deregistered_only_the_usual_time_after_its_end() {
+    for mut check in [json!({"TCP": "10.0.0.1:1", "Interval": "1s"}), json!({"TTL": "2s"})] {
+        check["DeregisterCriticalServiceAfter"] = "1m".into();
+        let mut cluster = Cluster::new(&[]);
+        cluster.set(&["a"], Some(Critical));
+        cluster.register("web", &check);
+        let service = cluster.state.node_service(AGENTLESS_NODE, "web").unwrap().clone();
+        for (reason, seconds) in [(Some("disk"), 630), (None, 58)] {
+            cluster.apply(&Registrations(Some(cluster.snapshot())).set_maintenance(&service, reason).unwrap());
+            assert_eq!(cluster.status_after(seconds), Some(Critical), "{check}");
+        }
+        assert_eq!(cluster.status_after(5), None, "{check}");
+    }
+}
+
+#[test]
 fn a_ttl_outlasts_elections_and_pauses_and_its_heartbeats_write_nothing() {
     let check = json!({"TTL": "10s", "DeregisterCriticalServiceAfter": "1m"});
     let mut cluster = Cluster::new(&[]);

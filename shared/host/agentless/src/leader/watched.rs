@@ -9,6 +9,7 @@ use lictor_base::text::beginning;
 use lictor_registry::{
     command::{CatalogName, CatalogRow, Command, Operation, sizes::OUTPUT_BYTES},
     model::{Check, Status},
+    state::State,
 };
 use smol_str::SmolStr;
 
@@ -111,9 +112,17 @@ impl Watched {
         Some(Verdict::new(status, output))
     }
 
-    pub fn write_for(&mut self, verdict: Verdict, now: Duration, output_delay: Duration) -> Option<Write> {
+    pub fn write_for(
+        &mut self,
+        verdict: Verdict,
+        state: &State,
+        now: Duration,
+        output_delay: Duration,
+    ) -> Option<Write> {
         let row = &self.row;
-        self.failing_since = (verdict.status == Status::Critical).then(|| self.failing_since.unwrap_or(now));
+        // A removal would end maintenance mode, so its time counts only outside that mode.
+        let is_failing = verdict.status == Status::Critical && !is_in_maintenance_mode(state, row);
+        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
         let limit = row.any_definition().removes_service_after().filter(|_| !row.service_id.is_empty());
 
         let effect = if Some(verdict.status) != row.result() {
@@ -131,4 +140,11 @@ impl Watched {
         row.set_result(verdict.status);
         Some(Write { effect, row })
     }
+}
+
+/// Whether the instance of this check is. A drain does not count, because it outlasts a removal.
+fn is_in_maintenance_mode(state: &State, check: &Check) -> bool {
+    let node = check.node.key();
+    let service = check.service_id.key();
+    state.checks_about(&node, &service).any(|other| other.is_set_by_operator() && !other.is_drain())
 }

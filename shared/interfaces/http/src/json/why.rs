@@ -384,8 +384,12 @@ fn check_reason(check: &Check, instance: &Instance, facts: &Explanation) -> Reas
             );
             reason("check", format!("{of} check {name:?} is critical"), remedy)
         }
-        _ if check.output.is_empty() && !check.kind.is_empty() && instance.node.is_external() => {
-            reason("check", format!("{of} check {name:?} is critical, and has no result yet"), "")
+        _ if check.output.is_empty()
+            && !check.kind.is_empty()
+            && (check.runs.is_some() || instance.node.is_external()) =>
+        {
+            let causes = "it may not have run yet, or not have reached its threshold";
+            reason("check", format!("{of} check {name:?} is critical and has no output: {causes}"), "")
         }
         _ => reason(
             "check",

@@ -306,6 +306,13 @@ pub struct Service {
     pub modify_index: Index,
 }
 
+impl Service {
+    /// Whether it is an instance of the service with this name. If not, a registration with its ID and that name takes the ID over.
+    pub fn is_instance_of(&self, name: &ServiceName) -> bool {
+        Key::compare(&self.name, name).is_eq()
+    }
+}
+
 /// The status of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {

@@ -179,9 +179,9 @@ impl State {
     }
 
     /// Whether this instance takes the ID of another service's instance, whose checks then end.
-    pub(super) fn takes_over_id(&self, node: &str, service: &Service) -> bool {
+    pub fn takes_over_id(&self, node: &str, service: &Service) -> bool {
         let former = self.node_service(node, &service.id);
-        former.is_some_and(|former| former.name.key() != service.name.key()) && self.level().has(Feature::Safeguards)
+        former.is_some_and(|former| !former.is_instance_of(&service.name)) && self.level().has(Feature::Safeguards)
     }
 
     /// Removes the checks of an instance, with their sessions. Returns those of an operator, which stay.
@@ -207,7 +207,7 @@ impl State {
         let old = self.node_service(node, &row.id);
         // Under the same name, the same drains select it. Copy their weight, because a sidecar that applies its pending
         // commands has no drains.
-        let same_name = old.filter(|old| old.name.key() == row.name.key());
+        let same_name = old.filter(|old| old.is_instance_of(&row.name));
         row.drain_weight = same_name.map_or_else(|| self.drain_weight(&row), |old| old.drain_weight);
         if let Some(old) = old {
             row.create_index = old.create_index;
