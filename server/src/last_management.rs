@@ -1,10 +1,11 @@
 //! Refuses a write after which no token could manage access control.
 //!
-//! A *manager* is a lasting token with the policy `global-management`, directly or through a role. The caller is one too if its token
-//! lasts and has `acl:write`, because it can create another. So Vault can always revoke the tokens that it has issued.
+//! A *manager* is a lasting token with the policy `global-management`, directly or through a role, unless another policy denies it `acl:write`.
+//! The caller is one too if its token lasts and has `acl:write`, because it can create another. So Vault can always revoke the tokens that it has issued.
 //! A token does not last if it expires or comes from a login, so a logout and the deletion of an auth method are never refused.
 //!
-//! The write gets the premise that one remaining manager is unchanged. Of two concurrent deletions, the second is therefore checked again.
+//! The write gets the premise that one remaining manager is unchanged, with its roles and policies. Of two concurrent deletions, the second is
+//! therefore checked again.
 
 use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_backend::forward::AskError;
@@ -58,13 +59,14 @@ pub fn check(
 }
 
 fn find_manager(authority: &Authority, state: &State, caller: Uuid) -> Option<Uuid> {
-    let may_write =
-        authority.rights_in(state, caller).is_some_and(|rights| rights.allow(Resource::Acl, Level::Write, ""));
-    if may_write && state.access_token(caller).is_some_and(|token| lasts(token)) {
+    let may_write = |accessor| {
+        authority.rights_in(state, accessor).is_some_and(|rights| rights.allow(Resource::Acl, Level::Write, ""))
+    };
+    if may_write(caller) && state.access_token(caller).is_some_and(|token| lasts(token)) {
         return Some(caller);
     }
-    let manager = state.access_tokens().find(|token| lasts(token) && has_management_policy(state, &token.grants))?;
-    Some(manager.accessor)
+    let candidates = state.access_tokens().filter(|token| lasts(token) && has_management_policy(state, &token.grants));
+    candidates.map(|token| token.accessor).find(|accessor| may_write(*accessor))
 }
 
 fn lasts(token: &AccessToken) -> bool {

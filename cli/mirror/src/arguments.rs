@@ -57,7 +57,7 @@ pub struct MirrorFlags {
     /// This cluster was restored from a snapshot of that Consul: delete what Consul no longer has
     #[arg(long)]
     pub restored: bool,
-    /// Even from a datacenter with another name, or with -restored although this cluster has restored nothing
+    /// Even from a datacenter with another name, or with -restored although no data here is from its snapshot
     #[arg(long)]
     pub force: bool,
     /// Directory for the mirror's memory (else STATE_DIRECTORY, else ~/.local/state/lictor/mirror)

@@ -9,8 +9,10 @@ use tokio::time::sleep;
 
 use super::{
     arguments::MirrorFlags,
+    fence::Fence,
     permissions,
     registry::{Registry, is_outage},
+    restored,
     side::{Pair, Side},
 };
 
@@ -21,10 +23,15 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// An address is not that of a registry, a token lacks a permission, or the registries do not belong together.
-pub async fn connect(registries: &Pair<Registry>, targets: &[Side], flags: &MirrorFlags) -> anyhow::Result<()> {
+pub async fn connect(
+    registries: &Pair<Registry>,
+    targets: &[Side],
+    flags: &MirrorFlags,
+    fence: &Fence,
+) -> anyhow::Result<()> {
     let mut announced = String::new();
     loop {
-        match check(registries, targets, flags).await {
+        match check(registries, targets, flags, fence).await {
             Err(error) if is_outage(&error) => {
                 let reason = format!("{error:#}");
                 if reason != announced {
@@ -38,7 +45,12 @@ pub async fn connect(registries: &Pair<Registry>, targets: &[Side], flags: &Mirr
     }
 }
 
-async fn check(registries: &Pair<Registry>, targets: &[Side], flags: &MirrorFlags) -> anyhow::Result<()> {
+async fn check(
+    registries: &Pair<Registry>,
+    targets: &[Side],
+    flags: &MirrorFlags,
+    fence: &Fence,
+) -> anyhow::Result<()> {
     for side in Side::BOTH {
         permissions::check(&registries[side], targets.contains(&side)).await?;
     }
@@ -49,7 +61,7 @@ async fn check(registries: &Pair<Registry>, targets: &[Side], flags: &MirrorFlag
     }
 
     if !flags.force {
-        refuse_mistakes(registries, flags).await?;
+        refuse_mistakes(registries, flags, fence).await?;
     }
 
     let (theirs, ours) =
@@ -61,7 +73,7 @@ async fn check(registries: &Pair<Registry>, targets: &[Side], flags: &MirrorFlag
 }
 
 /// Names all that looks like a wrong address or flag, because `-force` overrides all of it.
-async fn refuse_mistakes(registries: &Pair<Registry>, flags: &MirrorFlags) -> anyhow::Result<()> {
+async fn refuse_mistakes(registries: &Pair<Registry>, flags: &MirrorFlags, fence: &Fence) -> anyhow::Result<()> {
     let Pair { consul, lictor } = registries;
     let mut causes = Vec::new();
 
@@ -74,8 +86,10 @@ async fn refuse_mistakes(registries: &Pair<Registry>, flags: &MirrorFlags) -> an
                 .push(format!("{from} is in the datacenter {theirs:?}, and its data would overwrite that of {ours:?}"));
         }
     }
-    if flags.restored && lictor.lineage().await?.is_some_and(|lineage| lineage.restored.0 == 0) {
-        causes.push("this cluster has restored no snapshot, so -restored would delete its own data".into());
+    if flags.restored
+        && let Some(doubt) = restored::doubt(registries, fence).await?
+    {
+        causes.push(format!("{doubt}, so -restored would delete its own data"));
     }
 
     if !causes.is_empty() {

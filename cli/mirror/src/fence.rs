@@ -178,6 +178,12 @@ impl Fence {
         if is_restored { Ok(()) } else { Err(Replaced(registry.url()).into()) }
     }
 
+    /// Whether this mirror was the last to write to the registry, and did so after this index.
+    pub async fn has_written_since(&self, registry: &Registry, index: u64) -> anyhow::Result<bool> {
+        let is_newer = registry.key(KEY).await?.is_some_and(|row| row.modify_index > index);
+        Ok(is_newer && self.is_own(registry).await?)
+    }
+
     /// Whether no other mirror has written to the registry since this one.
     pub async fn is_own(&self, registry: &Registry) -> anyhow::Result<bool> {
         let value = registry.key(KEY).await?.map(|row| row.value()).transpose()?.unwrap_or_default();

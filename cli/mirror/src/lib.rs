@@ -25,6 +25,7 @@ mod permissions;
 mod progress;
 mod queries;
 mod registry;
+mod restored;
 mod run;
 mod side;
 mod subcommands;

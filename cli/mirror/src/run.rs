@@ -57,9 +57,9 @@ pub async fn run(flags: MirrorFlags) -> anyhow::Result<ExitCode> {
     let registries = Arc::new(flags.consul.registries(&flags.http)?);
     let targets = if flags.both { &Side::BOTH[..] } else { &[Side::Lictor] };
     let directory = Directory::open(flags.state_dir.as_deref())?;
-    connect(&registries, targets, &flags).await?;
-
     let fence = Arc::new(Fence::new(directory.id.clone()));
+    connect(&registries, targets, &flags, &fence).await?;
+
     let has_foreign_fence = !fence.is_own(&registries.lictor).await?;
     if has_foreign_fence {
         // Another mirror has written since, or this cluster is new or restored. The journals are outdated.

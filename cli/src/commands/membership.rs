@@ -105,7 +105,7 @@ pub async fn leave(flags: LeaveFlags, out: &mut impl io::Write) -> anyhow::Resul
         );
     }
 
-    let query = Query::new("/v1/agent/leave").maybe("force", flags.force.then_some("1"));
+    let query = force::add(Query::new("/v1/agent/leave"), flags.force);
     agent.put(query.as_str(), "").await.map_err(force::name_flag).context("Error leaving")?;
     writeln!(out, "Graceful leave complete")?;
     Ok(ExitCode::SUCCESS)

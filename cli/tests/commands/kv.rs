@@ -28,7 +28,7 @@ fn each_command_asks_for_its_key_and_says_consuls_sentence() {
         ("kv put -release -session=s a", "true", "PUT /v1/kv/a?release=s", "Success! Lock released on: a\n"),
         ("kv delete a", "true", "DELETE /v1/kv/a", "Success! Deleted key: a\n"),
         ("kv delete -recurse a/", "true", "DELETE /v1/kv/a%2F?recurse=", "Success! Deleted keys with prefix: a/\n"),
-        ("kv delete -recurse /", "true", "DELETE /v1/kv/?recurse=", "Success! Deleted keys with prefix: /\n"),
+        ("kv delete -recurse -force /", "true", "DELETE /v1/kv/?recurse=", "Success! Deleted keys with prefix: /\n"),
         ("kv delete -cas -modify-index=9 a", "true", "DELETE /v1/kv/a?cas=9", "Success! Deleted key: a\n"),
         (
             "kv delete -namespace=default -partition=default a",
@@ -61,9 +61,12 @@ fn nothing_is_sent_for_another_namespace() {
 #[test]
 fn nothing_is_sent_for_an_empty_prefix() {
     for (line, reason) in [
-        ("kv delete -recurse", "The prefix is empty"),
-        ("kv delete -recurse -purge", "The prefix is empty"),
-        ("kv restore -recurse -to=10m", "The prefix is empty"),
+        ("kv delete -recurse", "(-force)"),
+        ("kv delete -recurse /", "(-force)"),
+        ("kv delete -recurse //", "(-force)"),
+        ("kv delete -recurse -purge /", "(-force)"),
+        ("kv restore -recurse -to=10m", "(-force)"),
+        ("kv restore -recurse -to=10m /", "(-force)"),
         (r#"kv import -prefix= [{"key":"a","value":""}]"#, "a value is required"),
     ] {
         let agent = MockAgent::new(&[("", "true")]);

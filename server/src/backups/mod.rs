@@ -128,6 +128,7 @@ impl ArchiveService {
             configuration: Configuration { servers: servers.collect() },
             datacenter: self.datacenter.clone(),
             cluster: self.reader.base().cluster(),
+            expected_cluster: self.expected_cluster,
             initial_tokens: Some(self.kept_access.initial_tokens.0.clone()),
             ..Manifest::default()
         }

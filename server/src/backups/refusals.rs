@@ -22,6 +22,8 @@ pub enum WrongArchive {
     Datacenter { theirs: String, ours: String },
     #[error("the snapshot is of the cluster {theirs}, but this is {ours}")]
     Cluster { theirs: ClusterId, ours: ClusterId },
+    #[error("the snapshot is of the cluster {theirs}, but expected_cluster_id is {expected}")]
+    Unexpected { theirs: ClusterId, expected: ClusterId },
     #[error("the snapshot is of a cluster that had none of the present servers")]
     Servers,
     #[error("the snapshot has none of the present tokens")]
@@ -53,12 +55,33 @@ pub fn check(
     Err(AskError::Harmful(format!("{}. The restore would replace this cluster's data: {FORCE}", signs.join("; "))))
 }
 
+/// Checks an archive for a cluster that waits for a restore. It has no data to lose, but the sidecars would lose their copies.
+///
+/// # Errors
+/// [`AskError::Harmful`] names the sign.
+pub fn check_awaited(manifest: &Manifest, ours: &Manifest) -> Result<(), AskError> {
+    let ids = manifest.cluster.zip(ours.expected_cluster).filter(|_| !is_expected(manifest, ours));
+    let unexpected = ids.map(|(theirs, expected)| WrongArchive::Unexpected { theirs, expected });
+    match other_datacenter(manifest, &ours.datacenter).or(unexpected) {
+        Some(sign) => Err(AskError::Harmful(format!("{sign}. The restore would replace the hosts' copies: {FORCE}"))),
+        None => Ok(()),
+    }
+}
+
+/// Whether the archive is of the cluster that `expected_cluster_id` names, or of one that was rebuilt in its place.
+fn is_expected(manifest: &Manifest, ours: &Manifest) -> bool {
+    ours.expected_cluster.is_some() && [manifest.cluster, manifest.expected_cluster].contains(&ours.expected_cluster)
+}
+
 pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<WrongArchive> {
     let origin = manifest.origin().filter(|origin| !origin.eq_ignore_ascii_case(ours))?;
     Some(WrongArchive::Datacenter { theirs: beginning(origin, MAX_NAME_CHARACTERS).to_string(), ours: ours.into() })
 }
 
 fn other_cluster(manifest: &Manifest, ours: &Manifest) -> Option<WrongArchive> {
+    if is_expected(manifest, ours) {
+        return None;
+    }
     if let (Some(theirs), Some(ours)) = (manifest.cluster, ours.cluster) {
         return (theirs != ours).then_some(WrongArchive::Cluster { theirs, ours });
     }
@@ -190,6 +213,25 @@ mod tests {
                 (refused, expected) => assert_eq!(refused.as_deref(), expected),
             }
             assert_eq!(refusal(&theirs, Vec::new(), Vec::new()), None);
+        }
+    }
+
+    #[test]
+    fn a_waiting_cluster_takes_only_an_archive_of_the_expected_one() {
+        let expecting = |id, manifest| Manifest { expected_cluster: Some(ClusterId(Uuid::from_u128(id))), ..manifest };
+        let ours = expecting(1, manifest("dc1", Some(9), &["new"]));
+        for (theirs, expected) in [
+            (manifest("dc1", Some(1), &["a"]), None),
+            (manifest("dc1", None, &["a"]), None),
+            (expecting(1, manifest("dc1", Some(2), &["a"])), None),
+            (expecting(2, manifest("dc1", Some(2), &["a"])), Some("but expected_cluster_id is")),
+            (manifest("dc1", Some(2), &["a"]), Some("but expected_cluster_id is")),
+            (manifest("staging", None, &["a"]), Some("of the datacenter")),
+        ] {
+            match (check_awaited(&theirs, &ours).err().map(|error| error.to_string()), expected) {
+                (Some(text), Some(cause)) => assert!(text.contains(cause), "{text}"),
+                (refused, expected) => assert_eq!(refused.as_deref(), expected),
+            }
         }
     }
 

@@ -73,10 +73,8 @@ impl ArchiveService {
                 "the snapshot has a service mesh, and nothing was changed: {remedy}"
             )));
         }
-        // A cluster that waits for a restore has not served anybody.
-        if !is_forced && !self.awaits_restore() {
-            let present = self.reader.base_with_keys();
-            refusals::check(&manifest, &summary, &self.manifest(), &present, &self.kept_access)?;
+        if !is_forced {
+            self.refuse_wrong_archive(&manifest, &summary)?;
         }
         let previous = self.keep_current_state().await?;
         let location = previous.as_ref().map(|path| self.locate(path));
@@ -107,6 +105,14 @@ impl ArchiveService {
             warnings.push(reason);
         }
         Ok(Restored { index, warnings, previous: location })
+    }
+
+    fn refuse_wrong_archive(&self, manifest: &Manifest, summary: &ArchiveSummary) -> Result<(), AskError> {
+        let ours = self.manifest();
+        if self.awaits_restore() {
+            return refusals::check_awaited(manifest, &ours);
+        }
+        refusals::check(manifest, summary, &ours, &self.reader.base_with_keys(), &self.kept_access)
     }
 
     /// Returns the path of the archive, or `None` without a data directory.

@@ -78,14 +78,24 @@ pub async fn change(raft: &RaftNode, change: &ServersChange) -> Result<(), AskEr
             remove(raft, server).await
         }
         ServersChange::CheckRemoval(name) => match find(&servers, name) {
-            // The only server is never removed, and has its quorum again when it returns.
-            Ok(server) if servers.len() > 1 => {
-                wait_until_safe(raft, |report, within| check_quorum_without(server.address.node_id, report, within))
-                    .await
-            }
-            _ => Ok(()),
+            Ok(server) => allow_departure(raft, server.address.node_id).await,
+            Err(_) => Ok(()),
         },
     }
+}
+
+/// Checks that the quorum needs neither this server nor those that are already leaving, and notes it as one of them.
+async fn allow_departure(raft: &RaftNode, id: Uuid) -> Result<(), AskError> {
+    let mut departures = raft.lock_departures().await;
+    let leaving: Vec<Uuid> = departures.keys().copied().collect();
+    wait_until_safe(raft, |report, within| check_departure(id, &leaving, report, within)).await?;
+
+    // A failed server counts against the quorum until it is really removed.
+    let servers = raft.report().map_or_default(|report| report.servers);
+    if servers.iter().any(|server| server.node_id == id && is_alive(server, ANSWERS_WITHIN)) {
+        departures.insert(id, Instant::now());
+    }
+    Ok(())
 }
 
 /// Removes a server that may still vote, if the others have a quorum without it. Raft would accept the removal anyway, and
@@ -153,6 +163,16 @@ fn check_removable(id: Uuid, report: &ServersReport, within: Duration) -> Result
         Some(leader) => Err(ChangeError::RemovesLeader(leader.name.clone())),
         None => check_quorum_without(id, report, within),
     }
+}
+
+fn check_departure(id: Uuid, leaving: &[Uuid], report: &ServersReport, within: Duration) -> Result<(), ChangeError> {
+    let mut remaining = report.clone();
+    remaining.servers.retain(|server| server.node_id == id || !leaving.contains(&server.node_id));
+    // The last server is never removed, and has its quorum again when it returns.
+    if remaining.servers.len() <= 1 {
+        return Ok(());
+    }
+    check_quorum_without(id, &remaining, within)
 }
 
 /// Checks that the cluster keeps a majority without this server. Only servers that have answered within `within` count.
@@ -275,6 +295,22 @@ mod tests {
         ] {
             let checked = check_quorum_without(Uuid::from_u128(1), &report(answers), Duration::ZERO);
             assert_eq!(checked.is_ok(), may_leave, "{answers:?}");
+        }
+    }
+
+    #[test]
+    fn a_server_that_is_leaving_counts_as_gone() {
+        for (answers, leaving, may_leave) in [
+            (&[true, true, true][..], &[3][..], true),
+            (&[true, true, true], &[1, 3], true),
+            (&[true, true, true, false], &[2], true),
+            (&[true, true, true, false], &[3], false),
+            (&[true, true, true, false], &[1], false),
+            (&[true, true, true, true, false], &[3], true),
+        ] {
+            let ids: Vec<_> = leaving.iter().copied().map(Uuid::from_u128).collect();
+            let checked = check_departure(Uuid::from_u128(2), &ids, &report(answers), Duration::ZERO);
+            assert_eq!(checked.is_ok(), may_leave, "{answers:?} without {leaving:?}");
         }
     }
 

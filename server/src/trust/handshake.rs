@@ -24,6 +24,14 @@ use crate::raft::ServerAddress;
 /// The time for a handshake. The caller may have a shorter one.
 const LIMIT: Duration = Duration::from_secs(5);
 
+/// A new server has the certificate of the member at this address.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "it has the certificate of the server at {0}, but neither its address nor its data directory: stop this copy, or, if it \
+     is to replace that server, run `lictor operator raft remove-peer -address={0}`"
+)]
+struct CopiedServer(String);
+
 impl Preamble for Trust {
     fn exchange<'a>(&'a self, socket: &'a mut Socket, address: &'a str) -> BoxFuture<'a, io::Result<Exchange>> {
         Box::pin(async move {
@@ -53,12 +61,20 @@ impl Trust {
         timeout(LIMIT, async { self.call(&mut self.connect(address).await?, address).await }).await?
     }
 
-    /// Checks that the certificate at the claimed address names no other server.
-    pub(super) async fn check_certificate(&self, claimed: &ServerAddress) -> io::Result<()> {
+    /// Checks that the certificate at the claimed address names no other server, and is no copy of a member's.
+    pub(super) async fn check_certificate(&self, raft_id: u64, claimed: &ServerAddress) -> io::Result<()> {
+        let Either::Right(stream) = timeout(LIMIT, self.connect(&claimed.rpc)).await?? else { return Ok(()) };
         let holder = Holder { node_name: claimed.name.to_string(), rpc: claimed.rpc.parse().ok() };
-        match timeout(LIMIT, self.connect(&claimed.rpc)).await?? {
-            Either::Right(stream) => self.tls.check_node(&stream, &holder).map_err(io::Error::other),
-            Either::Left(_) => Ok(()),
+        self.tls.check_node(&stream, &holder).map_err(io::Error::other)?;
+
+        // A member may move with its data directory, and may lose that at its address. A copy of its files does both.
+        let members = self.members().addresses();
+        let namesake = members.values().find(|member| member.name.key() == claimed.name.key());
+        match namesake.filter(|member| !self.members().contains(raft_id) && !is_same(&member.rpc, &claimed.rpc)) {
+            Some(member) if holder.rpc.is_some_and(|rpc| self.tls.is_for_other_host(&stream, rpc.ip())) => {
+                Err(io::Error::other(CopiedServer(member.rpc.clone())))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -184,7 +184,7 @@ impl Trust {
     /// Checks that the server with this claim may count as one, and become a member if it is none.
     pub async fn check_claim(&self, raft_id: u64, claimed: &ServerAddress) -> io::Result<()> {
         if self.tls.connects_with_tls() {
-            return self.check_certificate(claimed).await;
+            return self.check_certificate(raft_id, claimed).await;
         }
         if !self.requires_proof() {
             return Ok(());

@@ -69,6 +69,9 @@ pub struct Manifest {
     /// `None` in Consul's, and before 0.6.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterId>,
+    /// `expected_cluster_id` at the server that saved it. In a rebuilt cluster, that may still name the lost one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expected_cluster: Option<ClusterId>,
     /// The secrets of `initial_management` and `initial_dns` at the server that saved it. `None` in Consul's, and
     /// before 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]

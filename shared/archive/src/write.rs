@@ -34,7 +34,13 @@ pub fn write(output: impl Write, manifest: Manifest, state: &StateWithKeys, for_
         index,
         size: measured.bytes,
         ..if for_consul {
-            Manifest { datacenter: String::new(), cluster: None, initial_tokens: None, ..manifest }
+            Manifest {
+                datacenter: String::new(),
+                cluster: None,
+                expected_cluster: None,
+                initial_tokens: None,
+                ..manifest
+            }
         } else {
             Manifest { format: FORMAT_NAME.into(), format_version: FORMAT_VERSION, ..manifest }
         }

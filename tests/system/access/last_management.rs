@@ -53,6 +53,15 @@ fn every_way_to_lose_it_needs_force() {
     let refusal = attempt(&mut cluster.files().admin(&["acl", "token", "delete", "-accessor-id", accessor]));
     assert!(refusal.as_ref().is_err_and(|text| text.contains("(-force)")), "{refusal:?}");
 
+    // By a further policy that denies.
+    let further = first.create("/v1/acl/policy", &json!({"Name": "further"}));
+    let further = format!("/v1/acl/policy/{}", further["ID"].as_str().unwrap());
+    first.create("/v1/acl/policy", &json!({"Name": "denial", "Rules": r#"acl = "deny""#}));
+    let with = |name: &str| json!({"Policies": [{"Name": "global-management"}, {"Name": name}]});
+    first.create_token(&with("denial"));
+    assert_eq!(["denial", "further"].map(|name| first.status("PUT", &first.path, &with(name))), [409, 200]);
+    assert_eq!(first.status("PUT", &further, &json!({"Name": "further", "Rules": r#"acl = "deny""#})), 409);
+
     // Through a role.
     let role = first.create("/v1/acl/role", &json!({"Name": "admins", "Policies": management()["Policies"]}));
     let role = format!("/v1/acl/role/{}", role["ID"].as_str().unwrap());

@@ -333,6 +333,33 @@ fn restored_hosts_are_taken_over_without_a_gap() {
 }
 
 #[test]
+fn restored_needs_data_from_a_snapshot_of_the_source() {
+    let mut mirrored = Mirrored::start();
+    let [consul, lictor] = mirrored.clients();
+    write_key(&consul, "theirs", "1");
+    write_key(&lictor, "ours", "1");
+    restore(&mirrored.lictor, &save(&mirrored.lictor, "lictor"));
+    let output = mirrored.command(&["-restored", &format!("-state-dir={}", mirrored.state().display())]);
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.code() == Some(1) && text.contains("no node or key from a snapshot of"), "{text}");
+    assert_eq!(key(&lictor, "ours").as_deref(), Some("1"));
+
+    restore(&mirrored.lictor, &save(&mirrored.consul, "consul"));
+    mirrored.mirror(&["-restored"]);
+    delete_key(&consul, "theirs");
+    wait_for_key(&mirrored, "theirs", None);
+    wait::until("the restored server has left the catalog", LIMIT * 3, || {
+        let node = lictor.json(&format!("/v1/catalog/node/{}", mirrored.consul.name))?;
+        wait::ensure(node.is_null(), || node.to_string())
+    });
+
+    mirrored.kill_mirror();
+    mirrored.mirror(&["-restored"]);
+    write_key(&consul, "later", "1");
+    wait_for_key(&mirrored, "later", Some("1"));
+}
+
+#[test]
 fn a_restored_host_of_this_cluster_keeps_its_services_in_consul() {
     let mut mirrored = Mirrored::start();
     let [consul, lictor] = mirrored.clients();

@@ -134,6 +134,27 @@ fn a_cluster_in_place_of_the_expected_one_answers_lookups_only_after_a_restore()
     assert!(server.http().json("/v1/health/service/db").unwrap_err().contains("restore a snapshot"));
     assert!(server.http().get("/v1/snapshot").unwrap().text().contains("restore a snapshot"));
 
+    let other = Cluster::start(1, 0);
+    wait::until("the other cluster has an ID", LIMIT, || {
+        let lineage = other.servers[0].http().json("/v1/status/cluster")?;
+        wait::ensure(lineage["ClusterID"].is_string(), || lineage.to_string())
+    });
+    let wrong = save(&other.servers[0].http());
+    let refusal = server.http().send("PUT", "/v1/snapshot", &[], &wrong).unwrap();
+    assert!(refusal.status == 409 && refusal.text().contains("but expected_cluster_id is"), "{}", refusal.text());
+    assert!(ready(server).unwrap().contains("restore a snapshot"));
+
+    // The second time stands for another backup of the lost cluster.
+    for _ in 0..2 {
+        restore(server.http(), &snapshot);
+        wait_for_db(server);
+    }
+
+    // The setting still names the first cluster when its successor is lost.
+    let snapshot = save(&server.http());
+    start_without_data(&mut cluster);
+    let server = &cluster.servers[0];
+    wait::until("the new cluster takes a write", LIMIT, || server.http().put("/v1/kv/written", &json!(1)));
     restore(server.http(), &snapshot);
     wait_for_db(server);
 }

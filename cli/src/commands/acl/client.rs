@@ -12,6 +12,7 @@ use lictor_base::consul_version::ConsulVersion;
 use serde_json::Value;
 
 use super::row::Row;
+use crate::commands::force;
 
 /// The flag of the commands that can take permissions away.
 #[derive(Args, Debug)]
@@ -43,7 +44,7 @@ impl AclClient {
     }
 
     fn for_write(&self, query: Query) -> Query {
-        query.in_datacenter(&self.http).maybe("force", self.is_forced.then_some(""))
+        force::add(query.in_datacenter(&self.http), self.is_forced)
     }
 
     /// The agent's `consul_version`; 1.10 if it is too old to report one.

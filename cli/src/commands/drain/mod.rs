@@ -188,9 +188,8 @@ impl DrainFlags {
             .in_datacenter(&self.http)
             .maybe("for", self.duration.as_deref())
             .maybe("reason", self.reason.as_deref())
-            .maybe("weight", weight)
-            .maybe("force", self.force.then_some(""));
-        agent.put(query.as_str(), "").await.map(drop).map_err(explain)
+            .maybe("weight", weight);
+        agent.put(super::force::add(query, self.force).as_str(), "").await.map(drop).map_err(explain)
     }
 
     async fn begin(&self, agent: &Agent) -> anyhow::Result<()> {

@@ -32,7 +32,7 @@ Examples:
 #[derive(Args, Debug, Default)]
 #[command(after_long_help = EXAMPLES)]
 pub struct DeleteFlags {
-    /// The key; with -recurse, a prefix, or / for all keys
+    /// The key; with -recurse, a prefix
     #[arg(value_name = "KEY", default_value = "", hide_default_value = true)]
     key: String,
     /// Delete only if the key's index equals -modify-index
@@ -47,6 +47,9 @@ pub struct DeleteFlags {
     /// Also remove the former values from the history; this cannot be undone
     #[arg(long, conflicts_with = "cas")]
     purge: bool,
+    /// With -recurse, accept an empty prefix or /, which select all keys
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -65,7 +68,7 @@ pub async fn run(flags: DeleteFlags, out: &mut impl io::Write) -> anyhow::Result
         _ => {}
     }
 
-    let key = if flags.recurse { required_prefix(&flags.key)? } else { required_key(&flags.key)? };
+    let key = if flags.recurse { required_prefix(&flags.key, flags.force)? } else { required_key(&flags.key)? };
     if flags.purge {
         return purge(&flags, key, out).await;
     }

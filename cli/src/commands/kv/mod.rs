@@ -25,6 +25,7 @@ use lictor_api_client::{
     query::Query,
     target::HttpFlags,
 };
+use lictor_base::error_phrases::FORCE;
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -78,10 +79,15 @@ fn required_key(key: &str) -> anyhow::Result<&str> {
     Ok(key)
 }
 
-/// Checks the prefix of a command that changes keys. An empty one is usually a variable that is not set.
-fn required_prefix(prefix: &str) -> anyhow::Result<&str> {
-    if prefix.is_empty() {
-        bail!("The prefix is empty: give one, or / for the whole KV store");
+/// Whether a prefix has nothing but slashes, as `"$APP/"` has if the variable is not set.
+fn is_empty_prefix(prefix: &str) -> bool {
+    prefix.trim_matches('/').is_empty()
+}
+
+/// Checks the prefix of a command that changes keys. An empty one selects the whole KV store.
+fn required_prefix(prefix: &str, is_forced: bool) -> anyhow::Result<&str> {
+    if is_empty_prefix(prefix) && !is_forced {
+        bail!("The prefix {prefix:?} has no name, and may select the whole KV store: give one, or {FORCE} (-force)");
     }
     Ok(prefix)
 }

@@ -15,7 +15,7 @@ use lictor_base::text::shell_word;
 use lictor_terminal::{age::relative, text::one_line, warning::warn};
 use serde::Deserialize;
 
-use super::{history::Change, history_path, recursion_hint, required_prefix};
+use super::{history::Change, history_path, is_empty_prefix, recursion_hint, required_prefix};
 
 const EXAMPLES: &str = "\
 A POINT is an index, a date, a time such as 2026-01-31T14:00:00Z, or a duration before now such as 10m or 2d.
@@ -39,7 +39,7 @@ const SKIPPED: u8 = 2;
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
 pub struct RestoreFlags {
-    /// The key; with -recurse, a prefix, or / for all keys
+    /// The key; with -recurse, a prefix
     #[arg(value_name = "KEY", default_value = "", hide_default_value = true)]
     key: String,
     /// All keys that start with KEY
@@ -54,6 +54,9 @@ pub struct RestoreFlags {
     /// Only print what would change
     #[arg(long)]
     dry_run: bool,
+    /// With -recurse, accept an empty prefix or /, which select all keys
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -89,7 +92,7 @@ impl Tally {
 /// The key is missing, the history does not reach back that far, or a request fails.
 pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
     if flags.recurse && !flags.dry_run {
-        required_prefix(&flags.key)?;
+        required_prefix(&flags.key, flags.force)?;
     }
     let agent = target::agent(&flags.http)?;
     let query = history_path("restore", &flags.key, flags.recurse)?.in_datacenter(&flags.http);
@@ -173,6 +176,7 @@ fn undo_command(flags: &RestoreFlags, index: u64) -> String {
     // At another agent, the same index may belong to another datacenter.
     let mut words = vec![flags.http.command_line("kv restore")];
     words.extend(flags.recurse.then(|| "-recurse".into()));
+    words.extend((flags.recurse && is_empty_prefix(&flags.key)).then(|| "-force".into()));
     words.push(format!("-to={index}"));
     words.extend(flags.key.starts_with('-').then(|| "--".into()));
     words.push(shell_word(&flags.key));

@@ -35,7 +35,7 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let local = flags.source.fetch().await?;
     let file = File::open(local.path()).await;
     let file = file.with_context(|| format!("Error opening snapshot file {}", flags.source))?;
-    let query = Query::new("/v1/snapshot").maybe("force", flags.force.then_some("1")).in_datacenter(&flags.http);
+    let query = force::add(Query::new("/v1/snapshot"), flags.force).in_datacenter(&flags.http);
 
     // Read the file while the servers verify it. If they reject it, the thread ends with the process.
     let reading = thread::spawn(move || unused(local.path()));

@@ -9,6 +9,7 @@
 //! would wait for the core, which waits for the first borrow.
 
 mod compaction;
+mod departures;
 mod errors;
 mod leader_death;
 mod leadership;
@@ -82,6 +83,7 @@ struct Inner {
     in_flight: Semaphore,
     leader: watch::Sender<Option<u64>>,
     membership_lock: Mutex<()>,
+    departures: Mutex<departures::Departures>,
     stability: report::Stability,
     log_ages: report::LogAges,
     /// Whether `shutdown` was called. openraft reports the failure of its state machine as an ordinary stop.

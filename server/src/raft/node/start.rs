@@ -85,6 +85,7 @@ impl RaftNode {
             in_flight: Semaphore::new(IN_FLIGHT_KIB),
             leader: watch::Sender::new(None),
             membership_lock: Mutex::default(),
+            departures: Mutex::default(),
             stability: super::report::Stability::default(),
             log_ages: super::report::LogAges::default(),
             is_stopping: false.into(),

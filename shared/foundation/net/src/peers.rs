@@ -17,6 +17,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::{listeners::QUEUED_CONNECTIONS, resolve::connected_socket, staggered::first_success};
 
+/// The default of `ports.server`.
+pub const SERVER_PORT: u16 = 8300;
 /// How long the attempt from the bound address runs alone.
 const HEAD_START: Duration = Duration::from_millis(250);
 /// After this silence, the system asks whether the peer still exists. Peers ping more often, so it rarely has to.

@@ -66,7 +66,9 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
     let http_limits = limits::http(&given)?;
     let rpc_rate = limits::rpc_rate(&given)?;
     let advertise = advertise(&given, bind, host)?;
-    let rpc = is_server.then_some((advertise, listen.server).into());
+    // Any host can advertise the address of another, but cannot bind to it.
+    let own_address = if bind.is_unspecified() { advertise } else { bind };
+    let rpc = is_server.then_some((own_address, listen.server).into());
     let holder = lictor_net::tls::Holder { node_name: node_name.clone(), rpc };
 
     let mut config = Config {

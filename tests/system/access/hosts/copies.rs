@@ -93,14 +93,27 @@ fn the_files_of_a_server_make_no_second_one() {
 
     renamed.start();
     assert!(wait_for_refusal(&mut renamed).contains("belongs to the server server-3, not to rehearsal"));
+    let mut impostor = copy("impostor").argument(format!("-advertise={}", cluster.servers[2].address(0).ip()));
+    impostor.start();
+    assert!(wait_for_refusal(&mut impostor).contains("belongs to the server server-3, not to impostor"));
     namesake.start();
     assert!(wait_for_refusal(&mut namesake).contains(IS_COPY));
 
-    // Only a server that starts after the original's end replaces it.
+    // The original may only be restarting.
     cluster.servers[2].kill();
     namesake.start();
     wait_for_refusal(&mut namesake);
     successor.start();
+    let original = cluster.servers[2].address(cluster.servers[2].ports.server);
+    let leader = wait::until("a leader", LIMIT, || {
+        let leader = cluster.servers[0].http().json("/v1/status/leader")?;
+        let leads = |server: &&Agent| leader == server.address(server.ports.server).to_string();
+        cluster.servers[..2].iter().find(leads).ok_or_else(|| leader.to_string())
+    });
+    let remedy = format!("operator raft remove-peer -address={original}");
+    leader.wait_for_log(&remedy, LIMIT);
+    succeeded(&mut cluster.files().admin(&remedy.split(' ').collect::<Vec<_>>()));
+
     let address = successor.address(successor.ports.server).to_string();
     wait::until("the successor is the third server", LIMIT, || {
         let configuration = cluster.servers[0].http().json("/v1/operator/raft/configuration")?;

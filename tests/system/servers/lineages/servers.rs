@@ -73,6 +73,58 @@ fn a_server_that_the_quorum_needs_refuses_to_leave_and_stays_a_voter_if_forced()
 }
 
 #[test]
+fn force_leave_refuses_a_server_that_has_failed_only_in_gossip_and_is_needed() {
+    let mut cluster = Cluster::start_with(3, 0, Agent::with_config_directory);
+    let leader = cluster.leader();
+    let needed = &mut cluster.servers[(leader + 1) % 3];
+    needed.kill();
+    needed.write_file("key.hcl", r#"encrypt = "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=""#);
+    needed.start();
+    fill(needed, "before", 1);
+    let name = needed.name.clone();
+    cluster.servers[(leader + 2) % 3].kill();
+
+    let client = cluster.servers[leader].http().with_time_out(LIMIT);
+    wait::until("the server has failed in gossip", LIMIT, || {
+        let members = client.json("/v1/agent/members")?;
+        let has_failed = |member: &serde_json::Value| member["Name"] == name.as_str() && member["Status"] == 4;
+        wait::ensure(members.as_array().into_iter().flatten().any(has_failed), || members.to_string())
+    });
+    let answer = client.send("PUT", &format!("/v1/agent/force-leave/{name}"), &[], b"").unwrap();
+    assert!(answer.status == 409 && answer.text().contains("only 1 of 2 voters"), "{}", answer.text());
+    put(&cluster.servers[leader], "after").unwrap();
+}
+
+/// Lets two followers leave at the same time, and returns the sorted statuses.
+fn leave_at_once(cluster: &Cluster, leader: usize) -> [u16; 2] {
+    let leave = |distance: usize| {
+        let server = &cluster.servers[(leader + distance) % cluster.servers.len()];
+        let client = server.http().with_time_out(LIMIT);
+        std::thread::spawn(move || client.send("PUT", "/v1/agent/leave", &[], b"").unwrap().status)
+    };
+    let mut statuses = [1, 2].map(leave).map(|thread| thread.join().unwrap());
+    statuses.sort_unstable();
+    statuses
+}
+
+#[test]
+fn two_servers_leave_at_once_only_if_the_quorum_needs_neither() {
+    for (servers, statuses) in [(3, [200, 200]), (4, [200, 409])] {
+        let mut cluster = Cluster::start(servers, 0);
+        let leader = cluster.leader();
+        if servers == 4 {
+            cluster.servers[leader]
+                .http()
+                .put("/v1/operator/autopilot/configuration", &json!({"CleanupDeadServers": false}))
+                .unwrap();
+            cluster.servers[(leader + 3) % 4].kill();
+        }
+        assert_eq!(leave_at_once(&cluster, leader), statuses);
+        fill(&cluster.servers[leader], "after", 1);
+    }
+}
+
+#[test]
 fn a_removed_server_returns_without_the_secret_of_the_servers() {
     let mut cluster = Cluster::start_with(2, 0, |agent| agent.with_config_directory().with_token(TOKEN));
     cluster.servers.iter().for_each(|server| drop(cluster_id(server)));

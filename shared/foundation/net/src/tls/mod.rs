@@ -365,6 +365,12 @@ impl Tls {
         certificate.map_or(Ok(()), |certificate| self.names.check_node(certificate, holder))
     }
 
+    /// Whether the certificate of a connection was issued for one server, at another IP address.
+    pub fn is_for_other_host(&self, stream: &TlsStream<TcpStream>, address: IpAddr) -> bool {
+        let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        certificate.is_some_and(|certificate| self.names.is_for_other_host(certificate, address))
+    }
+
     /// The configuration for DNS over QUIC, which has its own handshake; `None`: disabled.
     pub fn dns_quic(&self) -> Option<Arc<ServerConfig>> {
         self.configs.load().dns_quic.clone()

@@ -6,16 +6,16 @@
 //!
 //! A server's certificate with a `NODE` is valid only for that server, so that a copy of its files makes no second one. The server may
 //! take another name while it keeps an IP address of the certificate and the default port, which no second process can have.
+//! With `*.server.DATACENTER.DOMAIN` beside that name, the certificate is valid for any server.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use rustls::pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use smol_str::SmolStr;
+use x509_parser::extensions::GeneralName;
 
 use super::{Peer, Settings, settings::Holder};
-
-/// The default of `ports.server`.
-const DEFAULT_RPC_PORT: u16 = 8300;
+use crate::peers::SERVER_PORT;
 
 /// The role that a name denotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,25 +107,39 @@ impl Names {
 
     /// Checks that a certificate names no server's node, or that the holder is that server.
     pub fn check_node(&self, certificate: &CertificateDer<'_>, holder: &Holder) -> Result<(), OtherServer> {
-        // Every certificate has 127.0.0.1.
-        let is_own_address = |rpc: SocketAddr| {
-            rpc.port() == DEFAULT_RPC_PORT && rpc.ip() != Ipv4Addr::LOCALHOST && has_address(certificate, rpc.ip())
-        };
+        let is_own_address =
+            |rpc: SocketAddr| rpc.port() == SERVER_PORT && host_addresses(certificate).contains(&rpc.ip());
         if holder.rpc.is_some_and(is_own_address) {
             return Ok(());
         }
 
         let node = &holder.node_name;
-        let names = dns_names(certificate);
-        let owners = names.iter().filter_map(|name| match self.parse(name)? {
-            (owner, Role::Server, _) => owner,
-            (_, Role::Client, _) => None,
-        });
-        let owners: Vec<&str> = owners.collect();
+        let owners = self.owners(certificate);
         if owners.is_empty() || owners.iter().any(|owner| owner.eq_ignore_ascii_case(node)) {
             return Ok(());
         }
         Err(OtherServer { owners: owners.join(" or "), node: node.clone() })
+    }
+
+    /// Whether a certificate names a server's node, and has IP addresses of hosts, but not this one.
+    pub fn is_for_other_host(&self, certificate: &CertificateDer<'_>, address: IpAddr) -> bool {
+        let addresses = host_addresses(certificate);
+        !self.owners(certificate).is_empty() && !addresses.is_empty() && !addresses.contains(&address.to_canonical())
+    }
+
+    /// The only servers for which a certificate is valid. Empty if it is valid for any.
+    fn owners(&self, certificate: &CertificateDer<'_>) -> Vec<String> {
+        let names = dns_names(certificate);
+        let mut wildcards = names.iter().filter_map(|name| self.parse(name.strip_prefix("*.")?));
+        if wildcards.any(|(node, role, _)| node.is_none() && role == Role::Server) {
+            return Vec::new();
+        }
+
+        let owners = names.iter().filter_map(|name| match self.parse(name)? {
+            (owner, Role::Server, _) => owner,
+            (_, Role::Client, _) => None,
+        });
+        owners.map(str::to_owned).collect()
     }
 
     /// The role and the datacenter in a lower-case name.
@@ -158,6 +172,17 @@ pub(super) fn dns_names(certificate: &CertificateDer<'_>) -> Vec<String> {
 pub(super) fn has_address(certificate: &CertificateDer<'_>, address: IpAddr) -> bool {
     let parsed = webpki::EndEntityCert::try_from(certificate);
     parsed.is_ok_and(|parsed| parsed.verify_is_valid_for_subject_name(&address.into()).is_ok())
+}
+
+/// The IP addresses of a certificate, without those of `localhost`, which every certificate may have.
+fn host_addresses(certificate: &CertificateDer<'_>) -> Vec<IpAddr> {
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return Vec::new() };
+    let Ok(Some(names)) = parsed.subject_alternative_name() else { return Vec::new() };
+    let addresses = names.value.general_names.iter().filter_map(|name| {
+        let GeneralName::IPAddress(bytes) = name else { return None };
+        <[u8; 4]>::try_from(*bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()
+    });
+    addresses.filter(|address| *address != Ipv4Addr::LOCALHOST && *address != Ipv6Addr::LOCALHOST).collect()
 }
 
 fn listed(names: &[String]) -> String {
@@ -251,6 +276,8 @@ mod tests {
             (&["one.example.server.dc1.consul"], "one.example", true),
             (&["server.dc1.consul", "one", "one.example"], "two", true),
             (&["server.dc1.consul", "*.server.dc1.consul"], "two", true),
+            (&["one.server.dc1.consul", "*.server.dc1.consul"], "two", true),
+            (&["one.server.dc1.consul", "*.one.server.dc1.consul", "*.client.dc1.consul"], "two", false),
             (&["one.client.dc1.consul"], "two", true),
         ] {
             let holder = Holder { node_name: node.into(), rpc: None };
@@ -266,6 +293,20 @@ mod tests {
         {
             let holder = Holder { node_name: "two".into(), rpc: rpc.parse().ok() };
             assert_eq!(names().check_node(&certificate, &holder).is_ok(), is_accepted, "{rpc}");
+        }
+    }
+
+    #[test]
+    fn only_a_certificate_with_a_node_and_an_address_is_for_one_host() {
+        for (given, is_for_other) in [
+            (&["one.server.dc1.consul", "10.0.0.1", "127.0.0.1"][..], true),
+            (&["one.server.dc1.consul", "fd00::1"], true),
+            (&["one.server.dc1.consul", "10.0.0.1", "10.0.0.5"], false),
+            (&["one.server.dc1.consul", "one.example", "127.0.0.1", "::1"], false),
+            (&["one.server.dc1.consul", "*.server.dc1.consul", "10.0.0.1"], false),
+            (&["server.dc1.consul", "10.0.0.1"], false),
+        ] {
+            assert_eq!(names().is_for_other_host(&certificate(given), [10, 0, 0, 5].into()), is_for_other, "{given:?}");
         }
     }
 

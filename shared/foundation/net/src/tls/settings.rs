@@ -31,7 +31,7 @@ pub struct Settings {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holder {
     pub node_name: String,
-    /// The advertised address of the RPC port. `None` for a sidecar.
+    /// The address of the RPC port. `None` for a sidecar.
     pub rpc: Option<SocketAddr>,
 }
 

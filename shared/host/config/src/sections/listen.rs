@@ -26,7 +26,6 @@ const GRPC_PORT: u16 = 8502;
 const GRPC_TLS_PORT: u16 = 8503;
 const SERF_LAN_PORT: u16 = 8301;
 const SERF_WAN_PORT: u16 = 8302;
-const SERVER_PORT: u16 = 8300;
 /// The prefix of a unix socket's address.
 pub(crate) const UNIX: &str = "unix://";
 
@@ -155,7 +154,7 @@ pub(crate) fn listen(given: &Partial, bind: IpAddr, is_server: bool, host: Host)
         serf_wan_bind: gossip_address("-serf-wan-bind", &given.serf_wan_addr)?,
         serf_lan: required_port("-serf-lan-port", given.serf_lan_port, SERF_LAN_PORT)?,
         serf_wan: port("-serf-wan-port", given.serf_wan_port, SERF_WAN_PORT)?.unwrap_or(0),
-        server: required_port("-server-port", given.server_port, SERVER_PORT)?,
+        server: required_port("-server-port", given.server_port, lictor_net::peers::SERVER_PORT)?,
         http: sockets("addresses.http", &http.join(" "), http_port)?,
         unix_sockets: http::unix_sockets(given, !http_paths.is_empty())?,
         http_paths,
