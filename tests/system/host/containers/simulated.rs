@@ -147,10 +147,13 @@ fn other_services_and_containers_are_unaffected() {
     put(&agent, "service/deregister/by-http", Value::Null);
     wait_for_passing(&agent, "web", &["by-http"]);
 
-    // A client takes the ID of a container that is in maintenance.
+    // A client takes the ID of a container that is in maintenance. Only an operator ends that.
     put(&agent, "service/register", json!({"Name": "other", "ID": "good"}));
     reload(&agent, "");
     wait_for_count(&agent, "web", 0);
+    wait_for_count(&agent, "other", 3);
+    wait_for_passing(&agent, "other", &["copy", "from-file"]);
+    put(&agent, "service/maintenance/good?enable=false", Value::Null);
     wait_for_passing(&agent, "other", &["copy", "from-file", "good"]);
     reload(&agent, &engine.stanza(r#"required_labels = ["lictor.id=by-http"]"#));
     engine.run("unselected", &labels("web", "unselected"));
