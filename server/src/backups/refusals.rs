@@ -6,7 +6,7 @@ use lictor_archive::Manifest;
 use lictor_backend::forward::AskError;
 use lictor_base::{cluster::ClusterId, error_phrases::FORCE, text::beginning};
 use lictor_registry::{
-    model::{ANONYMOUS, AccessToken, MANAGEMENT_POLICY, Origin, SERVER_SERVICE, Service},
+    model::{ANONYMOUS, AccessToken, ConfigEntry, MANAGEMENT_POLICY, Origin, SERVER_SERVICE, Service},
     state::{AccessRow, MeshRow, Record, State, StateWithKeys},
 };
 
@@ -111,7 +111,7 @@ impl Registry<'_> {
                     || self.kept_access.keeps(policy.id, self.present)
             }
             Record::Access(AccessRow::Role(_)) => self.kept_access.is_replicated,
-            Record::Mesh(MeshRow::Entry(_)) => self.present.replicates_mesh(),
+            Record::Mesh(MeshRow::Entry(entry)) => self.present.replicates_mesh() || self.is_from_files(entry),
             Record::Access(AccessRow::Bootstrapped(_))
             | Record::Mesh(MeshRow::Ca(_))
             | Record::Node(..)
@@ -131,6 +131,12 @@ impl Registry<'_> {
     fn is_of_returned_agent(&self, service: &Service) -> bool {
         let Some(node) = self.present.node(&service.node) else { return false };
         service.origin != Origin::Catalog && self.archived.nodes.get(&node.name.key()) == Some(&node.address)
+    }
+
+    /// Whether the leader has written it from `config_entries.bootstrap`, and nobody has changed it.
+    fn is_from_files(&self, entry: &ConfigEntry) -> bool {
+        let written = self.present.mesh_ca().and_then(|ca| ca.bootstrapped.as_ref());
+        entry.create_index == entry.modify_index && written.is_some_and(|ids| ids.contains(&entry.id.key()))
     }
 
     fn is_initial_token(&self, token: &AccessToken) -> bool {

@@ -33,3 +33,22 @@ fn a_deleted_intention_stays_deleted_and_a_new_one_is_written() {
         wait_for_decision(server, source, destination, is_allowed);
     }
 }
+
+#[test]
+fn they_do_not_keep_a_new_cluster_from_a_restore_until_one_is_changed() {
+    let [lost, changed, new] = [(); 3].map(|()| {
+        let cluster = cluster_with(1, 0, |agent| {
+            let agent = agent.with_config_directory();
+            agent.write_file("entries.hcl", &allowance("db"));
+            agent
+        });
+        wait_for_decision(&cluster.servers[0], "web", "db", true);
+        cluster
+    });
+    let snapshot = lost.servers[0].http().get("/v1/snapshot").unwrap().body;
+    admin(&changed, &["intention", "delete", "cron", "db"]);
+
+    let statuses = [changed, new]
+        .map(|cluster| cluster.servers[0].http().send("PUT", "/v1/snapshot", &[], &snapshot).unwrap().status);
+    assert_eq!(statuses, [409, 200]);
+}
