@@ -63,7 +63,6 @@ fn nothing_is_sent_for_an_empty_prefix() {
     for (line, reason) in [
         ("kv delete -recurse", "(-force)"),
         ("kv delete -recurse /", "(-force)"),
-        ("kv delete -recurse //", "(-force)"),
         ("kv delete -recurse -purge /", "(-force)"),
         ("kv restore -recurse -to=10m", "(-force)"),
         ("kv restore -recurse -to=10m /", "(-force)"),

@@ -79,15 +79,15 @@ fn required_key(key: &str) -> anyhow::Result<&str> {
     Ok(key)
 }
 
-/// Whether a prefix has nothing but slashes, as `"$APP/"` has if the variable is not set.
+/// Whether a prefix selects all keys, as `"$APP/"` does if the variable is not set. `//` is the folder `/`.
 fn is_empty_prefix(prefix: &str) -> bool {
-    prefix.trim_matches('/').is_empty()
+    keys::from_argument(prefix).is_empty()
 }
 
 /// Checks the prefix of a command that changes keys. An empty one selects the whole KV store.
 fn required_prefix(prefix: &str, is_forced: bool) -> anyhow::Result<&str> {
     if is_empty_prefix(prefix) && !is_forced {
-        bail!("The prefix {prefix:?} has no name, and may select the whole KV store: give one, or {FORCE} (-force)");
+        bail!("The prefix {prefix:?} selects the whole KV store: name a folder, or {FORCE} (-force)");
     }
     Ok(prefix)
 }
