@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import time
-import urllib.request
 
 from agent import Agent
 from browser import Page
@@ -14,6 +13,9 @@ from steps import step
 
 # Longest time until gossip has noticed a failure, in seconds.
 GOSSIP_LIMIT = 45
+# A first election of more than 0.8 seconds counts as an outage. For so many seconds afterwards, a host that the servers lose
+# before gossip does gets a hint. Nothing shows that recovery until then.
+RECOVERY = 31
 PROVOKED = ["no leader", "missing permission"]
 # Whether a row of a table in the first argument has all other arguments.
 HAS_ROW = """const [where, ...texts] = arguments;
@@ -40,18 +42,10 @@ def enter(page, token):
     page.use_token(token)
 
 
-def wait_for_calm(page, token):
-    """A slow first election counts as an outage, which ends only after a recovery."""
-    changes = urllib.request.Request(f"{page.base}/v1/internal/ui/changes", headers={"X-Consul-Token": token})
-    end = time.monotonic() + GOSSIP_LIMIT
-    with urllib.request.urlopen(changes, timeout=GOSSIP_LIMIT) as lines:
-        while json.loads(lines.readline()).get("Outage"):
-            assert time.monotonic() < end, "the recovery from the start does not end"
-
-
-def before(page, hosts):
+def before(page, hosts, calm_at):
     with step("outage: nothing about it is requested while a leader answers", page, provoking=PROVOKED):
         sees_total(page, "Instances", "6 passing")
+        time.sleep(max(0, calm_at - time.monotonic()))
         os.kill(hosts[2]["process"], signal.SIGSTOP)
         sees_total(page, "Nodes", "1 critical")
         assert not page.js(ASKED)
@@ -105,6 +99,7 @@ def without_servers(page, servers):
 
 
 def everything():
+    calm_at = time.monotonic() + RECOVERY
     registry = Registry()
     servers, hosts = (json.loads(os.environ[name]) for name in ("LICTOR_SERVERS", "LICTOR_HOSTS"))
     for host in hosts:
@@ -113,9 +108,8 @@ def everything():
 
     page = Page(registry.address)
     try:
-        wait_for_calm(page, registry.token)
         enter(page, registry.token)
-        before(page, hosts)
+        before(page, hosts, calm_at)
         without_quorum(page, servers, hosts, registry.token)
         page.base = f"http://{hosts[0]['http']}"
         enter(page, registry.token)
