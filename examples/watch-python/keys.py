@@ -11,7 +11,6 @@ class KeyWatcher:
 
     def __init__(self, protos: Protocol, key: str | None, prefix: str | None) -> None:
         """Watches either the key or the prefix."""
-        protos.require_current("keys")
         self.protos = protos
         self.subject = {"prefix": prefix} if key is None else {"key": key}
         self.entries: dict[str, Any] = {}

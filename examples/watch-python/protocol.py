@@ -11,10 +11,6 @@ from grpc_reflection.v1alpha import proto_reflection_descriptor_database as refl
 SERVICE = "lictor.v1.Registry"
 
 
-class OldAgentError(Exception):
-    """The agent's release lacks a kind of watch."""
-
-
 class Protocol:
     def __init__(self, channel: grpc.Channel) -> None:
         """Asks the agent, which needs no token. Raises grpc.RpcError if it does not respond."""
@@ -30,11 +26,4 @@ class Protocol:
 
         self.ServiceState = EnumTypeWrapper(pool.FindEnumTypeByName("lictor.v1.ServiceState"))
         self.WatchServiceRequest, self.WatchService = watch("WatchService")
-        self.is_current = "WatchKeys" in methods
-        if self.is_current:
-            self.WatchKeysRequest, self.WatchKeys = watch("WatchKeys")
-
-    def require_current(self, subject: str) -> None:
-        """Raises OldAgentError unless the agent can watch keys and prepared queries."""
-        if not self.is_current:
-            raise OldAgentError(f"the agent cannot watch {subject} (upgrade it to Lictor 0.5 or later)")
+        self.WatchKeysRequest, self.WatchKeys = watch("WatchKeys")

@@ -36,7 +36,7 @@ import time
 import grpc
 from connection import Connection, SettingsError, add_flags
 from keys import KeyWatcher
-from protocol import OldAgentError, Protocol
+from protocol import Protocol
 
 TOKEN_REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED)
 REQUEST_REFUSALS = (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.FAILED_PRECONDITION,
@@ -55,8 +55,6 @@ class Watcher:
     """The instances of one service, by node and ID, as received from the agent."""
 
     def __init__(self, protos, service, query, datacenter):
-        if query is not None:
-            protos.require_current("a prepared query")
         self.protos = protos
         self.subject = {"service": service} if query is None else {"query": query}
         self.subject["datacenter"] = datacenter
@@ -167,7 +165,7 @@ def main():
         parser.error("keys can be watched only in the agent's own datacenter (remove --datacenter)")
     try:
         watch(Connection.from_flags(arguments), arguments)
-    except (SettingsError, OldAgentError) as error:
+    except SettingsError as error:
         sys.exit(str(error))
     except KeyboardInterrupt:
         pass

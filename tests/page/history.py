@@ -134,16 +134,16 @@ def timeline(page, agent):
         assert "later" not in page.text("overview-feed")
         page.click("Resume (1 new)")
         page.sees("later on host-01 registered", "overview-feed")
-    for status, reason in [(409, "No history is kept: it is off"), (404, "No history is kept: a server runs an earlier release")]:
-        with step(f"history: the views work without it (status {status})", page):
-            page.js(ANSWER, status, reason)
-            page.go("kv?key=greeting")
-            page.sees(reason, "kv-versions")
-            page.go("services/past")
-            page.misses("Last 24 hours")
-            page.go("")
-            agent.register("host-01", f"without-{status}", SkipNodeUpdate=True)
-            page.sees(f"without-{status}", "overview-feed")
+    with step("history: the views work without it", page):
+        reason = "No history is kept: it is off"
+        page.js(ANSWER, 409, reason)
+        page.go("kv?key=greeting")
+        page.sees(reason, "kv-versions")
+        page.go("services/past")
+        page.misses("Last 24 hours")
+        page.go("")
+        agent.register("host-01", "without-history", SkipNodeUpdate=True)
+        page.sees("without-history", "overview-feed")
     page.open()
 
 

@@ -67,19 +67,14 @@ interface Instance {
 }
 
 interface CheckCounts {
-  CheckStates?: StateCounts;
-  ChecksPassing: number;
-  ChecksWarning: number;
-  ChecksCritical: number;
+  CheckStates: StateCounts;
 }
 
 interface ServiceSummary extends CheckCounts {
   Name: string;
   InstanceCount: number;
   VacantRoles?: string[];
-  /** Missing if a server of an earlier release has answered. */
-  Instances?: StateCounts;
-  InstanceStates?: StateCounts;
+  InstanceStates: StateCounts;
 }
 
 interface KeyRow {

@@ -46,7 +46,7 @@ def states(page):
         page.sees("200 of 201 services")
         page.click("Degraded")
         page.wait("one", ROWS, 1)
-        page.go("services?state=critical")
+        page.go("services?instances=critical")
         page.wait("both", ROWS, 2)
         is_readable(page)
         page.go("")

@@ -27,12 +27,6 @@ window.fetch = async (url, options) => {
   if (/history.restore/.test(url)) await new Promise((resolve) => { window.release = resolve; });
   return before(url, options);
 };"""
-# Makes the dry runs those of 0.3.0.
-EARLIER_RELEASE = """const before = window.fetch;
-window.fetch = async (url, options) => {
-  const answer = await before(url, options);
-  return /history.restore/.test(url) ? Response.json({ ...await answer.json(), ToIndex: undefined }) : answer;
-};"""
 
 
 def everything(page, registry):
@@ -142,13 +136,12 @@ def restore(page, registry):
 
 
 def restore_as_previewed(page, registry):
-    def preview_after_deletion(prefix, count, script=""):
+    def preview_after_deletion(prefix, count):
         writes = [{"KV": {"Verb": "set", "Key": f"{prefix}{number}", "Value": "b2xk"}} for number in range(count)]
         for at in range(0, count, MOST):
             registry.put("/v1/txn", writes[at:at + MOST])
         registry.delete(f"/v1/kv/{prefix}?recurse")
         page.open(f"kv?prefix={prefix}")
-        page.js(script)
         page.click("Restore …")
         page.click("Preview")
         page.sees(f"{count} to create", "dialog")
@@ -168,12 +161,6 @@ def restore_as_previewed(page, registry):
         page.click("Restore")
         page.sees("Nothing was restored", "dialog")
         assert registry.value("raced/99") == "newer"
-    with step("keys: with an earlier release, an outdated preview is refused", page, provoking=["missing key"]):
-        preview_after_deletion("earlier/", 2, EARLIER_RELEASE)
-        registry.put("/v1/kv/earlier/other", b"new")
-        page.click("Restore")
-        page.sees("Nothing was restored", "dialog")
-        assert registry.get("/v1/kv/earlier/?keys") == ["earlier/other"]
     with step("keys: Cancel stops a restore after the current request", page, provoking=["missing key"]):
         preview_after_deletion("cancelled/", 300)
         page.js(HOLD)

@@ -38,13 +38,6 @@ OF_DRAINED_HOSTS = ["moved", "shifted"]
 # The first link and the state of each row.
 STATES = """return [...document.querySelectorAll('virtual-rows .row')]
   .map((row) => [row.querySelector('a').innerText, row.children[1].querySelector('.badge').classList[1]])"""
-# Makes the summaries those of 0.3.0, until the page is loaded again.
-EARLIER_RELEASE = """const before = window.fetch;
-window.fetch = async (url, options) => {
-  const answer = await before(url, options);
-  if (!/ui.(overview|services|nodes)/.test(url)) return answer;
-  return new Response(JSON.stringify(await answer.json(), (name, value) => (/States?$/.test(name) ? undefined : value)), answer);
-};"""
 
 
 def expected(name):
@@ -125,12 +118,6 @@ def everything(page, registry):
         page.misses("End all drains")
         left = [(drain["Service"], drain["Node"]) for drain in registry.get("/v1/lictor/drains/") if drain["Service"] in OF_DRAINED_HOSTS]
         assert left == [(name, "case-failed") for name in OF_DRAINED_HOSTS], left
-    with step("states: summaries of an earlier release are shown, with drains as critical", page):
-        page.js(EARLIER_RELEASE)
-        for path, text in [("", "5 down"), ("services?filter=good-idle", "1 of 2 critical"), ("nodes?state=critical", "case-serviced")]:
-            page.go(path)
-            page.sees(text)
-        page.open()
     with step("states: in a terminal, the command has short lines for Nomad's IDs"):
         terminal, output = os.openpty()
         status(registry, "-service=orders-api-production", output)

@@ -128,7 +128,7 @@ spec:
           secret:
             secretName: {{ $name }}-server
             defaultMode: 0440
-            # Not server.hcl, which the pods of 0.4.0 read. With a Secret from another namespace, the pod waits for the Job.
+            # With a Secret from another namespace, the pod waits for the Job.
             items:
               - {key: secrets-{{ .Release.Namespace }}.hcl, path: secrets.hcl}
               {{- range list "token" "ca.pem" "server.pem" "server-key.pem" }}

@@ -8,7 +8,7 @@ import { ago, trouble } from "./parts.js";
 export const HISTORY = "/v1/lictor/history";
 /// Pause before a failed request is repeated, and the same if the servers have refused it or keep no history, in ms.
 const FAILED_MS = 5000;
-export const REFUSED_MS = 30000;
+const REFUSED_MS = 30000;
 /// A pause lasts at least this many times as long as the request before it, because a request may scan the whole history.
 const PAUSE_FACTOR = 3;
 
@@ -22,13 +22,13 @@ const CAUSES = {
   replication: "replication",
 };
 
-/// Whether an error means that the servers keep no history (409), or do not know the endpoints (404).
-export const isUnavailable = (error) => error?.status === 404 || error?.status === 409;
+/// Whether an error means that the servers keep no history.
+export const isUnavailable = (error) => error?.status === 409;
 
 /// The message for a failed request.
 export function historyTrouble(error) {
   if (!isUnavailable(error)) return trouble(error);
-  return h("p", { class: "hint" }, error.status === 404 ? "No history is kept: a server runs an earlier release." : `${error.message}.`);
+  return h("p", { class: "hint" }, `${error.message}.`);
 }
 
 /// Requests a response of the history. `Flags` are strings in it, because JSON parsing rounds 64-bit numbers.

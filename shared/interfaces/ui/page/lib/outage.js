@@ -4,7 +4,7 @@
 import { h } from "./dom.js";
 import { Cell, freshness } from "./api.js";
 import { POLL_MS, watch } from "./live.js";
-import { fromJson, instancesOf, serviceState, STATES } from "./states.js";
+import { fromJson, serviceState, STATES } from "./states.js";
 
 /// `{ servers, hints, byService, services, vacantRoles, totals }`, or null without an outage. `totals` is missing at an agent with a partial copy.
 export const outage = new Cell(null);
@@ -25,8 +25,7 @@ export function reasonOf(...hints) {
 
 /// The tally of the instances in the summary of a service, with the hints.
 export function currentInstances(summary) {
-  const counts = outage.value?.services.get(summary.Name);
-  return counts ? fromJson(counts) : instancesOf(summary);
+  return fromJson(outage.value?.services.get(summary.Name) ?? summary.InstanceStates);
 }
 
 /// The vacant roles in the summary of a service, with the hints.

@@ -1,8 +1,6 @@
 // @ts-check
 // The states of checks, instances, nodes and services, as in `lictor status`. No view classifies by itself.
 // `tests/page/production/states.py` has the cases on which this file and `json/health.rs` of lictor-http must agree.
-//
-// Summaries from a server before 0.4.0 lack the fields with `State` in their names. They count drains as critical.
 
 /** The order of lists. Only a service can be `down` or `degraded`, and it is never `critical`. */
 export const ORDER = { down: 0, degraded: 1, critical: 1, doubted: 2, drained: 3, warning: 4, passing: 5 };
@@ -50,18 +48,7 @@ export function tally(states) {
 export const fromJson = (counts) => Object.fromEntries(Object.entries(counts).map(([name, number]) => [name.toLowerCase(), number]));
 
 /** @param {CheckCounts} row */
-export const checksOf = (row) => fromJson(row.CheckStates ?? { Passing: row.ChecksPassing, Warning: row.ChecksWarning, Critical: row.ChecksCritical });
-
-/** @type {(row: ServiceSummary) => Tally} */
-export function instancesOf(row) {
-  const counts = row.InstanceStates ?? row.Instances;
-  if (counts) return fromJson(counts);
-
-  // The oldest servers count only checks. Each failing one is taken for an instance.
-  const critical = Math.min(row.ChecksCritical, row.InstanceCount);
-  const warning = Math.min(row.ChecksWarning, row.InstanceCount - critical);
-  return { critical, warning, passing: row.InstanceCount - critical - warning };
-}
+export const checksOf = (row) => fromJson(row.CheckStates);
 
 /**
  * The state of a service with these instances. A doubted one counts as failing.
@@ -86,20 +73,12 @@ export function worst(row) {
   return warning ? "warning" : "passing";
 }
 
-/**
- * The `hostState` of a node's summary.
- * @param {CheckCounts & { OwnState?: State, OwnStatus?: Status }} row
- */
-export const nodeState = (row) => row.OwnState ?? row.OwnStatus ?? worst(row);
-
-/** @param {Record<string, StateCounts> & { ServicesDown?: number }} overview */
+/** @param {Record<string, StateCounts>} overview */
 export function totals(overview) {
-  const { Critical: failing, ...others } = overview.Services;
-  const down = overview.ServicesDown ?? 0;
   return {
-    Services: fromJson(overview.ServiceStates ?? { ...others, Down: down, Degraded: failing - down }),
-    Instances: fromJson(overview.InstanceStates ?? overview.Instances),
-    Nodes: fromJson(overview.NodeStates ?? overview.NodesByOwnStatus ?? overview.Nodes),
-    Checks: fromJson(overview.CheckStates ?? overview.Checks),
+    Services: fromJson(overview.ServiceStates),
+    Instances: fromJson(overview.InstanceStates),
+    Nodes: fromJson(overview.NodeStates),
+    Checks: fromJson(overview.CheckStates),
   };
 }

@@ -50,7 +50,7 @@ export class Usage {
   show(content, { showsPeriod = true } = {}) {
     const error = this.#error;
     if (error?.status === 403) return empty("This view requires a token with operator:read. To use another token, press “Token” above.");
-    if (isUnavailable(error)) return empty(error.status === 404 ? "Lookups are not counted: a server runs an earlier release." : error.message);
+    if (isUnavailable(error)) return empty(error.message);
     if (!this.body) return trouble(error) ?? waiting();
     return [trouble(error), showsPeriod && coverage(this.body.Coverage), silentAgents(this.body.Coverage), content(this.body)];
   }

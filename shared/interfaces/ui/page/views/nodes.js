@@ -9,7 +9,7 @@ import { hintOf, outage, reasonOf, stateOptions } from "../lib/outage.js";
 import { go, look, place, to, toInstance, withQuery } from "../lib/route.js";
 import { badge, choice, confirm, counts, empty, field, form, head, isSameName, matches, menu, pairs, panel, rowTags, search, socket, some, table, tell, trouble, waiting } from "../lib/parts.js";
 import { may, permissions, readOnly } from "../lib/permissions.js";
-import { checksOf, checkState, hostState, nodeState, ORDER, state, STATES, tally, worst } from "../lib/states.js";
+import { checksOf, checkState, hostState, ORDER, state, STATES, tally, worst } from "../lib/states.js";
 import "./nodes/distances.js";
 import { Drains } from "./services/drains.js";
 import { deregister, hasAgent, removeAllAgentless } from "./services/removal.js";
@@ -22,7 +22,7 @@ const TABLES = ["nodes", "services", "checks"];
 const MOST_CHECKS = 20;
 const MAINTENANCE = "_node_maintenance";
 
-const currentState = (row) => hintOf(row.Node)?.State ?? nodeState(row);
+const currentState = (row) => hintOf(row.Node)?.State ?? row.OwnState;
 const isDrain = (check) => check.ServiceID && checkState(check) === "drained";
 const hasChecks = (row, wanted) => (wanted === "drained" ? checksOf(row).drained > 0 : worst(row) === wanted);
 const texts = (meta) => Object.entries(meta ?? {}).filter(([, value]) => value !== "").map(([name, value]) => `${name}:${value}`);

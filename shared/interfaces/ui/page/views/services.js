@@ -68,10 +68,7 @@ class ServiceList extends Part {
   show() {
     const query = place.value.query;
     const filter = query.get("filter") ?? "", sort = query.get("sort") ?? "state";
-    // Links of earlier releases have `state=critical` for the services with a critical instance.
-    const isOldLink = query.get("state") === "critical";
-    const wanted = isOldLink ? "" : query.get("state") ?? "";
-    const having = isOldLink ? "critical" : query.get("instances") ?? "";
+    const wanted = query.get("state") ?? "", having = query.get("instances") ?? "";
     const all = this.#rows ?? [];
     const source = query.get("source") ?? "";
     const sources = [...new Set(all.flatMap((row) => row.ExternalSources ?? []))].sort();

@@ -3,7 +3,7 @@
 
 import { h, Part } from "../lib/dom.js";
 import { Refusal } from "../lib/api.js";
-import { authorText, beginning, HISTORY, historyTrouble, localTime, REFUSED_MS } from "../lib/history.js";
+import { authorText, beginning, HISTORY, historyTrouble, localTime } from "../lib/history.js";
 import { sleep, watch } from "../lib/live.js";
 import { empty, head, menu, waiting } from "../lib/parts.js";
 import { look, place, to, withQuery } from "../lib/route.js";
@@ -83,9 +83,9 @@ class Events extends Part {
     /** @param {EventPage | null} page */
     const take = (page) => {
       this.#page = page;
-      this.#error = page ? null : new Refusal(404, "");
+      this.#error = null;
       this.update();
-      return sleep(page ? PAUSE_MS : REFUSED_MS, signal);
+      return sleep(PAUSE_MS, signal);
     };
     /** @param {Refusal} error */
     const fail = (error) => {

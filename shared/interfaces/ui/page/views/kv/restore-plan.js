@@ -12,8 +12,6 @@ const WRITTEN_KEYS = 250;
 export class RestorePlan {
   /** The point to go back to. */
   index = 0;
-  /** The index of the last change that the preview includes. */
-  lastChange = 0;
   /** @type {{ writes: KeyWrite[], skipped: SkippedKey[] }} */
   preview = { writes: [], skipped: [] };
   /** @type {{ writes: KeyWrite[], skipped: SkippedKey[] }} */
@@ -41,14 +39,8 @@ export class RestorePlan {
     return askHistory(`restore/${this.#path}`, { method: "POST", query: { ...this.#scope, ...this.#points, ...query } });
   }
 
-  async #indexes() {
-    const page = await askHistory(`keys/${this.#path}`, { query: { ...this.#scope, limit: 1 } });
-    return { now: page.Index, lastChange: page.Entries[0]?.Index ?? 0 };
-  }
-
   /** @param {string} point */
   async load(point) {
-    this.lastChange = (await this.#indexes()).lastChange;
     this.#points = { to: point };
     let after = "";
     do {
@@ -56,7 +48,7 @@ export class RestorePlan {
       this.preview.writes.push(...page.Entries);
       this.preview.skipped.push(...page.Gaps);
       // A duration moves with the clock, and keys change. With indexes, all further requests mean the same.
-      this.#points = page.ToIndex ? { plan: `${page.Index}-${page.ToIndex}` } : { to: String(page.Index) };
+      this.#points = { plan: `${page.Index}-${page.ToIndex}` };
       this.index = page.Index;
       after = page.Next;
     } while (after);
@@ -66,13 +58,12 @@ export class RestorePlan {
    * Precedes the writes.
    * @param {number} [shownIndex] Refuses to begin after any later change.
    */
-  async begin(shownIndex) {
+  async begin(shownIndex = Infinity) {
     if (this.hasWritten) return;
-    const { now, lastChange } = await this.#indexes();
-    // A server before 0.4.0 plans again, so it may begin only if that gives the same plan.
-    const allowed = shownIndex ?? (this.#points.plan ? Infinity : this.lastChange);
-    if (lastChange > allowed) throw new InputError("Nothing was restored: a key has changed since the preview. Cancel, and start again.");
-    this.undoIndex = now;
+    const changes = await askHistory(`keys/${this.#path}`, { query: { ...this.#scope, limit: 1 } });
+    const lastChange = changes.Entries[0]?.Index ?? 0;
+    if (lastChange > shownIndex) throw new InputError("Nothing was restored: a key has changed since the preview. Cancel, and start again.");
+    this.undoIndex = changes.Index;
   }
 
   /** Writes the next keys. After an error, another call continues. */

@@ -2,7 +2,7 @@
 
 import { h } from "../../lib/dom.js";
 import { datacenter } from "../../lib/api.js";
-import { age, authorText, HISTORY, REFUSED_MS } from "../../lib/history.js";
+import { age, authorText, HISTORY } from "../../lib/history.js";
 import { sleep, watch } from "../../lib/live.js";
 import { badge } from "../../lib/parts.js";
 import { to } from "../../lib/route.js";
@@ -21,8 +21,6 @@ export function followTimeline(signal, take) {
     signal,
     take: (page) => {
       take(page && withKeys(page.Entries));
-      // There is no page after a 404: a server runs an earlier release.
-      if (!page) return sleep(REFUSED_MS, signal);
       return sleep(datacenter() ? 0 : PAUSE_MS, signal);
     },
     fail: () => take(null),

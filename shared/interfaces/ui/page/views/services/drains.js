@@ -19,9 +19,6 @@ const scope = ({ Node: node, ID: id }) => `${id || "all instances"} on ${node ||
 /// Whether the selectors of `wide` include those of `narrow`. An empty selector matches everything.
 const includes = (wide, narrow) => ["Service", "Node", "ID"].every((name) => !wide[name] || isSameName(wide[name], narrow[name]));
 
-/// `Instances` omits those on nodes that the token may not read.
-const instanceCount = (drain) => drain.InstanceCount ?? drain.Instances.length;
-
 const selectorOf = (row) => ({ Service: row.Service.Service, Node: row.Node.Node, ID: row.Service.ID });
 const path = (service) => `/v1/lictor/drains/${part(service)}`;
 
@@ -80,7 +77,7 @@ export class Drains {
     return drains?.length > 0 && panel(title, h("ul", { class: "lines drains" }, drains.map((drain) => h("li", { key: `${drain.Service} ${scope(drain)}` },
       !this.#service && h("strong", { class: "service" }, h("a", { href: to("services", drain.Service) }, drain.Service)),
       h("span", null, drain.Node && drain.ID ? h("a", { href: toInstance(drain.Service, drain.Node, drain.ID) }, scope(drain)) : scope(drain), `: ${drain.Weight === null ? "out of traffic" : `weight ${drain.Weight}`} until `,
-        h("time", { datetime: drain.Until }, localTime(drain.Until)), (!drain.Node || !drain.ID || instanceCount(drain) === 0) && ` (${some(instanceCount(drain), "instance")})`),
+        h("time", { datetime: drain.Until }, localTime(drain.Until)), (!drain.Node || !drain.ID || drain.InstanceCount === 0) && ` (${some(drain.InstanceCount, "instance")})`),
       may("write", "service", drain.Service) && h("button", { type: "button", class: "quiet", "aria-label": `End drain: ${scope(drain)}`, onClick: () => this.#end(drain) }, "End drain"),
       h("span", { class: "hint" }, `“${drain.Reason}”, started `, age(drain.Since), drain.Author && ` ${authorText(drain.Author)}`)))));
   }
@@ -118,7 +115,7 @@ export class Drains {
   async #end(drain) {
     if (!drain.Node || !drain.ID) {
       const others = this.#all.filter((each) => each !== drain && includes(drain, each)).length;
-      const text = `This drain selects ${scope(drain)}, now ${some(instanceCount(drain), "instance")}.${others > 0 ? ` Ending it also ends ${some(others, "narrower drain")}.` : ""}`;
+      const text = `This drain selects ${scope(drain)}, now ${some(drain.InstanceCount, "instance")}.${others > 0 ? ` Ending it also ends ${some(others, "narrower drain")}.` : ""}`;
       if (!await confirm("End this drain?", text, "End drain")) return;
     }
     await this.#delete([drain.Service], { node: drain.Node, id: drain.ID }, `The drain of ${scope(drain)} has ended.`);
