@@ -5,12 +5,13 @@
 //! line of a group counts. Lines are appended and synced. The file is rewritten when most of it is outdated,
 //! after an error, after a start, and on request. A line cut off by a crash was never acknowledged.
 //!
-//! The first line has the [`Header`]. Releases up to 0.2.0 keep only the groups that the servers lack. They read that line as
-//! the removal of nothing, and drop it when they remove a group. A whole file always has the node's group, so that they do.
+//! The first line has the [`Header`]. Files of releases up to 0.2.0 have none, and only the groups that the servers lack.
 //!
 //! A file that cannot be written is set `aside`. The functions here block.
 
 mod aside;
+#[cfg(test)]
+mod format_tests;
 
 use std::{
     collections::BTreeMap,
@@ -37,10 +38,13 @@ const OUTDATED_MAX: usize = 1 << 20;
 #[serde(default)]
 pub(super) struct Header {
     /// Whether the file has all groups: if the registry has more, they were deregistered.
+    #[serde(rename = "is_whole")]
     pub(super) is_whole: bool,
     /// When the process ended for a restart in place.
+    #[serde(rename = "restart")]
     pub(super) restart: Option<Time>,
     /// A checksum of the kernel's boot ID.
+    #[serde(rename = "boot")]
     pub(super) boot: Option<u32>,
 }
 
@@ -48,10 +52,12 @@ pub(super) struct Header {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Entry {
     /// The service's ID; empty: the node.
+    #[serde(rename = "group")]
     pub(super) group: Key,
     /// `None`: removes the group from the file.
+    #[serde(rename = "wanted")]
     pub(super) wanted: Option<JournaledGroup>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "header", default, skip_serializing_if = "Option::is_none")]
     pub(super) header: Option<Header>,
 }
 
@@ -59,28 +65,34 @@ pub(super) struct Entry {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct JournaledGroup {
+    #[serde(rename = "service")]
     pub(super) service: Option<Service>,
+    #[serde(rename = "checks")]
     pub(super) checks: Vec<Check>,
     /// Whether the group has no other registrations: if the registry has more, they were deregistered.
     /// An agent that has not received the registry's state since its start does not know this.
+    #[serde(rename = "complete")]
     pub(super) complete: bool,
     /// Deregistered services and checks. Only set if `complete` is false.
+    #[serde(rename = "forgotten")]
     pub(super) forgotten: Vec<RowKey>,
     /// Services and checks of the group that are known from an earlier state only: the registry may have lost them.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "provisional", skip_serializing_if = "Vec::is_empty")]
     pub(super) provisional: Vec<RowKey>,
     /// The token for writing the group to the registry; empty: none.
+    #[serde(rename = "token")]
     pub(super) token: String,
     /// Whether these tags replace those in the registry (`enable_tag_override`).
+    #[serde(rename = "sets_tags")]
     pub(super) sets_tags: bool,
     /// Whether the checks may have had another status since. The registry's then counts.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(rename = "has_outdated_health", skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_outdated_health: bool,
     /// Checks from configuration files. Only their status and output are restored.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "file_checks", skip_serializing_if = "Vec::is_empty")]
     pub(super) file_checks: Vec<Check>,
     /// When the last report of each TTL check expires.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(rename = "ttl_ends", skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) ttl_ends: BTreeMap<Key, Time>,
 }
 

@@ -13,8 +13,10 @@ use super::{Check, Key, Status};
 /// The tag that a check decides about.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckTag {
+    #[serde(rename = "name")]
     pub name: SmolStr,
     /// `None`: the writer has no result, and the tag stays as it is.
+    #[serde(rename = "result")]
     pub result: Option<Status>,
 }
 

@@ -19,16 +19,22 @@ pub const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
 #[serde(default)]
 pub struct MeshFields {
     /// `connect-proxy`, one of [`GATEWAYS`], or any other text, as Consul stores it.
+    #[serde(rename = "kind")]
     pub kind: SmolStr,
     /// The unix socket that the instance listens on.
+    #[serde(rename = "socket_path")]
     pub socket_path: SmolStr,
     /// Whether the service itself implements the mesh's protocol.
+    #[serde(rename = "is_native")]
     pub is_native: bool,
     /// The service that a proxy forwards to.
+    #[serde(rename = "destination")]
     pub destination: ServiceName,
     /// The other settings of a proxy: a JSON object with Consul's members, without empty ones.
+    #[serde(rename = "proxy")]
     pub proxy: SmolStr,
     /// Whether an agent registered it because of `sidecar_service`. The agent removes it together with its service.
+    #[serde(rename = "is_sidecar")]
     pub is_sidecar: bool,
 }
 

@@ -3,6 +3,8 @@
 //! Plain data, independent of wire formats: Consul's JSON is in `consul-json`, protobuf
 //! in the `proto` crate, DNS in `dns`. Names are compared case-insensitively, as in
 //! Consul. So maps use [`Key`], the folded form, while rows keep the name as written.
+//!
+//! The agent's journal stores services and checks as JSON. Their names in `#[serde(rename)]` never change.
 
 mod access;
 mod capitals;
@@ -235,10 +237,13 @@ impl SentEmpty {
 pub enum Origin {
     /// By a client, through the catalog API.
     #[default]
+    #[serde(rename = "Catalog")]
     Catalog,
     /// Through an agent's HTTP API. The node's own agent restores it after a restart.
+    #[serde(rename = "Agent")]
     Agent,
     /// By the node's own agent, from its configuration files. Read again after a restart.
+    #[serde(rename = "File")]
     File,
 }
 
@@ -246,15 +251,19 @@ pub enum Origin {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceAddress {
     /// An IP address or a host name.
+    #[serde(rename = "address")]
     pub address: SmolStr,
     /// 0 if unused.
+    #[serde(rename = "port")]
     pub port: u16,
 }
 
 /// The relative share of requests for an instance, by its status (SRV weight in DNS).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Weights {
+    #[serde(rename = "passing")]
     pub passing: u32,
+    #[serde(rename = "warning")]
     pub warning: u32,
 }
 
@@ -268,41 +277,55 @@ impl Default for Weights {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Service {
+    #[serde(rename = "node")]
     pub node: NodeName,
     /// Unique on the node.
+    #[serde(rename = "id")]
     pub id: ServiceId,
     /// The service it is an instance of.
+    #[serde(rename = "name")]
     pub name: ServiceName,
     /// In the order in which they were registered. The catalog appends those that its checks give it ([`CheckTag`]).
+    #[serde(rename = "tags")]
     pub tags: Vec<SmolStr>,
     /// An IP address or a host name; empty: the node's address.
+    #[serde(rename = "address")]
     pub address: SmolStr,
     /// The only port, or the default among `ports`. 0 if unused.
+    #[serde(rename = "port")]
     pub port: u16,
     /// Empty unless the instance has named ports.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "ports", skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<NamedPort>,
     /// `None`: that of the node.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "locality", skip_serializing_if = "Option::is_none")]
     pub locality: Option<Box<Locality>>,
+    #[serde(rename = "meta")]
     pub meta: Meta,
     /// Addresses by network.
+    #[serde(rename = "tagged_addresses")]
     pub tagged_addresses: BTreeMap<SmolStr, ServiceAddress>,
     /// Its relative share of requests, as registered. See [`Service::effective_weights`].
+    #[serde(rename = "weights")]
     pub weights: Weights,
     /// The weight that a drain gives it, filled in by the catalog.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "drain_weight", skip_serializing_if = "Option::is_none")]
     pub drain_weight: Option<u32>,
     /// Whether other clients may change its tags in the catalog without the agent reverting them.
+    #[serde(rename = "enable_tag_override")]
     pub enable_tag_override: bool,
+    #[serde(rename = "mesh")]
     pub mesh: Mesh,
+    #[serde(rename = "origin")]
     pub origin: Origin,
     /// Whether the client sent `Meta` empty.
-    #[serde(default)]
+    #[serde(rename = "sent_empty", default)]
     pub sent_empty: SentEmpty,
     /// The index of the first registration.
+    #[serde(rename = "create_index")]
     pub create_index: Index,
     /// The index of this row's last change.
+    #[serde(rename = "modify_index")]
     pub modify_index: Index,
 }
 
@@ -317,11 +340,14 @@ impl Service {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
     /// Healthy.
+    #[serde(rename = "Passing")]
     Passing,
     /// Included in lookups with a lower weight.
+    #[serde(rename = "Warning")]
     Warning,
     /// Excluded from lookups.
     #[default]
+    #[serde(rename = "Critical")]
     Critical,
 }
 
@@ -356,72 +382,99 @@ impl fmt::Display for Status {
 #[serde(default)]
 pub struct CheckDefinition {
     /// Request this URL; 2xx passes, 429 warns.
+    #[serde(rename = "http")]
     pub http: SmolStr,
     /// Headers of the request.
+    #[serde(rename = "header")]
     pub header: BTreeMap<SmolStr, Vec<SmolStr>>,
     /// The request's method; empty: GET.
+    #[serde(rename = "method")]
     pub method: SmolStr,
+    #[serde(rename = "body")]
     pub body: SmolStr,
     /// Do not follow redirects.
+    #[serde(rename = "disable_redirects")]
     pub disable_redirects: bool,
     /// The status codes that pass, in place of 2xx.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(rename = "expect_status", skip_serializing_if = "Vec::is_empty")]
     pub expect_status: Vec<u16>,
     /// A regular expression that the body of the response must contain.
-    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    #[serde(rename = "expect_body", skip_serializing_if = "SmolStr::is_empty")]
     pub expect_body: SmolStr,
     /// The server name for TLS handshakes.
+    #[serde(rename = "tls_server_name")]
     pub tls_server_name: SmolStr,
     /// Accept any certificate.
+    #[serde(rename = "tls_skip_verify")]
     pub tls_skip_verify: bool,
     /// Connect to this `host:port`.
+    #[serde(rename = "tcp")]
     pub tcp: SmolStr,
     /// Use TLS for `tcp`.
-    #[serde(default)]
+    #[serde(rename = "tcp_use_tls", default)]
     pub tcp_use_tls: bool,
     /// Send a datagram to this `host:port`.
+    #[serde(rename = "udp")]
     pub udp: SmolStr,
     /// Call the gRPC health service (v1) at this `host:port[/service]`.
+    #[serde(rename = "grpc")]
     pub grpc: SmolStr,
     /// Use TLS for `grpc`.
+    #[serde(rename = "grpc_use_tls")]
     pub grpc_use_tls: bool,
     /// Send an HTTP/2 ping to this `host:port`.
+    #[serde(rename = "h2ping")]
     pub h2ping: SmolStr,
     /// Use TLS for `h2ping`.
+    #[serde(rename = "h2ping_use_tls")]
     pub h2ping_use_tls: bool,
     /// Run this command; exit code 0 passes, 1 warns.
+    #[serde(rename = "script_args")]
     pub script_args: Vec<SmolStr>,
     /// Run `script_args` inside this container.
+    #[serde(rename = "docker_container_id")]
     pub docker_container_id: SmolStr,
     /// The shell for the command.
+    #[serde(rename = "shell")]
     pub shell: SmolStr,
     /// Use the status of this node.
+    #[serde(rename = "alias_node")]
     pub alias_node: SmolStr,
     /// Use the status of this service ID.
+    #[serde(rename = "alias_service")]
     pub alias_service: SmolStr,
     /// Query the init system about this service.
+    #[serde(rename = "os_service")]
     pub os_service: SmolStr,
     /// A check of the kind [`SESSION`] follows the beginning and the end of its node's sessions with this name.
-    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    #[serde(rename = "session_name", skip_serializing_if = "SmolStr::is_empty")]
     pub session_name: SmolStr,
     /// The instance has this tag while the check passes, and its health does not depend on the check.
-    #[serde(skip_serializing_if = "SmolStr::is_empty")]
+    #[serde(rename = "tag", skip_serializing_if = "SmolStr::is_empty")]
     pub tag: SmolStr,
     /// The check turns critical unless it is reported within this time.
+    #[serde(rename = "ttl")]
     pub ttl: Duration,
     /// The interval between runs.
+    #[serde(rename = "interval")]
     pub interval: Duration,
     /// The timeout of a run.
+    #[serde(rename = "timeout")]
     pub timeout: Duration,
     /// Deregister the service after it was critical for this long.
+    #[serde(rename = "deregister_critical_service_after")]
     pub deregister_critical_service_after: Duration,
     /// Maximum size of the output in bytes; 0: the default of 4096.
+    #[serde(rename = "output_max_size")]
     pub output_max_size: u32,
     /// Consecutive successes before the check turns passing.
+    #[serde(rename = "success_before_passing")]
     pub success_before_passing: u32,
     /// Consecutive failures before it turns warning.
+    #[serde(rename = "failures_before_warning")]
     pub failures_before_warning: u32,
     /// Consecutive failures before it turns critical.
+    #[serde(rename = "failures_before_critical")]
     pub failures_before_critical: u32,
 }
 
@@ -478,40 +531,57 @@ static EMPTY_DEFINITION: LazyLock<CheckDefinition> = LazyLock::new(CheckDefiniti
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Check {
+    #[serde(rename = "node")]
     pub node: NodeName,
     /// Unique on the node.
+    #[serde(rename = "id")]
     pub id: CheckId,
     /// A display name.
+    #[serde(rename = "name")]
     pub name: SmolStr,
     /// Its effect on the health. Always passing if it has a tag.
+    #[serde(rename = "status")]
     pub status: Status,
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "tag", skip_serializing_if = "Option::is_none")]
     pub tag: Option<Box<CheckTag>>,
     /// Notes for operators.
+    #[serde(rename = "notes")]
     pub notes: SmolStr,
     /// The output of the last reported run.
+    #[serde(rename = "output")]
     pub output: SmolStr,
     /// The service that it checks; empty: the node.
+    #[serde(rename = "service_id")]
     pub service_id: ServiceId,
     /// That service's name, filled in by the catalog.
+    #[serde(rename = "service_name")]
     pub service_name: ServiceName,
     /// `ttl`, `http`, `tcp`, ...; empty if unknown.
+    #[serde(rename = "kind")]
     pub kind: SmolStr,
     /// The interval shown in responses: a Go duration, or empty.
+    #[serde(rename = "interval")]
     pub interval: SmolStr,
     /// The timeout shown in responses: a Go duration, or empty.
+    #[serde(rename = "timeout")]
     pub timeout: SmolStr,
     /// The definition from a registration in the catalog. Responses return it. It is run only on an external node.
+    #[serde(rename = "definition")]
     pub definition: RegisteredDefinition,
     /// The definition from a registration at an agent. It is stored so that the agent can restore the check after a
     /// restart, or the leader can assign it. Responses omit it.
+    #[serde(rename = "runs")]
     pub runs: Option<Box<CheckDefinition>>,
+    #[serde(rename = "origin")]
     pub origin: Origin,
     /// When the result last changed, filled in by the catalog.
+    #[serde(rename = "since")]
     pub since: Time,
     /// The index of the first registration.
+    #[serde(rename = "create_index")]
     pub create_index: Index,
     /// The index of this row's last change.
+    #[serde(rename = "modify_index")]
     pub modify_index: Index,
 }
 

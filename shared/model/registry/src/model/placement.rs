@@ -9,7 +9,9 @@ use super::{Meta, Service};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Locality {
+    #[serde(rename = "region")]
     pub region: SmolStr,
+    #[serde(rename = "zone")]
     pub zone: SmolStr,
 }
 
@@ -32,9 +34,12 @@ impl Locality {
 #[serde(default)]
 pub struct NamedPort {
     /// Unique in the instance, in any letter case.
+    #[serde(rename = "name")]
     pub name: SmolStr,
+    #[serde(rename = "port")]
     pub port: u16,
     /// Whether lookups that name no port get this one.
+    #[serde(rename = "is_default")]
     pub is_default: bool,
 }
 
