@@ -10,6 +10,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use lictor_base::time::{moment, parse_moment};
 use lictor_mesh::{Action, Intention, Legacy, Source, Sources, WILDCARD, check_service_name};
 use lictor_registry::model::{ConfigEntry, ConsulRecord, EntryId, EntryKind, Index, Key, Meta};
+use serde_json::json;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
@@ -162,7 +163,11 @@ pub fn write_rows(output: &mut Output<impl Write>, entry: &Arc<ConfigEntry>) -> 
     for intention in Intention::all_of(entry) {
         let source = source_row(&intention);
         let row = IntentionRow {
-            id: source.legacy_id.id().unwrap_or_else(|| derived_id(&intention)).into(),
+            id: source
+                .legacy_id
+                .id()
+                .unwrap_or_else(|| derived_id(&intention.source.name, intention.destination()))
+                .into(),
             description: source.description,
             source_namespace: "default".into(),
             source_name: source.name,
@@ -205,7 +210,17 @@ fn source_row(intention: &Intention) -> SourceRow {
 }
 
 /// An archive is encoded twice, so the ID must not be random.
-fn derived_id(intention: &Intention) -> Uuid {
-    let names = format!("{:?} {:?}", intention.source.name, intention.destination());
+fn derived_id(source: &str, destination: &str) -> Uuid {
+    let names = format!("{} {}", json!(source), json!(destination));
     Uuid::from_slice(&digest(&SHA256, names.as_bytes()).as_ref()[..16]).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_derived_id_has_its_recorded_value() {
+        assert_eq!(derived_id("web", "db").to_string(), "20ffd0a7-1636-91c9-6863-aebbd66cbffc");
+    }
 }

@@ -16,7 +16,7 @@ use lictor_registry::{
 };
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 use smol_str::SmolStr;
 use uuid::Uuid;
 
@@ -163,7 +163,7 @@ impl<'a> TokenRow<'a> {
             auth_method: &token.auth_method,
             expiration_time: token.expires.map(|expires| precise_moment(expires, token.beyond_ms.expires_ns)),
             create_time: moment_or_never(token.created, token.beyond_ms.created_ns),
-            hash: hash(&[token.description.as_bytes(), format!("{:?}", token.grants).as_bytes()]),
+            hash: hash(&[token.description.as_bytes(), grants_text(&token.grants).as_bytes()]),
             create_index: token.create_index.0,
             modify_index: token.modify_index.0,
         }
@@ -353,7 +353,7 @@ impl<'a> RoleRow<'a> {
             name: &role.name,
             description: &role.description,
             grants: GrantRows::new(&role.grants, state),
-            hash: hash(&[role.name.as_bytes(), role.description.as_bytes(), format!("{:?}", role.grants).as_bytes()]),
+            hash: hash(&[role.name.as_bytes(), role.description.as_bytes(), grants_text(&role.grants).as_bytes()]),
             create_index: role.create_index.0,
             modify_index: role.modify_index.0,
         }
@@ -422,8 +422,55 @@ fn policy_hash(policy: &Policy) -> String {
     hash(&[policy.name.as_bytes(), policy.description.as_bytes(), policy.rules.as_bytes(), datacenters.as_bytes()])
 }
 
+/// The grants as an input of [`hash`]. It has only values, so it does not depend on the names in this program.
+fn grants_text(Grants { policies, roles, services, nodes, templated }: &Grants) -> String {
+    let services: Vec<_> =
+        services.iter().map(|ServiceIdentity { service, datacenters }| (service, datacenters)).collect();
+    let nodes: Vec<_> = nodes.iter().map(|NodeIdentity { node, datacenter }| (node, datacenter)).collect();
+    let templated: Vec<_> =
+        templated.iter().map(|TemplatedPolicy { template, name, datacenters }| (template, name, datacenters)).collect();
+    json!([policies, roles, services, nodes, templated]).to_string()
+}
+
 /// A hash of the content, which changes whenever the content does.
 fn hash(parts: &[&[u8]]) -> String {
     let digests: Vec<u8> = parts.iter().flat_map(|part| digest(&SHA256, part).as_ref().to_vec()).collect();
     STANDARD.encode(digest(&SHA256, &digests))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hashes_have_their_recorded_values() {
+        let grants = Grants {
+            policies: vec![Uuid::from_u128(1)],
+            roles: vec![Uuid::from_u128(2)],
+            services: vec![ServiceIdentity { service: "web".into(), datacenters: vec!["dc1".into()] }],
+            nodes: vec![NodeIdentity { node: "host".into(), datacenter: "dc2".into() }],
+            templated: vec![TemplatedPolicy {
+                template: "builtin/service".into(),
+                name: "db".into(),
+                datacenters: vec!["dc3".into()],
+            }],
+        };
+        let state = State::default();
+
+        let bare = AccessToken::new(Uuid::nil(), Secret::new("secret"));
+        let token = AccessToken { description: "a token".into(), grants: grants.clone(), ..bare };
+        assert_eq!(TokenRow::new(&token, &state, false).hash, "0Se3LTolcezcD4VEnIRWVt1WpKo80kg8SDjcWdjSthU=");
+
+        let role = Role { name: "ops".into(), description: "a role".into(), grants, ..Role::default() };
+        assert_eq!(RoleRow::new(&role, &state).hash, "E4jSb5RKkk+57RgDV1PCHpPJ8HiigJ6kSy6NrLfTwMk=");
+
+        let policy = Policy {
+            name: "readers".into(),
+            description: "a policy".into(),
+            rules: "acl = \"read\"".into(),
+            datacenters: vec!["dc1".into(), "dc2".into()],
+            ..Policy::default()
+        };
+        assert_eq!(PolicyRow::new(&policy).hash, "9H5pa5m/vCKBoKb1e5RUiBUW9M+sXRRycAEwLsBZFLI=");
+    }
 }
