@@ -85,4 +85,9 @@ mod tests {
         assert!(refusal.starts_with("this server last ran 2h0m0s ago") && refusal.contains(FILE), "{refusal}");
         assert!(check(path, None, hours(102)).is_ok() && check(path, limit, hours(103)).is_ok());
     }
+
+    #[test]
+    fn the_file_keeps_its_recorded_form() {
+        assert_eq!(note(Time(7000)), r#"{"last_seen_unix":7}"#);
+    }
 }

@@ -289,4 +289,15 @@ mod tests {
         fs::write(dir.path().join("agreed.json"), "{").unwrap();
         assert!(Agreement::load(dir.path()).is_err());
     }
+
+    #[test]
+    fn an_agreement_keeps_its_recorded_form() {
+        let recorded = concat!(
+            r#"{"servers":{"7":{"rpc":"192.0.2.1:8300","node_id":"00000000-0000-0000-0000-000000000001","#,
+            r#""name":"a"}}}"#,
+        );
+        let read: Agreement = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+        assert_eq!(read.digest(), "1-fb464aca");
+    }
 }

@@ -113,4 +113,20 @@ mod tests {
         fs::write(&file, "{").unwrap();
         assert!(Memory::load(&file).is_err_and(|error| error.to_string().contains("remove the file")));
     }
+
+    #[test]
+    fn the_file_keeps_its_recorded_form() {
+        let recorded = concat!(
+            r#"{"is_open":true,"keys":["KuzhJxHH5Yw0nP1+qBvsi9C/mh6Adk5EPLOP415pdqo="],"log_index":9,"#,
+            r#""settings":{"7":{"enabled":true,"allowed_otherwise":true,"down_policy":"deny","#,
+            r#""policy_ttl":{"secs":30,"nanos":0},"key_list_policy":true,"primary_datacenter":"dc2","#,
+            r#""has_global_tokens":true}}}"#,
+        );
+        let read: Memory = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+
+        let mut derived = Memory::default();
+        derived.note_secret("secret", 9);
+        assert_eq!(derived.keys, read.keys);
+    }
 }

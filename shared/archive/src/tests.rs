@@ -137,3 +137,16 @@ fn foreign_files_are_rejected_by_name() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn the_manifest_keeps_its_recorded_form() {
+    let recorded = concat!(
+        r#"{"Version":1,"ID":"2-9-1700000000000","Index":9,"Term":2,"Configuration":{"Servers":[{"Suffrage":1,"#,
+        r#""ID":"a","Address":"192.0.2.1:8300"}]},"Size":5,"Format":"lictor","FormatVersion":1,"#,
+        r#""Datacenter":"dc1","Cluster":"10000000-0000-4000-8000-000000000001","#,
+        r#""ExpectedCluster":"10000000-0000-4000-8000-000000000002","#,
+        r#""InitialTokens":[[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7]]}"#,
+    );
+    let read: Manifest = serde_json::from_str(recorded).unwrap();
+    assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+}

@@ -212,4 +212,15 @@ mod tests {
         assert_eq!(valid.own.unwrap().chain.len(), 2);
         assert!(expired.own.is_none() && expired.server_authorities.len() == 2);
     }
+
+    #[test]
+    fn the_file_keeps_its_recorded_form() {
+        let recorded = concat!(
+            r#"{"node":"a","address":"127.0.0.3","key":"AQEB","certificate":"AgIC","authority":"AwMD","issued":10,"#,
+            r#""expires":20,"server_authorities":["BAQE","BQUF"],"settings":{"encrypt":"x"},"invitation":"BgYG","#,
+            r#""servers":["127.0.0.1:8300"],"neighbors":["127.0.0.2:8301"],"end":"removed"}"#,
+        );
+        assert_eq!(serde_json::to_string(&enrolled()).unwrap(), recorded);
+        assert_eq!(serde_json::from_str::<Enrolled>(recorded).unwrap(), enrolled());
+    }
 }

@@ -297,4 +297,12 @@ mod tests {
         let reopened = Journal::open(&path).unwrap();
         assert_eq!([reopened.memory("a"), reopened.memory("b")], [agreed("1"), agreed("2")]);
     }
+
+    #[test]
+    fn lines_keep_their_recorded_form() {
+        for recorded in include_str!("every-field.journal").lines() {
+            let read: Line = serde_json::from_str(recorded).unwrap();
+            assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+        }
+    }
 }

@@ -101,3 +101,25 @@ pub(super) fn report(path: &Path, error: &io::Error) {
 fn write(path: &Path, content: &Content) -> io::Result<()> {
     durable_files::replace(path, serde_json::to_vec(content)?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_keeps_its_recorded_form() {
+        for (leniency, registered, recorded) in [
+            (
+                Leniency::Strict,
+                Registered::Since(Index(7)),
+                r#"{"key":"k","leniency":"strict","registered":{"until":7}}"#,
+            ),
+            (Leniency::NewKey, Registered::Changing, r#"{"key":"k","leniency":"new-key","registered":"changing"}"#),
+            (Leniency::Upgrade, Registered::Changing, r#"{"key":"k","leniency":"upgrade","registered":"changing"}"#),
+        ] {
+            let content = Content { key: "k".into(), leniency, registered };
+            assert_eq!(serde_json::to_string(&content).unwrap(), recorded);
+            assert_eq!(serde_json::from_str::<Content>(recorded).unwrap(), content);
+        }
+    }
+}

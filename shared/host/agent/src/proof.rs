@@ -138,3 +138,19 @@ fn message(check: &Check) -> Option<Vec<u8>> {
     given.sort_keys();
     Some(serde_json::json!([check.id.key(), check.service_id.key(), given]).to_string().into_bytes())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Registries and journals have the HMACs of earlier releases.
+    #[test]
+    fn the_signed_bytes_keep_their_recorded_form() {
+        let interval = std::time::Duration::from_secs(5);
+        let runs = CheckDefinition { http: "http://web/".into(), interval, ..CheckDefinition::default() };
+        let check =
+            Check { id: "Alive".into(), service_id: "Web-1".into(), runs: Some(runs.into()), ..Check::default() };
+        let recorded = r#"["alive","web-1",{"http":"http://web/","interval":{"nanos":0,"secs":5}}]"#;
+        assert_eq!(String::from_utf8(message(&check).unwrap()).unwrap(), recorded);
+    }
+}

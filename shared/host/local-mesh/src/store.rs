@@ -106,4 +106,18 @@ mod tests {
         assert_eq!(services, ["../a", "Web", "web"]);
         assert_eq!(fs::read_dir(&store.0).unwrap().count(), 3);
     }
+
+    #[test]
+    fn a_file_keeps_its_recorded_name_and_form() {
+        let recorded = concat!(
+            r#"{"Service":"web","PrivateKey":"key","Certificate":{"Uri":"spiffe://a","SerialNumber":"01:02","#,
+            r#""Chain":"chain","ValidAfter":1,"ValidBefore":4,"RootId":"03:04"},"Index":7,"RenewAt":3}"#,
+        );
+        let read: Leaf = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+        assert_eq!(
+            Store::new(Path::new("data")).path("web"),
+            Path::new("data/leaves/4b5e57f6eb2f42b9039b3d1e13929295.json")
+        );
+    }
 }

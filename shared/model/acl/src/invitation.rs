@@ -109,4 +109,11 @@ mod tests {
         let unverifiable = Invitation { authorities: Vec::new(), ..invitation() };
         assert_eq!(unverifiable.reveal().parse::<Invitation>(), Err(InvitationError::Damaged));
     }
+
+    #[test]
+    fn the_text_keeps_its_recorded_form() {
+        let recorded = "lictor1.WyJzZWNyZXQiLCJob3N0IDEiLCJkYzEiLCJjb25zdWwiLFsiMTAuMC4wLjE6OD\
+            MwMCIsIlsyMDAxOmRiODo6MV06ODMwMCJdXQ.______8.Ag.OkGsRmTV";
+        assert_eq!(invitation().reveal(), recorded);
+    }
 }

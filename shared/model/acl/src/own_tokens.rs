@@ -93,4 +93,14 @@ mod tests {
         let stored: StoredTokens = serde_json::from_slice(&fs::read(path).unwrap()).unwrap();
         assert_eq!((stored.agent.as_str(), stored.default.as_str()), ("secret", ""));
     }
+
+    #[test]
+    fn the_file_keeps_its_recorded_form() {
+        let recorded = concat!(
+            r#"{"default":"a","agent":"b","replication":"c","agent_recovery":"d","dns":"e","#,
+            r#""config_file_service_registration":"f"}"#,
+        );
+        let read: StoredTokens = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+    }
 }

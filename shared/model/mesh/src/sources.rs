@@ -104,3 +104,20 @@ impl Sources {
         Ok(serde_json::to_string(&self).unwrap_or_default().into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_content_keeps_its_recorded_form() {
+        let recorded = concat!(
+            r#"{"Sources":[{"Name":"web","Action":"allow","Description":"why","#,
+            r#""Legacy":{"ID":"00000000-0000-0000-0000-000000000001","Meta":{"a":"b"},"#,
+            r#""CreatedAt":"2026-01-01T00:00:00Z","UpdatedAt":"2026-01-02T00:00:00Z"}},{"Name":"*","#,
+            r#""Action":"deny"}],"Meta":{"c":"d"}}"#,
+        );
+        let read: Sources = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+    }
+}

@@ -91,3 +91,16 @@ pub fn watch(data_dir: Option<PathBuf>, pool: Pool, tasks: &Tasks) {
         }
     });
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_keeps_its_recorded_form() {
+        let recorded =
+            concat!(r#"{"node":"a","node_id":"00000000-0000-0000-0000-000000000001","duplicate":"192.0.2.1:8301"}"#,);
+        let read: Encounter = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+    }
+}

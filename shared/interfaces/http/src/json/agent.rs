@@ -247,3 +247,14 @@ impl AccessControlled for AgentServiceRow<'_> {
         rights.allow(Resource::Service, Level::Read, self.service)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_content_hash_has_its_recorded_value() {
+        let service = Service { id: "web-1".into(), name: "web".into(), port: 80, ..Service::default() };
+        assert_eq!(AgentServiceRow::new(&service, "dc1").with_hash().1, "c82aad0c7737e325");
+    }
+}

@@ -49,3 +49,18 @@ impl InstanceDigest {
         Self(u32::from_be_bytes(std::array::from_fn(|index| hash.as_ref()[index])))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digests_have_their_recorded_values() {
+        let node = Node { name: "Host".into(), address: "192.0.2.1".into(), ..Node::default() };
+        let service = Service { id: "Web-1".into(), name: "Web".into(), port: 80, ..Service::default() };
+        assert_eq!(
+            InstanceDigest::all_of(&node, &service).map(|digest| digest.0),
+            [0x7c7b_7a9e, 0xa998_8979, 0xd329_be9e]
+        );
+    }
+}
