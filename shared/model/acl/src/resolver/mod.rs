@@ -22,7 +22,6 @@ use lictor_base::time::Time;
 use lictor_net::limits::Claimant;
 use lictor_registry::{
     command::{Command, Premise},
-    level::Feature,
     model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, Secret, SecretDigest},
     state::{State, Topic},
     view::{Reader, TopicWatch},
@@ -383,7 +382,7 @@ impl Authority {
         let state = self.reader.base();
         let mut premises = super::authorize(&caller.rights, &state, command)?;
         premises.extend(caller.premise.clone());
-        Ok(if state.level().has(Feature::Premises) { premises } else { Vec::new() })
+        Ok(premises)
     }
 
     /// Whether access control lets any caller send this command, and the sender is no server.

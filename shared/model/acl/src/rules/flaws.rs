@@ -9,7 +9,7 @@ use lictor_base::{
 };
 use serde_json::Value;
 
-use super::{Level, Resource, decode::MAX_RULES_BYTES};
+use super::{Level, Resource, decode};
 
 /// The most flaws of one kind that are reported for a policy. Each costs a scan of its text.
 const MAX_OF_KIND: usize = 4;
@@ -35,12 +35,11 @@ pub struct Flaw {
 
 /// The first flaws of a policy's rules. A text that cannot be parsed has none.
 pub fn flaws(text: &str) -> Vec<Flaw> {
-    if text.len() > MAX_RULES_BYTES {
-        return Vec::new();
-    }
-    let Ok(document) = Document::parse(text).or_else(|_| Document::parse_leniently(text)) else { return Vec::new() };
+    decode::document(text).map_or_default(|document| of_document(&document))
+}
 
-    let mut review = Review { document: &document, flaws: Vec::new() };
+pub(super) fn of_document(document: &Document<'_>) -> Vec<Flaw> {
+    let mut review = Review { document, flaws: Vec::new() };
     let mut values = Values::new();
     for rule in document.root.members() {
         review.rule(rule, &mut values);

@@ -26,7 +26,6 @@ use lictor_base::hcl::Repeats;
 use serde_json::Value;
 use smol_str::SmolStr;
 
-use self::decode::Dialect;
 pub use self::flaws::{Flaw, FlawKind, flaws};
 
 /// A level of access.
@@ -193,19 +192,24 @@ impl Rules {
 
     /// Parses the rules of a policy.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
-        Dialect::Consul.parse(text, Repeats::KeepAll)
+        decode::rules(decode::document(text)?, Repeats::KeepAll)
+    }
+
+    /// The results of [`Self::parse`] and of [`flaws()`], from one pass of the parser.
+    pub fn parse_with_flaws(text: &str) -> (Result<Self, RulesError>, Vec<Flaw>) {
+        match decode::document(text) {
+            Ok(document) => {
+                let flaws = flaws::of_document(&document);
+                (decode::rules(document, Repeats::KeepAll), flaws)
+            }
+            Err(error) => (Err(error), Vec::new()),
+        }
     }
 
     /// The rules of a stored policy, which Consul or another release may have validated. Those may read only the last
     /// value of a repeated key, and continue a comment after a carriage return.
     pub fn of_stored(text: &str) -> Result<Self, RulesError> {
-        let parse = |text: &str| Dialect::Consul.parse_stored(text);
-        parse(text).or_else(|error| parse(&text.replace('\r', " ")).map_err(|_| error))
-    }
-
-    /// Whether release 0.2.0 reads the same rules from a stored policy.
-    pub fn is_portable(text: &str) -> bool {
-        Dialect::Portable.parse_stored(&text.replace('\r', " ")).ok() == Self::of_stored(text).ok()
+        decode::stored(text).or_else(|error| decode::stored(&text.replace('\r', " ")).map_err(|_| error))
     }
 }
 

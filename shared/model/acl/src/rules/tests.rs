@@ -66,40 +66,38 @@ const READ: &str = r#"key "a" { policy = "read" }"#;
 /// Consul 1.7.3 accepts each text, and grants the same.
 #[test]
 fn spellings_of_consul_have_its_meaning() {
-    for (text, expected, is_portable) in [
-        (r#"KEY a { POLICY = "read", },"#, READ, true),
-        (r#""key" = { "a" = { "policy" = "re\x61d" } }"#, READ, true),
-        ("# a\r\nkey \"a\" {\r\npolicy = \"read\"\r\n}\r\n", READ, true),
-        (r#"{"Key": [{"a": [{"Policy": "read"}]}], "node": [], "event": {}}"#, READ, true),
-        (r#"key "a" { policy = "READ" }"#, READ, false),
-        (r#"key_prefix "A" { policy = "List" }"#, r#"key_prefix "A" { policy = "list" }"#, false),
-        (r#"node "a" { policy = "Deny" }"#, r#"node "a" { policy = "deny" }"#, false),
+    for (text, expected) in [
+        (r#"KEY a { POLICY = "read", },"#, READ),
+        (r#""key" = { "a" = { "policy" = "re\x61d" } }"#, READ),
+        ("# a\r\nkey \"a\" {\r\npolicy = \"read\"\r\n}\r\n", READ),
+        (r#"{"Key": [{"a": [{"Policy": "read"}]}], "node": [], "event": {}}"#, READ),
+        (r#"key "a" { policy = "READ" }"#, READ),
+        (r#"key_prefix "A" { policy = "List" }"#, r#"key_prefix "A" { policy = "list" }"#),
+        (r#"node "a" { policy = "Deny" }"#, r#"node "a" { policy = "deny" }"#),
         (
             r#"service "a" { policy = "read" intentions = "Write" }"#,
             r#"service "a" { policy = "read" intentions = "write" }"#,
-            false,
         ),
-        (r#"service "a" { policy = "read" intentions = "" }"#, r#"service "a" { policy = "read" }"#, false),
-        (r#"key "a" { policy = "read" intentions = true }"#, READ, false),
-        (r#"acl = "Write" operator = "READ""#, "", false),
-        (r#"acl = "" keyring = "" mesh = """#, "", false),
-        (r#"acl = "write" acl = """#, "", false),
-        (r#"acl = "" acl = "read""#, r#"acl = "read""#, true),
-        (r#"key "a" { policy = "read" } service ="#, READ, false),
-        (r#"key "a" { policy = "read" } owners = [, "b",, "c"]"#, READ, false),
-        (r#"key { policy = "read" }"#, r#"key "policy" { policy = "read" }"#, false),
-        (r#"{"key": {"Policy": "read"}}"#, r#"key "Policy" { policy = "read" }"#, false),
-        (r#"{"operator": null}"#, "", false),
-        (r#"{"key": {"a": {"policy": "read",},},}"#, READ, false),
-        (r#"{"key": {"a": {"policy": "read"}"#, READ, false),
-        (r#"{"key": {"a": {"policy": "read"}}}} # end"#, READ, false),
-        (r#"{"key": {"a": {"policy": "read"}}, "node": }"#, READ, false),
-        (r#"{"key": [, {} {"\x61": {"policy": "re\141d"}},,]}"#, READ, false),
-        (r#"{"key" "a": {"policy": "read"}}"#, READ, false),
-        (r#"{"note": "${", "key": {"a": {"policy": "read"}},}"#, READ, false),
+        (r#"service "a" { policy = "read" intentions = "" }"#, r#"service "a" { policy = "read" }"#),
+        (r#"key "a" { policy = "read" intentions = true }"#, READ),
+        (r#"acl = "Write" operator = "READ""#, ""),
+        (r#"acl = "" keyring = "" mesh = """#, ""),
+        (r#"acl = "write" acl = """#, ""),
+        (r#"acl = "" acl = "read""#, r#"acl = "read""#),
+        (r#"key "a" { policy = "read" } service ="#, READ),
+        (r#"key "a" { policy = "read" } owners = [, "b",, "c"]"#, READ),
+        (r#"key { policy = "read" }"#, r#"key "policy" { policy = "read" }"#),
+        (r#"{"key": {"Policy": "read"}}"#, r#"key "Policy" { policy = "read" }"#),
+        (r#"{"operator": null}"#, ""),
+        (r#"{"key": {"a": {"policy": "read",},},}"#, READ),
+        (r#"{"key": {"a": {"policy": "read"}"#, READ),
+        (r#"{"key": {"a": {"policy": "read"}}}} # end"#, READ),
+        (r#"{"key": {"a": {"policy": "read"}}, "node": }"#, READ),
+        (r#"{"key": [, {} {"\x61": {"policy": "re\141d"}},,]}"#, READ),
+        (r#"{"key" "a": {"policy": "read"}}"#, READ),
+        (r#"{"note": "${", "key": {"a": {"policy": "read"}},}"#, READ),
     ] {
         assert_eq!(Rules::parse(text), Ok(Rules::parse(expected).unwrap()), "{text}");
-        assert_eq!(Rules::is_portable(text), is_portable, "{text}");
     }
 }
 
@@ -115,7 +113,6 @@ fn no_denial_is_lost() {
         (r#"node "a" "b" "c" { policy = "deny" }"#, &None),
     ] {
         assert_eq!(Rules::of_stored(text).ok(), *expected, "{text}");
-        assert_eq!(Rules::is_portable(text), expected.is_none(), "{text}");
     }
 }
 

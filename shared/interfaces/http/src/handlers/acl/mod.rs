@@ -9,7 +9,7 @@ mod authorize;
 mod builtin;
 pub(crate) mod foreign_tokens;
 pub(crate) mod invitations;
-mod spellings;
+mod rules;
 mod templates;
 mod tokens;
 
@@ -31,7 +31,7 @@ use uuid::Uuid;
 
 pub(crate) use self::{
     authorize::authorize,
-    spellings::unparsable_policies,
+    rules::policy_symptoms,
     templates::{preview, template, templates},
     tokens::{MIN_LIFETIME, change_token, create_token, delete_token, own_token, token, tokens},
 };
@@ -325,7 +325,7 @@ async fn put_policy(
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
-    spellings::check_rules(context, request, &policy).await?;
+    rules::check_rules(context, request, &policy).await?;
     let id = policy.id;
     let command = AccessCommand::Put { row: AccessRow::Policy(Arc::new(policy)), named: Named::default(), presence };
     write(context, request, command, |state, rows| Some(rows.value(&PolicyRow::new(state.access_policy(id)?)))).await

@@ -14,7 +14,7 @@ use super::{admit, ask_leader, invalid_report, kubernetes, replication};
 use crate::{
     Context, Failure,
     answer::{Answer, encode},
-    handlers::{acl::unparsable_policies, agentless},
+    handlers::{acl::policy_symptoms, agentless},
     json::{operator::HealthRow, outage::ServerRow, upgrade},
     route::Request,
     scans,
@@ -57,7 +57,7 @@ pub(crate) async fn diagnose(context: &Context, request: &Request) -> Result<Ans
 
     let levels = report.as_ref().map_or_default(upgrade::for_doctor);
     let diagnosis = scans::run(request.claimant, || {
-        let mut symptoms = unparsable_policies(context, &state, &request.caller.rights);
+        let mut symptoms = policy_symptoms(&state, &request.caller.rights);
         symptoms.extend(agentless::symptoms(context, &request.caller.rights));
         symptoms.extend(agentless::second_copies(&state, &request.caller.rights));
         symptoms.extend(vacant_roles(context, &state, &request.caller.rights));

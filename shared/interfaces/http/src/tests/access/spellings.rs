@@ -1,7 +1,6 @@
 //! IDs and policies in the unusual spellings that Consul accepts.
 
 use lictor_acl::{Level, Resource, Rights};
-use lictor_gossip::{Pool, PoolConfig};
 use lictor_registry::{
     command::{AccessCommand, Named, Presence},
     model::Policy,
@@ -14,9 +13,7 @@ use super::{
     login::{put, send, server, status_and_text},
     *,
 };
-use crate::handlers::acl::unparsable_policies;
-
-const WITH_CAPITALS: &str = r#"key "app/secret" { policy = "Deny" }"#;
+use crate::handlers::acl::policy_symptoms;
 
 /// Stores a policy without validation, as a restore does.
 fn store(server: &TestServer, name: &str, rules: &str) {
@@ -34,7 +31,7 @@ async fn create(server: &TestServer, name: &str, rules: &str) -> (u16, String) {
 }
 
 fn findings(server: &TestServer, rights: &Rights) -> Vec<String> {
-    let symptoms = unparsable_policies(&server.context, &server.context.reader.load(), rights);
+    let symptoms = policy_symptoms(&server.context.reader.load(), rights);
     symptoms.into_iter().map(|symptom| symptom.summary).collect()
 }
 
@@ -59,12 +56,8 @@ async fn an_id_of_36_digits_is_unknown() {
 }
 
 #[tokio::test]
-async fn a_token_keeps_its_capitals_once_the_cluster_can_store_them() {
+async fn a_token_keeps_its_capitals() {
     let server = server().await;
-    let early = put(&server, "/v1/acl/token", &json!({"AccessorID": "00000000-0000-A5A5-0000-000000000000"})).await;
-    assert_eq!(early["AccessorID"], "00000000-0000-a5a5-0000-000000000000");
-
-    server.raise_level();
     let ids = ["A0000000-DEAD-beef-0000-00000000000F", "DEADBEEF-0000-0000-0000-000000000000"];
     let path = format!("/v1/acl/token/{}", ids[0].to_lowercase());
     for token in [
@@ -91,26 +84,6 @@ async fn an_unparsable_policy_denies_everything_and_is_named() {
         [format!("The policy \"broken\" denies its tokens everything. {reason}")]
     );
     assert_eq!(findings(&server, &Rights::none()), ["Policies cannot be parsed"]);
-}
-
-#[tokio::test]
-async fn new_spellings_wait_until_no_older_agent_can_read_them() {
-    let server = server().await;
-    server.backend.apply(&Command::SetAutopilot { autopilot: Box::default(), expected: None });
-    let (status, text) = create(&server, "a", WITH_CAPITALS).await;
-    assert!(status == 500 && text.contains("to which the servers can return"), "{text}");
-    server.raise_level();
-    assert_eq!(create(&server, "a", WITH_CAPITALS).await.0, 200);
-    assert!(findings(&server, &Rights::all()).is_empty());
-
-    let tags = [("build".into(), "1.10.12:lictor-0.2.0".into())].into();
-    let older = PoolConfig { tags, ..PoolConfig::new("old", "127.0.0.1:0".parse().unwrap()) };
-    let older = Pool::start(older, &server.tasks).await.unwrap();
-    server.context.members.join(&[older.local_address()]).await.unwrap();
-    let (status, text) = create(&server, "b", WITH_CAPITALS).await;
-    assert!(status == 500 && text.contains("which old runs"), "{text}");
-    assert_eq!(create(&server, "b", &WITH_CAPITALS.to_lowercase()).await.0, 200);
-    assert_eq!(findings(&server, &Rights::all()), ["The policy \"a\" cannot be parsed by older agents, such as old"]);
 }
 
 #[tokio::test]

@@ -63,13 +63,13 @@ struct Registry {
 }
 
 impl Registry {
-    fn at(level: ClusterLevel) -> Self {
+    fn new() -> Self {
         let (writer, reader) = view::new();
         let settings = Settings { enabled: true, allows_by_default: false, ..Settings::default() };
         let authority = Authority::new(settings, OwnTokens::default(), reader);
         let mut registry = Self { state: StateWithKeys::default(), writer, authority };
 
-        registry.apply(&Command::RaiseLevel(LevelRise::without_archive(level).into()));
+        registry.apply(&Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::SUPPORTED).into()));
         for (caller, rules) in CALLERS.iter().enumerate() {
             registry.apply(&Command::Access(AccessCommand::Replicate(access_rows(caller, rules))));
         }
@@ -135,24 +135,26 @@ fn change_of_rights(generator: &mut Generator) -> Command {
     }))
 }
 
-/// Returns the kinds of commands that were delayed, and each violation with the kind of its command.
-async fn run(level: ClusterLevel, changes_rights: bool) -> (BTreeSet<usize>, Vec<(usize, String)>) {
+/// Returns the kinds of commands that were delayed, and each violation with the kind of its command. Permissions change only in a run
+/// that has premises.
+async fn run(has_premises: bool) -> (BTreeSet<usize>, Vec<(usize, String)>) {
     let mut kinds = BTreeSet::new();
     let mut violations = Vec::new();
     for seed in 0..SEEDS {
         let mut generator = Generator(StdRng::seed_from_u64(seed));
-        let mut registry = Registry::at(level);
+        let mut registry = Registry::new();
         let mut waiting = Vec::new();
         for _ in 0..STEPS {
             let caller = generator.below(CALLERS.len());
             match generator.below(10) {
-                0 if changes_rights => drop(registry.apply(&change_of_rights(&mut generator))),
+                0 if has_premises => drop(registry.apply(&change_of_rights(&mut generator))),
                 0..=3 => drop(registry.apply(&generator.command())),
                 4 if !waiting.is_empty() => {
                     let (caller, proposed): (usize, Command) = waiting.swap_remove(generator.below(waiting.len()));
                     let kind = kind(proposed.plain()).unwrap();
                     kinds.insert(kind);
-                    let violation = registry.apply_late(caller, &proposed).err();
+                    let command = if has_premises { &proposed } else { proposed.plain() };
+                    let violation = registry.apply_late(caller, command).err();
                     violations.extend(violation.map(|violation| (kind, format!("seed {seed}: {violation}"))));
                 }
                 _ => waiting
@@ -165,14 +167,14 @@ async fn run(level: ClusterLevel, changes_rights: bool) -> (BTreeSet<usize>, Vec
 
 #[tokio::test]
 async fn a_delay_lets_no_caller_change_more() {
-    let (kinds, violations) = run(ClusterLevel::SUPPORTED, true).await;
+    let (kinds, violations) = run(true).await;
     assert_eq!(violations.first(), None);
     assert_eq!(kinds, (0..KINDS).collect());
 }
 
 #[tokio::test]
 async fn without_premises_each_rule_about_rows_is_broken() {
-    let (_, violations) = run(ClusterLevel::V4, false).await;
+    let (_, violations) = run(false).await;
     // Registrations, deregistrations, transactions, sessions and queries.
     assert_eq!(violations.iter().map(|(kind, _)| *kind).collect::<BTreeSet<_>>(), (0..5).collect());
 }
@@ -193,7 +195,7 @@ async fn a_callers_own_rows_and_the_tokens_of_others_do_not_disturb_it() {
         Command::Register(Box::new(Registration { node, ..Registration::default() }))
     };
 
-    let mut registry = Registry::at(ClusterLevel::SUPPORTED);
+    let mut registry = Registry::new();
     registry.apply(&move_node("1"));
     let first = registry.authorize(WEB, register.clone()).await.unwrap();
     registry.apply(&first);
@@ -215,7 +217,7 @@ async fn premises_ignore_the_pending_changes_of_the_leaders_agent() {
         let service = Some(Service { id: "x".into(), name: name.into(), ..Service::default() });
         Command::Register(Box::new(Registration { node, service, ..Registration::default() }))
     };
-    let mut registry = Registry::at(ClusterLevel::SUPPORTED);
+    let mut registry = Registry::new();
     registry.apply(&register("db"));
     registry.writer.reader().set_pending(vec![register("web")], Time(1));
     assert_eq!(registry.authorize(NODE_AND_WEB, register("web")).await, None);
