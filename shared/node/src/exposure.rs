@@ -56,6 +56,7 @@ pub fn check(config: &Config) -> Result<(), ExposureError> {
 }
 
 /// Names the ports at which the previous release accepted public addresses, for `lictor validate`.
+// COMPAT(0.5.0): delete this function.
 pub fn changed_defaults(config: &Config) -> Option<String> {
     let mut names: Vec<&str> = open_ports(config).iter().map(|port| port.name).collect();
     names.dedup();

@@ -7,7 +7,7 @@ use lictor_base::text::hex;
 
 /// The query parameter that asks for the header.
 pub const PARAMETER: &str = "lictor-copy";
-/// The header: the three fields of [`CopyTerms`], separated by spaces. Release 0.1.0 does not send it.
+/// The header: the three fields of [`CopyTerms`], separated by spaces.
 pub const HEADER: HeaderName = HeaderName::from_static("x-lictor-copy-terms");
 
 /// The permissions behind a response.

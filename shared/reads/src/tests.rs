@@ -8,7 +8,6 @@ use lictor_backend::{Fetch, FetchHandler, Fetched, datacenters::CLUSTER_HEADER, 
 use lictor_base::{cluster::ClusterId, error_phrases::NO_PATH, tasks::Tasks};
 use lictor_registry::{
     command::{Command, QueryCommand, Registration},
-    level::{ClusterLevel, LevelRise},
     lineage::Lineage,
     model::{Index, Key, Node, PreparedQuery, Service, ServiceQuery},
     state::Topic,
@@ -174,6 +173,7 @@ impl FetchHandler for RemoteServer {
         } else if fetch.path_and_query.ends_with("?passing") || fetch.path_and_query.starts_with("/v1/query/") {
             fetched.body = filtered.into();
         }
+        fetched.headers.insert(crate::copy_terms::HEADER, "00 true true".parse().unwrap());
         fetched.headers.insert(CLUSTER_HEADER, cluster.to_string().parse().unwrap());
         fetched.headers.insert("x-consul-index", index.into());
         fetched.headers.insert("x-consul-knownleader", age_ms.is_none().to_string().parse().unwrap());
@@ -278,29 +278,9 @@ async fn a_subscription_outlasts_outdated_servers_and_an_empty_successor() {
     }
 }
 
-#[tokio::test]
-async fn an_empty_failover_of_older_servers_counts_only_with_a_leader() {
-    let (_, server) = with_remote();
-    server.lock().filtered = r#"{"Service": "web", "Nodes": [], "DNS": {"TTL": ""}, "Datacenter": "dc1"}"#;
-    let backend = Fake::new();
-    backend.server().open(RemoteServer(server));
-    let mut query = PreparedQuery { name: "web".into(), ..PreparedQuery::default() };
-    query.service.service = "web".into();
-    query.service.failover.nearest = 1;
-    backend.apply(&Command::Query(QueryCommand::Create(Box::new(query))));
-
-    let reads = sidecar(&backend);
-    let look_up = async || resolve(&reads, &Question::query("web")).await;
-    assert!(look_up().await.unwrap().is_empty());
-    backend.lose_leader(Duration::ZERO);
-    assert!(look_up().await.is_err_and(|error| error.is_outage()));
-    backend.apply(&Command::RaiseLevel(Arc::new(LevelRise::without_archive(ClusterLevel::V4))));
-    assert!(look_up().await.unwrap().is_empty());
-}
-
 #[test]
 fn a_recorded_failover_keeps_its_form() {
-    for recorded in [include_str!("../recorded/0.4.0/failover.json"), include_str!("../recorded/0.5.0/failover.json")] {
-        lictor_backend::json_call::assert_round_trip::<crate::FailoverRequest>(recorded);
-    }
+    lictor_backend::json_call::assert_round_trip::<crate::FailoverRequest>(include_str!(
+        "../recorded/0.5.0/failover.json"
+    ));
 }

@@ -35,7 +35,7 @@ pub struct Checkup {
     pub symptoms: Vec<Symptom>,
     /// The settings that should be equal on all agents that have them.
     pub settings: BTreeMap<String, String>,
-    /// The agent sends the next one within this many seconds. Release 0.2.0 does not say it, and uses [`REPEAT`].
+    /// The agent sends the next one within this many seconds. `None` in its own record, which lasts as with [`REPEAT`].
     pub repeat_s: Option<u64>,
     /// The accessor ID of the token that it came with, which the leader adds. Without that token, the agent can report no change.
     #[serde(skip)]
@@ -79,8 +79,7 @@ impl Checkup {
 pub struct Receipt {
     /// The server's clock, in milliseconds since 1970.
     pub time_ms: u64,
-    /// The datacenters that the server knows. Release 0.2.0 names none.
-    #[serde(default)]
+    /// The datacenters that the server knows.
     pub datacenters: Vec<String>,
 }
 

@@ -58,7 +58,7 @@ pub fn diagnose(cluster: &Cluster<'_>) -> Diagnosis {
         let symptoms = member.checkup.iter().flat_map(|checkup| checkup.symptoms.iter().cloned());
         symptoms.for_each(|symptom| findings.add(Some(member.name), symptom));
         if member.checkup.is_none() && cluster.servers.is_some() {
-            let remedy = "Look at their logs. They run an earlier release, cannot connect to the servers (check the network, their CA and their clock), or lack a token that may write their node (`lictor invite -node=NAME` gives one)";
+            let remedy = "Look at their logs. They cannot connect to the servers (check the network, their CA and their clock), or lack a token that may write their node (`lictor invite -node=NAME` gives one)";
             findings.add(
                 Some(member.name),
                 Symptom::warning(SymptomKind::Silent, "Agents do not report to the leader", remedy),
@@ -137,7 +137,7 @@ fn check_differences(alive: &[&Member<'_>], findings: &mut Findings) {
 
     let mut settings: BTreeMap<&str, Vec<(&Member<'_>, &str)>> = BTreeMap::new();
     for member in alive {
-        // The default of this setting depends on the release, so the upgrade ends the difference.
+        // COMPAT(0.5.0): it has another default of this setting, so the upgrade ends the difference. Delete the exception.
         let is_compared = |key: &str| key != "consul_version" || member.version == usual;
         for (key, value) in
             member.checkup.iter().flat_map(|checkup| &checkup.settings).filter(|(key, _)| is_compared(key))

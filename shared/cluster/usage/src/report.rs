@@ -106,7 +106,7 @@ pub struct Report {
     /// The lookups of the last minutes, or all that the agent remembers.
     pub(crate) lookups: Vec<LookupRow>,
     pub(crate) costs: Vec<(Spender, Cost)>,
-    /// By service. Leaders up to 0.2.0 ignore it.
+    /// By service.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) traffic: Vec<(Key, Traffic)>,
 }

@@ -49,7 +49,7 @@ impl FromStr for ClusterId {
 pub struct OwnCluster(watch::Sender<Option<ClusterId>>);
 
 impl OwnCluster {
-    /// The ID; `None` at a new node, and in a cluster that still has servers of 0.1.0.
+    /// The ID; `None` at a new node.
     pub fn get(&self) -> Option<ClusterId> {
         *self.0.borrow()
     }

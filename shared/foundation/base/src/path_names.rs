@@ -6,7 +6,7 @@
 use crate::query::{Query, decode_path, encode};
 
 const NAME_PARAMETER: &str = "path-name";
-/// The routes that take [`NAME_PARAMETER`]. Consul and releases before 0.5.0 ignore it, so none of them may write anything for an empty name.
+/// The routes that take [`NAME_PARAMETER`]. Consul ignores it, so none of them may write anything for an empty name.
 const ROUTES_WITH_PARAMETER: [&str; 9] = [
     "/v1/agent/check/deregister/",
     "/v1/agent/service/deregister/",
@@ -23,7 +23,7 @@ const ROUTES_WITH_PARAMETER: [&str; 9] = [
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the name {0:?} cannot be part of a URL, where a leading or doubled slash, \".\" and \"..\" lead elsewhere; \
-     use a name without them. Only /v1/txn reaches a key that has such a name, and a node or service needs an agent of Lictor 0.5.0"
+     use a name without them. Only /v1/txn reaches a key that has such a name, and a node or service needs an agent of Lictor"
 )]
 pub struct UnfitName(pub String);
 

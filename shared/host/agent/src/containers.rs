@@ -1,7 +1,7 @@
 //! The services of this host's containers, which `lictor-containers` derives from what the engine reports.
 //!
-//! The registry stores them like registrations over HTTP, without an origin of their own. So servers of every release
-//! keep them, and a restarted agent has them until the engine responds. Two entries of their metadata mark them. One
+//! The registry stores them like registrations over HTTP, without an origin of their own. So a restarted agent
+//! has them until the engine responds. Two entries of their metadata mark them. One
 //! repeats the service's ID, so that a client which copies such a service under another ID keeps its copy.
 
 use std::collections::BTreeSet;

@@ -8,8 +8,7 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use lictor_registry::{
     command::{Command, Deregistration, Registration},
-    level::Feature,
-    model::{Check, CheckDefinition, CheckTag, Key, Node, SERF_HEALTH, SERVER_SERVICE, Service},
+    model::{Check, CheckTag, Key, Node, SERF_HEALTH, SERVER_SERVICE, Service},
     state::State,
 };
 use smol_str::SmolStr;
@@ -33,7 +32,7 @@ impl LocalTable {
         }
         for check in self.checks.values() {
             let found = state.node_check(&self.node.name, &check.row.id);
-            if found.is_none_or(|found| check_differs(check, found, state, now)) {
+            if found.is_none_or(|found| check_differs(check, found, now)) {
                 groups.insert(group_of(&check.row));
             }
         }
@@ -63,10 +62,9 @@ impl LocalTable {
             Service { tags, ..Service::clone(wanted) }
         });
         let differs = |check: &&LocalCheck| {
-            state.node_check(node, &check.row.id).is_none_or(|found| check_differs(check, found, state, now))
+            state.node_check(node, &check.row.id).is_none_or(|found| check_differs(check, found, now))
         };
-        let checks: Vec<Check> =
-            self.checks_of(group).filter(differs).map(|check| storable(&check.row, state).into_owned()).collect();
+        let checks: Vec<Check> = self.checks_of(group).filter(differs).map(|check| Check::clone(&check.row)).collect();
 
         // Groups are written concurrently, so the first write must create a missing node.
         let update_node = state.node(node).is_none() || (is_node_group(group) && self.node_differs(state));
@@ -105,10 +103,10 @@ impl LocalTable {
             || *address != found.address
             || *tagged_addresses != found.tagged_addresses
             || *meta != found.meta
-            || placement_differs(locality, &found.locality, state)
+            || *locality != found.locality
     }
 
-    /// The tags that the registry should have. They include those of checks, which servers of a lower level do not add.
+    /// The tags that the registry should have. They include those of checks.
     fn wanted_tags<'a>(
         &self,
         group: &Key,
@@ -136,8 +134,8 @@ impl LocalTable {
             || *self.wanted_tags(group, wanted, Some(found), state) != found.tags
             || wanted.address != found.address
             || wanted.port != found.port
-            || placement_differs(&wanted.ports, &found.ports, state)
-            || placement_differs(&wanted.locality, &found.locality, state)
+            || wanted.ports != found.ports
+            || wanted.locality != found.locality
             || wanted.meta != found.meta
             || wanted.tagged_addresses != found.tagged_addresses
             || wanted.weights != found.weights
@@ -159,32 +157,10 @@ impl LocalTable {
     }
 }
 
-/// Compares ports or a locality. At level 1, the leader removes these fields, so writing them again would never end.
-fn placement_differs<T: Default + PartialEq>(wanted: &T, found: &T, state: &State) -> bool {
-    wanted != found && (state.level().has(Feature::Placement) || *found != T::default())
-}
-
-/// The row to write to the servers of this state.
-pub(super) fn storable<'a>(check: &'a Check, state: &State) -> Cow<'a, Check> {
-    if state.is_known_to_lack(Feature::TagChecks) { without_newer_fields(check) } else { Cow::Borrowed(check) }
-}
-
-/// The row as servers below the level of tags store it. The check has its effect nevertheless, because this agent runs it.
-fn without_newer_fields(check: &Check) -> Cow<'_, Check> {
-    let Some(runs) = check.runs.as_deref().filter(|runs| runs.has_tag_or_expectations()) else {
-        return Cow::Borrowed(check);
-    };
-    let [expect_body, tag] = <[SmolStr; 2]>::default();
-    let reduced = CheckDefinition { expect_status: Vec::new(), expect_body, tag, ..runs.clone() };
-    Cow::Owned(Check { tag: None, runs: Some(Box::new(reduced)), ..check.clone() })
-}
-
 /// If only the output differs, the check is written when `output_due` has passed.
-fn check_differs(wanted: &LocalCheck, found: &Check, state: &State, now: Instant) -> bool {
+fn check_differs(wanted: &LocalCheck, found: &Check, now: Instant) -> bool {
     let output_counts = wanted.output_due.is_some_and(|due| due <= now);
-    // Older servers drop the newer fields, so writing them again would never end.
-    let has_all_fields = state.level().has(Feature::TagChecks) || found.any_definition().has_tag_or_expectations();
-    let wanted = if has_all_fields { Cow::Borrowed(&*wanted.row) } else { without_newer_fields(&wanted.row) };
+    let wanted = &wanted.row;
     wanted.id != found.id
         || wanted.name != found.name
         || !wanted.decides_as(found)

@@ -49,18 +49,9 @@ pub enum Obstacle {
     NoPings,
     /// Only consul-esm writes this check.
     LeftByEsm,
-    /// The agents that reach its target would ignore what it expects.
-    OutdatedCheckers,
     /// One of a later release.
     #[serde(other)]
     Other,
-}
-
-impl Obstacle {
-    /// Whether release 0.3.0 can decode it.
-    pub(crate) fn is_portable(self) -> bool {
-        matches!(self, Self::NoChecker | Self::Networks | Self::Kind | Self::NoDefinition)
-    }
 }
 
 /// A check that a checker can run.
@@ -69,7 +60,6 @@ pub(crate) struct Probe {
     pub job: JobId,
     /// `None` if the target has a name, which only a checker can judge.
     pub ip: Option<IpAddr>,
-    pub has_expectations: bool,
 }
 
 /// How a check gets its status.
@@ -90,8 +80,7 @@ impl Method {
         if let Some(remote) = RemoteCheck::of(definition) {
             let row = (check.node.key(), check.id.key(), check.create_index);
             let job = hash((row, owner(check), serde_json::to_vec(definition).ok()));
-            let has_expectations = definition.has_expectations();
-            return Some(Self::Probe(Probe { job: JobId(job), ip: remote.ip(), has_expectations }));
+            return Some(Self::Probe(Probe { job: JobId(job), ip: remote.ip() }));
         }
 
         match kind_name(definition) {

@@ -116,7 +116,7 @@ pub(crate) struct Poll {
     pub node: NodeName,
     pub basis: Basis,
     pub results: Vec<(JobId, RemoteResult)>,
-    /// The jobs that have become overdue, or are on time again. Release 0.3.0 neither sends nor reads it.
+    /// The jobs that have become overdue, or are on time again.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overdue: Vec<(JobId, bool)>,
 }
@@ -130,8 +130,8 @@ pub(crate) enum Basis {
     Whole {
         networks: Vec<String>,
         jobs: Vec<JobId>,
-        /// Release 0.4.0 does not set it, and would let every response of 2xx pass.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        // COMPAT(0.5.0): its leader assigns checks with expectations only if this is set. Delete the field.
+        #[serde(default)]
         knows_expectations: bool,
     },
 }
@@ -149,9 +149,7 @@ pub(crate) struct Job {
     pub definition: CheckDefinition,
     /// Whether the leader waits for its result, because the check is new or another checker has failed.
     pub is_urgent: bool,
-    /// `None` from a leader of release 0.3.0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<Owner>,
+    pub owner: Owner,
 }
 
 /// Takes the items for one message.
@@ -192,8 +190,8 @@ pub(crate) struct CreateNode(pub ServiceName);
 pub(crate) struct List {
     #[serde(flatten)]
     pub scope: Scope,
-    /// Release 0.3.0 does not set it, and refuses a whole list for one unknown [`Obstacle`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    // COMPAT(0.5.0): its leader omits most obstacles unless this is set. Delete the field.
+    #[serde(default)]
     pub accepts_any_obstacle: bool,
 }
 
@@ -232,16 +230,6 @@ mod tests {
 
     #[test]
     fn recorded_messages_keep_their_form() {
-        Poll::CALL.assert_matches(include_str!("../recorded/0.3.0/poll.txt"));
-        Heartbeat::CALL.assert_matches(include_str!("../recorded/0.3.0/heartbeat.txt"));
-        CreateNode::CALL.assert_matches(include_str!("../recorded/0.3.0/create-node.txt"));
-        List::CALL.assert_matches(include_str!("../recorded/0.3.0/list.txt"));
-
-        Poll::CALL.assert_matches(include_str!("../recorded/0.4.0/poll.txt"));
-        Heartbeat::CALL.assert_matches(include_str!("../recorded/0.4.0/heartbeat.txt"));
-        CreateNode::CALL.assert_matches(include_str!("../recorded/0.4.0/create-node.txt"));
-        List::CALL.assert_matches(include_str!("../recorded/0.4.0/list.txt"));
-
         Poll::CALL.assert_matches(include_str!("../recorded/0.5.0/poll.txt"));
         Heartbeat::CALL.assert_matches(include_str!("../recorded/0.5.0/heartbeat.txt"));
         CreateNode::CALL.assert_matches(include_str!("../recorded/0.5.0/create-node.txt"));

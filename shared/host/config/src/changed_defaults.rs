@@ -12,6 +12,7 @@ use lictor_sys::timed_files;
 use crate::{Config, layer::Partial, sections::tls};
 
 /// One sentence for each change that concerns this node, with the remedy.
+// COMPAT(0.5.0): replace all changes with those since 0.6.0.
 pub fn changed_defaults(given: &Partial, config: &Config) -> Vec<&'static str> {
     let listen = &config.listen;
     let is_remote = |address: &SocketAddr| !address.ip().is_loopback();

@@ -172,7 +172,7 @@ fn position_of(version: &KeyUpdate) -> v1::Position {
 fn refusal(error: KeyWatchError) -> CloseReason {
     CloseReason::Refused(match error {
         KeyWatchError::Denied(reason) => Status::permission_denied(reason),
-        KeyWatchError::OldServer | KeyWatchError::TooLarge => Status::failed_precondition(error.to_string()),
+        KeyWatchError::TooLarge => Status::failed_precondition(error.to_string()),
         KeyWatchError::Exhausted(exhausted) => metering::refusal(exhausted),
     })
 }

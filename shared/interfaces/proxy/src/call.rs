@@ -117,7 +117,6 @@ impl Call {
 
         let usage = &self.shared.node.reads.usage;
         if let Some(service) = &self.plan.local_service {
-            // Leaders and commands of 0.2.0 would refuse a report with a new kind of interface.
             usage.count(service.as_str(), Interface::Http, self.plan.destination.accessor);
         }
         self.registered_service().inspect(|service| usage.count_call(service, latency));

@@ -8,7 +8,7 @@
 //! a *recovery*, in which failures can only be taken back.
 //!
 //! `outages` decides the phase, `report` what this host says, and `hosts` what the pool says. `search` joins missing hosts.
-//! A report is a `tag`, which reaches members that join later, passes through older releases, and shares the pool's fixed rate
+//! A report is a `tag`, which reaches members that join later and shares the pool's fixed rate
 //! of packets. It lists failures and not healthy endpoints, so that a healthy host sends nothing.
 
 mod hosts;

@@ -56,10 +56,9 @@ impl Report {
 
     fn tag(&self, host: &Host<'_>) -> String {
         let name = self.node.name.key();
-        let by_id = |failure: &Failure| InstanceDigest::of(&name, &failure.id);
-        let exact = |failure: &Failure| match &failure.endpoint {
+        let digest = |failure: &Failure| match &failure.endpoint {
             Some(endpoint) => InstanceDigest::of_endpoint(&name, endpoint),
-            None => by_id(failure),
+            None => InstanceDigest::of(&name, &failure.id),
         };
 
         // A digest has 32 bits, so a chosen name can have that of a healthy instance. Such a failure is not reported.
@@ -71,9 +70,7 @@ impl Report {
             taken.extend(unreported.map(|id| InstanceDigest::of(&name, &id)));
         }
 
-        let is_free = |digest: &InstanceDigest| !taken.contains(digest);
-        let by_id = self.failures.iter().map(by_id).filter(is_free).collect();
-        tag::write(&by_id, &self.failures.iter().map(exact).filter(is_free).collect())
+        tag::write(&self.failures.iter().map(digest).filter(|digest| !taken.contains(digest)).collect())
     }
 }
 

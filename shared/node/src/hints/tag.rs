@@ -1,39 +1,24 @@
-//! The gossip tag with a host's failures: `IDS:DIGESTS`.
-//!
-//! 0.4.0 writes and reads only `IDS`: the digest of each failed ID, in eight hexadecimal digits. `DIGESTS` replaces it for later
-//! releases. It is in base64, so that both parts fit into a member's tags.
+//! The gossip tag with a host's failures: their digests in base64, after a colon.
 
 use std::collections::BTreeSet;
 
 use base64::{Engine, prelude::BASE64_STANDARD_NO_PAD};
 use lictor_registry::state::InstanceDigest;
 
-/// The most digests in each part.
+/// The most digests in a tag.
 pub(super) const MAX_DIGESTS: usize = 256;
-const DIGITS: usize = 8;
-const SEPARATOR: char = ':';
 
-pub(super) fn write(by_id: &BTreeSet<InstanceDigest>, exact: &BTreeSet<InstanceDigest>) -> String {
-    let mut tag: String = by_id.iter().map(|digest| format!("{:0DIGITS$x}", digest.0)).collect();
-    tag.push(SEPARATOR);
-    let bytes: Vec<u8> = exact.iter().flat_map(|digest| digest.0.to_be_bytes()).collect();
-    BASE64_STANDARD_NO_PAD.encode_string(bytes, &mut tag);
-    tag
+pub(super) fn write(digests: &BTreeSet<InstanceDigest>) -> String {
+    let bytes: Vec<u8> = digests.iter().flat_map(|digest| digest.0.to_be_bytes()).collect();
+    // COMPAT(0.5.0): it takes a tag without a colon for hexadecimal digits. Stop writing the colon, which `read` does not need.
+    format!(":{}", BASE64_STANDARD_NO_PAD.encode(bytes))
 }
 
-/// Reads another host's tag, and skips what is invalid.
+/// Reads another host's tag, without the text before a colon. An invalid tag has no digests.
 pub(super) fn read(tag: &str) -> BTreeSet<InstanceDigest> {
-    let digests: Vec<u32> = match tag.split(SEPARATOR).nth(1) {
-        Some(exact) => {
-            let bytes = BASE64_STANDARD_NO_PAD.decode(exact).unwrap_or_default();
-            bytes.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect()
-        }
-        None => {
-            let digest = |digits: &[u8; DIGITS]| u32::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
-            tag.as_bytes().as_chunks().0.iter().filter_map(digest).collect()
-        }
-    };
-    digests.into_iter().take(MAX_DIGESTS).map(InstanceDigest).collect()
+    let encoded = tag.split(':').nth(1).unwrap_or(tag);
+    let bytes = BASE64_STANDARD_NO_PAD.decode(encoded).unwrap_or_default();
+    bytes.as_chunks().0.iter().copied().map(u32::from_be_bytes).take(MAX_DIGESTS).map(InstanceDigest).collect()
 }
 
 #[cfg(test)]
@@ -41,15 +26,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_second_part_replaces_the_first() {
-        assert_eq!(write(&[InstanceDigest(1)].into(), &[InstanceDigest(2)].into()), "00000001:AAAAAg");
+    fn the_digests_follow_the_first_colon() {
+        assert_eq!(write(&[InstanceDigest(2)].into()), ":AAAAAg");
         for (tag, expected) in [
-            ("00000001:AAAAAg", &[2][..]),
-            ("00000001:AAAAAg:later", &[2]),
+            (":AAAAAg", &[2][..]),
+            ("AAAAAg", &[2]),
+            ("00000001:AAAAAg", &[2]),
+            (":AAAAAg:later", &[2]),
             ("00000001:", &[]),
-            ("00000001:ä", &[]),
-            ("0000000100000003", &[1, 3]),
-            ("1234567ä234567800000002123", &[2]),
+            (":ä", &[]),
         ] {
             assert_eq!(read(tag), expected.iter().copied().map(InstanceDigest).collect(), "{tag}");
         }
@@ -58,7 +43,6 @@ mod tests {
     #[test]
     fn a_long_tag_is_cut() {
         let many = (0..1000).map(InstanceDigest).collect();
-        let tag = write(&many, &many);
-        assert_eq!([&tag, &tag[..8000]].map(|tag| read(tag).len()), [MAX_DIGESTS; 2]);
+        assert_eq!(read(&write(&many)).len(), MAX_DIGESTS);
     }
 }

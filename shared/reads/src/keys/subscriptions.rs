@@ -28,8 +28,6 @@ pub enum KeyWatchError {
     /// A server refuses the token, with its reason.
     #[error("{0}")]
     Denied(String),
-    #[error("a server is too old for watches of keys (upgrade all servers to 0.5 or later)")]
-    OldServer,
     #[error("the watched keys take more than {} MiB (watch a longer prefix)", MAX_WATCHED_BYTES >> 20)]
     TooLarge,
     #[error(transparent)]

@@ -182,7 +182,6 @@ impl Updater {
         match status {
             200 => serde_json::from_slice(&body).map_err(|error| Failure::Passing(error.into())),
             403 => Err(Failure::Denied(String::from_utf8_lossy(&body).into_owned())),
-            404 => Err(Failure::Final(KeyWatchError::OldServer)),
             _ => Err(Failure::Passing(LookupError::of_response(status, &body))),
         }
     }

@@ -66,9 +66,7 @@ impl SuccessorGuard {
 
     async fn look_up(&self, name: RemoteName, fetch: Fetch) -> Result<Fetched, BackendError> {
         let fetched = self.backend.fetch(fetch.clone()).await?;
-        // The header is missing if both datacenters run 0.3.0 or earlier.
-        let Some(cluster) = fetched.headers.get(CLUSTER_HEADER) else { return Ok(fetched) };
-        let cluster = cluster.to_str().ok().and_then(|text| text.parse().ok());
+        let cluster = fetched.headers.get(CLUSTER_HEADER).and_then(|id| id.to_str().ok()?.parse().ok());
         if !is_denial(&fetched) {
             if fetched.status == 200
                 && let Some(cluster) = cluster

@@ -195,12 +195,9 @@ impl Updater {
             *age = former.contact().age.min(*age);
         }
 
-        // Release 0.1.0 sends no terms. Its settings are probably like this node's.
         let token = follower.token().clone();
-        let (sees_all, allows) = CopyTerms::take(&mut reply.headers).map_or_else(
-            || (self.authority.identify_locally(&token).is_some_and(|caller| caller.rights.sees_all_instances()), true),
-            |terms| (terms.sees_all, terms.allows),
-        );
+        let (sees_all, allows) =
+            CopyTerms::take(&mut reply.headers).map_or_default(|terms| (terms.sees_all, terms.allows));
         // Anonymous callers are not told about omitted rows.
         let is_filtered = token.is_none() || reply.headers.contains_key("x-consul-results-filtered-by-acls");
         Ok(Content {

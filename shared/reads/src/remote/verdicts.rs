@@ -8,7 +8,7 @@ use crate::Snapshot;
 
 /// The query parameter that asks for the header.
 pub const PARAMETER: &str = "lictor-verdicts";
-/// One digit for each row, with the bits of a `Verdict`. It is missing if no row is protected, and up to release 0.4.0.
+/// One digit for each row, with the bits of a `Verdict`. It is missing if no row is protected.
 pub const HEADER: HeaderName = HeaderName::from_static("x-lictor-verdicts");
 
 /// The lookups for which an instance is protected: bit 0 for those that need `passing`, bit 1 for those that accept a warning.

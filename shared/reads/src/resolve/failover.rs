@@ -66,7 +66,7 @@ impl FailoverRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Servers {
     NotAsked,
-    /// Servers skip a datacenter that they do not know, and up to 0.3.0 also an unreachable one.
+    /// Servers skip a datacenter that they do not know.
     FoundNone,
     Failed,
 }

@@ -12,7 +12,6 @@ use lictor_backend::BackendError;
 use lictor_base::query::encode;
 use lictor_consul_json::{remote, translate::translate_of_others};
 use lictor_registry::{
-    level::Feature,
     model::{Key, PreparedQuery, Status},
     state::Topic,
 };
@@ -134,10 +133,8 @@ impl Reads {
             Err(error) if error.is_outage() => Servers::Failed,
             _ => return answer,
         };
-        let is_empty = answer.as_ref().is_ok_and(Known::is_empty);
         match self.fail_over_to_copies(query, question, caller, servers).await {
             Some(reply) => Ok(self.executed(reply)?),
-            None if is_empty && self.may_hide_outage(query) => Err(BackendError::NoLeader.into()),
             None => answer,
         }
     }
@@ -194,13 +191,6 @@ impl Reads {
             return Err(Unresolved::Unknown(Unknown::Incomplete(Box::new(known))));
         }
         Ok(known)
-    }
-
-    /// Whether an empty result may come from a server that is cut off, and whose release skips unreachable datacenters.
-    fn may_hide_outage(&self, query: &PreparedQuery) -> bool {
-        query.service.failover.names_others()
-            && !self.backend.contact().known_leader
-            && !self.reader.load().level().has(Feature::FailoverErrors)
     }
 
     /// Lets a server of the question's datacenter execute it. `query` is the definition, if this node has it.

@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     Agent,
-    difference::storable,
     local_table::{group_of, is_node_group},
 };
 
@@ -92,8 +91,7 @@ impl EarlyResults {
             let sent = self.0.get(&check.id.key()).map_or(Some(Status::Passing), |result| result.status);
             sent != check.result() && (has_node || !is_node_group(&group_of(check)))
         };
-        let base = agent.inner.reader.base();
-        agent.inner.local().own_results().filter(is_changed).map(|check| storable(check, &base).into_owned()).collect()
+        agent.inner.local().own_results().filter(is_changed).cloned().collect()
     }
 }
 

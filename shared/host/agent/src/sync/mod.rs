@@ -33,7 +33,6 @@ use std::{
 
 use lictor_acl::Credential;
 use lictor_registry::{
-    level::ClusterLevel,
     model::{Index, Key},
     state::{State, Topic},
 };
@@ -95,8 +94,8 @@ struct AntiEntropy {
 
     /// The index of the view at the last pass.
     view_index: Index,
-    /// The index of this node's rows at the last pass, and the level, which decides what the servers store of them.
-    own_rows: (Index, ClusterLevel),
+    /// The index of this node's rows at the last pass.
+    own_rows: Index,
     /// How often the view had been replaced at the last pass.
     replacements: u64,
     /// Whether a leader was known at the last pass.
@@ -131,7 +130,7 @@ impl AntiEntropy {
             outage: None,
             unseen: None,
             view_index: Index(0),
-            own_rows: (Index(0), ClusterLevel::V1),
+            own_rows: Index(0),
             replacements,
             has_leader: true,
             token: Credential::none(),
@@ -237,8 +236,7 @@ impl AntiEntropy {
     /// Schedules a full comparison if this node's rows have changed.
     fn observe_own_rows(&mut self) {
         let inner = &self.agent.inner;
-        let state = inner.reader.load();
-        let own_rows = (state.index_of(&Topic::Node(inner.node.name.key())), state.level());
+        let own_rows = inner.reader.load().index_of(&Topic::Node(inner.node.name.key()));
         if mem::replace(&mut self.own_rows, own_rows) != own_rows {
             self.next_full_comparison = self.next_full_comparison.min(Instant::now() + COMPARISON_DELAY);
         }

@@ -1,8 +1,7 @@
-//! Checks with a tag, with servers that store it and with older ones.
+//! Checks with a tag.
 
 use std::time::Duration;
 
-use lictor_registry::level::{ClusterLevel, LevelRise};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -11,18 +10,6 @@ use super::{
     *,
 };
 use crate::journal::{Header, Journal};
-
-const LEVELS: [ClusterLevel; 2] = [ClusterLevel::V4, ClusterLevel::V5];
-
-fn raise(registry: &Registry, level: ClusterLevel) {
-    registry.apply(&Command::RaiseLevel(LevelRise::without_archive(level).into()));
-}
-
-fn registry_at(level: ClusterLevel) -> Arc<Registry> {
-    let registry = Registry::new();
-    raise(&registry, level);
-    registry
-}
 
 fn db(mut check: Value) -> Value {
     check["CheckID"] = "role".into();
@@ -43,8 +30,8 @@ async fn report(agent: &Agent, status: Status) {
 
 #[tokio::test(start_paused = true)]
 async fn the_tag_follows_the_check_and_the_instance_stays() {
-    for (level, overrides) in [(ClusterLevel::V4, false), (ClusterLevel::V5, false), (ClusterLevel::V5, true)] {
-        let registry = registry_at(level);
+    for overrides in [false, true] {
+        let registry = Registry::new();
         let (agent, _tasks) = started(&registry).await;
         let mut body = db(json!({"TTL": "1h", "Status": "passing", "DeregisterCriticalServiceAfter": "1m"}));
         body["EnableTagOverride"] = overrides.into();
@@ -58,7 +45,7 @@ async fn the_tag_follows_the_check_and_the_instance_stays() {
             let index = registry.index();
             register(&agent, &body).await;
             sleep(Duration::from_secs(200)).await;
-            assert_eq!((tags(&registry.reader.base()), registry.index()), (expected.into(), index), "{level}");
+            assert_eq!((tags(&registry.reader.base()), registry.index()), (expected.into(), index), "{overrides}");
         }
 
         sleep(Duration::from_secs(7200)).await;
@@ -72,15 +59,12 @@ async fn the_tag_follows_the_check_and_the_instance_stays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_result_counts_for_no_other_tag_and_outlasts_an_upgrade() {
-    let registry = registry_at(ClusterLevel::V4);
+async fn a_result_counts_for_no_other_tag() {
+    let registry = Registry::new();
     let (agent, _tasks) = started(&registry).await;
     let mut body = db(json!({"TTL": "1h"}));
     register(&agent, &body).await;
     report(&agent, Status::Passing).await;
-
-    raise(&registry, ClusterLevel::V5);
-    sleep(Duration::from_secs(200)).await;
     assert!(registry.reader.base().node_check("here", "role").unwrap().tag.is_some());
     assert_eq!(tags(&registry.reader.base()), "sql primary");
 
@@ -91,62 +75,39 @@ async fn a_result_counts_for_no_other_tag_and_outlasts_an_upgrade() {
 
 #[tokio::test(start_paused = true)]
 async fn without_servers_the_tag_changes_in_the_own_view() {
-    for level in LEVELS {
-        let registry = registry_at(level);
-        let (agent, _tasks) = started(&registry).await;
-        register(&agent, &db(json!({"TTL": "1h"}))).await;
-        registry.leads.store(false, Ordering::SeqCst);
-        report(&agent, Status::Passing).await;
-        assert_eq!([tags(&registry.reader.load()), tags(&registry.reader.base())], ["sql primary", "sql"]);
-    }
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    register(&agent, &db(json!({"TTL": "1h"}))).await;
+    registry.leads.store(false, Ordering::SeqCst);
+    report(&agent, Status::Passing).await;
+    assert_eq!([tags(&registry.reader.load()), tags(&registry.reader.base())], ["sql primary", "sql"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_tag_outlives_a_crash_but_no_reboot() {
-    for level in LEVELS {
-        for (has_rebooted, expected) in [(false, "sql primary"), (true, "sql")] {
-            let registry = registry_at(level);
-            let data_dir = tempfile::tempdir().unwrap();
-            let (agent, tasks) = process(&registry, data_dir.path());
-            agent.adopted().await;
-            // No run gets its turn.
-            agent.inner.request_permits.close();
-            register(&agent, &db(json!({"TCP": "127.0.0.1:9", "Interval": "1h"}))).await;
-            let run = agent.inner.local().checks["role"].run;
-            agent.record(&Key::new("role"), run, Status::Passing, "fine");
-            sleep(Duration::from_secs(200)).await;
-            assert_eq!(tags(&registry.reader.base()), "sql primary");
-            kill(&tasks);
+    for (has_rebooted, expected) in [(false, "sql primary"), (true, "sql")] {
+        let registry = Registry::new();
+        let data_dir = tempfile::tempdir().unwrap();
+        let (agent, tasks) = process(&registry, data_dir.path());
+        agent.adopted().await;
+        // No run gets its turn.
+        agent.inner.request_permits.close();
+        register(&agent, &db(json!({"TCP": "127.0.0.1:9", "Interval": "1h"}))).await;
+        let run = agent.inner.local().checks["role"].run;
+        agent.record(&Key::new("role"), run, Status::Passing, "fine");
+        sleep(Duration::from_secs(200)).await;
+        assert_eq!(tags(&registry.reader.base()), "sql primary");
+        kill(&tasks);
 
-            if has_rebooted {
-                let (mut journal, _) = Journal::open(data_dir.path().into()).unwrap();
-                journal.set_header(Header { boot: Some(0), ..journal.header().unwrap() });
-                journal.write(&[]).unwrap();
-            }
-            let index = registry.index();
-            let (agent, _tasks) = process(&registry, data_dir.path());
-            agent.inner.request_permits.close();
-            sleep(Duration::from_secs(200)).await;
-            assert_eq!(
-                (tags(&registry.reader.base()), registry.index() > index),
-                (expected.into(), has_rebooted),
-                "{level}"
-            );
+        if has_rebooted {
+            let (mut journal, _) = Journal::open(data_dir.path().into()).unwrap();
+            journal.set_header(Header { boot: Some(0), ..journal.header().unwrap() });
+            journal.write(&[]).unwrap();
         }
+        let index = registry.index();
+        let (agent, _tasks) = process(&registry, data_dir.path());
+        agent.inner.request_permits.close();
+        sleep(Duration::from_secs(200)).await;
+        assert_eq!((tags(&registry.reader.base()), registry.index() > index), (expected.into(), has_rebooted));
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_view_that_does_not_know_its_level_keeps_the_tag() {
-    let registry = registry_at(ClusterLevel::V5);
-    let (agent, _tasks) = started(&registry).await;
-    register(&agent, &db(json!({"TTL": "1h"}))).await;
-    report(&agent, Status::Passing).await;
-
-    let mut view = State::clone(&registry.reader.base());
-    view.set_level(ClusterLevel::V2);
-    let commands = |agent: &Agent| agent.inner.local().commands(&Key::new("db"), &view, Instant::now());
-    assert_eq!(commands(&agent), []);
-    report(&agent, Status::Critical).await;
-    assert_eq!(commands(&agent)[0].check_definitions()[0].tag, "primary");
 }

@@ -3,10 +3,7 @@
 use bytes::Bytes;
 use lictor_acl::{Credential, Level, Resource};
 use lictor_backend::Fetch;
-use lictor_registry::{
-    level::Feature,
-    model::{AGENTLESS_NODE, timeline::Cause},
-};
+use lictor_registry::model::{AGENTLESS_NODE, timeline::Cause};
 
 use crate::{
     Agentless, Caller, Heartbeat, Receipt,
@@ -79,12 +76,6 @@ impl Agentless {
         let reads = &self.node.reads;
         reads.authority.require(token, Resource::Service, Level::Write, service).await?;
         self.catch_up().await?;
-        if !reads.reader.load().level().has(Feature::AgentlessRegistrations) {
-            let level = Feature::AgentlessRegistrations.level();
-            return Err(CallError::Refused(format!(
-                "agentless.registrations needs cluster {level}: see `lictor operator upgrade status`"
-            )));
-        }
 
         let command = registrations::register(None, Vec::new()).by(Cause::Leader);
         self.node.backend.write(command, &reads.authority.own_credential()).await?;

@@ -29,7 +29,6 @@ pub(super) struct Checkers(BTreeMap<NodeName, Checker>);
 #[derive(Default)]
 struct Checker {
     networks: Vec<Network>,
-    knows_expectations: bool,
     last_poll: Duration,
     version: u64,
     running: HashMap<JobId, Progress>,
@@ -66,19 +65,13 @@ impl Checkers {
         self.0.is_empty()
     }
 
-    /// Whether a checker could run the check after an upgrade.
-    pub fn has_outdated_for(&self, probe: Probe) -> bool {
-        self.0.values().any(|checker| checker.may_reach(probe) && !checker.may_run(probe))
-    }
-
     /// Takes a checker's results. `None` if it builds on orders that are not the last ones.
     pub fn poll(&mut self, poll: Poll, now: Duration) -> Option<Orders> {
         let checker = match poll.basis {
             Basis::Version(version) => self.0.get_mut(&poll.node).filter(|checker| checker.version == version)?,
-            Basis::Whole { networks, jobs, knows_expectations } => {
+            Basis::Whole { networks, jobs, .. } => {
                 let checker = self.0.entry(poll.node).or_default();
                 checker.networks = networks.iter().filter_map(|network| network.parse().ok()).collect();
-                checker.knows_expectations = knows_expectations;
                 checker.running = jobs.into_iter().map(|job| (job, Progress::default())).collect();
                 checker
             }
@@ -154,7 +147,7 @@ impl Checkers {
     /// The checkers that may reach the target. The order is found lazily, because most checks need only the first.
     fn ranked(&self, probe: Probe) -> impl Iterator<Item = (&NodeName, &Checker)> {
         let best_below = move |limit: u64| {
-            let able = self.0.iter().filter(|(_, checker)| checker.may_run(probe));
+            let able = self.0.iter().filter(|(_, checker)| checker.may_reach(probe));
             let scored = able.map(|(node, checker)| (hash((probe.job, node)), node, checker));
             scored.filter(|(score, ..)| *score < limit).max_by_key(|(score, ..)| *score)
         };
@@ -164,10 +157,6 @@ impl Checkers {
 }
 
 impl Checker {
-    fn may_run(&self, probe: Probe) -> bool {
-        self.may_reach(probe) && (self.knows_expectations || !probe.has_expectations)
-    }
-
     fn may_reach(&self, probe: Probe) -> bool {
         probe.ip.is_none_or(|ip| self.networks.iter().any(|network| network.contains(ip)))
     }
@@ -183,7 +172,7 @@ impl Checker {
             id,
             definition: job.check.any_definition().clone(),
             is_urgent: job.is_urgent,
-            owner: Some(owner(&job.check)),
+            owner: owner(&job.check),
         }));
         self.running.extend(start.iter().map(|job| (job.id, Progress::default())));
         Orders { version: self.version, start, stop }

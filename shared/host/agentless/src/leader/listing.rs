@@ -32,22 +32,14 @@ impl Agentless {
         }
 
         let is_large = is_large(&reads.reader.base(), &list.scope);
-        let respond = || List::CALL.encode_response(&Ok(self.visible_checks(list, &identity.rights)));
+        let respond = || List::CALL.encode_response(&Ok(self.visible_checks(&list.scope, &identity.rights)));
         scans::run_if(is_large, caller.claimant, respond).await
     }
 
-    fn visible_checks(&self, list: &List, rights: &Rights) -> Vec<CheckState> {
-        let mut checks = self.check_states(&list.scope, |node, service| rights.sees_check(node, service));
+    fn visible_checks(&self, scope: &Scope, rights: &Rights) -> Vec<CheckState> {
+        let mut checks = self.check_states(scope, |node, service| rights.sees_check(node, service));
         for check in &mut checks {
             check.runners.retain(|node| rights.allow(Resource::Node, Level::Read, node));
-        }
-
-        if !list.accepts_any_obstacle {
-            // The caller gets the list of release 0.3.0.
-            checks.retain(|check| !matches!(check.obstacle, Some(Obstacle::NoPings | Obstacle::LeftByEsm)));
-            for check in &mut checks {
-                check.obstacle.take_if(|obstacle| !obstacle.is_portable());
-            }
         }
         checks
     }

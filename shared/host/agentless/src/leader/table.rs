@@ -108,9 +108,6 @@ impl Table {
             Method::Probe(_) if !self.knows_checkers() => (Vec::new(), None),
             Method::Probe(_) if self.checkers.is_empty() => (Vec::new(), Some(Obstacle::NoChecker)),
             Method::Probe(probe) => match self.checkers.assignment(probe) {
-                assignment if assignment.runners.is_empty() && self.checkers.has_outdated_for(probe) => {
-                    (Vec::new(), Some(Obstacle::OutdatedCheckers))
-                }
                 assignment if assignment.runners.is_empty() => (Vec::new(), Some(Obstacle::Networks)),
                 assignment if assignment.is_overdue => (assignment.runners, Some(Obstacle::Overdue)),
                 assignment => (assignment.runners, None),

@@ -39,7 +39,6 @@ struct Checker {
     /// The result of all its runs. `None`: the targets are outside its networks.
     finds: Option<Status>,
     is_overdue: bool,
-    is_outdated: bool,
 }
 
 impl Checker {
@@ -52,7 +51,7 @@ impl Checker {
         let results = results.collect();
         let overdue = self.jobs.keys().map(|id| (*id, self.is_overdue)).collect();
         let jobs = self.jobs.keys().copied().collect();
-        let whole = Basis::Whole { networks: vec!["10.0.0.0/8".into()], jobs, knows_expectations: !self.is_outdated };
+        let whole = Basis::Whole { networks: vec!["10.0.0.0/8".into()], jobs, knows_expectations: true };
         let basis = self.version.take().map_or(whole, Basis::Version);
 
         let Some(orders) = table.poll(Poll { node: name.into(), basis, results, overdue }) else { return };
@@ -346,18 +345,4 @@ fn a_tag_follows_its_check_and_no_registration_moves_it() {
         cluster.register("web", &check);
         assert_eq!((tags(&cluster), cluster.run(10)), (expected.into(), 0));
     }
-}
-
-#[test]
-fn only_a_checker_that_knows_expectations_gets_them() {
-    let mut cluster = Cluster::new(&["a"]);
-    cluster.checkers.get_mut("a").unwrap().is_outdated = true;
-    cluster.register("web", &json!({"HTTP": "http://10.0.0.1/", "Interval": "1s", "ExpectBody": "UP"}));
-    assert_eq!(cluster.status_after(20), Some(Critical));
-    let check = cluster.state.node_check(AGENTLESS_NODE, "service:web").unwrap();
-    let state = cluster.table.describe(check, Method::of(&cluster.state, check).unwrap(), &"leader".into());
-    assert_eq!(state.obstacle, Some(Obstacle::OutdatedCheckers));
-
-    cluster.set(&["b"], Some(Passing));
-    assert_eq!(cluster.status_after(5), Some(Passing));
 }

@@ -48,11 +48,6 @@ fn left_out(tag: &str, rows: &[Arc<Service>]) -> String {
     rows.iter().filter(is_named).map(|row| row.id.as_str()).collect::<Vec<_>>().join(" ")
 }
 
-/// The part of a tag that 0.4.0 reads.
-fn for_older_release(tag: &str) -> &str {
-    tag.split(':').next().unwrap()
-}
-
 #[test]
 fn an_endpoint_fails_if_it_has_no_healthy_instance() {
     for (what, copied, healthy, failing, expected) in [
@@ -74,7 +69,6 @@ fn an_endpoint_fails_if_it_has_no_healthy_instance() {
         let rows = services(copied);
         let tag = Report::new(node()).update(&own(healthy, failing), &copy_with(&rows), Phase::Outage);
         assert_eq!(left_out(&tag, &rows), expected, "{what}");
-        assert_eq!(left_out(for_older_release(&tag), &rows), expected, "{what}, for 0.4.0");
         assert_eq!(tag.is_empty(), expected.is_empty(), "{what}");
     }
 }
@@ -105,7 +99,6 @@ fn a_role_returns_with_another_id() {
 fn a_report_reaches_a_copy_with_other_ids() {
     let tag = Report::new(node()).update(&own("b:3", "web:1"), &copy_with(&services("b:2 web:1")), Phase::Outage);
     assert_eq!(left_out(&tag, &services("former:1 b:3")), "former");
-    assert!(for_older_release(&tag).contains("666e742e"), "the digest of `web` in 0.4.0: {tag}");
 }
 
 #[test]
@@ -149,12 +142,16 @@ fn a_colliding_id_takes_no_healthy_instance_out() {
         let digest = InstanceDigest::of(&name, &Key::new(&id));
         Some((seen.insert(digest.0, id.clone())?, id))
     });
-    let (healthy, failing) = collision.map(|(one, other)| (format!("{one}:1"), format!("{other}:2"))).unwrap();
+    let (one, other) = collision.unwrap();
 
-    let rows = services(&format!("{healthy} {failing}"));
-    let tag = Report::new(node()).update(&own(&healthy, &failing), &copy_with(&rows), Phase::Outage);
-    assert_eq!(left_out(&tag, &rows), rows[1].id.as_str());
-    assert_eq!(left_out(for_older_release(&tag), &rows), "");
+    // At the port of the healthy instance, only the ID could name the failure.
+    for (port, expected) in [(2, other.as_str()), (1, "")] {
+        let healthy = format!("{one}:1:replica");
+        let failing = format!("{other}:{port}:primary");
+        let rows = services(&format!("{healthy} {failing}"));
+        let tag = Report::new(node()).update(&own(&healthy, &failing), &copy_with(&rows), Phase::Outage);
+        assert_eq!(left_out(&tag, &rows), expected);
+    }
 }
 
 #[test]

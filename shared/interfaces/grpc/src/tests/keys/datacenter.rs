@@ -158,7 +158,7 @@ impl Datacenter {
         };
         datacenter.begin_lineage(StateWithKeys::default());
         // From this level on, a large tree is deleted as a whole.
-        datacenter.apply(&Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::V3).into()));
+        datacenter.apply(&Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::SUPPORTED).into()));
         datacenter.replicate();
         datacenter
     }
