@@ -17,7 +17,7 @@ use lictor_registry::{
     command::{Command, Outcome, Written},
     level::Feature,
     model::{
-        CheckDefinition, Key, SERF_HEALTH, Status,
+        Key, SERF_HEALTH, Status,
         timeline::{Author, Cause, Sender},
     },
     state::{State, Topic},
@@ -311,7 +311,6 @@ impl Context {
         command: Command,
     ) -> Result<Written, Failure> {
         command.check_sizes()?;
-        self.require_level_for(&command.check_definitions()).await?;
         let node = &self.settings.identity.node_name;
         if command.needs_node(node) && !self.reader.is_withheld() && !is_alive(&self.reader.load(), node) {
             self.wait_for_registration().await;
@@ -331,18 +330,6 @@ impl Context {
         let own_node = Topic::Node(Key::new(&self.settings.identity.node_name));
         self.wait_until(own_node, LEVEL_WAIT, |state| state.level_rise().is_some()).await;
         !self.reader.load().level().has(feature)
-    }
-
-    /// Refuses definitions of checks that the servers cannot store. An older leader would drop their fields without an error.
-    pub(super) async fn require_level_for(&self, definitions: &[&CheckDefinition]) -> Result<(), Failure> {
-        let needs_level = definitions.iter().any(|definition| definition.has_tag_or_expectations());
-        if needs_level && self.lacks(Feature::TagChecks).await {
-            return Err(Failure::BadRequest(format!(
-                "Invalid check: Tag, ExpectStatus and ExpectBody need {} (finish the upgrade: lictor operator upgrade status)",
-                Feature::TagChecks.level()
-            )));
-        }
-        Ok(())
     }
 
     /// Waits until this node is registered and alive, which takes a moment after startup. If that takes longer than

@@ -81,10 +81,6 @@ fn problem_and_remedy(obstacle: Obstacle) -> (&'static str, &'static str) {
             "only consul-esm updates it, and no healthy consul-esm is registered",
             "Remove the check: PUT /v1/catalog/deregister with its Node and CheckID",
         ),
-        Obstacle::OutdatedCheckers => (
-            "it has ExpectStatus or ExpectBody, which the agents that reach its target do not know",
-            "Upgrade the agents that have agentless.checks",
-        ),
         Obstacle::Other => ("the leader names a reason that this release does not know", "See: lictor doctor"),
     }
 }

@@ -1,11 +1,9 @@
 //! `/v1/lictor/drains/...`: takes instances of a service out of traffic for some time, or changes their weight.
 
 use lictor_acl::{Level, Resource, Rights};
-use lictor_backend::BackendError;
 use lictor_base::time::moment;
 use lictor_registry::{
     command::{Command, DrainCommand, NewDrain},
-    level::Feature,
     model::{Drain, Selector},
     state::{LastInstances, State},
 };
@@ -141,11 +139,11 @@ pub(crate) async fn begin(context: &Context, request: &Request) -> Result<Answer
     let is_forced = switch(query, "force")?;
 
     let drain = NewDrain { selector, weight, reason: reason.into(), duration, is_forced };
-    write(context, request, DrainCommand::Begin(Box::new(drain))).await
+    context.write(request, Command::Drain(DrainCommand::Begin(Box::new(drain)))).await
 }
 
 pub(crate) async fn end(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    write(context, request, DrainCommand::End(selector(context, request)?)).await
+    context.write(request, Command::Drain(DrainCommand::End(selector(context, request)?))).await
 }
 
 fn selector(context: &Context, request: &Request) -> Result<Selector, Failure> {
@@ -157,13 +155,4 @@ fn selector(context: &Context, request: &Request) -> Result<Selector, Failure> {
         given => Ok(given.unwrap_or_default()),
     };
     Ok(Selector { service, node: text("node")?.into(), id: text("id")?.into() })
-}
-
-async fn write(context: &Context, request: &Request, command: DrainCommand) -> Result<Answer, Failure> {
-    match context.write(request, Command::Drain(command)).await {
-        Err(Failure::Backend(BackendError::Failed(reason))) if context.lacks(Feature::Drains).await => {
-            Err(Failure::Conflict(format!("No drains yet ({reason}): finish the upgrade, or use maintenance mode")))
-        }
-        answered => answered,
-    }
 }

@@ -52,7 +52,6 @@ enum NotReady {
 }
 
 pub(crate) async fn ready(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    // Earlier releases ignore the parameter, which the text shows.
     let result = if let Err(reason) = check_admission(&context.reads) {
         Err(reason)
     } else if request.query.has("synced") {

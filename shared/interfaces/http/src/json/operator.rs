@@ -38,8 +38,6 @@ struct RaftServerRow<'a> {
     leader: bool,
     protocol_version: &'static str,
     voter: bool,
-    /// Absent if a server of 0.1.0 answers.
-    #[schemars(skip_serializing_if = "Option::is_none")]
     last_index: u64,
 }
 

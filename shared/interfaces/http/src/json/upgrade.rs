@@ -15,14 +15,9 @@ pub struct Upgrade {
 }
 
 impl Upgrade {
-    /// A leader of 0.2.0 reports no levels. Then the upgrade waits for it, and for the servers with its version.
-    pub fn progress(&self) -> Progress {
-        self.report.progress().unwrap_or_else(|| {
-            let older = self.report.servers.iter().filter(|server| server.leader || self.runs(server, "0.2.0"));
-            let mut older: Vec<_> = older.map(|server| server.name.clone()).collect();
-            older.sort_by_key(|name| name.key());
-            Progress::Waiting { older, silent: Vec::new() }
-        })
+    /// A report has no level until a new cluster has got its first one.
+    fn progress(&self) -> Progress {
+        self.report.progress().unwrap_or(Progress::Rising(ClusterLevel::FLOOR))
     }
 
     fn level(&self) -> ClusterLevel {
@@ -90,7 +85,8 @@ pub fn for_doctor(report: &ServersReport) -> lictor_doctor::Levels {
         Some(Progress::Held { by, .. }) => by.iter().map(ToString::to_string).collect(),
         _ => Vec::new(),
     };
-    let refused_releases = report.level.iter().flat_map(|rise| rise.level.earlier_releases()).collect();
+    let lower_levels = report.level.iter().flat_map(|rise| 1..rise.level.0);
+    let refused_releases = lower_levels.filter_map(|level| ClusterLevel(level).release()).collect();
     lictor_doctor::Levels { holding, refused_releases }
 }
 
@@ -139,7 +135,7 @@ struct AgentRow<'a> {
     version: &'a str,
     /// The highest level of a server's program, if the leader knows it.
     level: Option<u32>,
-    /// A server's `upgrade.hold`, if its release has the setting.
+    /// A server's `upgrade.hold`, if it is known.
     hold: Option<bool>,
 }
 

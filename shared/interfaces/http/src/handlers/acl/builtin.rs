@@ -1,7 +1,6 @@
 //! `builtin/global-read-only`, a policy that Consul has since version 1.16.
 //!
-//! It is created when a token or role first refers to it. Until then, servers of 0.1.0 do not
-//! receive a policy that they did not create, and lists of policies can be the same as in Consul 1.10.
+//! It is created when a token or role first refers to it. Until then, lists of policies can be the same as in Consul 1.10.
 
 use std::sync::{Arc, LazyLock};
 

@@ -7,7 +7,6 @@ use lictor_base::time::{Time, moment};
 use lictor_reads::Mode;
 use lictor_registry::{
     command::{AccessCommand, Named, Presence},
-    level::Feature,
     model::{AccessToken, Invitee, SERF_HEALTH, Secret},
     state::{AccessRow, State, check_host_name},
 };
@@ -20,8 +19,6 @@ use crate::{Context, Failure, answer::Answer, params::lifetime, remote, route::R
 
 const DEFAULT_TTL: Duration = Duration::from_hours(1);
 const MAX_DESCRIPTION_BYTES: usize = 1024;
-pub(super) const NO_DESCRIPTIONS: &str =
-    "Invitations cannot have other descriptions until the upgrade of the servers is finished";
 const NOT_ENABLED: &str = "This server creates no invitations: set auto_config { allow_invitations = true } on all servers. \
     They need a CA and a certificate for that (ca_file, cert_file, key_file)";
 
@@ -59,7 +56,6 @@ impl<'a> InvitationRow<'a> {
 
 pub(crate) async fn list(context: &Context, request: &Request) -> Result<Answer, Failure> {
     read_acl(context, request, |state, rows| {
-        let state = state.with_hosts();
         let mut admitted: HashMap<Option<Uuid>, Vec<&str>> = HashMap::new();
         for host in state.hosts().filter(|host| host.ended().is_none()) {
             admitted.entry(host.invitation).or_default().push(&host.id.name);
@@ -89,7 +85,7 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
 
     context.reads.ensure(Mode::Leader).await?;
     let state = context.reader.base();
-    let description = description(request, &state)?.map_or_else(|| invitee.description(), Into::into);
+    let description = description(request)?.map_or_else(|| invitee.description(), Into::into);
     let warning = invitee.node().and_then(|node| warning(node, &state));
 
     let server_name = tls.server_name(context.datacenter());
@@ -111,11 +107,9 @@ pub(crate) async fn create(context: &Context, request: &Request) -> Result<Answe
         expires: Some(Time(Time::now().0 + ttl.as_secs() * 1000)),
         ..AccessToken::new(accessor, Secret::new(invitation.secret.expose()))
     };
-    let row = AccessRow::Token(Arc::new(token.at_level(state.level())));
+    let row = AccessRow::Token(Arc::new(token));
     let command = AccessCommand::Put { row, named: Named::default(), presence: Presence::Absent };
     let answer = write(context, request, command, |state, rows| {
-        // If the level has risen just before the write, the token is no invitation, and the request fails.
-        let state = state.with_hosts();
         let row = InvitationRow::new(state.access_token(accessor)?, Vec::new())?;
         Some(rows.value(&InvitationRow { invitation: Some(invitation.reveal()), ..row }))
     });
@@ -128,13 +122,12 @@ fn invitee(request: &Request) -> Result<Invitee, Failure> {
     Ok(Invitee::Node(node.into()))
 }
 
-fn description<'a>(request: &'a Request, state: &State) -> Result<Option<&'a str>, Failure> {
+fn description(request: &Request) -> Result<Option<&str>, Failure> {
     match request.query.filled("description") {
         Some(text) if text.len() > MAX_DESCRIPTION_BYTES => Err(Failure::BadRequest(format!(
             "The description has {} bytes: use at most {MAX_DESCRIPTION_BYTES}",
             text.len()
         ))),
-        Some(_) if !state.level().has(Feature::Hosts) => Err(Failure::Conflict(NO_DESCRIPTIONS.into())),
         text => Ok(text),
     }
 }
@@ -160,7 +153,7 @@ pub(crate) async fn revoke(context: &Context, request: &Request) -> Result<Answe
 
     context.reads.ensure(Mode::Leader).await?;
     let is_invitation =
-        |id: &Uuid| context.reader.base().with_hosts().access_token(*id).is_some_and(|token| token.invitee.is_some());
+        |id: &Uuid| context.reader.base().access_token(*id).is_some_and(|token| token.invitee.is_some());
     // The message does not repeat the parameter, which may be an invitation's text by mistake.
     let unknown = || {
         Failure::Conflict("There is no invitation with this ID: it may have expired (`lictor hosts list -invitation=ID` shows its hosts)".into())

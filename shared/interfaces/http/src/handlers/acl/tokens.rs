@@ -124,7 +124,6 @@ pub(crate) async fn create_token(context: &Context, request: &Request) -> Result
     if !context.is_server() {
         return remote::fetch_once(context, request).await;
     }
-    let token = token.at_level(context.reader.load().level());
     put_token(context, request, token, named, Presence::Absent).await
 }
 
@@ -227,9 +226,6 @@ pub(crate) async fn change_token(context: &Context, request: &Request) -> Result
     }
     let token = token.ok_or_else(|| Failure::Rejected(format!("Cannot find token {:?}", accessor.to_string())))?;
     refuse_immutable_changes(&token, &body)?;
-    if body.description != token.description && context.reader.load().depends_on_description(&token) {
-        return Err(Failure::Rejected(super::invitations::NO_DESCRIPTIONS.into()));
-    }
     let changed = AccessToken { description: body.description, grants: body.grants, ..(*token).clone() };
     put_token(context, request, changed, body.named, Presence::Present).await
 }

@@ -28,7 +28,7 @@ async fn check_own_removal(context: &Context) -> Result<(), Failure> {
     // The caller needs only `agent:write`.
     let credential = context.authority.own_credential();
     let cause = match check_removal(context, context.settings.identity.node_id, &credential).await {
-        // A leader before 0.6.0 does not know the request. It still keeps a voter that the quorum needs.
+        // COMPAT(0.5.0): its leader does not know the request, but still keeps a voter that the quorum needs. Delete `Refused`.
         Ok(()) | Err(BackendError::Refused(_)) => return Ok(()),
         Err(BackendError::Harmful(cause)) => cause,
         // No other voter depends on this server.

@@ -221,7 +221,6 @@ pub(crate) async fn register_service(context: &Context, request: &Request) -> Re
     let checks: Vec<_> =
         definition.with_sidecar().flat_map(|service| &service.checks).map(|check| &check.definition).collect();
     scripts::authorize(context, request, &checks)?;
-    context.require_level_for(&checks).await?;
 
     let replace = switch(&request.query, "replace-existing-checks")?;
     if context.agentless.takes(&definition.service) {
@@ -255,7 +254,6 @@ pub(crate) async fn register_check(context: &Context, request: &Request) -> Resu
     // A missing permission comes before the other errors.
     agent.authorize(LocalChange::RegisterCheck(&registration))?;
     scripts::authorize(context, request, &[&registration.definition])?;
-    context.require_level_for(&[&registration.definition]).await?;
     agent.register_check(registration, &request.token).await?;
     Ok(Answer::empty())
 }

@@ -2,13 +2,11 @@
 //! because a caller that may only read a key today was perhaps never meant to see its earlier values.
 
 use lictor_acl::{Level, Resource, Rights};
-use lictor_backend::BackendError;
 use lictor_consul_json::kv::KeyRow;
 use lictor_registry::{
     command::{Command, TimelineCommand},
-    level::Feature,
     model::timeline::{Log, Past, Place, Scope},
-    state::{Incomplete, PageLimits, VisibleKeys},
+    state::{PageLimits, VisibleKeys},
 };
 
 use super::{PAGE_BYTES, Paging, answer, limit, point, required_point};
@@ -153,10 +151,5 @@ pub(crate) async fn differences(context: &Context, request: &Request) -> Result<
 }
 
 pub(crate) async fn purge(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    match context.write(request, Command::Timeline(TimelineCommand::Purge(scope(context, request)?))).await {
-        Err(Failure::Backend(BackendError::Failed(_))) if context.lacks(Feature::Timeline).await => {
-            Err(Incomplete::NotRecorded.into())
-        }
-        answered => answered,
-    }
+    context.write(request, Command::Timeline(TimelineCommand::Purge(scope(context, request)?))).await
 }

@@ -88,8 +88,7 @@ pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answ
     Ok(request.json_answer(&page))
 }
 
-/// The point to go back to, and that of the preview. `plan` replaces `to`, so that a server of 0.3.0 refuses the request
-/// instead of planning again.
+/// The point to go back to, and that of the preview.
 fn points(query: &Query) -> Result<(Point, Option<Point>), Failure> {
     let Some(plan) = query.get("plan") else { return Ok((required_point(query, "to")?, None)) };
     if query.has("to") {

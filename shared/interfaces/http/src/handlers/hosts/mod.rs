@@ -46,7 +46,7 @@ async fn read(
         return remote::fetch(context, request).await;
     }
     context.reads.ensure(Options::parse(&request.query)?.mode).await?;
-    answer(&context.reader.base().with_hosts())
+    answer(&context.reader.base())
 }
 
 /// The latest host with the name in the path.

@@ -7,7 +7,6 @@ use lictor_backend::Fetch;
 use lictor_base::{query::encode, text::shell_word};
 use lictor_registry::{
     command::{AccessCommand, Command},
-    level::Feature,
     model::Key,
     state::AccessRow,
 };
@@ -63,10 +62,8 @@ async fn issued_tokens(context: &Context, request: &Request, name: &str) -> Resu
     if !context.authority.is_enabled() {
         return Ok(Vec::new());
     }
-    let state = context.reader.base();
-    let has_tokens = !context.reader.is_withheld() && state.access_tokens().next().is_some();
-    if context.is_server() || (has_tokens && !state.level().has(Feature::Hosts)) {
-        let state = state.with_hosts();
+    if context.is_server() {
+        let state = context.reader.base();
         let tokens = state.current_host(name).into_iter().flat_map(|host| &host.tokens);
         return Ok(tokens.map(|token| token.accessor).collect());
     }

@@ -3,8 +3,7 @@
 use lictor_base::time::{Time, moment};
 use lictor_reads::Mode;
 use lictor_registry::{
-    command::HostCommand,
-    level::Feature,
+    command::{Command, HostCommand},
     model::{Host, Invitee, Key},
     state::State,
 };
@@ -39,7 +38,7 @@ pub(crate) async fn remove(context: &Context, request: &Request) -> Result<Answe
 
     context.reads.ensure(Mode::Leader).await?;
     let now = Time::now();
-    let state = context.reader.base().with_hosts().into_owned();
+    let state = context.reader.base();
     let host = requested(request, &state)?;
     let name = &host.id.name;
     let has_gossip_key = context.members.encryption_key().is_some();
@@ -47,10 +46,7 @@ pub(crate) async fn remove(context: &Context, request: &Request) -> Result<Answe
     let mut removal = Removal { node: name.to_string(), remaining, ..Removal::default() };
     removal.invitations = state.invitations_for(name, now).iter().map(ToString::to_string).collect();
 
-    let commands = state.host_commands(HostCommand::Remove(host.id.clone()), now);
-    for command in commands.map_err(|error| Failure::Conflict(error.to_string()))? {
-        context.write(request, command).await?;
-    }
+    context.write(request, Command::Host(HostCommand::Remove(host.id.clone()))).await?;
     if host.ended().is_some() {
         return Ok(request.json_answer(&removal));
     }
@@ -68,14 +64,6 @@ pub(crate) async fn remove(context: &Context, request: &Request) -> Result<Answe
 
 fn remaining_steps(host: &Host, state: &State, has_gossip_key: bool, now: Time) -> Vec<String> {
     let mut steps = invitation_steps(host, state, now);
-    if !state.level().has(Feature::Hosts) {
-        let reason = "Until the upgrade is finished, the servers cannot record a removal";
-        steps.insert(
-            0,
-            format!("Stop its agent. {reason}, so it stays a member, and any valid invitation admits it again. If that happens, remove it once more"),
-        );
-    }
-
     for token in state.access_tokens().filter(|token| !state.is_membership(token.accessor)) {
         if token.grants.nodes.iter().any(|identity| Key::new(&identity.node) == host.id.name.key()) {
             steps.push(format!(

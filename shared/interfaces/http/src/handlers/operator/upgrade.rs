@@ -1,6 +1,6 @@
 //! `/v1/lictor/upgrade`: the progress of an upgrade, and its end. The agent itself answers, because the leader may be older.
 
-use lictor_backend::{BackendError, upgrade::Progress};
+use lictor_backend::BackendError;
 use lictor_reads::Mode;
 
 use crate::{
@@ -17,13 +17,9 @@ pub(crate) async fn status(context: &Context, request: &Request) -> Result<Answe
 }
 
 pub(crate) async fn finish(context: &Context, request: &Request) -> Result<Answer, Failure> {
-    let refusal = |reason: String| Failure::Conflict(format!("Not finished: {reason}"));
-    // A leader of 0.2.0 would not understand the request.
-    if let waiting @ Progress::Waiting { .. } = upgrade(context, request, false).await?.progress() {
-        return Err(refusal(waiting.to_string()));
-    }
+    context.require_local_datacenter(request)?;
     context.backend.finish_upgrade(&request.token).await.map_err(|error| match error {
-        BackendError::Refused(reason) => refusal(reason),
+        BackendError::Refused(reason) => Failure::Conflict(format!("Not finished: {reason}")),
         error => error.into(),
     })?;
     Ok(request.json_answer(&UpgradeRow::new(&upgrade(context, request, false).await?)))

@@ -46,7 +46,7 @@ struct SilentAgents {
     nodes: BTreeSet<String>,
 }
 
-/// The names of their nodes. Empty if the leader does not answer in time, or has an earlier release.
+/// The names of their nodes. Empty if the leader does not answer in time.
 pub(crate) async fn of_instances(context: &Context, request: &Request, facts: &Explanation) -> BTreeSet<String> {
     let may_be_silent = |instance: &Instance| should_report(instance) || instance.node.meta.contains_key(CLUSTER_META);
     if !context.backend.contact().known_leader || !facts.instances.iter().any(|own| may_be_silent(&own.instance)) {
@@ -109,7 +109,6 @@ fn should_report(instance: &Instance) -> bool {
 mod tests {
     #[test]
     fn recorded_messages_keep_their_form() {
-        super::CALL.assert_matches(include_str!("../../../recorded/0.4.0/silent-agents.txt"));
         super::CALL.assert_matches(include_str!("../../../recorded/0.5.0/silent-agents.txt"));
     }
 }
