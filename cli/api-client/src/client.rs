@@ -321,7 +321,7 @@ impl Agent {
             && answer.body.starts_with(b"Missing ")
             && let Some(name) = name_in_query(path)
         {
-            // Consul and earlier releases look for the name only in the path.
+            // Consul looks for the name only in the path.
             return Err(UnfitName(name).into());
         }
         if status.is_success() { Ok(answer) } else { Err(self.status_error(status, &answer.body)) }

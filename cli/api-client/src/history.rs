@@ -7,11 +7,7 @@ use lictor_registry::model::timeline::Cause;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{
-    client::{Agent, ClientError},
-    keys, own_endpoints,
-    query::Query,
-};
+use crate::{client::Agent, keys, own_endpoints::explain, query::Query};
 
 /// The most entries that an agent returns on one page.
 pub const PAGE_LIMIT: usize = 10_000;
@@ -105,11 +101,6 @@ impl fmt::Display for Author {
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         formatter.write_str(&if parts.is_empty() { self.cause.clone() } else { parts.join(" ") })
     }
-}
-
-/// Adds the remedy to an error of these endpoints.
-pub fn explain(error: ClientError) -> anyhow::Error {
-    own_endpoints::explain(error, "keep no history")
 }
 
 /// Reads one page.

@@ -12,7 +12,7 @@ const PROBE_BYTES: usize = 4096;
 #[derive(PartialEq)]
 enum Process {
     Known(Bytes),
-    /// Consul, or a release before 0.5.0.
+    /// An agent of Consul.
     Unnamed,
 }
 

@@ -121,7 +121,8 @@ pub enum TargetError {
     /// A certificate without its key, or a key without its certificate.
     #[error("{0}: a client certificate needs its key, and vice versa (-client-cert and -client-key)")]
     IncompleteKeyPair(String),
-    /// An older agent would ignore it, and change the data of the default one.
+    /// A namespace or partition other than the default one.
+    // COMPAT(0.5.0): its agents ignore it, and change the data of the default one. Leave the refusal to the agent.
     #[error(transparent)]
     Tenant(#[from] tenancy::OtherTenant),
     /// The token file cannot be read.
@@ -231,7 +232,7 @@ fn token(
             Ok(Some((token, origin)))
         }
         (Ok(token), _) => Ok(Some((token, origin))),
-        // Consul fails here, but scripts for earlier releases may name a file that does not exist yet.
+        // Consul fails here, but a script may name a file that does not exist yet.
         (Err(error), Some((_, other))) => {
             warn_once(&format!("Warning: {error}; {other} is used"));
             Ok(given)

@@ -44,7 +44,7 @@ pub enum Comparison {
     /// Not yet, or not since a restore. Nothing is known about what Consul has.
     #[default]
     Unknown,
-    /// Its loops have compared them from these positions of Lictor on. Empty for 0.1.0.
+    /// Its loops have compared them from these positions of Lictor on.
     Since(Vec<Position>),
 }
 

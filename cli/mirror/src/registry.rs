@@ -149,7 +149,7 @@ impl Registry {
         transaction::execute(&self.agent, &transaction::path(), operations).await.with_context(|| self.side.to_string())
     }
 
-    /// Its current lineage; `None` for Consul and for Lictor 0.1.0.
+    /// Its current lineage; `None` for Consul.
     pub async fn lineage(&self) -> anyhow::Result<Option<Lineage>> {
         self.read(Query::new("/v1/status/cluster")).await
     }

@@ -57,7 +57,7 @@ pub async fn run(flags: DoctorFlags, out: &mut impl io::Write) -> anyhow::Result
             Ok(found) => found,
             // Before its first leader, an agent cannot check the token, and shows nothing.
             Err(ClientError::Status { reason, .. }) if NO_LEADER.begins(&reason) => diagnose(&Cluster::default()),
-            Err(error) => return Err(explain(error, "cannot examine the cluster")),
+            Err(error) => return Err(explain(error)),
         };
         if Instant::now() >= deadline || found.findings.iter().all(|finding| !TRANSIENT.contains(&finding.kind)) {
             break found;

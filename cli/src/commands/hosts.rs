@@ -162,7 +162,7 @@ fn explain(error: ClientError) -> anyhow::Error {
         ClientError::Status { status: StatusCode::UNAUTHORIZED, .. } => {
             anyhow::anyhow!("Access control is disabled here, so hosts have no tokens: see `lictor members`")
         }
-        error => own_endpoints::explain(error, "have no list of hosts"),
+        error => own_endpoints::explain(error),
     }
 }
 

@@ -74,7 +74,6 @@ struct Invitation {
     id: String,
     node: String,
     expires: String,
-    #[serde(default)]
     description: String,
     #[serde(default)]
     invitation: String,
@@ -98,7 +97,7 @@ fn explain(error: ClientError) -> anyhow::Error {
             "Invitations need access control, which is disabled here: start agents with -retry-join, or create a protected \
              cluster with `lictor init`"
         ),
-        error => own_endpoints::explain(error, "have no invitations"),
+        error => own_endpoints::explain(error),
     }
 }
 
@@ -128,9 +127,6 @@ pub async fn run(flags: InviteFlags, out: &mut impl io::Write) -> anyhow::Result
         warnings::print(&response.headers);
         agent.decode(PATH, &response.body)?
     };
-    if flags.description.is_some() && answer["Description"].is_null() {
-        warn("Warning: the leader has an earlier release, and has ignored the description");
-    }
 
     if flags.format.is_json() {
         write!(out, "{}", format::json(&answer)?)?;

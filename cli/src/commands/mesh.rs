@@ -10,7 +10,7 @@ use lictor_base::error_phrases::MESH_OFF;
 
 pub const INTENTIONS: &str = "/v1/connect/intentions";
 
-/// An agent answers alike while the servers have the switch and still wait for an upgrade.
+/// An agent answers alike until a leader with the switch has created the first root.
 const SWITCH: &str = "The service mesh is off: add mesh { enabled = true } to the configuration of the servers, and \
     restart them. If they have it already, see: lictor doctor";
 

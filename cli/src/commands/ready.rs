@@ -2,7 +2,7 @@
 
 use std::{io, process::ExitCode, time::Duration};
 
-use anyhow::{anyhow, bail};
+use anyhow::anyhow;
 use clap::Args;
 use hyper::StatusCode;
 use lictor_api_client::{
@@ -55,18 +55,13 @@ pub async fn run(flags: ReadyFlags, out: &mut impl io::Write) -> anyhow::Result<
         let result = agent.get_response(path).await;
         let remaining = wait.saturating_sub(began.elapsed());
         let reason = match result {
-            Ok(response) if flags.synced && response.body != "synced" => {
-                bail!(
-                    "the agent is ready, but runs a release before 0.5.0, which ignores -synced: upgrade it, or omit the flag"
-                )
-            }
             Ok(_) => break,
             Err(ClientError::Status { status: StatusCode::SERVICE_UNAVAILABLE, reason, .. }) => reason,
             Err(
                 error @ (ClientError::NoResponse { .. }
                 | ClientError::Status { status: StatusCode::TOO_MANY_REQUESTS, .. }),
             ) if !remaining.is_zero() => error.to_string(),
-            Err(error) => return Err(own_endpoints::explain(error, "cannot report readiness")),
+            Err(error) => return Err(own_endpoints::explain(error)),
         };
         if printed.as_ref() != Some(&reason) {
             writeln!(out, "Not ready: {}", one_line(printed.insert(reason)))?;

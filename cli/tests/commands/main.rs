@@ -125,7 +125,7 @@ fn no_request_has_a_name_that_would_change_its_path() {
 }
 
 #[test]
-fn an_agent_without_an_endpoint_is_said_to_need_an_upgrade() {
+fn an_own_endpoint_needs_an_agent_of_lictor() {
     let printed = MockAgent::new(&[]).invoke("operator upgrade status");
-    assert!(printed.code == 1 && printed.err.contains("upgrade them"), "{printed:?}");
+    assert!(printed.code == 1 && printed.err.contains("select an agent of Lictor"), "{printed:?}");
 }

@@ -19,7 +19,7 @@ pub(super) async fn accessors(lictor: &Registry, tokens: &[Map<String, Value>]) 
     let mut accessors: Vec<&str> = of_hosts.filter_map(|token| token["AccessorID"].as_str()).collect();
     accessors.extend(invitations.iter().filter_map(|invitation| invitation["ID"].as_str()));
 
-    // Earlier releases lack these lists, and a host may have ended since the tokens were read.
+    // A host may have ended since the tokens were read.
     for token in tokens {
         let description = text(token, "Description");
         if description == INITIAL_DNS_DESCRIPTION || describes_membership(description) {

@@ -15,7 +15,6 @@ use lictor_api_client::{
 use lictor_base::{
     duration,
     error_phrases::FORCE,
-    path_names::fits_in_path,
     text::shell_word,
     time::{Time, parse_moment},
 };
@@ -44,9 +43,6 @@ pub async fn begin(agent: &Agent, node: &str, flags: &DrainFlags) -> anyhow::Res
         require_other_instances(agent, &services, flags).await?;
     }
 
-    // An agent before 0.5.0 refuses the names that fit in no path, so they come first.
-    let mut services = Vec::from_iter(services);
-    services.sort_by_key(|service| fits_in_path(service));
     for (done, service) in services.iter().enumerate() {
         let written = flags.put(agent, flags.selectors.query(service), flags.weight.as_deref()).await;
         written.with_context(|| match done {
@@ -172,7 +168,7 @@ async fn last_instances(agent: &Agent, service: &str, flags: &DrainFlags) -> any
         return Ok(LastInstances::deserialize(answer)?);
     }
 
-    // A server before 0.6.0 has listed the drains instead. It protects no roles.
+    // COMPAT(0.5.0): its servers list the drains instead, and protect no roles. Delete the rest of this function.
     let weights = Weights::read(agent, service, flags).await?;
     Ok(LastInstances { of_service: !weights.selected.is_empty() && weights.others.is_empty(), of_roles: Vec::new() })
 }

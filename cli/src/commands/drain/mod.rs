@@ -19,7 +19,6 @@ use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_base::path_names::fits_in_path;
 use lictor_terminal::{
     age::relative,
     format::{self, FormatFlags},
@@ -123,7 +122,7 @@ struct Drain {
 }
 
 fn explain(error: ClientError) -> anyhow::Error {
-    super::force::name_flag(own_endpoints::explain(error, "have no drains"))
+    super::force::name_flag(own_endpoints::explain(error))
 }
 
 /// What a command changes.
@@ -170,13 +169,7 @@ impl Selectors {
     /// The drains of the service, or all, each with its JSON.
     async fn drains(&self, agent: &Agent, http: &HttpFlags) -> anyhow::Result<Vec<(Drain, Value)>> {
         let service = self.service().unwrap_or_default();
-        let mut rows: Vec<Value> = agent.get(Query::of(DRAINS, service).read(http).as_str()).await.map_err(explain)?;
-        if !fits_in_path(service) {
-            // An agent before 0.5.0 has listed all drains.
-            rows.retain(|row| {
-                row["Service"].as_str().is_some_and(|name| name.to_lowercase() == service.to_lowercase())
-            });
-        }
+        let rows: Vec<Value> = agent.get(Query::of(DRAINS, service).read(http).as_str()).await.map_err(explain)?;
         rows.into_iter().map(|row| Ok((Drain::deserialize(&row)?, row))).collect()
     }
 }

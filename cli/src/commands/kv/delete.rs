@@ -6,8 +6,9 @@ use anyhow::{Context, bail};
 use clap::Args;
 use lictor_api_client::{
     client::Agent,
-    history::{changes, explain, key_path},
+    history::{changes, key_path},
     keys::{from_argument, path},
+    own_endpoints::explain,
     target::{self, HttpFlags},
     transaction,
 };

@@ -7,6 +7,7 @@ use clap::Args;
 use lictor_api_client::{
     client::Agent,
     history::{self, Mark, Page},
+    own_endpoints,
     permission_advice::explain_empty_list,
     query::Query,
     target::{self, HttpFlags},
@@ -184,6 +185,6 @@ fn undo_command(flags: &RestoreFlags, index: u64) -> String {
 }
 
 async fn post(agent: &Agent, query: &Query) -> anyhow::Result<Page<Write>> {
-    let body = agent.post(query.as_str()).await.map_err(history::explain)?;
+    let body = agent.post(query.as_str()).await.map_err(own_endpoints::explain)?;
     Ok(agent.decode(query.as_str(), &body)?)
 }

@@ -21,6 +21,6 @@ pub async fn run(flags: &ClusterIdFlags, out: &mut impl io::Write) -> anyhow::Re
     let query = Query::new("/v1/status/cluster").in_datacenter(&flags.http);
     let agent = target::agent(&flags.http)?;
     let lineage: Lineage = agent.get(query.as_str()).await.context("Error reading the cluster's ID")?;
-    writeln!(out, "{}", lineage.cluster.context("The cluster has no ID yet (finish the upgrade from 0.1.0)")?)?;
+    writeln!(out, "{}", lineage.cluster.context("The cluster has no ID yet (wait for its first leader)")?)?;
     Ok(ExitCode::SUCCESS)
 }

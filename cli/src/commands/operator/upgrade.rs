@@ -26,7 +26,7 @@ const FINISH_TIMEOUT: Duration = Duration::from_mins(11);
 pub enum UpgradeCommand {
     /// List the agents' versions, and say whether going back is possible
     ///
-    /// Ask an agent that is already upgraded. With -stale, it also works without a leader. Requires operator:read.
+    /// With -stale, it also works without a leader. Requires operator:read.
     Status(UpgradeFlags),
     /// Raise the cluster's level despite upgrade.hold; this cannot be undone
     ///
@@ -90,13 +90,12 @@ pub async fn run(command: UpgradeCommand, out: &mut impl io::Write) -> anyhow::R
         }
     };
 
-    let others = flags.http.datacenter.as_ref().map_or_default(|name| format!("or those of {name:?} "));
     let stale_may_help = matches!(command, UpgradeCommand::Status(_)) && !flags.http.stale;
     let answer: Value = answer.map_err(|error| match &error {
         ClientError::Status { reason, .. } if stale_may_help && NO_LEADER.begins(reason) => {
             anyhow::anyhow!("{error}\nWith -stale, any running server answers with what it knows")
         }
-        _ => explain(error, &format!("{others}cannot report on upgrades")),
+        _ => explain(error),
     })?;
 
     if flags.format.is_json() {

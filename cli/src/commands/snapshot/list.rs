@@ -79,7 +79,7 @@ pub async fn run(flags: &ListFlags, out: &mut impl Write) -> anyhow::Result<Exit
 async fn of_servers(http: &HttpFlags) -> anyhow::Result<BackupListRow> {
     let query = Query::new("/v1/lictor/backups").in_datacenter(http);
     let list = target::agent(http)?.get(query.as_str()).await;
-    list.map_err(|error| own_endpoints::explain(error, "cannot list backups"))
+    list.map_err(own_endpoints::explain)
 }
 
 async fn in_place(place: &Path, bucket: &BucketFlags) -> anyhow::Result<BackupListRow> {

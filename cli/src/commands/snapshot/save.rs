@@ -2,7 +2,6 @@
 //! that.
 
 use std::{
-    fs,
     io::Write,
     path::{Path, PathBuf},
     process::ExitCode,
@@ -17,6 +16,7 @@ use lictor_api_client::{
 };
 use lictor_sys::durable_files;
 use serde_json::Value;
+use tempfile::TempPath;
 
 use super::{TRANSFER_TIMEOUT, notices, read};
 
@@ -94,34 +94,21 @@ pub async fn run(mut flags: SaveFlags, out: &mut impl Write) -> anyhow::Result<E
         flags.file = with_parts(&flags.file, &flags.append_filename, &described);
     }
 
-    let for_consul = flags.format == Format::Consul;
     let query = Query::new("/v1/snapshot").read(&flags.http);
-    let query = if for_consul { query.pair("format", "consul") } else { query };
+    let query = if flags.format == Format::Consul { query.pair("format", "consul") } else { query };
     let mut snapshot = agent.stream(query.as_str()).await.context("Error saving snapshot")?;
     let index = snapshot.index().unwrap_or_default();
 
-    let unfinished = PartialFile(unfinished_name(&flags.file)?);
-    write_all(&unfinished.0, &mut snapshot).await.context("Error writing snapshot file")?;
-    let manifest = read(&unfinished.0, |_| {}).map_err(|error| anyhow!("Error verifying snapshot file: it {error}"))?;
-    if manifest.is_consul() != for_consul {
-        return Err(anyhow!("Error saving snapshot: the servers do not support -format=consul; upgrade them"));
-    }
+    // The file is removed on drop, unless it has been renamed.
+    let unfinished = TempPath::try_from_path(unfinished_name(&flags.file)?)?;
+    write_all(&unfinished, &mut snapshot).await.context("Error writing snapshot file")?;
+    let manifest = read(&unfinished, |_| {}).map_err(|error| anyhow!("Error verifying snapshot file: it {error}"))?;
 
-    durable_files::rename(&unfinished.0, &flags.file)
+    durable_files::rename(&unfinished, &flags.file)
         .with_context(|| format!("Error writing snapshot file {}", flags.file.display()))?;
     writeln!(out, "Saved and verified snapshot to index {}", manifest.index.max(index))?;
     notices::print(snapshot.headers());
     Ok(ExitCode::SUCCESS)
-}
-
-/// An unfinished file. It is removed on drop, unless it has been renamed.
-struct PartialFile(PathBuf);
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        // This fails if the file was renamed or never created.
-        let _ = fs::remove_file(&self.0);
-    }
 }
 
 async fn write_all(path: &Path, snapshot: &mut StreamingResponse) -> anyhow::Result<()> {

@@ -224,7 +224,7 @@ async fn services(agent: &Agent, http: &HttpFlags) -> Result<(Vec<Service>, Head
     };
     let response = agent.get_response(query.as_str()).await?;
     let all: Vec<Summary> = agent.decode(query.as_str(), &response.body)?;
-    // Filters instead of `InstanceStates`, which agents before 0.4.0 do not report.
+    // Filters instead of `InstanceStates`, which Consul does not report.
     let drained = count(format!("Checks.Type == {MAINTENANCE}")).await?;
     let critical = count(format!("Checks.Status == critical and not Checks.Type == {MAINTENANCE}")).await?;
     let warning = count("Checks.Status == warning and not Checks.Status == critical".into()).await?;

@@ -23,7 +23,7 @@ pub(super) fn age(headers: &HeaderMap) -> Option<Duration> {
     }
 }
 
-/// The agent's description of the outage. It is empty at an agent before 0.5.0, which lacks the endpoint.
+/// The agent's description of the outage. It is empty at an agent of Consul, which lacks the endpoint.
 pub(super) async fn fetch(agent: &Agent, http: &HttpFlags) -> Result<OutageRow, ClientError> {
     let query = Query::new("/v1/lictor/outage").in_datacenter(http);
     let response = agent.find(query.as_str()).await?;

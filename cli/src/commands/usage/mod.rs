@@ -8,7 +8,7 @@ use lictor_usage::Coverage;
 use serde::de::DeserializeOwned;
 
 async fn get<T: DeserializeOwned>(agent: &Agent, query: &Query) -> anyhow::Result<T> {
-    agent.get(query.as_str()).await.map_err(|error| explain(error, "do not collect usage"))
+    agent.get(query.as_str()).await.map_err(explain)
 }
 
 /// A rate per second, with fewer decimals the higher it is.

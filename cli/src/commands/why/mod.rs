@@ -86,7 +86,7 @@ async fn explain_lookup(name: &str, flags: &WhyFlags) -> anyhow::Result<(String,
     }
     let agent = target::agent(&flags.http)?;
     let query = Query::of("/v1/lictor/why", &behind_proxy(host_of(name)));
-    let why: WhyRow = agent.get(query.as_str()).await.map_err(|error| explain(error, "cannot explain lookups"))?;
+    let why: WhyRow = agent.get(query.as_str()).await.map_err(explain)?;
     let text = if flags.format.is_json() { format::json(&why)? } else { text(&why) };
     Ok((text, why.has_answer))
 }
