@@ -1,9 +1,9 @@
 //! The `lictor` program of the previous release, for tests of upgrades. It is built once from the Git history, into
 //! `target/tmp`. `LICTOR_FORMER` names another program instead.
 
-use std::{env, fs, path::PathBuf, process::Command};
+use std::{env, fs, path::PathBuf, process::Command, time::Duration};
 
-use crate::{binary, command::attempt, skips::skip};
+use crate::{agent::Agent, binary, command::attempt, skips::skip, wait};
 
 /// The commit of the previous release, 0.5.0. `.ci/allowed-skips` reads this line.
 pub const COMMIT: &str = "a3f08a564e2420ff2ec9b7e0b229685881d1d1ba";
@@ -20,6 +20,16 @@ pub fn find() -> Option<PathBuf> {
         return None;
     }
     Some(binary::prepared(path()))
+}
+
+/// Gives a new cluster of the previous release that release's level. Its servers keep their `upgrade.hold`.
+///
+/// # Panics
+/// The level does not rise.
+// COMPAT(0.5.0): under a hold, its new clusters get level 4, which this release refuses. Delete this function.
+pub fn finish_upgrade(server: &Agent) {
+    let finish = || server.http().require("POST", "/v1/lictor/upgrade/finish", b"");
+    wait::until("the level of the previous release", Duration::from_secs(60), finish);
 }
 
 pub(crate) fn directory() -> PathBuf {

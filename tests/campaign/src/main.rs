@@ -177,7 +177,7 @@ impl Options {
         let output = output.map_err(|error| format!("{}: {error}", self.output.display()))?;
         // Other campaigns may have results there, or run at the same time.
         let output = output.join(format!("{}-{}", timeline::now().as_secs(), std::process::id()));
-        Ok(Runner { programs: Programs::new(tested, previous)?, output, jobs: self.jobs.get() })
+        Ok(Runner { programs: Programs { tested, previous }, output, jobs: self.jobs.get() })
     }
 }
 

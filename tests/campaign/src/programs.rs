@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use lictor_tests::{child, command::attempt};
+use lictor_tests::child;
 use serde::{Deserialize, Serialize};
 
 use crate::installation::Node;
@@ -16,8 +16,6 @@ pub struct Programs {
     pub tested: PathBuf,
     /// `None` if no schedule needs it.
     pub previous: Option<PathBuf>,
-    /// The program under test is release 0.2.0, to show that a schedule finds one of its faults.
-    pub lacks_levels: bool,
 }
 
 /// The absolute path of a program that reports a version of Lictor.
@@ -30,11 +28,6 @@ pub fn checked(path: &Path) -> Result<PathBuf, String> {
 }
 
 impl Programs {
-    pub fn new(tested: PathBuf, previous: Option<PathBuf>) -> Result<Self, String> {
-        let lacks_levels = attempt(child::command(&tested).arg("version"))?.contains("0.2.0");
-        Ok(Self { tested, previous, lacks_levels })
-    }
-
     pub fn command(&self) -> Command {
         child::command(&self.tested)
     }

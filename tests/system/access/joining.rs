@@ -340,6 +340,7 @@ fn a_cluster_without_tls_and_gossip_key_is_upgraded_and_rolled_back() {
     let Some(former) = former::find() else { return };
     let held = format!("{} upgrade {{ hold = true }}", with_root());
     let mut cluster = Cluster::start_with(3, 0, |agent| configured(agent, &held).of_program(&former));
+    former::finish_upgrade(&cluster.servers[0]);
 
     let steps = [(0, true), (1, true), (2, true), (2, false), (1, false), (1, true), (2, true)];
     for (step, (number, is_upgrade)) in steps.into_iter().enumerate() {
@@ -364,6 +365,7 @@ fn a_cluster_without_tls_and_gossip_key_is_upgraded_and_rolled_back() {
     assert!(!contains(&stranger.data_directory(), VALUE));
 }
 
+// COMPAT(0.5.0): its leader gives no proof. Delete this test.
 #[test]
 fn a_new_server_follows_a_leader_of_the_previous_release_only_with_a_hold() {
     let Some(former) = former::find() else { return };

@@ -10,10 +10,9 @@ use std::{
     thread,
 };
 
-use lictor_tests::{command::succeeded, former};
+use lictor_tests::command::succeeded;
 
 use super::*;
-use crate::servers::upgrade::upgrade;
 
 /// Always answers with 200, and with its role in the body.
 fn database() -> (SocketAddr, Arc<AtomicBool>) {
@@ -110,33 +109,4 @@ fn the_tag_follows_the_body_and_all_instances_stay_healthy() {
     plain["NodeMeta"] = json!({});
     assert_refused(host, "/v1/catalog/register", &plain, "need a node whose checks Lictor runs");
     assert_refused(host, "/v1/catalog/register", &external(&json!({"Tag": "primary"})), "nothing would run it");
-}
-
-#[test]
-fn a_cluster_at_level_4_gets_the_tag_of_a_file_and_requests_are_refused() {
-    let Some(former) = former::find() else { return };
-    let mut cluster = Cluster::init_with(&former, 1, 1, |agent| {
-        agent.of_program(&former).argument("-hcl=upgrade { hold = true }").with_config_directory()
-    });
-    upgrade(&mut cluster.sidecars[0]);
-    cluster.settle();
-    let (address, is_primary) = database();
-    let check = role_check(address);
-    let host = &cluster.sidecars[0];
-    assert_refused(host, "/v1/agent/service/register", &json!({"Name": "db", "Check": check}), "finish the upgrade");
-    assert_refused(host, "/v1/catalog/register", &external(&check), "finish the upgrade");
-
-    write_service_file(host, &check);
-    for (role, count) in [(true, 1), (false, 0), (true, 1)] {
-        is_primary.store(role, SeqCst);
-        wait_in_dns(&cluster.servers[0], "primary.db", count);
-        has_in_dns(&cluster.servers[0], "db", 1).unwrap();
-    }
-
-    upgrade(&mut cluster.servers[0]);
-    cluster.settle();
-    cluster.servers[0].http().require("POST", "/v1/lictor/upgrade/finish", b"").unwrap();
-    is_primary.store(false, SeqCst);
-    wait_for(&cluster.servers[0], "/v1/health/checks/db", r#""Tagging":{"Tag":"primary","Result":"critical"}"#);
-    has_in_dns(&cluster.servers[0], "primary.db", 0).unwrap();
 }

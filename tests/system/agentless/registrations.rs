@@ -1,9 +1,6 @@
 //! Services that belong to the cluster.
 
-use lictor_tests::former;
-
 use super::*;
-use crate::servers::released;
 
 const REGISTER: &str = "/v1/agent/service/register";
 const PASS: &str = "/v1/agent/check/pass/service:web";
@@ -117,32 +114,6 @@ fn earlier_copies_give_way_and_a_restore_starts_the_ttl_again() {
         wait::ensure(server.passing("web")?.len() == 1, String::new)
     });
     wait_for(server, "/v1/health/checks/web", "TTL expired");
-}
-
-#[test]
-fn registrations_wait_for_the_end_of_an_upgrade() {
-    let Some(former) = former::find() else { return };
-    // With the data of the first release, the hold keeps level 2.
-    let mut server = released::server().of_program(&former).argument("-hcl=upgrade { hold = true }").started();
-    let host = released::with_access(Agent::sidecar("host")).with_config_directory().joining([&server.ports]).started();
-    let stored = nodes(&host);
-    configure(&host, REGISTRATIONS);
-    let is_refused = |text| {
-        let error = host.http().put(REGISTER, &web(&json!({"TTL": "1h"}))).unwrap_err();
-        wait::ensure(error.contains(text), || error)
-    };
-    wait::until("the former leader refuses", LIMIT, || is_refused("needs cluster level 3"));
-
-    server.kill();
-    server.upgrade();
-    server.start();
-    wait::until("the level refuses", LIMIT, || is_refused("needs cluster level 3"));
-    server.http().require("POST", "/v1/lictor/upgrade/finish", b"").unwrap();
-    put(&host, REGISTER, &web(&json!({"TTL": "1h"})));
-    // The stored data has instances of its own.
-    let mut nodes = nodes(&host);
-    nodes.retain(|node| !stored.contains(node));
-    assert_eq!(nodes, ["_agentless"]);
 }
 
 #[test]

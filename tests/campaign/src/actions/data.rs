@@ -128,10 +128,6 @@ pub fn rebuild(installation: &mut Installation, datacenter: usize) -> Performed 
         } else {
             settle(installation, datacenter)?;
         }
-        // A leader of 0.5.0 gives a new cluster level 4 if a later server has a hold. The request fails if the level cannot rise.
-        if !installation.older_servers(datacenter).is_empty() {
-            drop(installation.operator(datacenter).require("POST", "/v1/lictor/upgrade/finish", b""));
-        }
         send_backup(installation, datacenter)
     })
 }

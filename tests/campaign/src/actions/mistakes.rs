@@ -18,7 +18,7 @@ pub fn wrong_restore(installation: &mut Installation, step: Step) -> Performed {
     // An unused cluster accepts any snapshot. The write also waits until the target has a leader.
     let agent = installation.nodes[at].http();
     installation.retry(|_| Ok(agent.put("/v1/kv/before-mistake", &json!(true))?))?;
-    // An agent of the previous release has another status for the leader's refusal.
+    // COMPAT(0.5.0): its agents have another status for the leader's refusal. Ask the target itself.
     let node = &installation.nodes[at];
     let receiver = if node.runs_previous_release { &installation.nodes[one_server(installation, step)] } else { node };
     expect_refusal(receiver, "/v1/snapshot", &snapshot)

@@ -41,7 +41,6 @@ pub use self::registrations::TTL;
 use crate::{
     installation::{Installation, LIMIT},
     oracles::Violation,
-    programs::Programs,
     schedule::{Feature, Schedule},
     timeline::Timeline,
 };
@@ -162,8 +161,6 @@ pub struct Shared {
     datacenters: usize,
     /// Whether the tokens for DNS lack private services. Those of `lictor init` read all.
     restricts_dns: bool,
-    /// Whether all agents know checks with `Tag` for the whole run.
-    has_tag_checks: bool,
     /// The pauses of a thread that reads and of one that writes.
     pauses: [Duration; 2],
     mirrored: OnceLock<http::Client>,
@@ -183,7 +180,7 @@ fn taken<T: Default>(mutex: &Mutex<T>) -> T {
 
 impl Shared {
     /// The clients are paused at first.
-    pub fn new(schedule: &Schedule, programs: &Programs) -> Self {
+    pub fn new(schedule: &Schedule) -> Self {
         let agents: usize = schedule.datacenters.iter().map(|size| size.servers + size.sidecars).sum();
         let writes = if schedule.has(Feature::BusyClients) { BUSY_WRITES_PER_SECOND } else { WRITES_PER_SECOND };
         Self {
@@ -193,7 +190,6 @@ impl Shared {
             seed: schedule.seed,
             datacenters: schedule.datacenters.len(),
             restricts_dns: !schedule.has(Feature::InitFiles),
-            has_tag_checks: !programs.lacks_levels,
             pauses: [READS_PER_SECOND, writes].map(|rate| Duration::from_secs_f64(agents as f64 / rate)),
             mirrored: OnceLock::new(),
             is_paused: AtomicBool::new(true),

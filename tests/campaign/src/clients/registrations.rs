@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Mutex};
 use rand::RngExt;
 use serde_json::{Value, json};
 
-use super::{Shared, Workload, caller::Caller, locked, taken};
+use super::{Workload, caller::Caller, locked, taken};
 use crate::{
     installation::{Installation, tokens},
     oracles::{Oracle, Violation, read_at_leader},
@@ -71,7 +71,7 @@ impl Workload for Registrations {
             (2, Some(_)) => (format!("check/fail/service:{id}"), String::new(), known.acknowledged, Some("critical")),
             _ => {
                 let port = 1000 + caller.unique() % 60_000;
-                let check = match has_tag_check(&caller.shared, &id) {
+                let check = match has_tag_check(&id) {
                     true => json!({"TTL": TTL, "Tag": TAG}),
                     false => json!({"TTL": TTL, "Status": "passing"}),
                 };
@@ -145,9 +145,9 @@ impl Workload for Registrations {
     }
 }
 
-/// Whether this is the first ID of its set, in a run that can use checks with `Tag`.
-fn has_tag_check(shared: &Shared, id: &str) -> bool {
-    shared.has_tag_checks && id.ends_with("-0")
+/// Whether this is the first ID of its set, which has a check with `Tag`.
+fn has_tag_check(id: &str) -> bool {
+    id.ends_with("-0")
 }
 
 /// Whether the manual allows that an agent has lost registrations.
@@ -171,7 +171,7 @@ fn in_catalog(installation: &Installation, agent: usize) -> Result<BTreeMap<Stri
         let check = row["Checks"].as_array().into_iter().flatten().find(|check| check["ServiceID"] != "");
         let mut status = check.and_then(|check| check["Status"].as_str()).unwrap_or_default();
         let id = row["Service"]["ID"].as_str().unwrap_or_default();
-        if has_tag_check(&installation.shared, id) {
+        if has_tag_check(id) {
             if matches!(status, "warning" | "critical") {
                 return Err(Oracle::Health.violated(format!("a check with a tag makes {id} of {} {status}", node.name)));
             }

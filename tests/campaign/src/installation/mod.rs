@@ -289,8 +289,7 @@ impl Installation {
 
     /// Whether an agent has restarted on its own disk, and may have found no journal with all registrations and their tokens.
     pub fn may_have_lost_journal(&self, timeline: &Timeline, at: usize) -> bool {
-        let may_lack_journal =
-            self.programs.lacks_levels || self.schedule.steps.iter().any(|step| step.action == Action::FillDisk);
+        let may_lack_journal = self.schedule.steps.iter().any(|step| step.action == Action::FillDisk);
         may_lack_journal && timeline.times(Trouble::Down(at)) > 0
     }
 }

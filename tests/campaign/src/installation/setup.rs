@@ -41,7 +41,7 @@ impl Installation {
             network.slow_down(SLOW_LINE);
         }
         Self {
-            shared: Arc::new(Shared::new(&schedule, &programs)),
+            shared: Arc::new(Shared::new(&schedule)),
             schedule,
             programs,
             directory: directory.to_owned(),

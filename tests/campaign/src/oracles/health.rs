@@ -68,9 +68,6 @@ pub fn readiness(installation: &Installation, datacenter: usize) -> Result<(), V
 
 /// An upgrade waits exactly while only some servers are older, and is complete afterwards unless it is held.
 pub fn upgrade(installation: &Installation, datacenter: usize) -> Result<(), Violation> {
-    if installation.programs.lacks_levels {
-        return Ok(());
-    }
     let older = installation.older_servers(datacenter);
     let expected: &[&str] = if older == installation.servers(datacenter) {
         // The state is about the servers. A newer sidecar begins no upgrade.

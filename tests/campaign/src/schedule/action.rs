@@ -199,7 +199,9 @@ impl Action {
             schedule.has(Feature::AccessControl) && !schedule.has(Feature::GossipKey) && !schedule.has(Feature::Tls);
         match self {
             Self::FinishUpgrade | Self::ForeignDisk | Self::Impostor | Self::WrongRestore | Self::LeaveInOutage => true,
-            // A new server of the previous release cannot prove a token.
+            // COMPAT(0.5.0): its leader gives a new cluster level 4 if another server has a hold. Delete this arm.
+            Self::Rebuild if schedule.has(Feature::HeldUpgrade) => true,
+            // COMPAT(0.5.0): its new servers cannot prove a token. Delete this arm.
             Self::EmptyDisk | Self::Recover | Self::AddServer | Self::Rebuild if needs_token => true,
             // Without a hold, the level rises as soon as no older server is a member.
             Self::EmptyDisk | Self::Recover | Self::AddServer | Self::RemoveServer => {

@@ -29,6 +29,7 @@ fn hosts_and_invitations_go_forth_back_and_forth_without_an_operator() {
     let Some(former) = former::find() else { return };
     let mut cluster =
         Cluster::init_with(&former, 3, 2, |agent| agent.of_program(&former).argument("-hcl=upgrade { hold = true }"));
+    former::finish_upgrade(&cluster.servers[0]);
     let [id, before] = invite(&cluster, &[]);
     let mut off = cluster.sidecars.remove(1);
     let issued = [secrets(&cluster.sidecars[0]), secrets(&off)].concat();
@@ -59,7 +60,6 @@ fn hosts_and_invitations_go_forth_back_and_forth_without_an_operator() {
         wait::ensure(!ids.contains(&String::new()), || format!("{ids:?}"))
     });
 
-    // The previous release tries its invitation again, and stays in the pool.
     admin(&cluster, &["hosts", "remove", "old"]);
     cluster.sidecars[3].wait_for_log("was removed", LIMIT);
     assert_eq!(valid(&cluster, &secrets(&cluster.sidecars[3])).len(), 0);
@@ -86,8 +86,6 @@ fn each_release_restores_the_hosts_of_the_other_into_a_new_cluster() {
         cluster.sidecars.push(cluster.files().host(name, &invitation).started());
         cluster.sidecars.iter().for_each(wait_until_working);
         assert_eq!(valid(&cluster, &issued).len(), 2);
-        if name == "forth" {
-            assert_eq!(listed(&cluster, "/Node"), ["forth", "sidecar-1"]);
-        }
     }
+    assert_eq!(listed(&cluster, "/Node"), ["back", "forth", "sidecar-1"]);
 }
