@@ -6,7 +6,6 @@
 use std::error::Error;
 
 use lictor_backend::forward::{AskError, DenialCause};
-use lictor_base::error_phrases::{ACL_NOT_FOUND, SHED};
 use tonic::{Code, ConnectError, Status};
 
 use crate::{
@@ -66,7 +65,6 @@ fn decode_rejection(code: ErrorCode, reason: String) -> AskError {
     match code {
         ErrorCode::Shed => AskError::Shed,
         ErrorCode::Harmful => AskError::Harmful(reason),
-        ErrorCode::Unspecified if SHED.begins(&reason) => AskError::Shed,
         _ => AskError::Rejected(reason),
     }
 }
@@ -75,7 +73,6 @@ fn decode_denial(code: ErrorCode, reason: String) -> AskError {
     let cause = match code {
         ErrorCode::UnknownToken => DenialCause::UnknownToken,
         ErrorCode::HostEnded => DenialCause::HostEnded,
-        ErrorCode::Unspecified if ACL_NOT_FOUND.begins(&reason) => DenialCause::UnknownToken,
         _ => DenialCause::Other,
     };
     AskError::Denied(cause, reason)
@@ -145,6 +142,8 @@ pub(crate) fn from_status(status: Status) -> AskError {
 
 #[cfg(test)]
 mod tests {
+    use lictor_base::error_phrases::{ACL_NOT_FOUND, SHED};
+
     use super::*;
 
     #[test]
@@ -167,19 +166,5 @@ mod tests {
             };
             assert_eq!(decoded, error);
         }
-    }
-
-    #[test]
-    fn releases_without_codes_are_understood() {
-        for (reason, cause) in [
-            ("ACL not found: give its agent a token", DenialCause::UnknownToken),
-            ("Permission denied: Missing node:write on ACL not found", DenialCause::Other),
-        ] {
-            assert_eq!(from_status(Status::permission_denied(reason)), AskError::Denied(cause, reason.into()));
-        }
-
-        let reason = "rate limit exceeded at the servers (limits.request_limits); try again later";
-        assert_eq!(AskError::from(internal::Rejected { reason: reason.into(), code: 0 }), AskError::Shed);
-        assert_eq!(internal::Rejected::from(AskError::Shed).reason, reason);
     }
 }

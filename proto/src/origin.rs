@@ -1,5 +1,4 @@
 //! The origin of a request to a server: the cluster of the calling node and the position of its view, in the metadata.
-//! Release 0.1.0 neither sends nor reads them.
 
 use std::{
     sync::Arc,

@@ -15,10 +15,7 @@ use lictor_backend::{
 };
 use lictor_base::tasks::Tasks;
 use lictor_proto::client::Client;
-use lictor_registry::{
-    level::Feature,
-    view::{Contact, Reader},
-};
+use lictor_registry::view::{Contact, Reader};
 
 use crate::execute::Executor;
 
@@ -39,14 +36,13 @@ pub struct LocalServer {
 /// Creates the backend from the server's own parts, its view (`reader`), and a client for the other servers.
 pub fn server_backend(own: LocalServer, client: Client, reader: Reader, tasks: &Tasks) -> ServerBackend {
     let timeouts = own.timeouts;
-    Forward::new(ClusterServers { own, client, reader: reader.clone() }, timeouts, reader, tasks)
+    Forward::new(ClusterServers { own, client }, timeouts, reader, tasks)
 }
 
 /// The servers of the cluster, as seen by this server.
 pub struct ClusterServers {
     own: LocalServer,
     client: Client,
-    reader: Reader,
 }
 
 impl ClusterServers {
@@ -75,10 +71,6 @@ impl Servers for ClusterServers {
 
     fn is_relayed(&self) -> bool {
         false
-    }
-
-    fn applies_once(&self) -> bool {
-        self.reader.load().level().has(Feature::WriteIds)
     }
 
     /// Only this server: no other one knows more about the leader than Raft reports here, unless that is stuck.

@@ -5,8 +5,8 @@
 //! its cursor have been evicted, or a snapshot replaced the state, the watcher starts again with the whole state.
 //!
 //! The ring has only the *relevant* changes: those with rows, and the first one of an epoch. All others, such as writes
-//! of keys, only move the index. They wake no watcher with a *sparse* view, and its node never waits for them
-//! ([`Fanout::sufficient_index`]). Other watchers get an empty change for each index.
+//! of keys, only move the index. They wake no watcher, whose view is therefore *sparse*, and its node never waits for
+//! them ([`Fanout::sufficient_index`]).
 //!
 //! A change with the definition of a check is encoded a second time, for that check's host.
 //!
@@ -17,7 +17,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use lictor_proto::encode_change;
 use lictor_registry::{
-    lineage::{EpochId, Position},
+    lineage::Position,
     model::{Index, Key},
     state::Change,
 };
@@ -58,20 +58,18 @@ struct Ring {
 #[derive(Debug)]
 struct EncodedChange {
     index: Index,
-    /// The epoch of the indexes between the previous change in the ring and this one.
-    former_epoch: Option<EpochId>,
     encoded: Bytes,
     /// The encodings with the definitions of checks, for the nodes of those checks.
     private: Box<[(Key, Bytes)]>,
 }
 
 impl EncodedChange {
-    fn new(change: &Change, former_epoch: Option<EpochId>) -> Self {
+    fn new(change: &Change) -> Self {
         let encode = |node: &Key| encode_change(&change.for_host(node));
         let nodes: BTreeSet<Key> = change.private_nodes().collect();
         let encoded = if nodes.is_empty() { encode_change(change) } else { encode(&Key::default()) };
         let private = nodes.iter().map(|node| (node.clone(), encode(node))).collect();
-        Self { index: change.position.index, former_epoch, encoded, private }
+        Self { index: change.position.index, encoded, private }
     }
 
     fn for_host(&self, node: &Key) -> &Bytes {
@@ -81,15 +79,6 @@ impl EncodedChange {
     fn bytes(&self) -> usize {
         self.encoded.len() + self.private.iter().map(|(_, encoded)| encoded.len()).sum::<usize>()
     }
-}
-
-/// Which changes a watcher gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Density {
-    /// One for each index.
-    Dense,
-    /// The relevant ones, and the newest.
-    Sparse,
 }
 
 /// The result of reading the changes after a cursor.
@@ -142,7 +131,7 @@ impl Fanout {
         let mut relevant = Vec::new();
         for change in changes {
             if !change.rows.is_empty() || change.position.epoch != newest.epoch {
-                relevant.push(EncodedChange::new(change, newest.epoch));
+                relevant.push(EncodedChange::new(change));
             }
             newest = change.position;
         }
@@ -174,14 +163,9 @@ impl Fanout {
     }
 
     /// The next batch of changes after `cursor`, for the host of `node`.
-    pub fn after(&self, cursor: Index, node: &Key, density: Density) -> ChangesAfter {
+    pub fn after(&self, cursor: Index, node: &Key) -> ChangesAfter {
         let ring = self.ring();
-        let floor = match density {
-            // The whole state is cheaper than any number of empty changes.
-            Density::Dense => ring.floor.max(Index(ring.newest.index.0.saturating_sub(self.max_changes as u64))),
-            Density::Sparse => ring.floor,
-        };
-        if cursor < floor { ChangesAfter::TooOld { floor } } else { ring.after(cursor, node, density) }
+        if cursor < ring.floor { ChangesAfter::TooOld { floor: ring.floor } } else { ring.after(cursor, node) }
     }
 
     /// An index at which a sparse view has all rows of `index`, and which it reaches without a heartbeat. `None` if
@@ -196,12 +180,14 @@ impl Fanout {
         self.ring().floor
     }
 
-    /// Watches the index of the newest change that such a watcher must get at once.
-    pub fn newest(&self, density: Density) -> watch::Receiver<Index> {
-        match density {
-            Density::Dense => self.newest.subscribe(),
-            Density::Sparse => self.newest_relevant.subscribe(),
-        }
+    /// Watches the index of the newest change.
+    pub fn newest(&self) -> watch::Receiver<Index> {
+        self.newest.subscribe()
+    }
+
+    /// Watches the index of the newest change that a watcher must get at once.
+    pub fn newest_relevant(&self) -> watch::Receiver<Index> {
+        self.newest_relevant.subscribe()
     }
 
     fn ring(&self) -> MutexGuard<'_, Ring> {
@@ -236,22 +222,17 @@ impl Ring {
         self.newest = Position { epoch: None, index };
     }
 
-    fn after(&self, cursor: Index, node: &Key, density: Density) -> ChangesAfter {
+    /// The relevant changes after `cursor`, and the newest one.
+    fn after(&self, cursor: Index, node: &Key) -> ChangesAfter {
         let from = self.changes.partition_point(|entry| entry.index <= cursor);
-        let mut relevant = self.changes.range(from..).peekable();
+        let mut relevant = self.changes.range(from..);
         let mut encoded = Vec::new();
         let mut bytes = 0;
         let mut last = cursor;
         while last < self.newest.index && encoded.len() < MAX_BATCH_CHANGES {
-            let index = match density {
-                Density::Dense => Index(last.0 + 1),
-                Density::Sparse => relevant.peek().map_or(self.newest.index, |entry| entry.index),
-            };
-            let change = if let Some(entry) = relevant.next_if(|entry| entry.index == index) {
-                entry.for_host(node).clone()
-            } else {
-                let epoch = relevant.peek().map_or(self.newest.epoch, |entry| entry.former_epoch);
-                encode_change(&Change { position: Position { epoch, index }, rows: Vec::new() })
+            let (index, change) = match relevant.next() {
+                Some(entry) => (entry.index, entry.for_host(node).clone()),
+                None => (self.newest.index, encode_change(&Change { position: self.newest, rows: Vec::new() })),
             };
 
             bytes += change.len();
@@ -267,7 +248,7 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::state::Row;
+    use lictor_registry::{lineage::EpochId, state::Row};
 
     use super::*;
 
@@ -291,16 +272,16 @@ mod tests {
     fn a_cursor_is_given_what_comes_after_it() {
         let fanout = Fanout::new();
         push(&fanout, 1..=5);
-        assert_eq!(indexes(fanout.after(Index(2), &Key::default(), Density::Dense)), [3, 4, 5]);
-        assert_eq!(indexes(fanout.after(Index(0), &Key::default(), Density::Dense)), [1, 2, 3, 4, 5]);
-        assert_eq!(fanout.after(Index(5), &Key::default(), Density::Dense), ChangesAfter::Nothing);
+        assert_eq!(indexes(fanout.after(Index(2), &Key::default())), [3, 4, 5]);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default())), [1, 2, 3, 4, 5]);
+        assert_eq!(fanout.after(Index(5), &Key::default()), ChangesAfter::Nothing);
         assert_eq!(
-            fanout.after(Index(50), &Key::default(), Density::Dense),
+            fanout.after(Index(50), &Key::default()),
             ChangesAfter::Nothing,
             "a watcher may be ahead of a server that lags"
         );
         push(&fanout, 6..=51);
-        assert_eq!(indexes(fanout.after(Index(50), &Key::default(), Density::Dense)), [51]);
+        assert_eq!(indexes(fanout.after(Index(50), &Key::default())), [51]);
     }
 
     #[test]
@@ -310,9 +291,9 @@ mod tests {
         let slow = Index(0);
         let fast = Index(3);
         push(&fanout, 4..=6);
-        assert_eq!(fanout.after(slow, &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(2) });
-        assert_eq!(indexes(fanout.after(fast, &Key::default(), Density::Dense)), [4, 5, 6]);
-        assert_eq!(indexes(fanout.after(Index(2), &Key::default(), Density::Dense)), [3, 4, 5, 6]);
+        assert_eq!(fanout.after(slow, &Key::default()), ChangesAfter::TooOld { floor: Index(2) });
+        assert_eq!(indexes(fanout.after(fast, &Key::default())), [4, 5, 6]);
+        assert_eq!(indexes(fanout.after(Index(2), &Key::default())), [3, 4, 5, 6]);
     }
 
     #[test]
@@ -325,20 +306,17 @@ mod tests {
             assert_eq!(ring.bytes, ring.changes.iter().map(|entry| entry.encoded.len()).sum::<usize>());
         }
         fanout.push(&[change(101, 5000)]);
-        assert_eq!(indexes(fanout.after(Index(100), &Key::default(), Density::Dense)), [101]);
-        assert_eq!(
-            fanout.after(Index(99), &Key::default(), Density::Dense),
-            ChangesAfter::TooOld { floor: Index(100) }
-        );
+        assert_eq!(indexes(fanout.after(Index(100), &Key::default())), [101]);
+        assert_eq!(fanout.after(Index(99), &Key::default()), ChangesAfter::TooOld { floor: Index(100) });
     }
 
     #[test]
     fn a_batch_is_bounded() {
         let fanout = Fanout::new();
         push(&fanout, 1..=3000);
-        assert_eq!(indexes(fanout.after(Index(0), &Key::default(), Density::Dense)).len(), MAX_BATCH_CHANGES);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default())).len(), MAX_BATCH_CHANGES);
         fanout.push(&[change(3001, MAX_BATCH_BYTES), change(3002, MAX_BATCH_BYTES), change(3003, 1)]);
-        assert_eq!(indexes(fanout.after(Index(3000), &Key::default(), Density::Dense)), [3001]);
+        assert_eq!(indexes(fanout.after(Index(3000), &Key::default())), [3001]);
     }
 
     #[test]
@@ -346,15 +324,15 @@ mod tests {
         let fanout = Fanout::new();
         push(&fanout, 1..=5);
         fanout.restart(Index(40));
-        assert_eq!(fanout.after(Index(5), &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(40) });
-        assert_eq!(fanout.after(Index(40), &Key::default(), Density::Dense), ChangesAfter::Nothing);
+        assert_eq!(fanout.after(Index(5), &Key::default()), ChangesAfter::TooOld { floor: Index(40) });
+        assert_eq!(fanout.after(Index(40), &Key::default()), ChangesAfter::Nothing);
         push(&fanout, 50..=51);
-        assert_eq!(fanout.after(Index(40), &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(49) });
-        assert_eq!(indexes(fanout.after(Index(49), &Key::default(), Density::Dense)), [50, 51]);
+        assert_eq!(fanout.after(Index(40), &Key::default()), ChangesAfter::TooOld { floor: Index(49) });
+        assert_eq!(indexes(fanout.after(Index(49), &Key::default())), [50, 51]);
     }
 
     #[test]
-    fn changes_without_rows_reach_only_dense_watchers() {
+    fn changes_without_rows_wake_no_watcher() {
         let changes =
             [(1, 1, true), (2, 1, false), (3, 1, false), (4, 2, false), (5, 2, true), (6, 2, false), (7, 2, false)];
         let changes = changes.map(|(index, epoch, has_rows)| Change {
@@ -363,13 +341,11 @@ mod tests {
         });
         let fanout = Fanout::new();
         fanout.push(&changes[..5]);
-        let watchers = [Density::Dense, Density::Sparse].map(|density| fanout.newest(density));
+        let watchers = [fanout.newest(), fanout.newest_relevant()];
         fanout.push(&changes[5..]);
         assert_eq!(watchers.map(|watcher| watcher.has_changed().unwrap()), [true, false]);
 
-        let all = ChangesAfter::Changes { encoded: changes.iter().map(encode_change).collect(), last: Index(7) };
-        assert_eq!(fanout.after(Index(0), &Key::default(), Density::Dense), all);
-        assert_eq!(indexes(fanout.after(Index(0), &Key::default(), Density::Sparse)), [1, 4, 5, 7]);
+        assert_eq!(indexes(fanout.after(Index(0), &Key::default())), [1, 4, 5, 7]);
         for (index, sufficient) in [(3, Some(3)), (5, Some(5)), (7, Some(5)), (8, None)] {
             assert_eq!(fanout.sufficient_index(Index(index)), sufficient.map(Index), "{index}");
         }
@@ -383,14 +359,13 @@ mod tests {
         let fanout = Fanout::with_limits(4, usize::MAX);
         push(&fanout, 1..=2);
         fanout.push(&(3..=100).map(|index| Change { rows: Vec::new(), ..change(index, 1) }).collect::<Vec<_>>());
-        assert_eq!(indexes(fanout.after(Index(1), &Key::default(), Density::Sparse)), [2, 100]);
-        assert_eq!(fanout.after(Index(1), &Key::default(), Density::Dense), ChangesAfter::TooOld { floor: Index(96) });
+        assert_eq!(indexes(fanout.after(Index(1), &Key::default())), [2, 100]);
     }
 
     #[tokio::test]
     async fn news_wake_every_watcher() {
         let fanout = Fanout::new();
-        let mut watchers: Vec<_> = (0..10).map(|_| fanout.newest(Density::Sparse)).collect();
+        let mut watchers: Vec<_> = (0..10).map(|_| fanout.newest_relevant()).collect();
         push(&fanout, 1..=7);
         for watcher in &mut watchers {
             watcher.changed().await.unwrap();

@@ -7,18 +7,14 @@ use std::{collections::HashMap, sync::Arc};
 
 use async_trait::async_trait;
 use lictor_acl::Credential;
-use lictor_backend::{
-    Fetch, Fetched,
-    datacenters::{CLUSTER_HEADER, RemoteServers},
-    forward::AskError,
-};
+use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError};
 use lictor_base::cluster::{ClusterId, OwnCluster};
 use lictor_gossip::{Member, MemberStatus, Pool, tags};
 use lictor_net::tls::Tls;
 use lictor_proto::{client::Client, origin::Origin};
 use parking_lot::Mutex;
 
-/// A datacenter's name in lower case, and its cluster. Release 0.1.0 has no cluster ID.
+/// A datacenter's name in lower case, and its cluster, if the WAN pool knows that.
 type Destination = (String, Option<ClusterId>);
 
 /// A client for servers of other datacenters, with separate connections.
@@ -35,8 +31,8 @@ impl RemoteDatacenterClient {
         Self { tls, wan, clients: Mutex::default() }
     }
 
-    /// The client for a server, which expects certificates with the datacenter's server name, and the server's cluster.
-    fn client(&self, server: &str, datacenter: &str) -> (Arc<Client>, Option<ClusterId>) {
+    /// The client for a server, which expects certificates with the datacenter's server name.
+    fn client(&self, server: &str, datacenter: &str) -> Arc<Client> {
         let members = self.wan.as_ref().map_or_default(Pool::members);
         let cluster = cluster_at(&members, server, datacenter);
         let destination = (datacenter.to_lowercase(), cluster);
@@ -52,7 +48,7 @@ impl RemoteDatacenterClient {
             }
             Arc::new(Client::secured(self.tls.clone(), name).with_origin(Origin { cluster, view: None }))
         };
-        (clients.entry(destination).or_insert_with_key(new_client).clone(), cluster)
+        clients.entry(destination).or_insert_with_key(new_client).clone()
     }
 }
 
@@ -66,26 +62,14 @@ fn cluster_at(members: &[Member], server: &str, datacenter: &str) -> Option<Clus
     tags::cluster(members.iter().filter(has_address).max_by_key(|member| member.status == MemberStatus::Alive)?)
 }
 
-/// Adds [`CLUSTER_HEADER`] to a response that lacks it.
-pub(crate) fn name_cluster(fetched: &mut Fetched, cluster: Option<ClusterId>) {
-    fetched.headers.entry(CLUSTER_HEADER).or_insert_with(|| {
-        let id = cluster.map_or_default(|id| id.to_string());
-        id.try_into().expect("an ID has only digits, letters and hyphens")
-    });
-}
-
 #[async_trait]
 impl RemoteServers for RemoteDatacenterClient {
     async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
-        let (client, cluster) = self.client(server, &fetch.datacenter);
-        let mut fetched = client.fetch(server, fetch).await?;
-        // Servers up to 0.3.0 do not name their cluster themselves.
-        name_cluster(&mut fetched, cluster);
-        Ok(fetched)
+        self.client(server, &fetch.datacenter).fetch(server, fetch).await
     }
 
     async fn is_reachable(&self, server: &str, datacenter: &str) -> bool {
-        let (client, _) = self.client(server, datacenter);
+        let client = self.client(server, datacenter);
         // Any response proves that the server is reachable, whether or not it is the leader.
         match client.servers(server, false, &Credential::none()).await {
             Ok(_)

@@ -3,7 +3,7 @@
 //! `lictor_backend::forward` finds the leader, holds requests and retries; this module provides
 //! the list of servers. Lookups are answered from the view and never come here.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use async_trait::async_trait;
 use futures_util::stream::{BoxStream, StreamExt};
@@ -13,10 +13,7 @@ use lictor_backend::{
     forward::{AskError, ServerCondition, Servers},
 };
 use lictor_proto::client::{Client, SparseView};
-use lictor_registry::{
-    level::Feature,
-    view::{Age, Contact},
-};
+use lictor_registry::view::Contact;
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 
@@ -57,23 +54,11 @@ impl Servers for KnownServers {
     }
 
     async fn condition_of(&self, server: &str) -> Result<ServerCondition, AskError> {
-        let leader = match self.client.describe(server).await {
-            // Release 0.1.0 has no such request.
-            Err(AskError::Unsent(_)) => match self.client.barrier(server).await {
-                Err(AskError::NotLeader { leader }) => leader,
-                confirmed => confirmed.map(|_| Some(server.to_owned()))?,
-            },
-            described => return described.map(Into::into),
-        };
-        Ok(ServerCondition { leader, age: Age::Known(Duration::ZERO) })
+        Ok(self.client.describe(server).await?.into())
     }
 
     fn is_relayed(&self) -> bool {
         true
-    }
-
-    fn applies_once(&self) -> bool {
-        self.contact.level().has(Feature::WriteIds)
     }
 
     fn pool_size(&self) -> usize {

@@ -4,10 +4,7 @@ use std::time::Duration;
 
 use lictor_backend::forward::BETTER_SERVER_AGE;
 use lictor_proto::internal::Heartbeat;
-use lictor_registry::{
-    level::ClusterLevel,
-    view::{Age, AgeTracker, Confirmation, Contact, Reader, SenderClock},
-};
+use lictor_registry::view::{Age, AgeTracker, Confirmation, Contact, Reader, SenderClock};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::watch, time::Instant};
 
@@ -30,7 +27,6 @@ struct HeartbeatState {
     /// Whether the view has not kept up since the last move for a slow link. The slow link is then this host's own.
     has_moved_in_vain: bool,
     known_leader: bool,
-    level: ClusterLevel,
     peers: Vec<String>,
 }
 
@@ -61,7 +57,6 @@ impl ServerContact {
             stream: Stream::default(),
             has_moved_in_vain: false,
             known_leader: false,
-            level: ClusterLevel::V1,
             peers: Vec::new(),
         };
         Self { state: Mutex::new(state), reader, silence_limit, leader: watch::Sender::default() }
@@ -89,7 +84,6 @@ impl ServerContact {
         let mut state = self.state();
         state.stream.heartbeat_at = Some(now);
         state.known_leader = heartbeat.known_leader;
-        state.level = heartbeat.cluster_level();
         if heartbeat.known_leader {
             let leader_at = now.checked_sub(Duration::from_millis(heartbeat.leader_contact_ms)).unwrap_or(now);
             state.leader_at = state.leader_at.max(leader_at);
@@ -165,11 +159,6 @@ impl ServerContact {
     /// Watches the leader's address.
     pub fn leader_changes(&self) -> watch::Receiver<Option<String>> {
         self.leader.subscribe()
-    }
-
-    /// The cluster's level at the last heartbeat.
-    pub fn level(&self) -> ClusterLevel {
-        self.state().level
     }
 
     /// The RPC addresses of the voters from the last heartbeat.
@@ -252,10 +241,9 @@ mod tests {
     async fn a_state_from_a_server_without_a_leader_has_the_age_of_that_server() {
         for (stored_s, server_ms, expected) in [
             (None, 500_000, known(500)),
-            (None, 0, Age::Unknown),
             (None, Age::Unknown.reported_ms(), Age::Unknown),
             (Some(7), 500_000, known(7)),
-            (Some(7), 0, known(7)),
+            (Some(7), Age::Unknown.reported_ms(), known(7)),
             (Some(900), 500_000, known(500)),
         ] {
             let (contact, _view) = contact();
@@ -270,7 +258,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_heartbeat_that_overtakes_changes_or_was_delayed_is_no_progress() {
         let (contact, mut view) = contact();
-        let sent = |index, second: u64| Heartbeat { index, clock_ms: Some(second * 1000), ..heartbeat("a", 0) };
+        let sent = |index, second: u64| Heartbeat { index, clock_ms: second * 1000, ..heartbeat("a", 0) };
         contact.record(sent(1, 0));
 
         advance(10 * SECOND).await;

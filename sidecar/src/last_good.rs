@@ -3,13 +3,13 @@
 //! One file in the data directory, [`FILE_NAME`]. It is replaced atomically, so a crash leaves either the old or the
 //! new version. The format is that of `lictor_proto::frames` with the magic `LICTLAST` and the [`Header`] in JSON.
 //!
-//! A state with only some services and nodes has its own file, [`USED_FILE_NAME`], which the first release ignores. It contains
+//! A state with only some services and nodes has its own file, [`USED_FILE_NAME`]. It contains
 //! parts instead of records. Writing one file removes the other, which may have revoked tokens. If both exist, the later one
 //! counts.
 //!
 //! Changes of tokens, policies and the other common tables are *appended* as sections, so that they cost only their own
 //! size. A section is a length of 4 bytes, and frames with the magic `LICTMORE`. A crash may cut the last one, which is
-//! then ignored. Earlier releases ignore such a file as a whole, and so accept no revoked token.
+//! then ignored.
 //!
 //! Nothing depends on the file: it is ignored if it is damaged, from a later version or from another datacenter. A file
 //! that this host wrote under a former name is used. The functions block; `state_saver` calls them off the async
@@ -119,7 +119,7 @@ impl From<FrameError> for LoadError {
     }
 }
 
-/// Writes the file, without what servers of 0.1.0 have sent about other hosts. Durable on return.
+/// Writes the file, without what a file of 0.1.0 had about other hosts. Durable on return.
 ///
 /// # Errors
 /// If the file cannot be written. An earlier file is then unchanged.
@@ -308,7 +308,7 @@ mod tests {
             if let Some(time) = whole_at {
                 save(directory, &at(time), &state()).unwrap();
                 assert!(!directory.join(USED_FILE_NAME).exists());
-                // The first release keeps both files.
+                // A crash between the two steps keeps both files.
                 fs::write(directory.join(USED_FILE_NAME), &used).unwrap();
             }
             let Stored { header: read, state: loaded, .. } = load(directory, "dc1").unwrap();

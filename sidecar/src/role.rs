@@ -185,10 +185,6 @@ fn alive_servers(members: &[Member], datacenter: &str) -> Vec<SocketAddr> {
     let mut alive: Vec<_> =
         alive.filter_map(|member| Some((member, tags::server_address(member, datacenter)?))).collect();
 
-    // A server of 0.1.0 cannot refuse this node, and may belong to another cluster.
-    if alive.iter().any(|(member, _)| tags::cluster(member).is_some()) {
-        alive.retain(|(member, _)| member.tags.contains_key(tags::CLUSTER));
-    }
     // A server that the cluster has not added may have been refused, and must not get this node's tokens.
     let is_formed = |member: &Member| member.tags.contains_key(tags::FORMED);
     let mut servers = members.iter().filter(|member| tags::server_address(member, datacenter).is_some());

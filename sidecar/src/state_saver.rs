@@ -287,7 +287,7 @@ impl StateSaver {
         let needs_whole = match occasion {
             Occasion::Periodic => has_old_catalog(REFRESH),
             Occasion::Invalidation => false,
-            // The next start can resume only from a file without appended sections, and an earlier release reads no other.
+            // The next start can resume only from a file without appended sections.
             Occasion::Shutdown => has_old_catalog(SPACING) || has_old_common || written.end == FileEnd::Appended,
         };
         if needs_whole || !written.is_continued_by(state, &self.sources.authority) {

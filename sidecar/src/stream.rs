@@ -14,7 +14,7 @@
 //!   ours, as after a recovery by `peers.json`, our servers must also have been away for five minutes.
 //! - **The copy mode has changed.** The same server gets the other kind of stream: one for everything, as here, or one
 //!   for some services and nodes (`subscriptions`). At each heartbeat, `copy_policy` decides by its mode and the
-//!   registry's size, unless a reader needs everything or the server reports no size.
+//!   registry's size, unless a reader needs everything.
 
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -28,7 +28,7 @@ use lictor_proto::{
     internal::{Heartbeat, Resumption, WatchEvent, WatchRequest},
 };
 use lictor_registry::{
-    level::ClusterLevel,
+    level::{BelowFloor, ClusterLevel},
     model::{Index, Key},
     state::{State, Topic},
 };
@@ -49,7 +49,7 @@ use crate::{
     round::Round,
     state_saver::ServerIds,
     stream_decoder::{AbsorbError, AppliedMessage, Replacement, StreamDecoder},
-    subscriptions::{SWEEP_INTERVAL, Unsupported},
+    subscriptions::SWEEP_INTERVAL,
 };
 
 /// The first delay when no server can be followed. It doubles with each round.
@@ -88,6 +88,8 @@ pub(super) enum StreamEnd {
     OtherLineage,
     #[error("the server belongs to another cluster")]
     OtherCluster,
+    #[error(transparent)]
+    BelowFloor(#[from] BelowFloor),
     /// Contains the servers that work.
     #[error("{0}")]
     OthersAreBetter(Flaw, Vec<SocketAddr>),
@@ -329,10 +331,11 @@ impl StreamTask {
 
     async fn follow_stream(&mut self, server: SocketAddr) -> Result<!, StreamEnd> {
         self.decoder.begin();
-        if !self.policy.copies_everything {
-            let Unsupported = self.follow_subscriptions(server).await?;
+        if self.policy.copies_everything {
+            self.follow_everything(server).await
+        } else {
+            self.follow_subscriptions(server).await
         }
-        self.follow_everything(server).await
     }
 
     async fn follow_everything(&mut self, server: SocketAddr) -> Result<!, StreamEnd> {
@@ -378,6 +381,7 @@ impl StreamTask {
             server_ids: self.server_ids.ids(),
             node_id: self.settings.node_id.map_or_default(|id| id.as_bytes().to_vec().into()),
             position: Some(self.decoder.writer.state().position().into()),
+            // COMPAT(0.5.0): without this, its servers send an empty change for each index.
             has_sparse_view: true,
         }
     }
@@ -430,6 +434,11 @@ impl StreamTask {
         let own_cluster = self.settings.cluster.get();
         let cluster = self.check_cluster(&heartbeat, own_cluster)?;
         self.check_lineage(&heartbeat, server.address)?;
+        let level = ClusterLevel(heartbeat.level);
+        // Servers of this release raise older data as soon as they have a leader.
+        if heartbeat.known_leader && level.is_outdated() {
+            return Err(BelowFloor(level).into());
+        }
 
         if let Some(access) = heartbeat.access.take() {
             follow_settings(&self.authority, access.into());
@@ -479,9 +488,7 @@ impl StreamTask {
     fn check_cluster(&self, heartbeat: &Heartbeat, own: Option<ClusterId>) -> Result<Option<ClusterId>, StreamEnd> {
         let cluster = decode_cluster(&heartbeat.cluster)?;
         // A new cluster has its ID a moment after its leader. Until then its servers accept every node.
-        let reports_other_lineage =
-            self.decoder.expects_other_lineage() && heartbeat.resumption() != Resumption::Unspecified;
-        let may_be_ours = cluster.is_none() && !reports_other_lineage;
+        let may_be_ours = cluster.is_none() && !self.decoder.expects_other_lineage();
         if own.is_some() && own != cluster && !may_be_ours {
             return Err(StreamEnd::OtherCluster);
         }
@@ -512,9 +519,7 @@ impl StreamTask {
     }
 
     fn wants_everything(&mut self, heartbeat: &Heartbeat) -> bool {
-        // A server that does not report the number of instances can only send everything.
-        self.decoder.writer.is_whole_required()
-            || heartbeat.instances.is_none_or(|instances| self.policy.wants_everything(instances))
+        self.decoder.writer.is_whole_required() || self.policy.wants_everything(heartbeat.instances())
     }
 
     /// Whether to follow the sender of this heartbeat, which has another lineage.
@@ -530,7 +535,7 @@ impl StreamTask {
         let known = self.server_ids.ids();
         let is_new_cluster = !known.is_empty() && !heartbeat.server_ids.iter().any(|id| known.contains(id));
         match heartbeat.resumption() {
-            Resumption::Unspecified | Resumption::Diverged if is_new_cluster => Some(Replacement::NewCluster),
+            Resumption::Diverged if is_new_cluster => Some(Replacement::NewCluster),
             Resumption::Unspecified | Resumption::Continued => None,
             Resumption::Unverified => Some(Replacement::Unverified),
             Resumption::Diverged => Some(Replacement::Diverged),
@@ -542,7 +547,8 @@ impl StreamTask {
             StreamEnd::NotOpened(AskError::Rejected(reason)) => {
                 error!(%server, reason, "server rejects this node")
             }
-            StreamEnd::Absorb(AbsorbError::Decode(_) | AbsorbError::OutOfPlace(_) | AbsorbError::TooLarge) => {
+            StreamEnd::BelowFloor(_)
+            | StreamEnd::Absorb(AbsorbError::Decode(_) | AbsorbError::OutOfPlace(_) | AbsorbError::TooLarge) => {
                 error!(%server, %ended, "cannot follow server");
             }
             _ if had_worked => warn!(%server, %ended, "server stream ended; switching to another server"),

@@ -178,6 +178,7 @@ impl StreamDecoder {
             if index <= state.index() {
                 continue;
             }
+            // COMPAT(0.5.0): its servers may omit the field. Check it once, before the loop.
             let needed = changes.sparse_after.unwrap_or(index.0 - 1);
             if state.index().0 < needed {
                 return Err(AbsorbError::Gap { had: state.index(), found: index });

@@ -81,10 +81,9 @@ impl SubscriptionState {
         SubscribeRequest { subscribe, unsubscribe, reach_index: reach.0, ..SubscribeRequest::default() }
     }
 
-    /// Records how many requests the server had executed before the parts that follow. `None`: it does not count them.
-    pub fn acknowledge(&mut self, executed_requests: Option<u64>) {
-        let executed = executed_requests.unwrap_or(self.sent_requests);
-        self.evicted.retain(|_, request| *request > executed);
+    /// Records how many requests the server had executed before the parts that follow.
+    pub fn acknowledge(&mut self, executed_requests: u64) {
+        self.evicted.retain(|_, request| *request > executed_requests);
     }
 
     /// Keeps a received part if its topic is still copied. `has_prefix` selects the topics that the server adds itself.
@@ -136,7 +135,7 @@ mod tests {
 
     #[test]
     fn parts_of_an_ended_subscription_do_not_count_for_the_next() {
-        for (executed_requests, parts) in [(Some(1), 0), (Some(3), 1), (None, 1)] {
+        for (executed_requests, parts) in [(1, 0), (3, 1)] {
             let mut stream = SubscriptionState::new([web()].into());
             stream.unsubscribe(&[web()]);
             assert_eq!(stream.take_request().unsubscribe.len(), 1);
@@ -144,7 +143,7 @@ mod tests {
             assert_eq!(stream.take_request().subscribe.len(), 1);
             stream.acknowledge(executed_requests);
             stream.receive(part(), |_| false);
-            assert_eq!(stream.take_parts().len(), parts, "{executed_requests:?}");
+            assert_eq!(stream.take_parts().len(), parts, "{executed_requests}");
         }
     }
 }

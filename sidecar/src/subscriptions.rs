@@ -35,12 +35,9 @@ const CROWDED_SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The length of the queue for requests. The next request contains everything that has accumulated.
 const QUEUED_REQUESTS: usize = 2;
 
-/// The server's release has no subscription streams.
-pub(super) struct Unsupported;
-
 impl StreamTask {
     /// Follows one server until its stream ends.
-    pub(super) async fn follow_subscriptions(&mut self, server: SocketAddr) -> Result<Unsupported, StreamEnd> {
+    pub(super) async fn follow_subscriptions(&mut self, server: SocketAddr) -> Result<!, StreamEnd> {
         let (requests, outgoing) = mpsc::channel(QUEUED_REQUESTS);
         let mut subscriptions = SubscriptionState::new(self.first_topics());
         // Cannot fail: the queue is empty.
@@ -48,7 +45,7 @@ impl StreamTask {
 
         let address = server.to_string();
         let opening = self.client.subscribe(&address, ReceiverStream::new(outgoing));
-        let Some(mut stream) = self.open_in_time(opening).await? else { return Ok(Unsupported) };
+        let mut stream = self.open_in_time(opening).await?;
         info!(%server, "following server, with copies of used services only");
 
         let progress = self.client.progress(&address);
@@ -113,7 +110,6 @@ impl StreamTask {
             subscribe: subscriptions.collect(),
             // The former stream may have taken this demand.
             reach_index: self.decoder.writer.reader().index_waited_for().0,
-            incremental_nodes: true,
             ..SubscribeRequest::default()
         }
     }
@@ -179,12 +175,7 @@ impl StreamTask {
         subscriptions: &mut SubscriptionState,
         server: &mut FollowedServer,
     ) -> Result<(), StreamEnd> {
-        if let Some(mut heartbeat) = event.heartbeat {
-            // A server before 0.5.0 names its own index, but sends that only with the next part, or after seconds.
-            let is_empty = event.parts.is_empty() && event.index == 0;
-            if heartbeat.clock_ms.is_none() && is_empty && self.decoder.index() > Index(0) {
-                heartbeat.index = heartbeat.index.min(self.decoder.index().0);
-            }
+        if let Some(heartbeat) = event.heartbeat {
             self.handle_heartbeat(heartbeat, server)?;
         }
 

@@ -208,7 +208,7 @@ async fn subscribe_to_node(server: &Server, name: &str) -> BoxStream<'static, Re
     let subscribe = Subscription::new(&Topic::Node(Key::new(name)), Index(0)).into_iter().collect();
     let first = SubscribeRequest { begin: Some(begin), subscribe, ..SubscribeRequest::default() };
     let requests = stream::iter([first]).chain(stream::pending());
-    let events = Client::new().subscribe(&server.address.to_string(), requests).await.unwrap().unwrap();
+    let events = Client::new().subscribe(&server.address.to_string(), requests).await.unwrap();
     events.map_err(|status| status.message().to_owned()).boxed()
 }
 

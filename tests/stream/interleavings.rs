@@ -44,7 +44,7 @@ impl Watcher {
     async fn open(&mut self, service: &RegistryService) {
         self.loading = None;
         let request = WatchRequest {
-            has_sparse_view: false,
+            has_sparse_view: true,
             node_id: Default::default(),
             node: "n".into(),
             datacenter: "dc1".into(),
@@ -75,8 +75,9 @@ impl Watcher {
             }
             watch_event::Event::Changes(changes) => {
                 assert!(self.loading.is_none(), "changes within a state");
+                assert_eq!(changes.sparse_after, Some(self.state.index().0), "not the next changes");
                 for change in changes.changes.iter().map(|encoded| decode_change(encoded).unwrap()) {
-                    assert_eq!(change.position.index.0, self.state.index().0 + 1, "not the next change");
+                    assert!(change.position.index > self.state.index(), "not a new change");
                     self.state.absorb(&change);
                 }
             }

@@ -21,11 +21,11 @@ use super::*;
 /// The index of the last row in a new [`leader`].
 const REGISTERED: Index = Index(3);
 
-async fn leader(log: &Arc<Log>, level: ClusterLevel) -> Server {
+async fn leader(log: &Arc<Log>) -> Server {
     let server = Server::start(log, RING).await;
     log.lead(Some(&server));
     server.write(Command::Identify(ClusterId::random()));
-    server.write(Command::RaiseLevel(LevelRise::without_archive(level).into()));
+    server.write(Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::SUPPORTED).into()));
     assert_eq!(server.write(register("n1", "web", Status::Passing)), REGISTERED);
     server
 }
@@ -50,49 +50,44 @@ impl FetchHandler for KeyReader {
 }
 
 #[tokio::test]
-async fn they_are_skipped_only_if_the_node_and_all_servers_support_it() {
-    for (level, has_sparse_view, skips) in
-        [(ClusterLevel::V4, true, true), (ClusterLevel::V4, false, false), (ClusterLevel::V3, true, false)]
-    {
-        let server = leader(&Log::new(&[1]), level).await;
-        let address = server.address.to_string();
-        let client = if has_sparse_view { sparse_client() } else { Client::new() };
-        let request = WatchRequest {
-            node: "n".into(),
-            datacenter: "dc1".into(),
-            protocol_version: 1,
-            resume_index: REGISTERED.0,
-            position: Some(server.store.reader.load().position().into()),
-            has_sparse_view,
-            ..WatchRequest::default()
-        };
-        let mut stream = client.watch(&address, request).await.unwrap();
+async fn a_sidecar_neither_waits_for_them_nor_gets_each() {
+    let server = leader(&Log::new(&[1])).await;
+    let address = server.address.to_string();
+    let client = sparse_client();
+    let request = WatchRequest {
+        node: "n".into(),
+        datacenter: "dc1".into(),
+        protocol_version: 1,
+        resume_index: REGISTERED.0,
+        position: Some(server.store.reader.load().position().into()),
+        ..WatchRequest::default()
+    };
+    let mut stream = client.watch(&address, request).await.unwrap();
 
-        let last = REGISTERED.0 + 50;
-        for index in REGISTERED.0 + 1..=last {
-            let expected = if skips { REGISTERED } else { Index(index) };
-            assert_eq!(client.write(&address, &put("a"), &Credential::none()).await.unwrap().index, expected);
-            assert_eq!(client.barrier(&address).await, Ok(expected));
-        }
-
-        let mut heartbeats = 0;
-        let mut indexes = Vec::new();
-        while indexes.last() != Some(&last) {
-            match stream.message().await.unwrap().unwrap().event.unwrap() {
-                Event::Heartbeat(_) if heartbeats < 60 => heartbeats += 1,
-                Event::Changes(batch) => {
-                    indexes.extend(batch.changes.iter().map(|change| decode_change(change).unwrap().position.index.0));
-                }
-                other => panic!("{other:?} after {indexes:?}"),
-            }
-        }
-        assert!(if skips { indexes.len() <= heartbeats } else { indexes.len() == 50 }, "{level}: {indexes:?}");
+    for _ in 0..50 {
+        assert_eq!(client.write(&address, &put("a"), &Credential::none()).await.unwrap().index, REGISTERED);
+        assert_eq!(client.barrier(&address).await, Ok(REGISTERED));
     }
+    let last = REGISTERED.0 + 50;
+    assert_eq!(Client::new().barrier(&address).await, Ok(Index(last)), "a server's view has the keys");
+
+    let mut heartbeats = 0;
+    let mut indexes = Vec::new();
+    while indexes.last() != Some(&last) {
+        match stream.message().await.unwrap().unwrap().event.unwrap() {
+            Event::Heartbeat(_) if heartbeats < 60 => heartbeats += 1,
+            Event::Changes(batch) => {
+                indexes.extend(batch.changes.iter().map(|change| decode_change(change).unwrap().position.index.0));
+            }
+            other => panic!("{other:?} after {indexes:?}"),
+        }
+    }
+    assert!(indexes.len() <= heartbeats, "{indexes:?}");
 }
 
 #[tokio::test]
 async fn a_view_has_the_rows_between_them() {
-    let server = leader(&Log::new(&[1]), ClusterLevel::V4).await;
+    let server = leader(&Log::new(&[1])).await;
     let host = Host::start(&[&server]);
     host.reach(REGISTERED).await;
     for count in 2..20 {
@@ -109,7 +104,7 @@ async fn a_view_has_the_rows_between_them() {
 #[tokio::test]
 async fn a_stale_read_at_a_lagging_server_shows_the_own_write() {
     let log = Log::new(&[1, 2]);
-    let leader = leader(&log, ClusterLevel::V4).await;
+    let leader = leader(&log).await;
     let follower = Server::start(&log, RING).await;
     follower.store.apply_to(REGISTERED);
     follower.store.interface.open(KeyReader(follower.store.reader.clone()));
@@ -140,7 +135,7 @@ async fn a_stale_read_at_a_lagging_server_shows_the_own_write() {
 #[tokio::test]
 async fn the_reply_to_an_abandoned_barrier_answers_no_later_one() {
     let log = Log::new(&[1]);
-    let server = leader(&log, ClusterLevel::V4).await;
+    let server = leader(&log).await;
     let address = server.address.to_string();
     let client = Client::new();
     for _ in 0..5 {
@@ -156,7 +151,7 @@ async fn the_reply_to_an_abandoned_barrier_answers_no_later_one() {
 
 #[tokio::test]
 async fn a_write_after_the_end_of_a_series_is_known_to_be_unsent() {
-    let server = leader(&Log::new(&[1]), ClusterLevel::V4).await;
+    let server = leader(&Log::new(&[1])).await;
     let address = server.address.to_string();
     let client = Client::new();
     let write = async || client.write(&address, &put("a"), &Credential::none()).await;

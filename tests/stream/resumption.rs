@@ -17,7 +17,7 @@ use crate::registry::{Log, Server};
 async fn a_server_without_a_state_or_a_leader_confirms_no_epoch() {
     let server = Server::start(&Log::new(&[1, 2, 3]), 8).await;
     let service = server.store.service(&server.tasks);
-    // Without epochs, as from 0.1.0, a common server stands for the lineage.
+    // Without epochs, as in a file of 0.1.0, a common server stands for the lineage.
     for (epoch, expected) in [(Some(EpochId::derive(&[1])), Err(Code::Unavailable)), (None, Ok(Resumption::Continued))]
     {
         let request = WatchRequest {

@@ -37,9 +37,6 @@ pub trait Subject: Send + 'static {
     /// Opens a stream that resumes from the set.
     fn open(&mut self, client: Client) -> impl Future<Output = Opened<Self::Message>> + Send;
 
-    /// What the agent is too old to watch, if `status` is its refusal of that.
-    fn unsupported(&self, status: &Status) -> Option<&'static str>;
-
     /// Applies the next message of the stream.
     fn take(&mut self, message: Self::Message) -> Result<SetChange, SetError>;
 
@@ -62,8 +59,6 @@ enum StreamEnd {
     TokenRequired(Status),
     #[error("the agent refuses the token (give the SecretID of one with {permissions}): {}", .status.message())]
     TokenRefused { permissions: &'static str, status: Status },
-    #[error("the agent cannot watch {subject} (upgrade it to Lictor 0.5 or later)")]
-    Unsupported { subject: &'static str },
     #[error("the agent did not respond within {OPEN_LIMIT:?}")]
     NoAnswer,
     #[error("no message from the agent for {SILENCE_LIMIT:?}")]
@@ -81,7 +76,7 @@ impl StreamEnd {
             Self::Status(status) => {
                 matches!(status.code(), Code::InvalidArgument | Code::FailedPrecondition | Code::Unimplemented)
             }
-            Self::TokenRequired(_) | Self::TokenRefused { .. } | Self::Unsupported { .. } => true,
+            Self::TokenRequired(_) | Self::TokenRefused { .. } => true,
             Self::Unreachable { .. } | Self::NoAnswer | Self::Silent | Self::Closed | Self::Set(_) => false,
         }
     }
@@ -161,9 +156,6 @@ impl<S: Subject> WatchTask<S> {
         // Only a local failure has a cause, and its own message may be just "transport error".
         if let Some(cause) = iter::successors(status.source(), |&error| error.source()).last() {
             return StreamEnd::Unreachable { uri: self.agent.uri.clone(), cause: cause.to_string() };
-        }
-        if let Some(subject) = self.subject.unsupported(&status) {
-            return StreamEnd::Unsupported { subject };
         }
         match status.code() {
             Code::Unauthenticated | Code::PermissionDenied if self.agent.token.has_token() => {

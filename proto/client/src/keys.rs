@@ -1,7 +1,6 @@
 //! Selects the keys that an application wants, and watches them.
 
 use lictor_proto::v1::{KeyValue, WatchKeysRequest, WatchKeysResponse, watch_keys_request, watch_keys_response::Event};
-use tonic::{Code, Status};
 
 use crate::{
     Client, KeySnapshot,
@@ -76,10 +75,6 @@ impl Subject for KeyWatch {
             ..Default::default()
         };
         client.max_decoding_message_size(MAX_BYTES).watch_keys(request).await
-    }
-
-    fn unsupported(&self, status: &Status) -> Option<&'static str> {
-        (status.code() == Code::Unimplemented).then_some("keys")
     }
 
     fn take(&mut self, message: Self::Message) -> Result<SetChange, SetError> {

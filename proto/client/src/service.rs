@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use lictor_proto::v1::{Wanted, WatchServiceRequest, WatchServiceResponse};
-use tonic::{Code, Status};
 
 use crate::{
     Client, Endpoints,
@@ -30,7 +29,7 @@ impl Service {
     /// The instances that the prepared query with this name or ID selects, also after a failover to another datacenter.
     ///
     /// The query has its own conditions, so the agent refuses [`tagged`](Self::tagged), [`filtered`](Self::filtered) and
-    /// [`in_any_health`](Self::in_any_health). For an agent before 0.5, [`Endpoints::trouble`] asks for an upgrade.
+    /// [`in_any_health`](Self::in_any_health).
     #[must_use]
     pub fn from_query(query: &str) -> Self {
         let request =
@@ -39,8 +38,6 @@ impl Service {
     }
 
     /// The instances in this datacenter, instead of those in the agent's own.
-    ///
-    /// An agent before 0.5 refuses another datacenter, and [`Endpoints::trouble`] asks for an upgrade.
     #[must_use]
     pub fn in_datacenter(mut self, datacenter: &str) -> Self {
         datacenter.clone_into(&mut self.request.datacenter);
@@ -78,11 +75,7 @@ impl Service {
     /// The name of the service, or of the prepared query.
     #[must_use]
     pub fn name(&self) -> &str {
-        if self.is_query() { &self.request.query } else { &self.request.service }
-    }
-
-    fn is_query(&self) -> bool {
-        !self.request.query.is_empty()
+        if self.request.query.is_empty() { &self.request.service } else { &self.request.query }
     }
 }
 
@@ -110,17 +103,6 @@ impl Subject for ServiceWatch {
     async fn open(&mut self, mut client: Client) -> Opened<Self::Message> {
         self.set.begin();
         client.watch_service(WatchServiceRequest { resume: self.set.position(), ..self.service.request.clone() }).await
-    }
-
-    fn unsupported(&self, status: &Status) -> Option<&'static str> {
-        // The message of a refusal begins with the field.
-        let field = status.message().split(':').next();
-        match (status.code(), field) {
-            (Code::FailedPrecondition, Some("datacenter")) => Some("another datacenter"),
-            // An older agent skips the unknown field `query`, and misses the service.
-            (Code::InvalidArgument, Some("service")) if self.service.is_query() => Some("a prepared query"),
-            _ => None,
-        }
     }
 
     fn take(&mut self, message: Self::Message) -> Result<SetChange, SetError> {

@@ -87,8 +87,6 @@ mod tests {
     async fn incomplete_response_is_detected() {
         for (replies, body, whole) in [
             (vec![piece("", 0)], "", true),
-            // The answer of a server before 0.2.0.
-            (vec![piece("abc", 0)], "abc", true),
             (vec![piece("abc", 3)], "abc", true),
             (vec![piece("ab", 5), piece("cd", 0), piece("e", 0)], "abcde", true),
             (vec![piece("ab", 5), piece("cd", 0)], "abcd", false),

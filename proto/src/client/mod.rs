@@ -26,7 +26,7 @@ use lictor_net::tls::Tls;
 use lictor_registry::model::NodeName;
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Request, Streaming, transport::Channel};
+use tonic::{Request, Streaming, transport::Channel};
 
 pub use self::{connect::Connector, progress::Progress, sparse_view::SparseView};
 use self::{preamble::Preamble, series::Series, writes::Server};
@@ -141,7 +141,7 @@ impl Client {
         Self { origin: self.origin.map(|origin| Origin { view: None, ..origin }), ..self }
     }
 
-    /// Lets followers pass requests on to the leader, instead of naming it. Release 0.1.0 still names it.
+    /// Lets followers pass requests on to the leader, instead of naming it.
     #[must_use]
     pub fn relayed(self) -> Self {
         Self { wants_relay: true, ..self }
@@ -172,9 +172,6 @@ impl Client {
     }
 
     /// Requests a heartbeat of `server`, which needs no permission.
-    ///
-    /// # Errors
-    /// [`AskError`]. `Unsent` if the server's version has no such request.
     pub async fn describe(&self, server: &str) -> Result<Heartbeat, AskError> {
         Ok(self.registry(server)?.describe(DescribeRequest {}).await.map_err(from_status)?.into_inner())
     }
@@ -210,17 +207,14 @@ impl Client {
     /// stream.
     ///
     /// # Errors
-    /// [`AskError`], as for [`Self::watch`]. `Ok(None)` means that the server's version has no such streams.
+    /// [`AskError`], as for [`Self::watch`].
     pub async fn subscribe(
         &self,
         server: &str,
         requests: impl Stream<Item = SubscribeRequest> + Send + 'static,
-    ) -> Result<Option<Streaming<SubscribeEvent>>, AskError> {
-        match self.registry(server)?.subscribe(self.own_request(requests)).await {
-            Ok(stream) => Ok(Some(stream.into_inner())),
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
-            Err(status) => Err(from_status(status)),
-        }
+    ) -> Result<Streaming<SubscribeEvent>, AskError> {
+        let stream = self.registry(server)?.subscribe(self.own_request(requests)).await.map_err(from_status)?;
+        Ok(stream.into_inner())
     }
 
     /// What arrives on the connection that streams at `server` use.

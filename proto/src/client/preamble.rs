@@ -17,6 +17,7 @@ pub trait Preamble: Debug + Send + Sync {
 }
 
 /// How a preamble has ended.
+// COMPAT(0.5.0): only its servers lack the preamble. Delete this type, and the second connection in `open`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exchange {
     Complete,

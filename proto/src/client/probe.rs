@@ -5,7 +5,7 @@ use std::{error::Error, iter::successors, net::SocketAddr, sync::Arc};
 use futures_util::future::BoxFuture;
 use lictor_backend::forward::AskError;
 use lictor_net::tls::Tls;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::Client;
 use crate::internal::DescribeRequest;
@@ -15,12 +15,8 @@ use crate::internal::DescribeRequest;
 pub fn connect(tls: Arc<Tls>, datacenter: &str, server: SocketAddr) -> BoxFuture<'static, Result<(), AskError>> {
     let client = Client::secured(tls, datacenter);
     Box::pin(async move {
-        match client.registry(&server.to_string())?.describe(DescribeRequest {}).await {
-            Ok(_) => Ok(()),
-            // Release 0.1.0 has no such request.
-            Err(status) if status.code() == Code::Unimplemented => Ok(()),
-            Err(status) => Err(AskError::Unsent(root_cause(&status))),
-        }
+        let described = client.registry(&server.to_string())?.describe(DescribeRequest {}).await;
+        described.map(drop).map_err(|status| AskError::Unsent(root_cause(&status)))
     })
 }
 

@@ -20,7 +20,7 @@ use lictor_registry::{
     view::Contact,
 };
 use parking_lot::Mutex;
-use tonic::{Code, metadata::MetadataValue};
+use tonic::metadata::MetadataValue;
 use uuid::Uuid;
 
 use super::{Client, FETCHES_PER_CONNECTION, FORCED, SparseView, fetch, registry, request_with_token};
@@ -74,10 +74,7 @@ impl Client {
 
     /// Returns the index that a view must have reached for a current read.
     pub async fn barrier(&self, server: &str) -> Result<Index, AskError> {
-        let request = BarrierRequest {
-            consistency: internal::Consistency::Quorum.into(),
-            has_sparse_view: self.sparse_view.is_some(),
-        };
+        let request = BarrierRequest { has_sparse_view: self.sparse_view.is_some() };
         let reply = self.connection(server)?.barriers.call(request, || self.own_request(())).await;
         match reply.map_err(from_status)?.reply {
             Some(barrier_reply::Reply::Index(index)) => Ok(Index(index)),
@@ -199,13 +196,7 @@ impl Client {
 
     async fn list_backups(&self, server: &str, by: &Credential) -> Result<BackupList, AskError> {
         let request = request_with_token(ListBackupsRequest {}, by);
-        match self.registry(server)?.list_backups(request).await {
-            Ok(reply) => Ok(reply.into_inner().into()),
-            Err(status) if status.code() == Code::Unimplemented => {
-                Err(AskError::Unsent("it runs a release before 0.5.0".into()))
-            }
-            Err(status) => Err(from_status(status)),
-        }
+        Ok(self.registry(server)?.list_backups(request).await.map_err(from_status)?.into_inner().into())
     }
 
     async fn finish_upgrade(&self, server: &str, by: &Credential) -> Result<(), AskError> {

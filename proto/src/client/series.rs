@@ -32,8 +32,6 @@ pub(super) trait Method: Sized + Send + 'static {
     fn call(channel: ServerChannel, request: Request<Self>) -> Call<Self::Reply>;
 
     fn open(channel: ServerChannel, requests: Request<ReceiverStream<Self>>) -> Call<Streaming<Self::Reply>>;
-
-    fn accepts_series(reply: &Self::Reply) -> bool;
 }
 
 /// The calls of one method at one server.
@@ -83,7 +81,7 @@ impl<M: Method> Series<M> {
     async fn call_alone(&self, request: Request<M>) -> Result<M::Reply, Status> {
         let reply = M::call(self.channel.clone(), request).await?.into_inner();
         let mut last_call = self.last_call.lock();
-        if M::accepts_series(&reply) && !matches!(*last_call, LastCall::LeftOpen(_)) {
+        if !matches!(*last_call, LastCall::LeftOpen(_)) {
             *last_call = LastCall::Ended(Instant::now());
         }
         Ok(reply)
@@ -136,10 +134,6 @@ impl Method for WriteRequest {
     fn open(channel: ServerChannel, requests: Request<ReceiverStream<Self>>) -> Call<Streaming<WriteReply>> {
         Box::pin(async { registry(channel).write_series(requests).await })
     }
-
-    fn accepts_series(reply: &WriteReply) -> bool {
-        reply.accepts_series
-    }
 }
 
 impl Method for BarrierRequest {
@@ -151,9 +145,5 @@ impl Method for BarrierRequest {
 
     fn open(channel: ServerChannel, requests: Request<ReceiverStream<Self>>) -> Call<Streaming<BarrierReply>> {
         Box::pin(async { registry(channel).barrier_series(requests).await })
-    }
-
-    fn accepts_series(reply: &BarrierReply) -> bool {
-        reply.accepts_series
     }
 }

@@ -10,15 +10,10 @@ use lictor_registry::{
 use prost::Message;
 
 use super::{DecodeError, decode, required};
-use crate::{
-    frames::MAX_FRAME_BYTES,
-    internal::{self, part, subscription},
-};
+use crate::internal::{self, part, subscription};
 
 /// Size limit of the rows in one message, in bytes. A larger row gets a separate message.
 const PIECE_BYTES: usize = 256 << 10;
-/// The limit for nodes. It is close to the maximum, because 0.1.0 needs a whole node in one message.
-const NODE_PIECE_BYTES: usize = MAX_FRAME_BYTES as usize - PIECE_BYTES;
 /// Upper bound on the size of a row's tag and length.
 const ROW_HEADER_BYTES: usize = 5;
 
@@ -51,22 +46,21 @@ pub fn decode_part(bytes: &[u8]) -> Result<Part, DecodeError> {
 struct Pieces<M> {
     full: Vec<M>,
     current: M,
-    /// The size of the rows in `current`, and its limit.
+    /// The size of the rows in `current`.
     bytes: usize,
-    limit: usize,
     /// A message without rows that continues the previous one.
     continuation: M,
 }
 
 impl<M: Clone> Pieces<M> {
-    fn new(first: M, continuation: M, limit: usize) -> Self {
-        Self { full: Vec::new(), current: first, bytes: 0, limit, continuation }
+    fn new(first: M, continuation: M) -> Self {
+        Self { full: Vec::new(), current: first, bytes: 0, continuation }
     }
 
     fn extend<R: Message>(&mut self, field: fn(&mut M) -> &mut Vec<R>, rows: impl Iterator<Item = R>) {
         for row in rows {
             let bytes = ROW_HEADER_BYTES + row.encoded_len();
-            if self.bytes > 0 && self.bytes + bytes > self.limit {
+            if self.bytes > 0 && self.bytes + bytes > PIECE_BYTES {
                 self.full.push(mem::replace(&mut self.current, self.continuation.clone()));
                 self.bytes = 0;
             }
@@ -88,7 +82,7 @@ fn service_pieces(part: &ServicePart) -> Pieces<internal::ServicePart> {
         whole,
         ..internal::ServicePart::default()
     };
-    let mut pieces = Pieces::new(message(part.is_whole), message(false), PIECE_BYTES);
+    let mut pieces = Pieces::new(message(part.is_whole), message(false));
     pieces.extend(|message| &mut message.removed, part.removed.iter().map(on_node));
     pieces.extend(|message| &mut message.instances, part.instances.iter().map(|row| (&**row).into()));
     pieces
@@ -102,7 +96,7 @@ fn node_pieces(part: &NodePart) -> Pieces<internal::NodePart> {
         incremental,
         ..internal::NodePart::default()
     };
-    let mut pieces = Pieces::new(message(!part.is_whole), message(true), NODE_PIECE_BYTES);
+    let mut pieces = Pieces::new(message(!part.is_whole), message(true));
     pieces.extend(|message| &mut message.removed_services, part.removed_services.iter().map(Key::to_string));
     pieces.extend(|message| &mut message.removed_checks, part.removed_checks.iter().map(Key::to_string));
     pieces.extend(|message| &mut message.services, part.services.iter().map(|row| (&**row).into()));
@@ -112,7 +106,7 @@ fn node_pieces(part: &NodePart) -> Pieces<internal::NodePart> {
 
 fn common_pieces(part: &CommonPart) -> Pieces<internal::CommonPart> {
     let message = |whole| internal::CommonPart { whole, rows: Vec::new() };
-    let mut pieces = Pieces::new(message(part.is_whole), message(false), PIECE_BYTES);
+    let mut pieces = Pieces::new(message(part.is_whole), message(false));
     pieces.extend(|message| &mut message.rows, part.rows.iter().map(Into::into));
     pieces
 }

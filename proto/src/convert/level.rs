@@ -39,10 +39,8 @@ impl From<internal::LevelSupport> for LevelSupport {
 }
 
 impl internal::Heartbeat {
-    /// The cluster's level. Release 0.2.0 shows it only by the cluster's ID.
     pub fn cluster_level(&self) -> ClusterLevel {
-        let by_id = if self.cluster.is_empty() { ClusterLevel::V1 } else { ClusterLevel::V2 };
-        ClusterLevel(self.level).max(by_id)
+        ClusterLevel(self.level)
     }
 }
 

@@ -79,11 +79,7 @@ impl From<internal::Heartbeat> for ServerCondition {
 impl internal::Heartbeat {
     /// The age of the server's state when it made this heartbeat.
     pub fn age(&self) -> Age {
-        match self.leader_contact_ms {
-            // Servers up to 0.3.0 send this if they have had no leader since their start.
-            0 if !self.known_leader => Age::Unknown,
-            age_ms => Age::from_reported(Duration::from_millis(age_ms)),
-        }
+        Age::from_reported(Duration::from_millis(self.leader_contact_ms))
     }
 }
 

@@ -1716,14 +1716,13 @@ pub mod query_command {
 /// A command.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Command {
-    /// If not empty, the command gives the cluster this ID (16 bytes). `command` is then an empty `update_coordinates`, which
-    /// has no effect on 0.1.0.
+    /// If not empty, the command gives the cluster this ID (16 bytes). `command` is then an empty `update_coordinates`.
     #[prost(bytes = "bytes", tag = "11")]
     pub identify: ::prost::bytes::Bytes,
     /// If present, the command is applied at most once.
     #[prost(message, optional, tag = "12")]
     pub id: ::core::option::Option<WriteId>,
-    /// If absent, the author is the leader. Release 0.1.0 ignores it.
+    /// If absent, the author is the leader.
     #[prost(message, optional, tag = "13")]
     pub author: ::core::option::Option<Author>,
     /// The command is refused unless all of these hold. Only a leader adds them.
@@ -2210,10 +2209,10 @@ pub mod row {
 /// A part of a whole state. A node precedes its services, and a service precedes its checks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Record {
-    /// If present, it is the record. `record` is then an empty `service_index`, which has no effect on 0.1.0.
+    /// If present, it is the record. `record` is then an empty `service_index`.
     #[prost(message, optional, tag = "18")]
     pub history: ::core::option::Option<History>,
-    /// Likewise, so that 0.3.0 can restore an archive with it.
+    /// Likewise.
     #[prost(message, optional, tag = "48")]
     pub host: ::core::option::Option<Host>,
     #[prost(
@@ -2497,7 +2496,7 @@ pub struct EnrollRequest {
     /// The secret of an invitation.
     #[prost(string, tag = "6")]
     pub invitation: ::prost::alloc::string::String,
-    /// 16 bytes. Empty before 0.4.0.
+    /// 16 bytes. Empty if the node has no ID.
     #[prost(bytes = "bytes", tag = "7")]
     pub node_id: ::prost::bytes::Bytes,
 }
@@ -2535,10 +2534,10 @@ pub struct Enrolled {
     /// Absent without an introduction or an invitation.
     #[prost(message, optional, tag = "5")]
     pub settings: ::core::option::Option<NodeSettings>,
-    /// The server's time, in seconds since 1970. 0 before 0.3.0.
+    /// The server's time, in seconds since 1970.
     #[prost(int64, tag = "6")]
     pub now: i64,
-    /// Only for a node that has got its settings from the servers, now or earlier. Absent before 0.3.0.
+    /// Only for a node that has got its settings from the servers, now or earlier.
     #[prost(message, optional, tag = "7")]
     pub gossip: ::core::option::Option<GossipAccess>,
     /// The requested names and addresses that the certificate lacks, because servers have them.
@@ -2630,6 +2629,7 @@ pub struct WriteRequest {
 pub struct WriteReply {
     #[prost(message, repeated, tag = "1")]
     pub outcomes: ::prost::alloc::vec::Vec<WriteOutcome>,
+    /// COMPAT(0.5.0): its nodes start a series only if this is set. Reserve the field.
     #[prost(bool, tag = "2")]
     pub accepts_series: bool,
     /// The real index of the last outcome that has a lower one. 0 if there is none.
@@ -2713,8 +2713,6 @@ pub struct Unsent {
 /// Requests the index for a read.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierRequest {
-    #[prost(enumeration = "Consistency", tag = "1")]
-    pub consistency: i32,
     /// As in WriteRequest.
     #[prost(bool, tag = "2")]
     pub has_sparse_view: bool,
@@ -2722,6 +2720,7 @@ pub struct BarrierRequest {
 /// The index for a read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierReply {
+    /// COMPAT(0.5.0): as in WriteReply.
     #[prost(bool, tag = "4")]
     pub accepts_series: bool,
     #[prost(oneof = "barrier_reply::Reply", tags = "1, 2, 3")]
@@ -2771,7 +2770,7 @@ pub struct ServersReport {
     /// The index of the last entry in the leader's log.
     #[prost(uint64, tag = "2")]
     pub last_index: u64,
-    /// The cluster's level. Absent before 0.3.0.
+    /// The cluster's level.
     #[prost(message, optional, tag = "3")]
     pub level: ::core::option::Option<LevelRise>,
 }
@@ -2801,7 +2800,7 @@ pub struct ServerReport {
     /// Since when the server has been responding, or not responding, without interruption.
     #[prost(uint64, tag = "9")]
     pub stable_since_ms: u64,
-    /// Absent if the server does not respond, and before 0.3.0.
+    /// Absent if the server does not respond.
     #[prost(message, optional, tag = "10")]
     pub support: ::core::option::Option<LevelSupport>,
 }
@@ -2868,7 +2867,7 @@ pub struct FetchReply {
     pub headers: ::prost::alloc::vec::Vec<Header>,
     #[prost(bytes = "bytes", tag = "3")]
     pub body: ::prost::bytes::Bytes,
-    /// The length of the whole body. If it is 0, the first message contains the whole body.
+    /// The length of the whole body.
     #[prost(uint64, tag = "4")]
     pub body_bytes: u64,
 }
@@ -2923,7 +2922,7 @@ pub struct SaveArchiveRequest {
     /// Whether a server may answer that is not the leader. Its data may be out of date.
     #[prost(bool, tag = "1")]
     pub any_server: bool,
-    /// Requests the format of Consul. Servers that do not know this field send Lictor's format.
+    /// Requests the format of Consul.
     #[prost(bool, tag = "2")]
     pub for_consul: bool,
     /// As in FetchRequest.
@@ -2975,7 +2974,7 @@ pub struct RestoreArchiveReply {
     /// With `index`: sentences for the operator.
     #[prost(string, repeated, tag = "5")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// With `index`, unless the server has no data directory or runs 0.1.0.
+    /// With `index`, unless the server has no data directory.
     #[prost(message, optional, tag = "6")]
     pub previous: ::core::option::Option<PreviousArchive>,
     #[prost(oneof = "restore_archive_reply::Reply", tags = "1, 2, 3, 4")]
@@ -3023,7 +3022,7 @@ pub mod change_servers_request {
         TransferLeader(super::ServerName),
         #[prost(message, tag = "2")]
         Remove(super::ServerName),
-        /// Changes nothing. Is rejected if the others have no quorum without this server. Since 0.6.0.
+        /// Changes nothing. Is rejected if the others have no quorum without this server.
         #[prost(message, tag = "3")]
         CheckRemoval(super::ServerName),
     }
@@ -3105,13 +3104,13 @@ pub struct WatchRequest {
     /// no epochs: if none of them belong to the server's cluster, the watcher receives the whole state.
     #[prost(fixed64, repeated, tag = "5")]
     pub server_ids: ::prost::alloc::vec::Vec<u64>,
-    /// The position of the watcher's state, even if it requests the whole state. Absent before 0.2.0.
+    /// The position of the watcher's state, even if it requests the whole state.
     #[prost(message, optional, tag = "6")]
     pub position: ::core::option::Option<Position>,
     /// The node's ID, 16 bytes. If the catalog has it under another name, the server renames that node first.
     #[prost(bytes = "bytes", tag = "7")]
     pub node_id: ::prost::bytes::Bytes,
-    /// The watcher does not wait for changes without rows, such as writes of keys. Its index may lag until the next heartbeat.
+    /// COMPAT(0.5.0): without this, its servers send an empty change for each index. Reserve the field.
     #[prost(bool, tag = "8")]
     pub has_sparse_view: bool,
 }
@@ -3158,13 +3157,15 @@ pub struct InitDone {
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
-/// Changes in log order.
+/// Changes in log order. Those without rows, such as writes of keys, may be left out. So the watcher's index may lag until the
+/// next heartbeat.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Changes {
     /// Encoded Change messages, shared by all streams.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub changes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// If it is present, they follow this index, and changes without rows may be left out. Otherwise there are no gaps.
+    /// The index that they follow.
+    /// COMPAT(0.5.0): its servers omit this until a new cluster has its level, and leave no gaps then. Delete `optional`.
     #[prost(uint64, optional, tag = "2")]
     pub sparse_after: ::core::option::Option<u64>,
 }
@@ -3183,13 +3184,14 @@ pub struct Heartbeat {
     /// The RPC addresses of all voters.
     #[prost(string, repeated, tag = "4")]
     pub servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The age of the server's state. 0 on the leader. Before 0.5.0, the time since the server's last contact with the leader.
+    /// The age of the server's state. 0 on the leader.
     #[prost(uint64, tag = "5")]
     pub leader_contact_ms: u64,
     /// The Raft IDs of all voters.
     #[prost(fixed64, repeated, tag = "6")]
     pub server_ids: ::prost::alloc::vec::Vec<u64>,
-    /// The number of service instances in the registry. Absent from servers without the method Subscribe.
+    /// The number of service instances in the registry.
+    /// COMPAT(0.5.0): its sidecars copy everything if this is absent. Delete `optional`.
     #[prost(uint64, optional, tag = "7")]
     pub instances: ::core::option::Option<u64>,
     /// The cluster's ID, 16 bytes. Empty if it has none yet.
@@ -3198,21 +3200,21 @@ pub struct Heartbeat {
     /// How the stream has begun.
     #[prost(enumeration = "Resumption", tag = "9")]
     pub resumption: i32,
-    /// The server's settings, in the first heartbeat of a stream. Absent before 0.2.0.
+    /// The server's settings, in the first heartbeat of a stream.
     #[prost(message, optional, tag = "10")]
     pub access: ::core::option::Option<AccessSettings>,
     /// The fingerprint of the CA of sidecars. A sidecar with a certificate of another one renews it. Empty if there is none.
     #[prost(bytes = "bytes", tag = "11")]
     pub sidecar_authority: ::prost::bytes::Bytes,
-    /// The cluster's level. 0 before 0.3.0.
+    /// The cluster's level.
     #[prost(uint32, tag = "12")]
     pub level: u32,
     /// The fingerprint of the CAs of servers. A sidecar to which others were issued renews its certificate. 0 if there are none.
     #[prost(fixed64, tag = "13")]
     pub server_authorities: u64,
-    /// A reading of the server's monotonic clock, which shows how long the heartbeat was on its way. Absent before 0.5.0.
-    #[prost(uint64, optional, tag = "14")]
-    pub clock_ms: ::core::option::Option<u64>,
+    /// A reading of the server's monotonic clock, which shows how long the heartbeat was on its way.
+    #[prost(uint64, tag = "14")]
+    pub clock_ms: u64,
 }
 /// The settings of access control that also hold at sidecars.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3297,9 +3299,6 @@ pub struct SubscribeRequest {
     /// The subscriber needs everything up to this index. The server answers as soon as it has that.
     #[prost(uint64, tag = "6")]
     pub reach_index: u64,
-    /// In the first message only: the subscriber supports `NodePart.incremental`. Only servers up to 0.2.0 read it.
-    #[prost(bool, tag = "7")]
-    pub incremental_nodes: bool,
 }
 /// A service or a node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3340,9 +3339,9 @@ pub struct SubscribeEvent {
     /// The registry's indexes at that index.
     #[prost(message, optional, tag = "4")]
     pub indexes: ::core::option::Option<Indexes>,
-    /// The number of the subscriber's messages that the server has executed. Absent from earlier servers.
-    #[prost(uint64, optional, tag = "5")]
-    pub executed_requests: ::core::option::Option<u64>,
+    /// The number of the subscriber's messages that the server has executed.
+    #[prost(uint64, tag = "5")]
+    pub executed_requests: u64,
     /// The epoch of `index`. 0 if the server knows none.
     #[prost(fixed64, tag = "6")]
     pub epoch: u64,
@@ -3351,7 +3350,6 @@ pub struct SubscribeEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorCode {
-    /// Releases up to 0.2.0 send only the reason.
     Unspecified = 0,
     Other = 1,
     UnknownToken = 2,
@@ -3387,43 +3385,11 @@ impl ErrorCode {
         }
     }
 }
-/// The consistency of a read. Only 0.1.0 makes a difference: later releases always ask a quorum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Consistency {
-    Unspecified = 0,
-    /// The leader's applied index, under its lease.
-    Leader = 1,
-    /// The same after a quorum has confirmed the leader.
-    Quorum = 2,
-}
-impl Consistency {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "CONSISTENCY_UNSPECIFIED",
-            Self::Leader => "CONSISTENCY_LEADER",
-            Self::Quorum => "CONSISTENCY_QUORUM",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "CONSISTENCY_UNSPECIFIED" => Some(Self::Unspecified),
-            "CONSISTENCY_LEADER" => Some(Self::Leader),
-            "CONSISTENCY_QUORUM" => Some(Self::Quorum),
-            _ => None,
-        }
-    }
-}
 /// The result of comparing a watcher's position with the server's lineage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Resumption {
-    /// The server runs 0.1.0, which compares only `server_ids`.
+    /// The heartbeat belongs to no stream.
     Unspecified = 0,
     /// The server's state follows from the watcher's, by changes or by a restore.
     Continued = 1,
@@ -3593,7 +3559,7 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.internal.v1.Registry", "Barrier"));
             self.inner.unary(req, path, codec).await
         }
-        /// Calls of Write, one at a time. Only after a reply with `accepts_series`.
+        /// Calls of Write, one at a time.
         pub async fn write_series(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::WriteRequest>,
@@ -3618,7 +3584,7 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.internal.v1.Registry", "WriteSeries"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Calls of Barrier, one at a time. Only after a reply with `accepts_series`.
+        /// Calls of Barrier, one at a time.
         pub async fn barrier_series(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BarrierRequest>,
@@ -3788,7 +3754,7 @@ pub mod registry_client {
                 );
             self.inner.client_streaming(req, path, codec).await
         }
-        /// Lists the backups on this server's disks and in its bucket. Since 0.5.0.
+        /// Lists the backups on this server's disks and in its bucket.
         pub async fn list_backups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBackupsRequest>,
@@ -3958,7 +3924,7 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.internal.v1.Registry", "Enroll"));
             self.inner.unary(req, path, codec).await
         }
-        /// The CAs of the servers' certificates, for a sidecar that has missed their replacement. Since 0.3.0.
+        /// The CAs of the servers' certificates, for a sidecar that has missed their replacement.
         pub async fn prove_authorities(
             &mut self,
             request: impl tonic::IntoRequest<super::ProveAuthoritiesRequest>,
@@ -4017,7 +3983,7 @@ pub mod registry_server {
             >
             + std::marker::Send
             + 'static;
-        /// Calls of Write, one at a time. Only after a reply with `accepts_series`.
+        /// Calls of Write, one at a time.
         async fn write_series(
             &self,
             request: tonic::Request<tonic::Streaming<super::WriteRequest>>,
@@ -4031,7 +3997,7 @@ pub mod registry_server {
             >
             + std::marker::Send
             + 'static;
-        /// Calls of Barrier, one at a time. Only after a reply with `accepts_series`.
+        /// Calls of Barrier, one at a time.
         async fn barrier_series(
             &self,
             request: tonic::Request<tonic::Streaming<super::BarrierRequest>>,
@@ -4087,7 +4053,7 @@ pub mod registry_server {
             tonic::Response<super::RestoreArchiveReply>,
             tonic::Status,
         >;
-        /// Lists the backups on this server's disks and in its bucket. Since 0.5.0.
+        /// Lists the backups on this server's disks and in its bucket.
         async fn list_backups(
             &self,
             request: tonic::Request<super::ListBackupsRequest>,
@@ -4144,7 +4110,7 @@ pub mod registry_server {
             &self,
             request: tonic::Request<super::EnrollRequest>,
         ) -> std::result::Result<tonic::Response<super::EnrollReply>, tonic::Status>;
-        /// The CAs of the servers' certificates, for a sidecar that has missed their replacement. Since 0.3.0.
+        /// The CAs of the servers' certificates, for a sidecar that has missed their replacement.
         async fn prove_authorities(
             &self,
             request: tonic::Request<super::ProveAuthoritiesRequest>,

@@ -128,7 +128,7 @@ pub struct WatchServiceRequest {
     /// The name of the service, case-insensitive, 1 to 512 bytes. Empty if `query` is set.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// Empty: the agent's own datacenter. An agent before 0.5 refuses another one with FAILED_PRECONDITION.
+    /// Empty: the agent's own datacenter.
     #[prost(string, tag = "2")]
     pub datacenter: ::prost::alloc::string::String,
     #[prost(enumeration = "Wanted", tag = "3")]
@@ -144,7 +144,7 @@ pub struct WatchServiceRequest {
     #[prost(message, optional, tag = "6")]
     pub resume: ::core::option::Option<Position>,
     /// The name or the ID of a prepared query, in place of `service`, at most 512 bytes. The query selects the instances,
-    /// so `tags`, `filter` and WANTED_ALL are invalid. An agent before 0.5 refuses the request for its empty `service`.
+    /// so `tags`, `filter` and WANTED_ALL are invalid.
     /// A result that only a server can give, as after a failover, is requested again every 2 s.
     #[prost(string, tag = "7")]
     pub query: ::prost::alloc::string::String,
@@ -182,7 +182,7 @@ pub struct ServiceInstances {
     /// Whether this is the last part.
     #[prost(bool, tag = "3")]
     pub complete: bool,
-    /// The datacenter of the instances. Only valid if `complete` is set. Empty from an agent before 0.5.
+    /// The datacenter of the instances. Only valid if `complete` is set.
     #[prost(string, tag = "4")]
     pub datacenter: ::prost::alloc::string::String,
 }
@@ -375,7 +375,7 @@ pub struct ResolveRequest {
     /// The name of the service, case-insensitive, 1 to 512 bytes. Empty if `query` is set.
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// Empty: the agent's own datacenter. An agent before 0.5 refuses another one with FAILED_PRECONDITION.
+    /// Empty: the agent's own datacenter.
     #[prost(string, tag = "2")]
     pub datacenter: ::prost::alloc::string::String,
     #[prost(enumeration = "Wanted", tag = "3")]
@@ -410,8 +410,7 @@ pub struct ResolveResponse {
     pub total: u32,
     #[prost(message, optional, tag = "5")]
     pub freshness: ::core::option::Option<Freshness>,
-    /// The datacenter of the instances, which is another one if a prepared query has failed over. Empty from an agent
-    /// before 0.5.
+    /// The datacenter of the instances, which is another one if a prepared query has failed over.
     #[prost(string, tag = "6")]
     pub datacenter: ::prost::alloc::string::String,
 }
@@ -818,7 +817,7 @@ pub mod registry_client {
                 .insert(GrpcMethod::new("lictor.v1.Registry", "Resolve"));
             self.inner.unary(req, path, codec).await
         }
-        /// Watches a key, or all keys with a prefix. An agent before 0.5 answers UNIMPLEMENTED.
+        /// Watches a key, or all keys with a prefix.
         pub async fn watch_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchKeysRequest>,
@@ -909,7 +908,7 @@ pub mod registry_server {
             >
             + std::marker::Send
             + 'static;
-        /// Watches a key, or all keys with a prefix. An agent before 0.5 answers UNIMPLEMENTED.
+        /// Watches a key, or all keys with a prefix.
         async fn watch_keys(
             &self,
             request: tonic::Request<super::WatchKeysRequest>,

@@ -41,14 +41,13 @@ pub fn check(
     present: &StateWithKeys,
     kept_access: &KeptAccess,
 ) -> Result<(), AskError> {
-    let with_hosts = present.with_hosts();
     let signs = [
         other_datacenter(manifest, &ours.datacenter).or_else(|| other_cluster(manifest, ours)),
-        archived.lacks_all_tokens_of(&with_hosts).map(|_| WrongArchive::Tokens),
+        archived.lacks_all_tokens_of(present).map(|_| WrongArchive::Tokens),
     ];
     let signs: Vec<_> = signs.iter().flatten().map(ToString::to_string).collect();
 
-    let registry = Registry { present: &with_hosts, archived, kept_access };
+    let registry = Registry { present, archived, kept_access };
     if signs.is_empty() || present.saved_records().all(|record| registry.is_initial(&record)) {
         return Ok(());
     }

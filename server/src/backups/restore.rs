@@ -25,7 +25,6 @@ use lictor_archive::{
 use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
 use lictor_registry::{
     command::{Command, Outcome, RestoreCommand},
-    level::{ClusterLevel, Feature},
     model::{Index, timeline::Author},
     state::{AccessRow, Record, State},
 };
@@ -100,7 +99,7 @@ impl ArchiveService {
             tracing::warn!(auth_method, %error, "restored auth method denies every login");
         }
         self.reader.reach(index).await;
-        if let Some(reason) = hosts::readmitted(&archived_only, &self.reader.base().with_hosts()) {
+        if let Some(reason) = hosts::readmitted(&archived_only, &self.reader.base()) {
             tracing::warn!(snapshot = %manifest.id, %reason, "restore has admitted hosts");
             warnings.push(reason);
         }
@@ -142,7 +141,7 @@ impl ArchiveService {
         summary: &ArchiveSummary,
         previous: Option<&PreviousArchive>,
     ) -> Vec<String> {
-        let present = self.reader.base().with_hosts().into_owned();
+        let present = self.reader.base();
         let other_datacenter = refusals::other_datacenter(manifest, &self.datacenter).map(|sign| sign.to_string());
         let found = [other_datacenter, warnings::all_tokens_removed(summary, &present)];
         let mut found: Vec<_> =
@@ -209,7 +208,6 @@ impl ArchiveService {
         let mut carried_over = self.kept_access.initial_tokens.to_carry_over(manifest, &digests, &self.reader.base());
         let kept_access = self.kept_access.clone();
         let reader = self.reader.clone();
-        let level = reader.base().level();
         let reading = tokio::task::spawn_blocking(move || {
             let mesh = summary.consul_mesh.take();
             let archived = summary.memberships();
@@ -217,10 +215,9 @@ impl ArchiveService {
             let is_withheld = |record: &Record| match record {
                 Record::Access(AccessRow::Token(token)) if archived.is_membership(token.accessor) => true,
                 Record::Access(row) => kept.replaces(row),
-                Record::Host(_) => !level.has(Feature::Hosts),
                 record => mesh.is_some() && consul::mesh::replaces(record),
             };
-            read_parts(file, is_withheld, present.as_deref(), level, &sender);
+            read_parts(file, is_withheld, present.as_deref(), &sender);
 
             let Imported { rows, key, .. } = mesh.unwrap_or_default();
             for part in batches(rows, PART_BYTES) {
@@ -351,7 +348,6 @@ fn read_parts(
     file: impl Read,
     is_withheld: impl Fn(&Record) -> bool,
     present: Option<&State>,
-    level: ClusterLevel,
     sender: &mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
 ) {
     let mut part = Vec::new();
@@ -360,12 +356,6 @@ fn read_parts(
 
     let all = read(file, |entry| {
         let records = entry.records.into_iter().filter(|record| !is_withheld(record));
-        let records = records.map(|record| match record {
-            Record::Access(AccessRow::Token(token)) => {
-                Record::Access(AccessRow::Token(Arc::unwrap_or_clone(token).at_level(level).into()))
-            }
-            record => record,
-        });
         part.extend(records.map(|record| match present {
             Some(present) => consul::fit(record, present),
             None => record,

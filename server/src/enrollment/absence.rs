@@ -7,7 +7,7 @@ use std::{collections::HashMap, time::Duration};
 
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_registry::{
-    command::HostCommand,
+    command::{Command, HostCommand},
     model::{HostStatus, Key},
     state::State,
     view::Reader,
@@ -33,21 +33,18 @@ pub(super) fn start(limit: Duration, raft: RaftNode, reader: Reader, tasks: &Tas
                 absences.sweeps.clear();
                 continue;
             }
-            let due = absences.sweep(&reader.base().with_hosts(), Time::now());
-            if let Err(error) = propose_all(due, &raft, &reader).await {
+            let due = absences.sweep(&reader.base(), Time::now());
+            if let Err(error) = propose_all(due, &raft).await {
                 tracing::debug!(%error, "cannot update the tokens of absent hosts; retrying");
             }
         }
     });
 }
 
-async fn propose_all(due: Vec<HostCommand>, raft: &RaftNode, reader: &Reader) -> Result<(), ProposeError> {
+async fn propose_all(due: Vec<HostCommand>, raft: &RaftNode) -> Result<(), ProposeError> {
     for command in due {
-        // An error means that the host has changed since the sweep.
-        let commands = reader.base().host_commands(command, Time::now()).unwrap_or_default();
-        for command in commands {
-            raft.propose(command).await?;
-        }
+        // The state refuses it if the host has changed since the sweep.
+        raft.propose(Command::Host(command)).await?;
     }
     Ok(())
 }
@@ -90,7 +87,7 @@ mod tests {
     use std::sync::Arc;
 
     use lictor_registry::{
-        command::{Command, Deregistration, Registration},
+        command::{Deregistration, Registration},
         level::{ClusterLevel, LevelRise},
         model::{AccessToken, Check, Index, Node, SERF_HEALTH, Secret, TokenPurpose, timeline::Cause},
         state::{AccessRow, Loader, Record, StateWithKeys},
@@ -105,49 +102,47 @@ mod tests {
         assert!(state.apply(Index(state.index().0 + 1), now, command).outcome.is_done());
     }
 
-    fn state_with_host(level: ClusterLevel) -> StateWithKeys {
+    fn state_with_host() -> StateWithKeys {
         let description = TokenPurpose::Agent.description("web");
         let token = AccessToken { description, is_local: true, ..AccessToken::new(Uuid::max(), Secret::new("secret")) };
         let mut loader = Loader::default();
         loader.push(Record::Access(AccessRow::Token(Arc::new(token))));
         let mut state = loader.finish(Index(1));
-        apply(&mut state, Time(1), &Command::RaiseLevel(LevelRise::without_archive(level).into()));
+        apply(&mut state, Time(1), &Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::SUPPORTED).into()));
         state
     }
 
     #[test]
     fn tokens_end_only_after_an_uninterrupted_absence() {
         let since = |day| Some(HostStatus::Absent(Time(day * DAY_MS)));
-        for level in [ClusterLevel::V3, ClusterLevel::V4] {
-            let mut state = state_with_host(level);
-            // The day, whether the node is there, the sweeps of a new leader, and the host's status.
-            for (day, is_present, sweeps, expected) in [
-                (1, false, SWEEPS - 1, Some(HostStatus::Joined)),
-                (2, false, SWEEPS, since(2)),
-                (31, false, SWEEPS, since(2)),
-                (40, false, SWEEPS - 1, since(2)),
-                (40, true, 1, Some(HostStatus::Joined)),
-                (41, false, SWEEPS, since(41)),
-                (71, false, SWEEPS, None),
-            ] {
-                let now = Time(day * DAY_MS);
-                let node = Node { name: "Web".into(), address: "192.0.2.1".into(), ..Node::default() };
-                let checks = vec![Check { id: SERF_HEALTH.into(), ..Check::default() }];
-                let change = match is_present {
-                    true => Command::Register(Box::new(Registration { node, checks, ..Registration::default() })),
-                    false => Command::Deregister(Deregistration::Node(node.name)),
-                };
-                apply(&mut state, now, &change.by(Cause::Gossip));
+        let mut state = state_with_host();
+        // The day, whether the node is there, the sweeps of a new leader, and the host's status.
+        for (day, is_present, sweeps, expected) in [
+            (1, false, SWEEPS - 1, Some(HostStatus::Joined)),
+            (2, false, SWEEPS, since(2)),
+            (31, false, SWEEPS, since(2)),
+            (40, false, SWEEPS - 1, since(2)),
+            (40, true, 1, Some(HostStatus::Joined)),
+            (41, false, SWEEPS, since(41)),
+            (71, false, SWEEPS, None),
+        ] {
+            let now = Time(day * DAY_MS);
+            let node = Node { name: "Web".into(), address: "192.0.2.1".into(), ..Node::default() };
+            let checks = vec![Check { id: SERF_HEALTH.into(), ..Check::default() }];
+            let change = match is_present {
+                true => Command::Register(Box::new(Registration { node, checks, ..Registration::default() })),
+                false => Command::Deregister(Deregistration::Node(node.name)),
+            };
+            apply(&mut state, now, &change.by(Cause::Gossip));
 
-                let mut absences = Absences { limit: Duration::from_millis(30 * DAY_MS), sweeps: HashMap::new() };
-                let due = (0..sweeps).flat_map(|_| absences.sweep(&state.with_hosts(), now));
-                for command in due.flat_map(|due| state.host_commands(due, now).unwrap()).collect::<Vec<_>>() {
-                    apply(&mut state, now, &command);
-                }
-                let status = state.with_hosts().current_host("web").map(|host| host.status);
-                assert_eq!(status, expected, "day {day} at {level}");
-                assert_eq!(state.access_token(Uuid::max()).is_some(), expected.is_some());
+            let mut absences = Absences { limit: Duration::from_millis(30 * DAY_MS), sweeps: HashMap::new() };
+            let due = (0..sweeps).flat_map(|_| absences.sweep(&state, now));
+            for command in due.map(Command::Host).collect::<Vec<_>>() {
+                apply(&mut state, now, &command);
             }
+            let status = state.current_host("web").map(|host| host.status);
+            assert_eq!(status, expected, "day {day}");
+            assert_eq!(state.access_token(Uuid::max()).is_some(), expected.is_some());
         }
     }
 }

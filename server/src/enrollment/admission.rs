@@ -4,17 +4,17 @@ use lictor_backend::forward::{AskError, DenialCause};
 use lictor_base::time::Time;
 use lictor_proto::internal::NodeSettings;
 use lictor_registry::{
-    command::{AccessCommand, Applicant, Command, HostClaim, HostCommand, Outcome},
-    level::Feature,
+    command::{Applicant, Command, HostClaim, HostCommand, Outcome},
+    level::ClusterLevel,
     model::{
         AccessToken, Grants, NodeIdentity, NodeName, Secret, SecretDigest, TokenPurpose,
         timeline::{Author, Cause, Sender},
     },
-    state::{AccessRow, HostError},
+    state::HostError,
 };
 use uuid::Uuid;
 
-use super::{Caller, EnrollmentService};
+use super::EnrollmentService;
 
 impl EnrollmentService {
     /// Returns the accessor ID of the token with this secret. [`Self::admit_invited`] checks whom it invites.
@@ -39,17 +39,12 @@ impl EnrollmentService {
     }
 
     /// Fails if the name belongs to an admitted host, and the applicant does not prove to be that.
-    pub(super) fn refuse_other_host(&self, applicant: &Applicant, caller: &Caller) -> Result<(), AskError> {
+    pub(super) fn refuse_other_host(&self, applicant: &Applicant) -> Result<(), AskError> {
         let state = self.reader.load();
         let Some(host) = state.current_host(&applicant.name) else { return Ok(()) };
         // An operator may have deleted that token, and given the host another one.
         let has_proof = host.tokens.iter().any(|token| token.purpose == TokenPurpose::Agent);
-        // Sidecars before 0.5.0 renew with the token of their settings, which may be the operator's.
-        let is_at_its_address = applicant
-            .address
-            .is_some_and(|address| host.address == Some(address) || host.node_address.parse() == Ok(address));
-        let is_renewal = caller.is_certified && is_at_its_address && host.has_node_id(applicant.node_id);
-        if !self.authority.is_enabled() || !has_proof || applicant.proves_to_be(host) || is_renewal {
+        if !self.authority.is_enabled() || !has_proof || applicant.proves_to_be(host) {
             return Ok(());
         }
 
@@ -101,40 +96,31 @@ impl EnrollmentService {
     }
 
     async fn admit(&self, claim: HostClaim) -> Result<(), AskError> {
-        let is_atomic = self.reader.load().level().has(Feature::Hosts);
-        let _one_at_a_time = if is_atomic { None } else { Some(self.admissions.lock().await) };
+        // An agent may repeat a refused claim, which must not fill the log.
+        self.reader.base().check_admission(&claim, Time::now()).map_err(|error| denial(&error))?;
 
-        let Applicant { name, address, .. } = &claim.applicant;
-        let sender = Sender { node: name.clone(), address: *address };
-        let author = Author { cause: Cause::Request, token: claim.invitation, sender };
-        let commands = self.reader.base().host_commands(HostCommand::Admit(Box::new(claim.clone())), Time::now());
-        for command in commands.map_err(|error| denial(&error))? {
-            self.propose(command.by(author.clone())).await?;
+        let Applicant { name, address, .. } = claim.applicant.clone();
+        let invitation = claim.invitation;
+        let author =
+            Author { cause: Cause::Request, token: invitation, sender: Sender { node: name.clone(), address } };
+        let written = self.consensus.propose(Command::Host(HostCommand::Admit(Box::new(claim))).by(author)).await?;
+        self.reader.reach(written.index).await;
+        // The agent repeats a claim that has lost a race, and then gets a denial.
+        if let Outcome::Refused(refusal) = written.outcome {
+            return Err(AskError::Rejected(format!("cannot admit the node: {refusal}")));
         }
 
-        // The level may have risen between the commands. Tokens without a record would never end.
-        if !claim.tokens().all(|(_, token)| self.reader.load().is_host_token(token)) {
-            let rows = claim.tokens().map(|(_, token)| AccessRow::TokenGone(token.accessor)).collect();
-            self.propose(Command::Access(AccessCommand::Remove(rows))).await?;
-            return Err(AskError::Unsent("the admission was interrupted".into()));
-        }
-        let invitation = claim.invitation.map(tracing::field::display);
+        let invitation = invitation.map(tracing::field::display);
         tracing::info!(node = %name, address = address.map(tracing::field::display), invitation, "host admitted");
         Ok(())
     }
 
-    /// The agent repeats a claim that has lost a race, and then gets a denial.
-    async fn propose(&self, command: Command) -> Result<(), AskError> {
-        let written = self.consensus.propose(command).await?;
-        self.reader.reach(written.index).await;
-        match written.outcome {
-            Outcome::Refused(refusal) => Err(AskError::Rejected(format!("cannot admit the node: {refusal}"))),
-            _ => Ok(()),
-        }
-    }
-
     async fn catch_up(&self) -> Result<(), AskError> {
         self.reader.reach(self.consensus.read_index().await?).await;
+        // Older data gets its hosts and invitations only with the rise.
+        if self.reader.load().level() < ClusterLevel::FLOOR {
+            return Err(AskError::Unsent("the leader has not raised the cluster's level yet".into()));
+        }
         Ok(())
     }
 
@@ -164,10 +150,9 @@ impl EnrollmentService {
     /// The secret of an earlier token of the agent, if no operator has changed it.
     fn unchanged_agent_token(&self, applicant: &Applicant) -> Option<String> {
         let state = self.reader.base();
-        let state = state.with_hosts();
         let host = state.current_host(&applicant.name)?;
         let has_other_id = host.node_id.zip(applicant.node_id).is_some_and(|(known, given)| known != given);
-        if has_other_id && state.level().has(Feature::Hosts) {
+        if has_other_id {
             return None;
         }
 

@@ -38,7 +38,7 @@ use lictor_registry::{
     view::Reader,
 };
 use tokio::{
-    sync::{Mutex, watch},
+    sync::watch,
     time::{Instant, sleep_until},
 };
 use uuid::Uuid;
@@ -74,8 +74,6 @@ pub struct EnrollmentService {
     consensus: Arc<dyn Consensus>,
     /// `None` until this server knows the servers' secret.
     current: watch::Sender<Option<Arc<CertificateAuthority>>>,
-    /// Locked during an admission that takes several commands.
-    admissions: Mutex<()>,
 }
 
 impl EnrollmentService {
@@ -103,7 +101,6 @@ impl EnrollmentService {
                 authority: authority.clone(),
                 consensus: consensus.clone(),
                 current: watch::Sender::new(None),
-                admissions: Mutex::default(),
             })
         })
     }
@@ -180,7 +177,7 @@ impl EnrollmentService {
             self.refuse_ended(&applicant).await?;
             self.authorize(&node, &introduction, caller).await?;
             if introduction.is_empty() {
-                self.refuse_other_host(&applicant, caller)?;
+                self.refuse_other_host(&applicant)?;
             }
             None
         } else {

@@ -36,7 +36,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::Stream;
 use lictor_acl::Credential;
-use lictor_backend::{self as backend, Backend, LocalInterface, forward::AskError};
+use lictor_backend::{self as backend, Backend, LocalInterface, datacenters::CLUSTER_HEADER, forward::AskError};
 use lictor_base::{
     cluster::{ClusterId, OwnCluster},
     error_phrases::SHED,
@@ -84,10 +84,7 @@ pub use self::{
     watch::WatchStream, watchers::Watchers,
 };
 use self::{direct::Dispatcher, pacer::Pacer, requests::split_head, series::Replies, watchers::WatcherEntry};
-use crate::{
-    backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout,
-    remote_client::name_cluster,
-};
+use crate::{backend::ServerBackend, enrollment::EnrollmentService, execute::Executor, fanout::Fanout};
 
 /// The most watch streams.
 pub const MAX_STREAMS: usize = 10_000;
@@ -462,7 +459,7 @@ impl Inner {
             servers: self.executor.consensus.servers(),
             server_ids: self.executor.consensus.server_ids(),
             leader_contact_ms: age.reported_ms(),
-            clock_ms: self.started.elapsed().as_millis().try_into().ok(),
+            clock_ms: self.started.elapsed().as_millis().try_into().unwrap_or(u64::MAX),
             instances: Some(state.instance_count() as u64),
             cluster: encode_cluster(self.cluster.get()),
             level: state.level().0,
@@ -479,6 +476,14 @@ fn status<T>(result: Result<T, AskError>) -> Status {
         Ok(_) => Status::internal("the response does not match the request"),
         Err(error) => to_status(&error),
     }
+}
+
+/// Adds [`CLUSTER_HEADER`] to a response that lacks it.
+fn name_cluster(fetched: &mut backend::Fetched, cluster: Option<ClusterId>) {
+    fetched.headers.entry(CLUSTER_HEADER).or_insert_with(|| {
+        let id = cluster.map_or_default(|id| id.to_string());
+        id.try_into().expect("an ID has only digits, letters and hyphens")
+    });
 }
 
 fn not_leader(leader: Option<String>) -> NotLeader {

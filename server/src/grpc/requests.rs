@@ -12,12 +12,11 @@ use lictor_proto::{
     internal::{AwaitedWrite, BarrierReply, BarrierRequest, Unknown, barrier_reply::Reply},
     origin,
 };
-use lictor_registry::{level::Feature, model::Index};
+use lictor_registry::model::Index;
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Status};
 
 use super::{Inner, access, not_leader, status};
-use crate::fanout::Density;
 
 /// How long a relaying follower waits until it has applied the leader's index. Afterwards, the caller may need a heartbeat to reach it.
 const APPLY_LIMIT: Duration = Duration::from_millis(200);
@@ -59,7 +58,6 @@ impl Inner {
 
     pub(super) async fn barrier(self: Arc<Self>, head: Head, request: BarrierRequest) -> Result<BarrierReply, Status> {
         self.authorize_node(&head).await?;
-        let level = self.reader.load().level();
         let confirmed = if self.relays(&head) {
             Box::pin(self.relay.relay(&mut backend::Request::Barrier, &Credential::none())).await
         } else {
@@ -75,7 +73,8 @@ impl Inner {
             Err(AskError::Unknown(reason)) => Reply::Unknown(Unknown { reason }),
             other => return Err(status(other)),
         };
-        Ok(BarrierReply { reply: Some(reply), accepts_series: level.has(Feature::CallSeries) })
+        // COMPAT(0.5.0): its nodes start a series only after `accepts_series`.
+        Ok(BarrierReply { reply: Some(reply), accepts_series: true })
     }
 
     /// Waits until this server has applied a write, for as long as a leader may still send it.
@@ -96,15 +95,11 @@ impl Inner {
 
     /// The index that a sparse view must reach to have all rows of a committed `index`.
     pub(super) async fn sufficient_index(&self, index: Index) -> Index {
-        // Below this level, a server may ignore the write that a stale read names.
-        if !self.reader.load().level().has(Feature::SparseViews) {
-            return index;
-        }
         if let Some(sufficient) = self.fanout.sufficient_index(index) {
             return sufficient;
         }
 
-        let mut newest = self.fanout.newest(Density::Dense);
+        let mut newest = self.fanout.newest();
         let _ = timeout(APPLY_LIMIT, newest.wait_for(|newest| *newest >= index)).await;
         self.fanout.sufficient_index(index).unwrap_or(index)
     }

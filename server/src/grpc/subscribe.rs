@@ -327,6 +327,6 @@ impl Subscriber {
     }
 
     fn with_request_count(&self, event: SubscribeEvent) -> SubscribeEvent {
-        SubscribeEvent { executed_requests: Some(self.executed_requests), ..event }
+        SubscribeEvent { executed_requests: self.executed_requests, ..event }
     }
 }

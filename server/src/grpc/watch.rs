@@ -9,7 +9,7 @@
 //! been evicted when it reads again, it receives the whole state. A stream that accepts nothing for [`STALL_LIMIT`]
 //! ends. Heartbeats are sent every [`HEARTBEAT`], also between other messages, so a silent stream is a dead one.
 //!
-//! A sparse view gets the index of changes without rows with the next relevant change or heartbeat.
+//! A watcher gets the index of changes without rows with the next relevant change or heartbeat.
 //!
 //! A stream never sends older data than the watcher has, unless that belongs to another lineage (`resumption`).
 
@@ -24,12 +24,9 @@ use futures_util::{Stream, StreamExt};
 use lictor_acl::{Credential, Denial};
 use lictor_base::ticks::aligned;
 use lictor_proto::internal::{
-    Changes, Heartbeat, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
+    Changes, InitBegin, InitDone, Records, Resumption, WatchEvent, WatchRequest, watch_event::Event,
 };
-use lictor_registry::{
-    level::Feature,
-    model::{Index, Key},
-};
+use lictor_registry::model::{Index, Key};
 use lictor_telemetry::metrics::WATCH_STREAMS;
 use tokio::{
     sync::mpsc,
@@ -40,7 +37,7 @@ use tonic::Status;
 use tracing::{Instrument, debug, debug_span, warn};
 
 use super::{Inner, resumption::StreamStart, watchers::WatcherEntry};
-use crate::fanout::{ChangesAfter, Density};
+use crate::fanout::ChangesAfter;
 
 /// The time between two heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -71,8 +68,6 @@ pub struct WatchStream {
     newest_index: wrappers::WatchStream<Index>,
     /// The index that the watcher must get without delay.
     due_index: Index,
-    has_sparse_view: bool,
-    density: Density,
     /// The index up to which the watcher has everything. `None` while a whole state is being sent.
     cursor: Option<Index>,
     /// Whether the watcher has got a whole state, and has not caught up since.
@@ -98,7 +93,7 @@ impl Stream for WatchStream {
                 self.cursor = Some(Index(done.index));
                 self.is_after_whole_state = true;
             }
-            Some(Event::Heartbeat(heartbeat)) => self.note_heartbeat(heartbeat),
+            Some(Event::Heartbeat(heartbeat)) => self.due_index = self.due_index.max(Index(heartbeat.index)),
             _ => {}
         }
         Poll::Ready(event.map(|event| Ok(WatchEvent { event: Some(event) })))
@@ -106,16 +101,6 @@ impl Stream for WatchStream {
 }
 
 impl WatchStream {
-    fn note_heartbeat(&mut self, heartbeat: &Heartbeat) {
-        self.due_index = self.due_index.max(Index(heartbeat.index));
-        // Below this level, a leader may make the watcher wait for any index.
-        if self.has_sparse_view && self.density == Density::Dense && heartbeat.cluster_level().has(Feature::SparseViews)
-        {
-            self.density = Density::Sparse;
-            self.newest_index = wrappers::WatchStream::new(self.inner.fanout.newest(self.density));
-        }
-    }
-
     fn poll_changes(&mut self, context: &mut Context<'_>) -> Poll<Event> {
         if !self.has_begun {
             return Poll::Pending;
@@ -131,11 +116,10 @@ impl WatchStream {
                 return Poll::Pending;
             }
 
-            match self.inner.fanout.after(cursor, &self.node, self.density) {
+            match self.inner.fanout.after(cursor, &self.node) {
                 ChangesAfter::Changes { encoded, last } => {
                     self.cursor = Some(last);
-                    let sparse_after = (self.density == Density::Sparse).then_some(cursor.0);
-                    return Poll::Ready(Event::Changes(Changes { changes: encoded, sparse_after }));
+                    return Poll::Ready(Event::Changes(Changes { changes: encoded, sparse_after: Some(cursor.0) }));
                 }
                 ChangesAfter::TooOld { mut floor } => {
                     if self.is_after_whole_state {
@@ -193,7 +177,7 @@ pub(super) fn start(
     };
     inner.tasks.spawn_short(task.instrument(span));
 
-    let newest_index = wrappers::WatchStream::new(inner.fanout.newest(Density::Dense));
+    let newest_index = wrappers::WatchStream::new(inner.fanout.newest_relevant());
     WatchStream {
         inner,
         node: key,
@@ -201,8 +185,6 @@ pub(super) fn start(
         init_requests,
         newest_index,
         due_index: Index(0),
-        has_sparse_view: request.has_sparse_view,
-        density: Density::Dense,
         cursor,
         is_after_whole_state: false,
         has_begun: false,

@@ -12,7 +12,6 @@ use lictor_proto::{
 };
 use lictor_registry::{
     command::{self, Command, Refusal, TimelineCommand, Written},
-    level::Feature,
     model::Index,
 };
 use tonic::Status;
@@ -31,21 +30,20 @@ impl Inner {
     pub(super) async fn write(self: Arc<Self>, head: Head, batch: WriteRequest) -> Result<WriteReply, Status> {
         let WriteRequest { commands, tokens, has_sparse_view } = batch;
         Meter::of(head.extensions()).hold(commands.len() * COMMAND_BYTES)?;
-        let level = self.reader.load().level();
-        let is_sparse = has_sparse_view && level.has(Feature::SparseViews);
 
         let by = |position: usize| Credential::new(tokens.get(position).map_or("", String::as_str));
         let writes = (0..commands.len()).map(|position| (&commands[position][..], by(position)));
         let mut results = if self.relays(&head) {
             join_all(writes.map(|(command, by)| self.relay_write(decode(command), by))).await
         } else {
-            self.propose(writes, if is_sparse { AwaitedAt::Leader } else { AwaitedAt::AnyServer }).await
+            self.propose(writes, if has_sparse_view { AwaitedAt::Leader } else { AwaitedAt::AnyServer }).await
         };
 
-        let skipped = if is_sparse { self.lower_indexes(&mut results).await } else { None };
+        let skipped = if has_sparse_view { self.lower_indexes(&mut results).await } else { None };
         Ok(WriteReply {
             outcomes: results.into_iter().map(outcome).collect(),
-            accepts_series: level.has(Feature::CallSeries),
+            // COMPAT(0.5.0): its nodes start a series only after this.
+            accepts_series: true,
             skipped_index: skipped.unwrap_or_default().0,
         })
     }

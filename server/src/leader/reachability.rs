@@ -60,10 +60,7 @@ async fn is_quick(followers: &[String], client: &Client) -> bool {
 /// Whether there is no follower, or one can send this server a request.
 async fn is_reachable(followers: &[String], client: &Client) -> bool {
     for follower in followers {
-        // A server of 0.1.0 does not relay, and names the leader.
-        if let Ok(Ok(_) | Err(AskError::NotLeader { leader: Some(_) } | AskError::Denied(..))) =
-            timeout(RELAY_LIMIT, client.barrier(follower)).await
-        {
+        if let Ok(Ok(_) | Err(AskError::Denied(..))) = timeout(RELAY_LIMIT, client.barrier(follower)).await {
             return true;
         }
     }

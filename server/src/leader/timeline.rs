@@ -6,7 +6,6 @@ use lictor_base::{tasks::Tasks, ticks::next_tick, time::Time};
 use lictor_config::Config;
 use lictor_registry::{
     command::{Command, TimelineCommand},
-    level::Feature,
     model::{Index, NodeName, timeline::Exclusions},
     state::{GrowthMark, Retention, State},
     view::Reader,
@@ -42,7 +41,7 @@ pub(super) fn command(
     let head = state.timeline();
     let is_applied = head.exclusions == exclusions && (head.term == term || exclusions.is_none());
     let lead = TimelineCommand::Lead { leader: leader.clone(), term, exclusions };
-    (state.level().has(Feature::Timeline) && !is_applied).then_some(Command::Timeline(lead))
+    (!is_applied).then_some(Command::Timeline(lead))
 }
 
 /// Starts the task that proposes expiries while this server leads.

@@ -4,7 +4,7 @@ use lictor_base::time::{Time, moment};
 use lictor_config::MeshSwitch;
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_mesh::ca::CaError;
-use lictor_registry::{command::MeshCommand, level::Feature, model::MeshCa, state::State};
+use lictor_registry::{command::MeshCommand, model::MeshCa, state::State};
 
 use super::{active_key, bootstrap, copy, roots};
 
@@ -19,7 +19,7 @@ pub fn commands(
     now: Time,
 ) -> Result<Vec<MeshCommand>, CaError> {
     let Some(present) = state.mesh_ca() else {
-        let Some(switch) = switch.filter(|_| is_on(state, true) && primary.is_empty()) else { return Ok(Vec::new()) };
+        let Some(switch) = switch.filter(|_| primary.is_empty()) else { return Ok(Vec::new()) };
         // The root comes last, so that no call is decided without these entries.
         let bootstrapped = bootstrap::remembered(state, Some(switch));
         let root = roots::first(&switch.ca, switch.default_policy, bootstrapped, now)?;
@@ -48,7 +48,7 @@ pub fn commands(
 
 /// Whether the cluster has a mesh, or its leader is about to begin one.
 pub fn is_on(state: &State, has_switch: bool) -> bool {
-    state.mesh_ca().is_some() || (has_switch && state.level().has(Feature::Mesh))
+    state.mesh_ca().is_some() || has_switch
 }
 
 /// Fails if the settings have a key that cannot be used.
@@ -59,15 +59,9 @@ pub fn check_key(switch: Option<&MeshSwitch>) -> Result<(), CaError> {
 }
 
 /// What the leader finds about the mesh.
-pub fn symptom(state: &State, switch: Option<&MeshSwitch>, now: Time) -> Option<Symptom> {
-    let Some(ca) = state.mesh_ca() else {
-        let remedy = "Upgrade all servers, and end a hold with `lictor operator upgrade finish`";
-        let waits = switch.is_some() && !is_on(state, true);
-        return waits.then(|| Symptom::warning(SymptomKind::Mesh, "The mesh waits for the cluster's level", remedy));
-    };
-
+pub fn symptom(state: &State, now: Time) -> Option<Symptom> {
     // A tenth of the default life is a year.
-    let root = &ca.active;
+    let root = &state.mesh_ca()?.active;
     let last_tenth = root.not_after.0 - root.not_after.0.saturating_sub(root.not_before.0) / 10;
     let remedy = "Run `lictor connect ca rotate`";
     let symptom = match now.0 {

@@ -36,7 +36,8 @@ impl SigningKey {
         Self::read(pem).ok_or_else(|| CaError::Invalid(format!("the private key cannot be used ({remedy})")))
     }
 
-    /// Takes only the usual forms. A server of 0.5.0 reads no others, and would replace the root.
+    /// Takes only the usual forms.
+    // COMPAT(0.5.0): its servers read no others, and would replace the root. Delete `is_usual_ec`.
     fn read(pem: &Secret) -> Option<Self> {
         let text = pem.text().filter(|text| text.len() <= MAX_PEM_BYTES)?;
         let der = PrivateKeyDer::from_pem_slice(text.as_bytes()).ok()?;

@@ -6,7 +6,7 @@
 //! | evidence | cause |
 //! |---|---|
 //! | another cluster ID | a foreign data directory, a reused address, a join of two clusters |
-//! | one side has no cluster ID, and the sender is no known voter | the same, with 0.1.0 |
+//! | one side has no cluster ID, and the sender is no known voter | the same, with a new cluster or the data of 0.1.0 |
 //! | the epochs have diverged | the others were recovered without this server, or returned from older disks |
 //! | the leader's entries contradict a committed one | the same, before the leader has applied anything |
 //! | `peers.json` has just left the sender out | an excluded server still runs |
@@ -116,12 +116,12 @@ impl Admission {
     pub fn check(
         &self,
         vote: &Vote,
-        sender: Option<&Sender>,
+        sender: &Sender,
         members: &StoredMembership,
         mut entries: impl Iterator<Item = LogId>,
     ) -> Result<(), AdmissionError> {
         let id = vote.leader_id.node_id;
-        let theirs = sender.and_then(|sender| sender.lineage.cluster);
+        let theirs = sender.lineage.cluster;
         self.cluster.check(theirs)?;
 
         let (own_vote, committed) = self.log.vote_and_committed();
@@ -137,7 +137,7 @@ impl Admission {
         // A deposed leader may have uncommitted entries of any kind. openraft refuses it.
         let committed = committed.filter(|_| own_vote.is_none_or(|own| vote.leader_id >= own.leader_id));
         let lineage = self.reader.load().lineage();
-        if sender.is_some_and(|sender| sender.lineage.diverges_from(&lineage))
+        if sender.lineage.diverges_from(&lineage)
             || committed.is_some_and(|committed| entries.any(|entry| contradicts(entry, committed)))
         {
             return Err(AdmissionError::Diverged { address: self.address.clone(), position: lineage.position() });
@@ -147,7 +147,7 @@ impl Admission {
             return Err(AdmissionError::Excluded(self.address.clone()));
         }
         if is_member {
-            self.note_committed(sender.and_then(|sender| sender.committed).map(Into::into));
+            self.note_committed(sender.committed.map(Into::into));
         }
         Ok(())
     }

@@ -69,16 +69,16 @@ impl LeaderContact {
     }
 
     /// Records a request of a leader that has just arrived.
-    pub fn confirm_commit(&self, leader: Vote, committed: Option<LogId>, stamp: Option<Stamp>) {
+    pub fn confirm_commit(&self, leader: Vote, committed: Option<LogId>, stamp: Stamp) {
         let mut state = self.state.lock();
         if state.leader.replace(leader) != Some(leader) {
             state.clock = SenderClock::default();
         }
-        let at = state.clock.sent_at(stamp.map(|stamp| stamp.clock_ms), Instant::now());
+        let at = state.clock.sent_at(stamp.clock_ms, Instant::now());
 
         // Until it has committed an entry of its own, a leader does not know what its predecessor has committed.
         let Some(committed) = committed.filter(|committed| committed.leader_id == leader.leader_id) else { return };
-        let age = Age::from_reported(Duration::from_millis(stamp.map_or(0, |stamp| stamp.age_ms)));
+        let age = Age::from_reported(Duration::from_millis(stamp.age_ms));
         state.view.confirm(Confirmation { index: committed.index, at, age }, self.reader.load().log_index());
     }
 
@@ -118,7 +118,7 @@ mod tests {
             contact.confirm_view(Age::Known(60 * SECOND));
 
             let stamp = Stamp { clock_ms: 0, age_ms };
-            contact.confirm_commit(leader, Some(LogId::new(of_term.leader_id, index)), Some(stamp));
+            contact.confirm_commit(leader, Some(LogId::new(of_term.leader_id, index)), stamp);
             assert_eq!(contact.age(), Age::Known(expected_s * SECOND), "{case}");
         }
     }

@@ -37,6 +37,7 @@ impl Preamble for Trust {
         Box::pin(async move {
             match timeout(LIMIT, self.call(socket, address)).await?? {
                 Some(_) => Ok(Exchange::Complete),
+                // COMPAT(0.5.0): it has no handshake. Delete this arm, and let `call` fail without the magic.
                 None if matches!(socket, Either::Right(_)) || self.admits_without_handshake() => {
                     Ok(Exchange::Unsupported)
                 }
@@ -159,7 +160,7 @@ impl Trust {
     }
 
     fn accepts(&self, peer: &Hello, standing: Standing) -> bool {
-        // The previous release has kept no former secret for a member that has missed a new one.
+        // COMPAT(0.5.0): it has kept no former secret for a member that has missed a new one. Delete this exception.
         let may_lack_secret = || !self.is_upgraded() && self.members().contains(peer.raft_id);
         standing > Standing::Unproven || !self.requires_proof() || may_lack_secret()
     }

@@ -15,8 +15,8 @@
 //! The handshake also carries the settings of access control. A server applies the strictest of all members' configurations, so
 //! they become laxer when the last strict server restarts.
 //!
-//! Release 0.5.0 has no handshake. Its members are accepted until the cluster's level rises, but no new server of that release is.
-//! A new server follows a leader of that release only with a certificate, the gossip key or `upgrade.hold`.
+//! COMPAT(0.5.0): it has no handshake. Its members are accepted until the cluster's level rises, but no new server of that release is.
+//! A new server follows a leader of that release only with a certificate, the gossip key or `upgrade.hold`. Delete this paragraph.
 //!
 //! Without TLS, a host that can read or change the traffic between servers is not kept out.
 
@@ -77,6 +77,7 @@ pub struct Trust {
     acl: Acl,
     enforces_gossip_key: bool,
     /// `upgrade.hold`, by which the operator says that servers of the previous release are expected.
+    // COMPAT(0.5.0): delete the field.
     holds_upgrade: bool,
     /// The file of the memory. `None` without a data directory.
     file: Option<PathBuf>,
@@ -171,7 +172,7 @@ impl Trust {
                 if self.admits_without_handshake() {
                     return Ok(provisional);
                 }
-                // Below that level, a member may have returned to its former release a moment ago.
+                // COMPAT(0.5.0): below level 6, a member may have returned to it a moment ago. Delete the condition.
                 if self.is_upgraded() || self.members().is_empty() {
                     let address = connection.remote.map_or_default(|remote| remote.ip().to_string());
                     self.refuse(&address, &address, Refusal::NoHandshake);
@@ -192,7 +193,7 @@ impl Trust {
         match self.meet(&claimed.rpc).await? {
             Some(Standing::Open | Standing::Proven) => Ok(()),
             Some(Standing::Presumed | Standing::Unproven) => Err(Refusal::NoProof.into()),
-            // With the gossip key, the claim itself is a proof.
+            // COMPAT(0.5.0): it has no handshake, but with the gossip key, the claim itself is a proof. Delete this arm.
             None if self.enforces_gossip_key || self.members().contains(raft_id) => Ok(()),
             None => Err(Refusal::NoHandshake.into()),
         }
@@ -211,6 +212,7 @@ impl Trust {
     }
 
     /// Whether no proof is required, or a server of a release without the handshake may belong to the cluster.
+    // COMPAT(0.5.0): replace it by `!self.requires_proof()`.
     fn admits_without_handshake(&self) -> bool {
         if !self.requires_proof() {
             return true;
@@ -226,9 +228,7 @@ impl Trust {
         }
 
         let servers = self.pool.servers();
-        let is_earlier = |server: &Member| {
-            Feature::ServerProofs.level().earlier_releases().any(|release| release == tags::own_version(server))
-        };
+        let is_earlier = |server: &Member| tags::own_version(server) == "0.5.0";
         let is_alive = |member: &ServerAddress| {
             servers
                 .iter()
@@ -237,6 +237,7 @@ impl Trust {
         servers.iter().any(is_earlier) || !self.members().addresses().values().all(is_alive)
     }
 
+    // COMPAT(0.5.0): take it as true everywhere, and delete it.
     fn is_upgraded(&self) -> bool {
         self.reader.load().level().has(Feature::ServerProofs)
     }

@@ -26,6 +26,7 @@ pub enum Refusal {
          a cluster need the same acl.tokens.initial_management, or in a secondary datacenter the same acl.tokens.replication"
     )]
     NoProof,
+    // COMPAT(0.5.0): delete the remedy.
     #[error(
         "access control denies by default, and the peer offers no proof; if it is a server of an earlier release, upgrade it, \
          or let a new server follow it with upgrade.hold"

@@ -106,8 +106,8 @@ pub(super) async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + 
     Ok((serde_json::from_slice(&json)?, json))
 }
 
-/// Reads the first bytes of the peer, and returns whether they are [`MAGIC`]. An earlier release sends the settings of HTTP/2, or closes
-/// the connection.
+/// Reads the first bytes of the peer, and returns whether they are [`MAGIC`].
+// COMPAT(0.5.0): it sends the settings of HTTP/2, or closes the connection. Make both an error.
 pub(super) async fn receive_magic(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
     let mut first = [0; MAGIC.len()];
     match stream.read_exact(&mut first).await {

@@ -164,7 +164,7 @@ async fn with_time_limit<T>(response: impl Future<Output = Result<T, AskError>>)
 
 fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled, invitation: Option<&Invitation>) -> Enrollment {
     let issued = now();
-    let ahead_s = if enrolled.now == 0 { 0 } else { issued.saturating_sub(enrolled.now) };
+    let ahead_s = issued.saturating_sub(enrolled.now);
     if ahead_s.unsigned_abs() > CLOCK_TOLERANCE.as_secs() {
         tracing::warn!(ahead_s, "this host's clock differs from the server's; synchronize the clocks");
     }
@@ -195,8 +195,6 @@ fn accept(config: &Config, key: Vec<u8>, enrolled: internal::Enrolled, invitatio
 }
 
 /// The settings as in a configuration file. Only these keys are accepted from a server.
-///
-/// Release 0.2.0 refuses to start with a stored key that it does not know. Store such a setting in another field of `Enrolled`.
 fn settings_file(settings: NodeSettings) -> Value {
     let mut file = json!({
         "datacenter": settings.datacenter,

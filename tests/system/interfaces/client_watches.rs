@@ -1,4 +1,4 @@
-//! `lictor-client` watches keys, another datacenter and a prepared query, and says what an older agent lacks.
+//! `lictor-client` watches keys, another datacenter and a prepared query.
 
 use std::{fmt::Debug, fs, time::Duration};
 

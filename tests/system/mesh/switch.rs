@@ -1,8 +1,6 @@
-//! Without the switch, agents behave as the previous release. With it, the mesh waits for the upgrade, and tolerates older sidecars.
+//! Without the switch, agents behave as the previous release. With it, the mesh tolerates older sidecars.
 
-use std::time::Duration;
-
-use lictor_tests::{agent::Agent, cluster::Cluster, command::attempt, doctor, former, wait};
+use lictor_tests::{agent::Agent, cluster::Cluster, former, wait};
 use serde_json::json;
 
 use super::{
@@ -73,10 +71,10 @@ fn restart(agent: &mut Agent, change: impl FnOnce(&mut Agent)) {
 }
 
 #[test]
-fn the_mesh_needs_the_switch_and_the_level_but_no_upgraded_sidecar() {
+fn the_mesh_needs_the_switch_but_no_upgraded_sidecar() {
     let Some(former) = former::find() else { return };
     let mut cluster = Cluster::init_with(&former, 1, 1, |agent| {
-        let agent = agent.of_program(&former).argument("-hcl=upgrade { hold = true }").with_config_directory();
+        let agent = agent.of_program(&former).with_config_directory();
         agent.write_file("consul.hcl", OF_CONSUL);
         agent
     });
@@ -97,12 +95,6 @@ fn the_mesh_needs_the_switch_and_the_level_but_no_upgraded_sidecar() {
     restart(&mut cluster.servers[0], |agent| agent.write_file("consul.hcl", "mesh { enabled = true }"));
     cluster.settle();
     let server = &cluster.servers[0];
-    wait::hold("no root during the hold", Duration::from_secs(2), || active_root(server).map_or(Ok(()), Err));
-    doctor::wait_for(server, &[("", "mesh")]);
-
-    wait::until("the end of the hold", LIMIT, || {
-        attempt(&mut cluster.files().admin(&["operator", "upgrade", "finish"]))
-    });
     let root = wait::until("the first root", LIMIT, || active_root(server));
     intend(server, "*", "db", "allow");
     intend(server, "cron", "db", "deny");

@@ -38,8 +38,6 @@ const USUAL_FAILURES: u32 = 4;
 enum CopyError {
     #[error("{0}: acl.tokens.replication needs acl:write there")]
     Denied(String),
-    #[error("its release has no mesh for other datacenters (upgrade it)")]
-    TooOld,
     #[error("it signs no intermediate (see: lictor doctor, in that datacenter)")]
     Unsigned,
     #[error("it has changed while this datacenter restored a snapshot")]
@@ -60,7 +58,6 @@ impl From<JsonCallError> for CopyError {
     fn from(error: JsonCallError) -> Self {
         match error {
             JsonCallError::Refused { status: 403, reason } => Self::Denied(reason),
-            JsonCallError::Refused { status: 404, .. } => Self::TooOld,
             error => Self::Call(error),
         }
     }

@@ -53,7 +53,7 @@ impl Duties {
             progress.copier.get_or_insert_with(|| self.start_copier());
         }
         let of_copier = progress.copier.as_ref().and_then(|copier| copier.symptom.borrow().clone());
-        let symptoms = [duties::symptom(&state, switch, Time::now()), duties::unadopted_symptom(&state), of_copier];
+        let symptoms = [duties::symptom(&state, Time::now()), duties::unadopted_symptom(&state), of_copier];
         self.notices.set(SymptomKind::Mesh, symptoms.into_iter().flatten());
 
         let commands = match duties::commands(&state, switch, primary, Time::now()) {

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use lictor_base::cluster::ClusterId;
 use lictor_registry::{
-    level::ClusterLevel,
     lineage::{Continuity, Lineage, Position},
     model::Index,
 };
@@ -14,38 +13,29 @@ use super::rows::RowId;
 /// The `ModifyIndex` in the primary datacenter of each copied row.
 #[derive(Default)]
 pub struct CopiedVersions {
-    /// A state of the primary that contains all remembered versions. `None` if its release reports no lineage.
+    /// A state of the primary that contains all remembered versions. `None` before the first round.
     position: Option<Position>,
     /// The cluster of that state.
     cluster: Option<ClusterId>,
     /// The index of the last restore in this datacenter.
     restored_here: Index,
-    /// The level of this datacenter, which decides what a copied row contains.
-    level: Option<ClusterLevel>,
     copied: BTreeMap<RowId, Index>,
 }
 
 impl CopiedVersions {
     /// Moves to the primary's current state. Forgets everything unless that continues the former one, and the local rows
     /// are still the copied ones.
-    pub fn advance(&mut self, primary: Option<&Lineage>, restored_here: Index) {
-        let continuity = primary.zip(self.position).map(|(lineage, position)| lineage.continuity(position));
+    pub fn advance(&mut self, primary: &Lineage, restored_here: Index) {
+        let continuity = self.position.map(|position| primary.continuity(position));
         if let Some(cause @ (Continuity::Restored | Continuity::Diverged | Continuity::Ahead)) = continuity {
             tracing::info!(?cause, "the primary datacenter has another state; comparing all ACL rows");
         }
         if continuity != Some(Continuity::Continues) || restored_here != self.restored_here {
             self.copied.clear();
         }
-        self.position = primary.map(Lineage::position);
+        self.position = Some(primary.position());
         self.restored_here = restored_here;
-        self.cluster = primary.and_then(|lineage| lineage.cluster);
-    }
-
-    /// Forgets everything if the level has changed.
-    pub fn set_level(&mut self, level: ClusterLevel) {
-        if self.level.replace(level) != Some(level) {
-            self.copied.clear();
-        }
+        self.cluster = primary.cluster;
     }
 
     /// Whether the rows were copied from another cluster than this one.
@@ -96,19 +86,18 @@ mod tests {
     #[test]
     fn versions_count_only_while_both_lineages_continue() {
         for (what, later, restored_here, expected) in [
-            ("more writes", Some(lineage(&[(1, 1)], 30, 0)), 0, true),
-            ("another leader", Some(lineage(&[(1, 1), (2, 25)], 30, 0)), 0, true),
-            ("a restore there", Some(lineage(&[(1, 1)], 30, 25)), 0, false),
-            ("a restore here", Some(lineage(&[(1, 1)], 30, 0)), 7, false),
-            ("lost entries", Some(lineage(&[(1, 1), (2, 15)], 30, 0)), 0, false),
-            ("a younger cluster", Some(lineage(&[(3, 1)], 12, 0)), 0, false),
-            ("no epochs", Some(lineage(&[], 30, 0)), 0, false),
-            ("release 0.1.0", None, 0, false),
+            ("more writes", lineage(&[(1, 1)], 30, 0), 0, true),
+            ("another leader", lineage(&[(1, 1), (2, 25)], 30, 0), 0, true),
+            ("a restore there", lineage(&[(1, 1)], 30, 25), 0, false),
+            ("a restore here", lineage(&[(1, 1)], 30, 0), 7, false),
+            ("lost entries", lineage(&[(1, 1), (2, 15)], 30, 0), 0, false),
+            ("a younger cluster", lineage(&[(3, 1)], 12, 0), 0, false),
+            ("no epochs", lineage(&[], 30, 0), 0, false),
         ] {
             let mut memory = CopiedVersions::default();
-            memory.advance(Some(&lineage(&[(1, 1)], 20, 0)), Index(0));
+            memory.advance(&lineage(&[(1, 1)], 20, 0), Index(0));
             memory.remember(ROW, Index(10));
-            memory.advance(later.as_ref(), Index(restored_here));
+            memory.advance(&later, Index(restored_here));
             assert_eq!(memory.has(&ROW, Index(10)), expected, "{what}");
             assert!(!memory.has(&ROW, Index(11)), "{what}");
         }
@@ -117,7 +106,7 @@ mod tests {
     #[test]
     fn a_version_after_the_position_is_not_remembered() {
         let mut memory = CopiedVersions::default();
-        memory.advance(Some(&lineage(&[(1, 1)], 20, 0)), Index(0));
+        memory.advance(&lineage(&[(1, 1)], 20, 0), Index(0));
         memory.remember(ROW, Index(10));
         memory.remember(ROW, Index(21));
         assert!(!memory.has(&ROW, Index(10)) && !memory.has(&ROW, Index(21)));

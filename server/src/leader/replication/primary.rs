@@ -60,12 +60,8 @@ impl Primary<'_> {
         self.get(target, wait + wait / 16 + ANSWER_LIMIT).await.map(drop)
     }
 
-    /// The current lineage; `None` if the server's version has no such endpoint.
-    pub async fn lineage(&self) -> Result<Option<Lineage>, PrimaryError> {
-        match self.read("/v1/status/cluster", ANSWER_LIMIT).await {
-            Err(PrimaryError::Status(404, _)) => Ok(None),
-            answer => answer.map(|(lineage, _)| Some(lineage)),
-        }
+    pub async fn lineage(&self) -> Result<Lineage, PrimaryError> {
+        self.read("/v1/status/cluster", ANSWER_LIMIT).await.map(|(lineage, _)| lineage)
     }
 
     /// The rows of a kind, and the index of the last ACL change.

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use lictor_acl::{Credential, Replication};
-use lictor_consul_json::acl;
 use lictor_registry::{
     command::{AccessCommand, Command},
     lineage::Lineage,
@@ -22,7 +21,7 @@ use super::{
     Replicator,
     memory::CopiedVersions,
     primary::PrimaryError,
-    rows::{RowError, RowId, RowKind, version},
+    rows::{RowId, RowKind, version},
 };
 use crate::{
     leader::catch_up,
@@ -76,8 +75,6 @@ pub struct Round<'a> {
     replicator: &'a Replicator,
     token: &'a Credential,
     memory: &'a mut CopiedVersions,
-    /// Whether the primary's release reports its lineage. Such a release also lists digests.
-    has_lineage: bool,
     /// The reasons for skipped lists and rows.
     skipped: Vec<String>,
 }
@@ -111,7 +108,7 @@ impl<'a> Round<'a> {
         memory: &'a mut CopiedVersions,
         report: &mut Replication,
     ) -> RoundOutcome {
-        let mut round = Self { replicator, token, memory, has_lineage: false, skipped: Vec::new() };
+        let mut round = Self { replicator, token, memory, skipped: Vec::new() };
         match round.copy_all(report).await {
             Ok(index) => {
                 let problem = round.skipped.first().map(|first| match round.skipped.len() - 1 {
@@ -129,18 +126,16 @@ impl<'a> Round<'a> {
         let lineage = self.replicator.primary(self.token).lineage().await?;
         // A new leader may not have applied the rows that the former one has copied.
         catch_up(raft, reader).await?;
-        self.has_lineage = lineage.is_some();
 
         let mut lists = Vec::new();
         for kind in RowKind::ALL.into_iter().filter(|kind| *tokens || *kind != RowKind::Token) {
             lists.extend(self.list(kind).await);
         }
-        if lineage.as_ref().is_some_and(|lineage| self.awaits_restore(lineage, &lists)) {
+        if self.awaits_restore(&lineage, &lists) {
             return Err(RoundError::PrimaryIsNew);
         }
 
-        self.memory.advance(lineage.as_ref(), reader.base().restored());
-        self.memory.set_level(reader.base().level());
+        self.memory.advance(&lineage, reader.base().restored());
         self.remove_deleted(&lists).await?;
         for list in &lists {
             let skipped = self.skipped.len();
@@ -155,8 +150,7 @@ impl<'a> Round<'a> {
         }
 
         // A change or a restore since the lineage was read may have made the lists inconsistent with it or each other.
-        let index = lists.first().map(|list| list.index);
-        Ok(index.map(|index| lineage.map_or(index, |lineage| index.min(lineage.index.max(Index(1))))))
+        Ok(lists.first().map(|list| list.index.min(lineage.index.max(Index(1)))))
     }
 
     /// Whether the primary is another cluster than the source of the local copies, and has restored no snapshot.
@@ -209,13 +203,11 @@ impl<'a> Round<'a> {
         let rows = self.read_changed(list).await?;
         let state = self.replicator.reader.base();
         let mut writes = Vec::new();
-        let hidden = self.why_hidden(list);
         for (id, row) in rows {
             let version = version(&row);
             match id.change(&row, &state) {
                 Ok(Some(row)) => writes.push(Write { id, row, version: Some(version) }),
                 Ok(None) => self.memory.remember(id, version),
-                Err(error @ RowError::HiddenSecret) => self.skip(&id, &format!("{error}: {hidden}")),
                 Err(error) => self.skip(&id, &error.to_string()),
             }
         }
@@ -246,19 +238,6 @@ impl<'a> Round<'a> {
             }
         }
         Ok(rows)
-    }
-
-    /// The cause of hidden secrets, as far as the list shows it. A token with `acl:write` sees some secrets, unless all
-    /// come from a restore and the primary does not list digests.
-    fn why_hidden(&self, list: &List) -> &'static str {
-        if list.rows.values().any(|row| acl::listed_secret(row).is_some()) {
-            "the primary datacenter has restored it from a snapshot, and its version sends no digests; upgrade it"
-        } else if self.has_lineage {
-            "the replication token requires acl:write"
-        } else {
-            "the replication token requires acl:write; if it has that, the primary datacenter has restored a snapshot and \
-             must be upgraded"
-        }
     }
 
     async fn write(&mut self, writes: &[Write]) -> Result<(), RoundError> {

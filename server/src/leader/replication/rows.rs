@@ -6,7 +6,6 @@ use lictor_base::time::{Time, parse_moment};
 use lictor_consul_json::{BodyError, acl, login};
 use lictor_registry::{
     fields::Strictness::Lenient,
-    level::Feature,
     model::{
         ANONYMOUS, ANONYMOUS_SECRET, AccessToken, AuthMethod, BindingRule, Capitals, Index, MANAGEMENT_POLICY, Policy,
         Role, Secret,
@@ -43,7 +42,7 @@ pub enum RowError {
     #[error(transparent)]
     Invalid(#[from] BodyError),
     /// A token has neither its secret nor the digest.
-    #[error("its secret is hidden")]
+    #[error("its secret is hidden: the replication token requires acl:write")]
     HiddenSecret,
 }
 
@@ -181,7 +180,7 @@ impl RowId {
             // A role contains the names of its policies next to their IDs. Only the IDs are used.
             Self::Role(id) => unless_equal!(Role, Role, acl::role(&body(), Lenient)?.0, state.access_role(*id)),
             Self::AuthMethod(name) => {
-                unless_equal!(AuthMethod, AuthMethod, auth_method(name, row, state)?, state.auth_method(name))
+                unless_equal!(AuthMethod, AuthMethod, auth_method(name, row)?, state.auth_method(name))
             }
             Self::BindingRule(id) => {
                 unless_equal!(BindingRule, BindingRule, login::binding_rule(&body(), Lenient)?, state.binding_rule(*id))
@@ -235,14 +234,13 @@ fn policy(row: &Value) -> Result<Policy, RowError> {
     Ok(Policy { rules: text(row, "Rules").into(), ..acl::policy(rest.to_string().as_bytes(), Lenient)? })
 }
 
-fn auth_method(name: &str, row: &Value, state: &State) -> Result<AuthMethod, RowError> {
+fn auth_method(name: &str, row: &Value) -> Result<AuthMethod, RowError> {
     let method = login::auth_method_of(row, name, Lenient)?;
-    let primary_create_index = if state.level().has(Feature::MethodOrigins) { create_index(row) } else { Index(0) };
-    Ok(AuthMethod { primary_create_index, ..method })
+    Ok(AuthMethod { primary_create_index: create_index(row), ..method })
 }
 
 fn token(accessor: Uuid, row: &Value, state: &State) -> Result<AccessToken, RowError> {
-    let token = AccessToken {
+    Ok(AccessToken {
         accessor_capitals: Capitals::of(text(row, "AccessorID")),
         invitee: None,
         description: text(row, "Description").into(),
@@ -251,8 +249,7 @@ fn token(accessor: Uuid, row: &Value, state: &State) -> Result<AccessToken, RowE
         expires: parse_moment(text(row, "ExpirationTime")),
         created: created(row),
         ..AccessToken::new(accessor, secret(accessor, row, state).ok_or(RowError::HiddenSecret)?)
-    };
-    Ok(token.at_level(state.level()))
+    })
 }
 
 /// The most that either datacenter knows of a token's secret. After a restore, the primary knows only the digest.

@@ -100,16 +100,13 @@ fn with_key(pem: impl Into<smol_str::SmolStr>) -> CaSettings {
 }
 
 #[test]
-fn the_first_root_waits_for_the_level_and_follows_the_entries() {
-    let held = Cluster::at_level(ClusterLevel::V4, CaSettings::default(), "");
-    assert!(held.state.mesh_ca().is_none() && duties::symptom(&held.state, Some(&held.switch), Time::now()).is_some());
-
+fn the_first_root_follows_the_entries() {
     let mut cluster = Cluster::new(CaSettings::default());
     let entry = cluster.state.config_entry(EntryKind::ServiceIntentions, "*").unwrap();
     assert!(entry.modify_index < cluster.state.mesh_ca().unwrap().create_index);
     assert_eq!(cluster.pass(Time::now()), 0);
     let severity =
-        |days| duties::symptom(&cluster.state, None, Time(Time::now().0 + days * DAY_MS)).map(|found| found.summary);
+        |days| duties::symptom(&cluster.state, Time(Time::now().0 + days * DAY_MS)).map(|found| found.summary);
     assert_eq!(severity(3000), None);
     assert_eq!(severity(3300).unwrap(), "The mesh's root expires soon");
 }

@@ -1,11 +1,7 @@
 //! The bytes around the body of a message.
 //!
-//! | since | request | response |
-//! |---|---|---|
-//! | 0.1.0 | the Raft ID of the target, the body | the body |
-//! | 0.2.0 | a [`Sender`] | the last entry that the server knows to be committed |
-//! | 0.3.0 | a [`LevelClaim`] | the same |
-//! | 0.5.0 | a [`Stamp`] | |
+//! - A request has the Raft ID of its target, the body, and a [`Trailer`].
+//! - A response has the body, the last entry that the server knows to be committed, and a [`LevelClaim`].
 
 use bytes::Bytes;
 use lictor_registry::{level::ClusterLevel, lineage::Lineage};
@@ -44,15 +40,8 @@ pub(crate) struct LevelClaim {
     pub holds: bool,
 }
 
-impl LevelClaim {
-    /// The claim of a program that sends none.
-    pub fn implied(program: ClusterLevel) -> Self {
-        Self { program, data: program, cluster: ClusterLevel::V1, holds: false }
-    }
-}
-
 /// When a leader has sent a request, and whether it could know what was committed then (see `contact`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {
     /// A reading of its monotonic clock.
     pub clock_ms: u64,
@@ -60,13 +49,12 @@ pub(crate) struct Stamp {
     pub age_ms: u64,
 }
 
-/// The parts that follow a body.
+/// The parts that follow the body of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Trailer<T> {
-    /// The part about the sender's log. `None` from release 0.1.0.
-    pub log: Option<T>,
+pub(crate) struct Trailer {
+    pub sender: Sender,
     pub levels: LevelClaim,
-    pub stamp: Option<Stamp>,
+    pub stamp: Stamp,
 }
 
 pub(crate) fn encode_request(
@@ -96,29 +84,17 @@ pub(crate) fn decode_target(request: &[u8]) -> Result<u64, DecodeError> {
     postcard::from_bytes(request)
 }
 
-pub(crate) fn decode_request<T: DeserializeOwned>(request: &[u8]) -> Result<(T, Trailer<Sender>), DecodeError> {
-    let ((_target, body), rest) = postcard::take_from_bytes::<(u64, T)>(request)?;
-    let (trailer, rest) = decode_trailer(rest)?;
-    let stamp = if rest.is_empty() { None } else { Some(postcard::from_bytes(rest)?) };
-    Ok((body, Trailer { stamp, ..trailer }))
+pub(crate) fn decode_request<T: DeserializeOwned>(request: &[u8]) -> Result<(T, Trailer), DecodeError> {
+    let ((_target, body, sender, levels), rest) = postcard::take_from_bytes::<(u64, T, _, _)>(request)?;
+    // A release without stamps is refused for its level, which tells its operator more than an error of decoding.
+    let stamp = postcard::from_bytes(rest).unwrap_or_default();
+    Ok((body, Trailer { sender, levels, stamp }))
 }
 
 pub(crate) fn decode_response<T: DeserializeOwned>(
     response: &[u8],
-) -> Result<(T, Trailer<Option<LogId>>), DecodeError> {
-    let (body, rest) = postcard::take_from_bytes(response)?;
-    Ok((body, decode_trailer(rest)?.0))
-}
-
-/// Decodes the parts that requests and responses share, and returns the remaining bytes.
-fn decode_trailer<T: DeserializeOwned>(bytes: &[u8]) -> Result<(Trailer<T>, &[u8]), DecodeError> {
-    if bytes.is_empty() {
-        return Ok((Trailer { log: None, levels: LevelClaim::implied(ClusterLevel::V1), stamp: None }, bytes));
-    }
-    let (log, rest) = postcard::take_from_bytes(bytes)?;
-    let (levels, rest) =
-        if rest.is_empty() { (LevelClaim::implied(ClusterLevel::V2), rest) } else { postcard::take_from_bytes(rest)? };
-    Ok((Trailer { log: Some(log), levels, stamp: None }, rest))
+) -> Result<(T, Option<LogId>, LevelClaim), DecodeError> {
+    postcard::from_bytes(response)
 }
 
 /// Postcard cannot skip fields that a later version adds to a lineage.

@@ -1,4 +1,4 @@
-//! Compares every record and message with the bytes that release 0.2.0 makes of the same value.
+//! Compares every record and message with recorded bytes, which are the same in all releases since 0.2.0.
 
 use std::{collections::BTreeMap, fmt::Debug};
 
@@ -151,7 +151,7 @@ fn no_log_conflicts_with_the_start() {
 }
 
 #[test]
-fn the_levels_follow_the_bytes_of_0_2_0() {
+fn whole_messages_keep_their_bytes() {
     let lineage = Lineage { cluster: Some(ClusterId(Uuid::from_u128(7))), ..Lineage::default() };
     let committed = Some(log_id(199).into());
     let sender = Sender { address: "10.0.0.1:8300".into(), committed, lineage };
@@ -168,18 +168,11 @@ fn the_levels_follow_the_bytes_of_0_2_0() {
         followed("whole-response", &[4, 3, 2, 1])
     );
 
-    // From 0.2.0, from 0.3.0, from 0.5.0, and from a release that has added more.
-    for (rest, levels, stamp) in [
-        (&[][..], LevelClaim::implied(ClusterLevel::V2), None),
-        (&[4, 3, 2, 1], claim, None),
-        (&[4, 3, 2, 1, 9, 8], claim, Some(stamp)),
-        (&[4, 3, 2, 1, 9, 8, 7], claim, Some(stamp)),
-    ] {
+    // Also from a release that has added more.
+    for rest in [&[4, 3, 2, 1, 9, 8][..], &[4, 3, 2, 1, 9, 8, 7]] {
         let request = decode_request(&followed("whole-request", rest));
-        assert_eq!(request, Ok((body(), Trailer { log: Some(sender.clone()), levels, stamp })));
+        assert_eq!(request, Ok((body(), Trailer { sender: sender.clone(), levels: claim, stamp })));
         let response = decode_response(&followed("whole-response", rest));
-        assert_eq!(response, Ok((AppendResponse::Success, Trailer { log: Some(committed), levels, stamp: None })));
+        assert_eq!(response, Ok((AppendResponse::Success, committed, claim)));
     }
-    let (_, oldest) = decode_response::<AppendResponse>(&recorded("append-success")).unwrap();
-    assert_eq!(oldest.levels.program, ClusterLevel::V1);
 }

@@ -41,6 +41,7 @@ const PIECE_BYTES: usize = 256 << 10;
 const NOT_ADMITTED: tonic::Code = tonic::Code::Aborted;
 /// The status if the sender or the recipient is below the cluster's level.
 const TOO_OLD: tonic::Code = tonic::Code::OutOfRange;
+const NO_SUCH_METHOD: &str = "no such method";
 
 /// A method with one request and one response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +50,7 @@ enum Method {
     Vote = 2,
     PreVote = 3,
     Transfer = 4,
-    /// Asks for the server's levels and its `ServerAddress`, and changes nothing. Since 0.3.0.
+    /// Asks for the server's levels and its `ServerAddress`, and changes nothing.
     Describe = 5,
 }
 
@@ -57,6 +58,7 @@ impl Method {
     const ALL: [Self; 5] = [Self::Append, Self::Vote, Self::PreVote, Self::Transfer, Self::Describe];
 
     /// The path with gRPC.
+    // COMPAT(0.5.0): its servers use gRPC for a minute after a connection without a welcome. Serve only `Describe` with gRPC.
     fn path(self) -> &'static str {
         match self {
             Self::Append => "/lictor.raft.v1.Raft/Append",

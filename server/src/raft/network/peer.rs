@@ -1,5 +1,5 @@
-//! The client of Raft's RPCs. Each peer has one connection for votes, heartbeats and replication, without gRPC unless the
-//! peer fails the handshake of `direct`; a snapshot uses a separate one, with gRPC.
+//! The client of Raft's RPCs. Each peer has one connection for votes, heartbeats and replication, without gRPC (`direct`).
+//! A snapshot uses a separate one, with gRPC.
 //!
 //! A connection is established on first use and again after it broke. While a peer is unreachable, calls fail
 //! within the connect timeout and openraft backs off. The other limits measure silence: a slow disk or a narrow link
@@ -19,7 +19,6 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
-use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_net::tls::Tls;
 use lictor_proto::{
     client::{Connector, preamble::Preamble},
@@ -43,14 +42,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     runtime::Handle,
     sync::mpsc,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
 
 use super::{
     MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, PIECE_BYTES, SNAPSHOT, TOO_OLD, commit_notices,
-    direct::{self, ConnectError, DirectConnection},
+    direct::{self, DirectConnection},
     frame::RawCodec,
     peer_log::PeerLog,
     service::PART_AS_HEARTBEAT,
@@ -61,7 +60,7 @@ use crate::raft::{
     catch_ups::CatchUps,
     contact::LeaderContact,
     environment, format,
-    levels::{Levels, TooOld},
+    levels::{Levels, Mismatch},
     snapshot::{Snapshot, SnapshotData},
 };
 
@@ -78,10 +77,8 @@ const LONGEST_SNAPSHOT_PROBE_LIMIT: Duration = Duration::from_secs(96);
 const SNAPSHOT_STEP_LIMIT: Duration = Duration::from_mins(10);
 /// Chunks of a snapshot that are read ahead of the network.
 const PIECES_AHEAD: usize = 4;
-/// How long gRPC is used for a peer that does not support direct connections.
-const FALLBACK_DURATION: Duration = Duration::from_mins(1);
 /// The most cached connections. A cluster never has that many servers.
-const MAX_CHANNELS: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 
 /// Creates the clients for all peers.
 #[derive(Clone)]
@@ -95,8 +92,8 @@ pub(in crate::raft) struct Peers {
     contact: Arc<LeaderContact>,
     log: Arc<PeerLog>,
     pub catch_ups: Arc<CatchUps>,
-    channels: Arc<Mutex<BTreeMap<String, Channel>>>,
-    direct: Arc<Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<DirectState>>>>>,
+    /// By address.
+    direct: Arc<Mutex<BTreeMap<String, ConnectionSlot>>>,
     /// The connection of the last request to each Raft ID.
     in_use: Arc<Mutex<BTreeMap<u64, Weak<DirectConnection>>>>,
     /// The last discovered RPC address of each Raft ID.
@@ -110,15 +107,8 @@ pub(in crate::raft) struct Peers {
     runtime: Handle,
 }
 
-/// The direct connection to a peer.
-#[derive(Default)]
-enum DirectState {
-    #[default]
-    None,
-    Open(Arc<DirectConnection>),
-    /// The peer did not accept a direct connection at this time.
-    Unsupported(Instant),
-}
+/// The latest direct connection to a peer. Locked while a new one is opened.
+type ConnectionSlot = Arc<tokio::sync::Mutex<Option<Arc<DirectConnection>>>>;
 
 impl Peers {
     /// Creates the clients of the server with these settings. Their connections are served by the current runtime.
@@ -137,7 +127,6 @@ impl Peers {
             contact,
             log: Arc::default(),
             catch_ups: Arc::default(),
-            channels: Arc::default(),
             direct: Arc::default(),
             in_use: Arc::default(),
             discovered: Arc::default(),
@@ -170,70 +159,42 @@ impl Peers {
         Peer { peers: self.clone(), target, member_address: address.into(), last_discovered: Mutex::default() }
     }
 
-    /// The direct connection to a server; `None` if gRPC must be used.
-    async fn direct(&self, address: &str) -> Result<Option<Arc<DirectConnection>>, Status> {
-        let entry = {
+    /// The direct connection to a server.
+    async fn direct(&self, address: &str) -> Result<Arc<DirectConnection>, Status> {
+        let slot = {
             let mut direct = self.direct.lock();
-            if direct.len() >= MAX_CHANNELS && !direct.contains_key(address) {
+            if direct.len() >= MAX_CONNECTIONS && !direct.contains_key(address) {
                 direct.clear();
             }
             direct.entry(address.to_owned()).or_default().clone()
         };
-        let mut entry = entry.lock_owned().await;
-        match &*entry {
-            DirectState::Open(connection) if connection.is_open() => return Ok(Some(connection.clone())),
-            DirectState::Unsupported(at) if at.elapsed() < FALLBACK_DURATION => return Ok(None),
-            _ => {}
+        let mut slot = slot.lock_owned().await;
+        if let Some(connection) = slot.as_ref().filter(|connection| connection.is_open()) {
+            return Ok(connection.clone());
         }
 
         // The caller's time limit must not end a handshake with a slow peer, which would then never be completed.
-        let peers = self.clone();
+        let Self { tls, datacenter, preamble, .. } = self.clone();
         let address = address.to_owned();
-        let opening = self.runtime.spawn(async move { peers.open_direct(&address, &mut entry).await });
+        let opening = self.runtime.spawn(async move {
+            let connection = direct::connect(&address, &tls, &datacenter, preamble.as_deref(), CONNECT_LIMIT).await;
+            let connection = connection.map_err(|error| Status::unavailable(format!("{address}: {error}")))?;
+            Ok(slot.insert(Arc::new(connection)).clone())
+        });
         opening.await.map_err(|error| Status::unavailable(error.to_string()))?
     }
 
-    async fn open_direct(
-        &self,
-        address: &str,
-        entry: &mut DirectState,
-    ) -> Result<Option<Arc<DirectConnection>>, Status> {
-        match direct::connect(address, &self.tls, &self.datacenter, self.preamble.as_deref(), CONNECT_LIMIT).await {
-            Ok(connection) => {
-                let connection = Arc::new(connection);
-                *entry = DirectState::Open(connection.clone());
-                Ok(Some(connection))
-            }
-            Err(ConnectError::Unsupported) => {
-                *entry = DirectState::Unsupported(Instant::now());
-                Ok(None)
-            }
-            Err(ConnectError::Failed(error)) => Err(Status::unavailable(format!("{address}: {error}"))),
-        }
-    }
-
-    fn channel(&self, address: &str) -> Result<Channel, tonic::transport::Error> {
-        let mut channels = self.channels.lock();
-        if let Some(channel) = channels.get(address) {
-            return Ok(channel.clone());
-        }
-        let channel = self.connection(address, KEEP_ALIVE)?;
-        if channels.len() >= MAX_CHANNELS {
-            channels.clear();
-        }
-        channels.insert(address.to_owned(), channel.clone());
-        Ok(channel)
-    }
-
-    /// A new connection that is not shared. It is established on first use.
-    fn connection(&self, address: &str, probe_limit: Duration) -> Result<Channel, tonic::transport::Error> {
-        let endpoint = bounded_endpoint(address)?
+    /// A gRPC client with a connection of its own, which is established on first use.
+    fn grpc(&self, address: &str, probe_limit: Duration) -> Result<Grpc<Channel>, CallError> {
+        let endpoint = bounded_endpoint(address)
+            .map_err(|error| CallError::Failed(Status::unavailable(format!("{address}: {error}"))))?
             .connect_timeout(GRPC_CONNECT_LIMIT)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(probe_limit)
             .keep_alive_while_idle(true);
         let connector = Connector::new(self.tls.clone(), &self.datacenter).with_preamble(self.preamble.clone());
-        Ok(environment::channel(&endpoint, connector))
+        let grpc = Grpc::new(environment::channel(&endpoint, connector));
+        Ok(grpc.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
     }
 }
 
@@ -280,49 +241,28 @@ async fn unary(mut grpc: Grpc<Channel>, method: Method, body: Bytes) -> Result<B
 impl Peer {
     /// Asks whether the peer's program supports this level, and reports it if not.
     pub async fn require_level(&self, needed: ClusterLevel) -> Result<(), CallError> {
-        let program = match self.call(Method::Describe, (), self.peers.append_limit).await {
-            Ok(ServerAddress { .. }) => self.last_program(),
-            Err(CallError::Failed(status)) if status.code() == Code::Unimplemented => Some(ClusterLevel::V2),
-            Err(error) => return Err(error),
-        };
-        if program >= Some(needed) {
+        let ServerAddress { .. } = self.call(Method::Describe, (), self.peers.append_limit).await?;
+        let support = self.peers.levels.of_peer(self.target, Duration::MAX);
+        if support.is_some_and(|support| support.program >= needed) {
             return Ok(());
         }
-        let error = TooOld { address: self.address(), needed };
-        refusals::report_too_old(&error.address, &error);
-        Err(CallError::Failed(Status::new(TOO_OLD, error.to_string())))
+        Err(self.refuse(&Mismatch::TooOld { address: self.address(), needed }))
+    }
+
+    fn refuse(&self, mismatch: &Mismatch) -> CallError {
+        refusals::report_too_old(&self.address(), mismatch);
+        CallError::Failed(Status::new(TOO_OLD, mismatch.to_string()))
     }
 
     /// Checks that the claimed address has a server's certificate, this Raft ID and the claimed identity. The server may be of another
     /// cluster, so nothing of its response is kept, and neither is the connection.
     pub async fn verify(&self, claimed: &ServerAddress) -> Result<(), CallError> {
-        let grpc = grpc(&claimed.rpc, self.peers.connection(&claimed.rpc, KEEP_ALIVE)).map_err(CallError::Failed)?;
+        let grpc = self.peers.grpc(&claimed.rpc, KEEP_ALIVE)?;
         let limit = GRPC_CONNECT_LIMIT + self.peers.append_limit;
         let answer = timeout(limit, unary(grpc, Method::Describe, self.request(())?)).await;
-        let answer = match answer.map_err(|_| CallError::TimedOut(limit))? {
-            // Releases before 0.3.0 can only show their certificate. A server's other ports have it too, but not this message.
-            Err(status) if status.code() == Code::Unimplemented && NO_SUCH_METHOD.begins(status.message()) => {
-                return Ok(());
-            }
-            answer => answer.map_err(CallError::Failed)?,
-        };
-        let (actual, _) = format::decode_response::<ServerAddress>(&answer).map_err(internal)?;
+        let answer = answer.map_err(|_| CallError::TimedOut(limit))?.map_err(CallError::Failed)?;
+        let (actual, ..) = format::decode_response::<ServerAddress>(&answer).map_err(internal)?;
         if actual == *claimed { Ok(()) } else { Err(internal(format!("the server there is {}", actual.name))) }
-    }
-
-    /// The level of the peer's program at its last response.
-    fn last_program(&self) -> Option<ClusterLevel> {
-        self.peers.levels.of_peer(self.target, Duration::MAX).map(|support| support.program)
-    }
-
-    /// Fails for a program that could not follow the log. With heartbeats, it would take its state for current.
-    async fn check_level(&self) -> Result<(), CallError> {
-        let needed = self.peers.levels.own().cluster;
-        if self.last_program().is_some_and(|program| program < needed) {
-            self.require_level(needed).await
-        } else {
-            Ok(())
-        }
     }
 
     async fn call<Q: Serialize, A: DeserializeOwned>(
@@ -334,14 +274,8 @@ impl Peer {
         let body = self.request(body)?;
         let address = self.address();
         let began = Instant::now();
-        let timed_out = |_| CallError::TimedOut(limit);
-        let connection =
-            timeout(limit, self.peers.direct(&address)).await.map_err(timed_out)?.map_err(CallError::Failed)?;
-        let Some(connection) = connection else {
-            let grpc = grpc(&address, self.peers.channel(&address)).map_err(CallError::Failed)?;
-            return self
-                .response(timeout_at(began + limit, Box::pin(unary(grpc, method, body))).await.map_err(timed_out)?);
-        };
+        let connection = timeout(limit, self.peers.direct(&address)).await;
+        let connection = connection.map_err(|_| CallError::TimedOut(limit))?.map_err(CallError::Failed)?;
 
         self.peers.in_use.lock().insert(self.target, Arc::downgrade(&connection));
         let answer = tokio::select! {
@@ -365,18 +299,17 @@ impl Peer {
         match answer.as_ref().map_err(|status| (status.code(), status.message())) {
             Err((NOT_ADMITTED, reason)) => refusals::report(Protocol::Raft, self.address(), reason),
             Err((TOO_OLD, reason)) => refusals::report_too_old(&self.address(), reason),
-            // The next connection begins with a new proof.
-            Err((Code::Unauthenticated, _)) => drop(self.peers.channels.lock().remove(&self.address())),
             _ => {}
         }
-        let (response, trailer) = format::decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;
-        self.peers.admission.note_committed(trailer.log.flatten().map(Into::into));
-        self.peers.levels.note(self.target, trailer.levels);
+        let (response, committed, levels) =
+            format::decode_response(&answer.map_err(CallError::Failed)?).map_err(internal)?;
+        self.peers.admission.note_committed(committed.map(Into::into));
+        self.peers.levels.note(self.target, levels);
+        self.peers.levels.check(levels, &self.address()).map_err(|mismatch| self.refuse(&mismatch))?;
         Ok(response)
     }
 
     async fn append(&self, rpc: AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, CallError> {
-        self.check_level().await?;
         if rpc.entries.first().is_some_and(|entry| self.peers.catch_ups.is_abandoned(entry.log_id.index)) {
             return Err(internal("the log is full and the server is too far behind; sending a snapshot instead"));
         }
@@ -425,14 +358,12 @@ impl Peer {
         snapshot: Snapshot,
         probe_limit: Duration,
     ) -> Result<format::Vote, CallError> {
-        self.check_level().await?;
         let body = format::SnapshotOpening { leader: vote.into(), meta: (&snapshot.meta).into() };
         let opening = self.request(body)?;
         let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
 
         // A separate connection, so that heartbeats do not queue behind megabytes of snapshot.
-        let address = self.address();
-        let mut grpc = grpc(&address, self.peers.connection(&address, probe_limit)).map_err(CallError::Failed)?;
+        let mut grpc = self.peers.grpc(&self.address(), probe_limit)?;
         let answer = async move {
             grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
             let pieces = Request::new(ReceiverStream::new(pieces));
@@ -459,12 +390,6 @@ impl Peer {
             CallError::Failed(status) => RPCError::Unreachable(Unreachable::new(&status)),
         }
     }
-}
-
-/// The gRPC client of a connection.
-fn grpc(address: &str, channel: Result<Channel, tonic::transport::Error>) -> Result<Grpc<Channel>, Status> {
-    let channel = channel.map_err(|error| Status::unavailable(format!("{address}: {error}")))?;
-    Ok(Grpc::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 /// Sends the opening and then the snapshot. Stops early, without an error, if the receiver is gone.

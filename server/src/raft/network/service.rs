@@ -4,7 +4,6 @@
 //! snapshot is received at a time. A snapshot is read and verified completely before openraft receives it.
 
 use std::{
-    borrow::Cow,
     fmt::{self, Display},
     sync::Arc,
     task::{Context, Poll},
@@ -12,9 +11,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use lictor_base::{error_phrases::NO_SUCH_METHOD, tasks::Tasks};
+use lictor_base::tasks::Tasks;
 use lictor_proto::connection::ConnectInfo;
-use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::refusals::{self, Protocol};
 use openraft::{
     Raft, RaftState,
@@ -33,7 +31,7 @@ use tonic::{
 };
 
 use super::{
-    MAX_MESSAGE_BYTES, Method, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD,
+    MAX_MESSAGE_BYTES, Method, NO_SUCH_METHOD, NOT_ADMITTED, SERVICE, SNAPSHOT, TOO_OLD,
     direct::DirectService,
     frame::RawCodec,
     last_append::{Append, LastAppend},
@@ -43,8 +41,8 @@ use crate::raft::{
     admission::Admission,
     contact::LeaderContact,
     environment,
-    format::{self, LevelClaim, Sender, Trailer},
-    levels::Levels,
+    format::{self, LevelClaim, Trailer},
+    levels::{Levels, Mismatch},
     log::LogReader,
     machine::Machine,
     node::LatestConnection,
@@ -124,22 +122,22 @@ impl Server {
     async fn admit(
         &self,
         vote: &Vote,
-        trailer: &Trailer<Sender>,
+        trailer: &Trailer,
         entries: impl IntoIterator<Item = LogId>,
     ) -> Result<(), Status> {
-        let sender = trailer.log.as_ref();
-        let peer = sender.map_or_else(
-            || Cow::from(format!("Raft ID {}", vote.leader_id.node_id)),
-            |sender| Cow::from(&sender.address),
-        );
+        let sender = &trailer.sender;
+        let peer = &sender.address;
         let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
-        self.admission
-            .check(vote, sender, &members, entries.into_iter())
-            .map_err(|error| not_admitted(&peer, error))?;
-        self.levels.check(trailer.levels, &peer).map_err(|error| too_old(&peer, trailer.levels, error))?;
+        self.admission.check(vote, sender, &members, entries.into_iter()).map_err(|error| not_admitted(peer, error))?;
+        if let Err(error) = self.levels.check(trailer.levels, peer) {
+            // The sender leads a running cluster, whose upgrade cannot be finished while this server refuses it.
+            if vote.is_committed() && matches!(error, Mismatch::BelowFloor(_)) {
+                self.tasks.fail(error.to_string());
+            }
+            return Err(too_old(peer, error));
+        }
 
-        let theirs = sender.and_then(|sender| sender.lineage.cluster);
-        let is_ours = self.admission.adopt(theirs).await;
+        let is_ours = self.admission.adopt(sender.lineage.cluster).await;
         match is_ours.inspect_err(|error| self.tasks.fail(error.to_string())).map_err(unavailable)? {
             true => Ok(()),
             false => Err(Status::unavailable("this server has just joined another cluster")),
@@ -160,7 +158,7 @@ impl Server {
 
     fn describe(&self, request: &[u8]) -> Result<Bytes, Status> {
         let ((), trailer) = self.read(request)?;
-        let peer = trailer.log.map_or_default(|sender| sender.address);
+        let peer = trailer.sender.address;
         // The sender decides. The operator of this server must see the reason too.
         if let Err(error) = self.levels.check(trailer.levels, &peer) {
             refusals::report_too_old(&peer, error);
@@ -283,7 +281,7 @@ impl Server {
         self.reply(&format::Vote::from(answer.vote))
     }
 
-    fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<(T, Trailer<Sender>), Status> {
+    fn read<T: DeserializeOwned>(&self, request: &[u8]) -> Result<(T, Trailer), Status> {
         let malformed = |error: format::DecodeError| Status::invalid_argument(format!("a Raft message: {error}"));
         let target = format::decode_target(request).map_err(malformed)?;
         if target != self.id {
@@ -314,11 +312,9 @@ fn not_admitted(peer: &str, reason: impl Display) -> Status {
     Status::new(NOT_ADMITTED, reason.to_string())
 }
 
-fn too_old(peer: &str, claim: LevelClaim, reason: impl Display) -> Status {
+fn too_old(peer: &str, reason: impl Display) -> Status {
     refusals::report_too_old(peer, &reason);
-    // Release 0.2.0 logs the reason only for the status that it knows.
-    let code = if claim.program <= ClusterLevel::V2 { NOT_ADMITTED } else { TOO_OLD };
-    Status::new(code, reason.to_string())
+    Status::new(TOO_OLD, reason.to_string())
 }
 
 fn rejected(error: SnapshotError) -> Status {
@@ -400,7 +396,7 @@ where
                 None if request.uri().path() == SNAPSHOT => {
                     grpc.client_streaming(ReceiveSnapshot(server), request).await
                 }
-                None => Status::unimplemented(NO_SUCH_METHOD.as_str()).into_http(),
+                None => Status::unimplemented(NO_SUCH_METHOD).into_http(),
             })
         })
     }

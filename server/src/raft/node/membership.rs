@@ -1,6 +1,6 @@
 //! The set of servers, and changes to it while the cluster runs.
 //!
-//! Every change holds the [`MembershipLock`], so that its checks stay valid. A leader of 0.2.0 changes a voter in two steps, and may
+//! Every change holds the [`MembershipLock`], so that its checks stay valid. A change of voters may have two steps, and a leader may
 //! leave the second to its successor.
 
 use std::{

@@ -1,9 +1,9 @@
-//! Clusters of several servers in one process, over real gRPC on loopback.
+//! Clusters of several servers in one process, over real connections on loopback.
 
 use std::{
     collections::BTreeMap,
     fs,
-    future::Future,
+    future::{Future, ready},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -13,20 +13,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt};
 use lictor_backend::{ServerName, ServersChange, forward::AskError};
 use lictor_base::tasks::Tasks;
+use lictor_net::limits::{Acceptor, Connections, Port};
+use lictor_proto::connection::{self, Connection};
 use lictor_registry::{
-    command::{AccessCommand, Command, DrainCommand, Named, Outcome, Presence, Registration},
+    command::Outcome,
     level::{ClusterLevel, LevelRise},
-    model::{Index, Locality, Node},
-    state::AccessRow,
+    model::Index,
     view::{self, Reader},
 };
 use lictor_test_support::ReservedPort;
 use tempfile::TempDir;
 use tokio::{net::TcpListener, runtime::Runtime, time::timeout};
-use tokio_stream::wrappers::TcpListenerStream;
+use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
 use uuid::Uuid;
 
@@ -34,8 +35,8 @@ use super::{Ignored, registration};
 use crate::{
     leader::servers,
     raft::{
-        BootstrapError, Initiator, MembershipError, ProposeError, RaftNode, RaftSettings, RaiseError, ServerAddress,
-        data_dir::new_raft_id,
+        BootstrapError, DirectService, Initiator, MembershipError, ProposeError, RaftNode, RaftSettings, RaiseError,
+        ServerAddress, data_dir::new_raft_id, is_direct,
     },
 };
 
@@ -80,15 +81,29 @@ impl Place {
         let node = RaftNode::start(settings, writer, Arc::new(Ignored), &tasks).await.unwrap();
         let listener = TcpListener::bind(self.port.address).await.unwrap();
         let service = node.service();
+        let direct = service.direct();
         let stopping = tasks.stopping();
         tasks.spawn("rpc", async move {
-            let stop = stopping.cancelled_owned();
+            let acceptor = Acceptor::new(Port::Rpc, 100, Connections::default());
+            let grpc = connection::accept(listener, None, Arc::new(acceptor))
+                .map(|accepted| dispatch(accepted.unwrap(), direct.clone(), stopping.clone()))
+                .buffer_unordered(100)
+                .filter_map(|grpc| ready(grpc.map(Ok::<_, !>)));
             let serving = Server::builder().add_service(service);
-            let served = serving.serve_with_incoming_shutdown(TcpListenerStream::new(listener), stop).await;
+            let served = serving.serve_with_incoming_shutdown(grpc, stopping.cancelled()).await;
             served.map_err(|error| error.to_string())
         });
         Running { node, view, tasks }
     }
+}
+
+/// Serves a direct connection in a task of its own, and returns any other.
+async fn dispatch(mut accepted: Connection, direct: DirectService, stopping: CancellationToken) -> Option<Connection> {
+    if !is_direct(accepted.first_byte().await.ok()?) {
+        return Some(accepted);
+    }
+    tokio::spawn(stopping.run_until_cancelled_owned(async move { direct.serve(accepted).await }));
+    None
 }
 
 async fn stop_all(servers: impl IntoIterator<Item = Running>) {
@@ -100,6 +115,17 @@ async fn stop_all(servers: impl IntoIterator<Item = Running>) {
 impl Running {
     async fn stop(self) {
         assert!(self.tasks.shutdown(LIMIT).await);
+    }
+
+    async fn raise_to_floor(&self) {
+        self.node.raise_level(LevelRise::without_archive(ClusterLevel::FLOOR), Initiator::Leader).await.unwrap();
+    }
+
+    /// Forms a cluster of this server alone.
+    async fn found(&self, place: &Place) {
+        self.node.bootstrap([(place.raft_id, place.server())].into()).await.unwrap();
+        until("it leads", || self.node.is_leader()).await;
+        self.raise_to_floor().await;
     }
 
     async fn write(&self, name: &str) -> Index {
@@ -129,6 +155,12 @@ async fn within<T>(what: impl Future<Output = T>) -> T {
 
 /// Starts three servers and forms a cluster. The leader comes first.
 async fn three(on_disk: bool) -> (Vec<Place>, Vec<Running>) {
+    let (places, running) = three_without_level(on_disk).await;
+    running[0].raise_to_floor().await;
+    (places, running)
+}
+
+async fn three_without_level(on_disk: bool) -> (Vec<Place>, Vec<Running>) {
     let places = [Place::new(on_disk), Place::new(on_disk), Place::new(on_disk)];
     let mut running = Vec::new();
     for place in &places {
@@ -147,38 +179,23 @@ async fn three(on_disk: bool) -> (Vec<Place>, Vec<Running>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_above_the_level_names_the_server_that_it_waits_for() {
-    let (places, mut running) = three(true).await;
+async fn writes_wait_for_the_floor_which_needs_only_a_quorum() {
+    let (places, mut running) = three_without_level(true).await;
     let leader = running[0].node.clone();
-    leader.propose(Command::SetAutopilot { autopilot: Box::default(), expected: None }).await.unwrap();
     running.pop().unwrap().stop().await;
-    until("the leader misses the server", || leader.local_report().common_level().is_none()).await;
+    assert!(matches!(leader.propose(registration("a")).await, Err(ProposeError::NotLeader { leader: None })));
+    tokio::join!(running[0].write("b"), running[0].raise_to_floor());
+    assert!(!running[0].has("a") && running[0].has("b"));
 
-    let name = places[2].server().name;
-    let row = AccessRow::Servers(lictor_acl::new_servers_secret());
-    let rotation = AccessCommand::Put { row, named: Named::default(), presence: Presence::Present };
-    for command in [Command::Drain(DrainCommand::Expire), Command::Access(rotation)] {
-        let refusal = leader.propose(command).await.unwrap_err().to_string();
-        assert!(
-            refusal.ends_with(&format!("level 2 (Lictor 0.2.0), but the upgrade waits for {name} (no answer)")),
-            "{refusal}"
-        );
-    }
-    let node = Node { name: "placed".into(), locality: Locality::new("r", "z"), ..Node::default() };
-    let placed = Command::Register(Box::new(Registration { node, ..Registration::default() }));
-    leader.propose(placed.clone()).await.unwrap();
-    assert!(running[0].view.load().node("placed").unwrap().locality.is_none());
-
-    let rise = LevelRise::without_archive(ClusterLevel::V3);
-    assert_eq!(leader.raise_level(rise.clone(), Initiator::Leader).await, Err(RaiseError::Unconfirmed(name)));
-    assert!(leader.local_report().supports().all(|support| support.data == ClusterLevel::V2));
+    let rise = LevelRise::without_archive(ClusterLevel::SUPPORTED);
+    let unconfirmed = RaiseError::Unconfirmed(places[2].server().name);
+    assert_eq!(leader.raise_level(rise.clone(), Initiator::Leader).await, Err(unconfirmed));
+    assert!(leader.local_report().supports().all(|support| support.data == ClusterLevel::FLOOR));
 
     running.push(places[2].start().await);
     until("the server answers", || leader.local_report().common_level().is_some()).await;
     leader.raise_level(rise, Initiator::Leader).await.unwrap();
-    leader.propose(Command::Drain(DrainCommand::Expire)).await.unwrap();
-    leader.propose(placed).await.unwrap();
-    assert!(running[0].view.load().node("placed").unwrap().locality.is_some());
+    assert_eq!(running[0].view.load().level(), ClusterLevel::SUPPORTED);
     stop_all(running).await;
 }
 
@@ -187,8 +204,7 @@ async fn a_server_alone_keeps_nothing_on_disk() {
     let place = Place::new(false);
     let server = place.start().await;
     assert!(matches!(server.node.propose(registration("a")).await, Err(ProposeError::NotLeader { leader: None })));
-    server.node.bootstrap([(place.raft_id, place.server())].into()).await.unwrap();
-    until("it leads", || server.node.is_leader()).await;
+    server.found(&place).await;
     let index = server.write("a").await;
     assert!(server.node.read_index().await.unwrap() >= index);
     assert!(server.has("a"));
@@ -273,8 +289,7 @@ async fn a_restart_of_all_loses_nothing() {
 async fn a_leader_that_restarts_is_elected_anew() {
     let place = Place::new(true);
     let before = place.start().await;
-    before.node.bootstrap([(place.raft_id, place.server())].into()).await.unwrap();
-    until("it leads", || before.node.is_leader()).await;
+    before.found(&place).await;
     let last = before.write("n1").await;
     let term = last_term(&before);
     before.stop().await;
@@ -297,8 +312,7 @@ async fn a_server_far_behind_gets_a_snapshot() {
         let mut places = [Place::new(on_disk), Place::new(on_disk)];
         places.iter_mut().for_each(|place| place.snapshot_entries = 50);
         let first = places[0].start().await;
-        first.node.bootstrap([(places[0].raft_id, places[0].server())].into()).await.unwrap();
-        until("it leads", || first.node.is_leader()).await;
+        first.found(&places[0]).await;
         for number in 0..300 {
             first.write(&format!("n{number}")).await;
         }
@@ -350,8 +364,7 @@ async fn damaged_files_stop_the_start_by_name() {
         let mut place = Place::new(true);
         place.snapshot_entries = 20;
         let server = place.start().await;
-        server.node.bootstrap([(place.raft_id, place.server())].into()).await.unwrap();
-        until("it leads", || server.node.is_leader()).await;
+        server.found(&place).await;
         for number in 0..60 {
             server.write(&format!("n{number}")).await;
         }

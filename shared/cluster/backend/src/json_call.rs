@@ -130,13 +130,6 @@ mod tests {
 
     #[test]
     fn recorded_messages_keep_their_form() {
-        USAGE_REPORT.assert_matches(include_str!("../recorded/0.3.0/usage-report.txt"));
-        CHECKUP.assert_matches(include_str!("../recorded/0.3.0/checkup.txt"));
-
-        USAGE_REPORT.assert_matches(include_str!("../recorded/0.4.0/usage-report.txt"));
-        CHECKUP.assert_matches(include_str!("../recorded/0.4.0/checkup.txt"));
-        assert_round_trip::<Vec<Option<lictor_acl::TokenRows>>>(include_str!("../recorded/0.4.0/tokens.json"));
-
         USAGE_REPORT.assert_matches(include_str!("../recorded/0.5.0/usage-report.txt"));
         CHECKUP.assert_matches(include_str!("../recorded/0.5.0/checkup.txt"));
         assert_round_trip::<Vec<Option<lictor_acl::TokenRows>>>(include_str!("../recorded/0.5.0/tokens.json"));

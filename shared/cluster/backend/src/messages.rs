@@ -51,7 +51,7 @@ pub struct ServerReport {
     pub last_index: Index,
     /// When the server became reachable or unreachable; its state has not changed since.
     pub stable_since: Time,
-    /// `None` if the server does not answer, or the leader is older than 0.3.0.
+    /// `None` if the server does not answer.
     pub support: Option<LevelSupport>,
 }
 

@@ -86,11 +86,8 @@ pub enum Response {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// To the leader. Without a leader, the request waits for the next one, up to `Timeouts::hold`. After an unknown
-    /// outcome, it is sent again only if it is idempotent, as every write with an ID is.
-    Write {
-        /// Whether executing the request twice has the same effect as executing it once.
-        idempotent: bool,
-    },
+    /// outcome, it is sent again with the same ID.
+    Write,
     /// As a read from the leader, for at most `forward::BARRIER_HOLD`: the caller may answer from its own view.
     Barrier,
     /// To the leader or, with `any_server`, to the servers in turn. The request is sent again after any failure, up to
@@ -126,8 +123,7 @@ impl Delivery {
     #[must_use]
     pub fn is_repeatable(self) -> bool {
         match self {
-            Self::Write { idempotent } => idempotent,
-            Self::Barrier | Self::Read { .. } => true,
+            Self::Write | Self::Barrier | Self::Read { .. } => true,
             Self::Once { .. } => false,
             Self::Http { once, .. } => !once,
         }
@@ -138,7 +134,7 @@ impl Request {
     /// Returns how the request is sent.
     pub fn delivery(&self) -> Delivery {
         match self {
-            Self::Write(command) | Self::Commit(command) => Delivery::Write { idempotent: command.is_idempotent() },
+            Self::Write(_) | Self::Commit(_) => Delivery::Write,
             Self::Barrier => Delivery::Barrier,
             Self::Renew(_) => Delivery::Read { any_server: false },
             Self::Servers { any_server } => Delivery::Read { any_server: *any_server },

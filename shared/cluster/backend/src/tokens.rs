@@ -88,7 +88,6 @@ impl TokenSource for ServerTokens {
                     Err(TokenSourceError::InvalidResponse("wrong length".into()))
                 }
             }
-            (404, _) => Err(TokenSourceError::ServerTooOld),
             (_, body) => Err(TokenSourceError::Failed(String::from_utf8_lossy(&body).into_owned())),
         }
     }

@@ -20,14 +20,14 @@ const CLIENT: &str = "node";
 
 /// The tag with the member's datacenter.
 pub(crate) const DATACENTER: &str = "dc";
-/// The tag with the ID of the member's cluster. Empty until the member knows it; 0.1.0 does not have the tag.
+/// The tag with the ID of the member's cluster. Empty until the member knows it.
 pub const CLUSTER: &str = "_cluster";
 /// The tag that marks a server that is a member of a cluster.
 pub const FORMED: &str = "_formed";
-/// The tag with a server's `upgrade.hold`, only for reports: a leader of 0.2.0 does not pass the setting on.
+/// The tag with a server's `upgrade.hold`, for reports about a server that does not answer the leader.
 pub const HOLD: &str = "_hold";
 
-/// The tag with the digests of the member's failed instances, during an outage of the servers. Older releases only pass it on.
+/// The tag with the digests of the member's failed instances, during an outage of the servers.
 pub const FAILURES: &str = "_failures";
 
 /// The tag with a server's port in the WAN pool.

@@ -31,9 +31,7 @@ pub(super) struct PoolState {
     pub events: Vec<UserEvent>,
     /// The Lamport time of the sender's event clock.
     pub event_time: u64,
-    /// The name of the member that a request is meant for (see `clusters`). Release 0.1.0 neither sends nor reads it, which
-    /// works only for the last field of a message.
-    #[serde(deserialize_with = "if_present")]
+    /// The name of the member that a request is meant for (see `clusters`).
     pub addressee: Option<String>,
 }
 
@@ -44,7 +42,7 @@ pub(super) enum Request {
     PushPull(PoolState),
     /// Request the receiver's own record.
     Describe,
-    /// Exchange only events, if the receiver's table has this digest. Otherwise it refuses, as releases before 0.3.0 always do.
+    /// Exchange only events, if the receiver's table has this digest. Otherwise it refuses.
     Compare([u8; 16], PoolState),
 }
 
@@ -79,11 +77,6 @@ pub(super) fn decode<M: DeserializeOwned + ContainsPoolState>(payload: &[u8]) ->
         record.check()?;
     }
     Ok(message)
-}
-
-/// Decodes a field that is missing if the message ends before it.
-fn if_present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
-    Ok(Option::deserialize(deserializer).unwrap_or_default())
 }
 
 /// Decodes at most `MOST` items. The frame size alone would allow many times that.
@@ -159,11 +152,10 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_frame_is_refused_unless_it_ends_where_those_of_earlier_versions_do() {
+    fn a_cut_frame_is_refused() {
         let bytes = encode(&Request::PushPull(knowing(vec![record(8301)])));
-        let without_addressee = bytes.len() - 1;
         for length in 0..=bytes.len() {
-            assert_eq!(decode::<Request>(&bytes[..length]).is_ok(), length >= without_addressee, "{length} bytes");
+            assert_eq!(decode::<Request>(&bytes[..length]).is_ok(), length == bytes.len(), "{length} bytes");
         }
     }
 

@@ -36,8 +36,6 @@ pub const FORCE: Phrase = Phrase("force it if that is intended");
 pub const FORCE_EMPTY_DRAIN: Phrase = Phrase("force the drain to cover later ones");
 /// A gossip member refuses a node of another cluster.
 pub const WRONG_CLUSTER: Phrase = Phrase("wrong cluster: ");
-/// A server's Raft service is older than the request.
-pub const NO_SUCH_METHOD: Phrase = Phrase("no such method");
 /// Another datacenter has refused a valid token. The status is 503, because its replication may only be late.
 pub const LACKS_GLOBAL_TOKEN: Phrase = Phrase("lacks a global token");
 

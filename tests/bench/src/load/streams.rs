@@ -180,8 +180,7 @@ async fn open_subscriptions(port: u16, number: usize, services: Vec<String>) -> 
     let begin = request(number);
     let topics = services.into_iter().map(Topic::Service).chain([Topic::Node(begin.node.clone())]);
     let subscribe = topics.map(|topic| Subscription { topic: Some(topic), index: 0 }).collect();
-    let first =
-        SubscribeRequest { begin: Some(begin), subscribe, incremental_nodes: true, ..SubscribeRequest::default() };
+    let first = SubscribeRequest { begin: Some(begin), subscribe, ..SubscribeRequest::default() };
     let client = Client::new();
     let server = format!("127.0.0.1:{port}");
     loop {
@@ -189,7 +188,7 @@ async fn open_subscriptions(port: u16, number: usize, services: Vec<String>) -> 
         let requests = stream::iter([first.clone()]).chain(stream::pending());
         // A thousand connections at the same time take longer than a client waits for one.
         if let Ok(stream) = client.subscribe(&server, requests).await {
-            return stream.unwrap_or_else(|| panic!("stream {number}: not supported"));
+            return stream;
         }
     }
 }

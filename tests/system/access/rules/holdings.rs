@@ -191,8 +191,7 @@ async fn follow(server: &Agent, change: impl FnOnce() -> u64) -> Seen {
     let topics = [Topic::Service(Key::new("web")), Topic::Node(Key::new("host")), Topic::Node(Key::new("other"))];
     let subscribe = topics.iter().filter_map(|topic| Subscription::new(topic, Index(0))).collect();
     let first = SubscribeRequest { begin: Some(begin.clone()), subscribe, ..SubscribeRequest::default() };
-    let mut parts =
-        client.subscribe(&address, tokio_stream::once(first).chain(tokio_stream::pending())).await.unwrap().unwrap();
+    let mut parts = client.subscribe(&address, tokio_stream::once(first).chain(tokio_stream::pending())).await.unwrap();
     let mut whole = client.watch(&address, begin).await.unwrap();
     let mut change = Some(change);
     let mut last = u64::MAX;

@@ -32,20 +32,6 @@ const SLOW_BYTES_PER_SECOND: f64 = 125_000.0;
 
 type Stream = environment::Stream<Socket>;
 
-/// Why there is no connection.
-pub enum ConnectError {
-    /// The server does not support the protocol.
-    Unsupported,
-    /// The server cannot be reached.
-    Failed(io::Error),
-}
-
-impl From<io::Error> for ConnectError {
-    fn from(error: io::Error) -> Self {
-        Self::Failed(error)
-    }
-}
-
 /// `None` once the connection is closed.
 type Waiting = Arc<Mutex<Option<Requests>>>;
 
@@ -77,7 +63,7 @@ pub async fn connect(
     datacenter: &str,
     preamble: Option<&dyn Preamble>,
     limit: Duration,
-) -> Result<DirectConnection, ConnectError> {
+) -> io::Result<DirectConnection> {
     let opening = async {
         let open = |address| preamble::open(preamble, address, move || open_socket(address, tls, datacenter, limit));
         let mut stream = environment::stream(address, open).await?;
@@ -86,11 +72,10 @@ pub async fn connect(
         let mut welcome = [0; WELCOME.len()];
         match stream.read_exact(&mut welcome).await {
             Ok(_) if welcome == WELCOME => Ok(stream),
-            // An HTTP/2 server sends its settings, or closes the connection.
-            _ => Err(ConnectError::Unsupported),
+            _ => Err(io::Error::other("it has not accepted the connection; unless it is stopping, see its log")),
         }
     };
-    let stream = timeout(HANDSHAKE_LIMIT, opening).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    let stream = timeout(HANDSHAKE_LIMIT, opening).await.map_err(|_| io::ErrorKind::TimedOut)??;
     Ok(DirectConnection::new(stream))
 }
 

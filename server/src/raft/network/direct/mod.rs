@@ -1,15 +1,14 @@
 //! Raft's requests without gRPC, on their own connections to the same port. A request costs one write and one read at
 //! each end, which matters for the latency of every write to the registry.
 //!
-//! A client begins with [`HELLO`], and a server that supports the protocol responds with [`WELCOME`]. Then both send
+//! A client begins with [`HELLO`], and the server responds with [`WELCOME`]. Then both send
 //! frames: a length of four bytes (big-endian), then the number of the request, its method or the result, and the body.
 //! Responses can arrive in another order than the requests. The bodies are the same as with gRPC.
 //!
 //! A server that is still receiving a request or working on one sends a *sign of life*: a frame with the number 0. So a client's time limit
-//! measures silence, and neither a disk nor a link. Releases before 0.4.0 send none, and ignore it.
+//! measures silence, and neither a disk nor a link.
 //!
-//! `peer` uses gRPC for snapshots, to verify the claim of a server, and as a fallback after a handshake without a
-//! welcome. Releases 0.1.0 and 0.2.0 fall back in the same way.
+//! `peer` uses gRPC only for snapshots, and to verify the claim of a server.
 
 mod client;
 mod service;
@@ -19,7 +18,7 @@ mod tests;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::codec::LengthDelimitedCodec;
 
-pub(super) use self::client::{ConnectError, DirectConnection, connect};
+pub(super) use self::client::{DirectConnection, connect};
 pub use self::service::{DirectService, is_direct};
 use super::MAX_MESSAGE_BYTES;
 

@@ -4,7 +4,6 @@ use std::{future::poll_fn, io, mem, pin::pin, sync::Arc, task::Poll, time::Durat
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt, SinkExt, StreamExt, stream::FuturesUnordered};
-use lictor_base::error_phrases::NO_SUCH_METHOD;
 use lictor_proto::connection::ConnectInfo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -14,7 +13,7 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 use tonic::{Code, Status, transport::server::Connected};
 
 use super::{GOT_PART, HELLO, SIGN_OF_LIFE, WELCOME, codec, frame, parse};
-use crate::raft::network::{Method, service::Server};
+use crate::raft::network::{Method, NO_SUCH_METHOD, service::Server};
 
 /// The most requests of one connection in progress. Raft sends a few at a time.
 const MAX_REQUESTS: usize = 64;
@@ -118,7 +117,7 @@ impl DirectService {
 
     async fn answer(&self, method: u8, body: Bytes, peer: &ConnectInfo) -> Result<Bytes, Status> {
         let method = Method::ALL.into_iter().find(|known| *known as u8 == method);
-        let method = method.ok_or_else(|| Status::unimplemented(NO_SUCH_METHOD.as_str()))?;
+        let method = method.ok_or_else(|| Status::unimplemented(NO_SUCH_METHOD))?;
         let answer = timeout(WORK_LIMIT, self.server.answer(method, &body, Some(peer))).await;
         answer.map_err(|_| Status::deadline_exceeded(format!("it has not stored the request within {WORK_LIMIT:?}")))?
     }

@@ -1,7 +1,6 @@
-//! The client against peers that a test controls. The cluster tests have servers that support gRPC only, and the system
-//! tests have both ends.
+//! The client against peers that a test controls. The cluster tests have both ends.
 
-use std::time::Duration;
+use std::{io, time::Duration};
 
 use futures_util::{SinkExt, StreamExt};
 use lictor_net::tls::Tls;
@@ -19,7 +18,7 @@ use crate::raft::network::Method;
 const LIMIT: Duration = Duration::from_secs(10);
 
 /// Connects to a peer that responds to the client's first bytes with these.
-async fn connected(response: &[u8]) -> (Result<DirectConnection, ConnectError>, TcpStream) {
+async fn connected(response: &[u8]) -> (io::Result<DirectConnection>, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let peer = async {
@@ -41,7 +40,7 @@ async fn next(frames: &mut Framed<TcpStream, LengthDelimitedCodec>) -> (u32, u8,
 #[tokio::test]
 async fn responses_reach_their_callers_in_any_order() {
     let (connection, peer) = connected(&WELCOME).await;
-    let connection = connection.ok().unwrap();
+    let connection = connection.unwrap();
     let mut frames = Framed::new(peer, codec());
     let answers = async {
         let first = next(&mut frames).await;
@@ -60,7 +59,7 @@ async fn responses_reach_their_callers_in_any_order() {
 #[tokio::test]
 async fn a_closed_connection_fails_all_requests_at_once() {
     let (connection, peer) = connected(&WELCOME).await;
-    let connection = connection.ok().unwrap();
+    let connection = connection.unwrap();
     let close = async {
         let mut frames = Framed::new(peer, codec());
         next(&mut frames).await;
@@ -72,8 +71,8 @@ async fn a_closed_connection_fails_all_requests_at_once() {
 }
 
 #[tokio::test]
-async fn a_server_of_an_earlier_version_is_recognized() {
+async fn a_port_without_the_protocol_is_an_error() {
     // The settings of an HTTP/2 server.
     let (connection, _peer) = connected(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await;
-    assert!(matches!(connection, Err(ConnectError::Unsupported)));
+    assert!(connection.is_err_and(|error| error.to_string().contains("not accepted")));
 }

@@ -127,9 +127,6 @@ fn report(servers: usize, faults: usize) -> Report {
     shared_state::with(|world| {
         let (wrong, undecided) = world.oracles.linear.check();
         world.oracles.violations.extend(wrong);
-        if world.direct_connections == 0 {
-            world.oracles.record(Err("no server has accepted a direct connection".into()));
-        }
         if world.stop {
             let states: Vec<_> = world.readers.iter().flatten().map(|reader| reader.base_with_keys()).collect();
             let bytes: Vec<_> = states.iter().map(|state| oracles::bytes(state)).collect();

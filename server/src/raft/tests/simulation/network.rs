@@ -62,11 +62,8 @@ impl Service<Uri> for Connect {
     }
 }
 
-/// Serves the direct connections with `direct`, and returns the others. Without it, peers must fall back to gRPC.
-pub(super) fn incoming(
-    listener: TcpListener,
-    direct: Option<DirectService>,
-) -> impl Stream<Item = io::Result<Accepted>> {
+/// Serves the direct connections with `direct`, and returns the others.
+pub(super) fn incoming(listener: TcpListener, direct: DirectService) -> impl Stream<Item = io::Result<Accepted>> {
     let (grpc, others) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -79,16 +76,14 @@ pub(super) fn incoming(
     UnboundedReceiverStream::new(others).map(Ok)
 }
 
-async fn dispatch(mut accepted: Accepted, direct: Option<DirectService>, grpc: mpsc::UnboundedSender<Accepted>) {
+async fn dispatch(mut accepted: Accepted, direct: DirectService, grpc: mpsc::UnboundedSender<Accepted>) {
     let mut first = [0];
     let Ok(1) = accepted.stream.peek(&mut first).await else { return };
-    match direct.filter(|_| is_direct(first[0])) {
-        Some(direct) => {
-            shared_state::with(|world| world.direct_connections += 1);
-            // Faults end connections with errors.
-            drop(direct.serve(accepted).await);
-        }
-        None => drop(grpc.send(accepted)),
+    if is_direct(first[0]) {
+        // Faults end connections with errors.
+        drop(direct.serve(accepted).await);
+    } else {
+        drop(grpc.send(accepted));
     }
 }
 

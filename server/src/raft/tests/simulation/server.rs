@@ -133,9 +133,10 @@ pub(super) async fn live(server: usize, servers: usize) -> turmoil::Result {
     let raft = TcpListener::bind(("0.0.0.0", RAFT_PORT)).await?;
     let _listening = Listening::begin(server);
     let service = node.service();
-    let direct = shared_state::with(|world| world.without_direct != Some(server)).then(|| service.direct());
+    let direct = service.direct();
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(network::incoming(raft, direct)));
     tokio::spawn(watch(server, servers, node.clone()));
+    tokio::spawn(raise_to_floor(node.clone(), reader.clone()));
     let clients = TcpListener::bind(("0.0.0.0", CLIENT_PORT)).await?;
     tokio::spawn(async move {
         while let Ok((stream, _)) = clients.accept().await {
@@ -143,6 +144,16 @@ pub(super) async fn live(server: usize, servers: usize) -> turmoil::Result {
         }
     });
     ended(server, &tasks.failed().await).await
+}
+
+/// Gives a new cluster its level, as the duties of a leader do.
+async fn raise_to_floor(node: RaftNode, reader: Reader) {
+    while reader.load().level() < ClusterLevel::FLOOR {
+        if node.is_leader() {
+            drop(node.raise_level(LevelRise::without_archive(ClusterLevel::FLOOR), Initiator::Leader).await);
+        }
+        sleep(LOOK).await;
+    }
 }
 
 /// Marks a server as listening until its process ends.

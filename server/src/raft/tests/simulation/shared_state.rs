@@ -31,10 +31,6 @@ pub(crate) struct World {
     pub listening: BTreeSet<usize>,
     /// How many times all connections between servers were broken.
     pub broken_connections: u64,
-    /// The number of direct connections that servers have accepted.
-    pub direct_connections: u64,
-    /// A server that accepts only gRPC, so that some seeds try the fallback.
-    pub without_direct: Option<usize>,
     /// Whether commits take much longer.
     pub slow_disks: bool,
     /// The servers whose commits each take [`SLOW_SYNC`].
@@ -70,8 +66,6 @@ pub(super) fn begin(seed: u64, servers: usize) -> Ended {
         frozen: BTreeSet::new(),
         listening: BTreeSet::new(),
         broken_connections: 0,
-        direct_connections: 0,
-        without_direct: (seed % 6 == 3).then_some(0),
         slow_disks: false,
         slow_syncs: BTreeSet::new(),
         work_delay: Duration::ZERO,

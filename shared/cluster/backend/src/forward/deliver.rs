@@ -27,7 +27,7 @@ impl<S: Servers> Route<S> {
     /// Sends a request and returns the response. `request` is mutable because an upload can be read only once.
     pub(super) async fn send(&self, request: &mut Request, by: &Credential) -> Result<Response, BackendError> {
         match request.delivery() {
-            Delivery::Write { .. } | Delivery::Barrier | Delivery::Read { .. } => {
+            Delivery::Write | Delivery::Barrier | Delivery::Read { .. } => {
                 Ok(self.retry(request, by, Instant::now()).await?.response)
             }
             Delivery::Once { limit } => self.send_once(request, by, limit).await,
@@ -35,12 +35,8 @@ impl<S: Servers> Route<S> {
         }
     }
 
-    /// Sends a command, with an ID if the servers know those. `seen` is an index that the registry has reached.
+    /// Sends a command with an ID. `seen` is an index that the registry has reached.
     pub(super) async fn write(&self, command: Command, by: &Credential, seen: Index) -> Result<Response, BackendError> {
-        if !self.servers.applies_once() {
-            return self.send(&mut Request::Write(command), by).await;
-        }
-
         let started = Instant::now();
         let mut writer = self.writers.take();
         let mut request = Request::Write(Command::Once(writer.next_id(seen), Box::new(command)));
@@ -60,7 +56,7 @@ impl<S: Servers> Route<S> {
     /// Sends a request until a server executes it.
     async fn retry(&self, request: &mut Request, by: &Credential, started: Instant) -> Result<Delivered, BackendError> {
         let delivery = request.delivery();
-        let is_write = matches!(delivery, Delivery::Write { .. });
+        let is_write = delivery == Delivery::Write;
         let Timeouts { hold, response } = self.timeouts;
         let limit = if delivery == Delivery::Barrier { response.min(BARRIER_HOLD) } else { response };
         let deadline = started + limit;
@@ -83,7 +79,6 @@ impl<S: Servers> Route<S> {
                     Err(AskError::Rejected(reason)) => return Err(BackendError::Failed(reason)),
                     Err(AskError::Harmful(reason)) => return Err(BackendError::Harmful(reason)),
                     Err(AskError::Denied(_, reason)) => return Err(BackendError::Denied(reason)),
-                    Err(AskError::Unknown(_)) if !delivery.is_repeatable() => return Err(timed_out(started)),
                     Err(error) => error,
                 };
 

@@ -146,9 +146,6 @@ pub trait Servers: Send + Sync + 'static {
     /// Whether a follower passes this node's requests on to the leader.
     fn is_relayed(&self) -> bool;
 
-    /// Whether all servers apply a write with an ID at most once. They do in a cluster that has an ID.
-    fn applies_once(&self) -> bool;
-
     /// How many nodes use these servers in the same way. The more there are, the more each slows down after failures.
     fn pool_size(&self) -> usize {
         1

@@ -29,7 +29,6 @@ struct Scripted {
     probed: Option<String>,
     /// Servers that never answer.
     frozen: Vec<String>,
-    applies_once: bool,
     pool_size: usize,
     probes: Mutex<usize>,
     /// The IDs of all sent writes.
@@ -63,10 +62,6 @@ impl Servers for Scripted {
 
     fn is_relayed(&self) -> bool {
         true
-    }
-
-    fn applies_once(&self) -> bool {
-        self.applies_once
     }
 
     fn pool_size(&self) -> usize {
@@ -205,7 +200,7 @@ async fn barrier_fails_without_a_request_after_long_leader_loss() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_write_is_not_tried_again_and_an_unknown_one_is_when_idempotent() {
+async fn a_refused_write_is_not_tried_again_and_an_unknown_one_is() {
     let rejected = Err(AskError::Rejected("too large".into()));
     let forward = forward(Some("a"), &["a"], vec![rejected, Err(AskError::Unknown("reset".into())), Ok(3)]);
     assert_eq!(forward.write(command(), &Credential::none()).await, Err(BackendError::Failed("too large".into())));
@@ -308,8 +303,7 @@ async fn a_write_leaves_a_silent_leader_with_its_id_and_later_ones_do_not_try_it
     for (named, target) in [("a", "b"), ("b", "b")] {
         let probed = Some(named.into());
         let frozen = vec!["a".into()];
-        let servers =
-            Scripted { probed, frozen, applies_once: true, ..scripted(Some("a"), &["a", "b"], vec![Ok(1), Ok(2)]) };
+        let servers = Scripted { probed, frozen, ..scripted(Some("a"), &["a", "b"], vec![Ok(1), Ok(2)]) };
         let forward = forward_to(servers);
         let started = Instant::now();
         for _ in 0..2 {
@@ -326,16 +320,15 @@ async fn a_write_leaves_a_silent_leader_with_its_id_and_later_ones_do_not_try_it
 async fn a_write_is_repeated_only_where_that_is_safe() {
     let reset = || Err(AskError::Unknown("reset".into()));
     let denied = || Err(AskError::Denied(DenialCause::Other, "no".into()));
-    // Whether the servers know IDs, their answers, the sequence numbers sent, and whether the write succeeds.
+    // The servers' answers, the sequence numbers sent, and whether the write succeeds.
     let table = [
-        (false, vec![reset(), Ok(1)], vec![], false),
-        (true, vec![reset(), Ok(1)], vec![1, 1], true),
-        (true, vec![Ok(FORGOTTEN.0), Ok(1)], vec![1, 2], true),
-        (true, vec![reset(), Ok(FORGOTTEN.0), Ok(1)], vec![1, 1], false),
-        (true, vec![reset(), denied()], vec![1, 1], false),
+        (vec![reset(), Ok(1)], vec![1, 1], true),
+        (vec![Ok(FORGOTTEN.0), Ok(1)], vec![1, 2], true),
+        (vec![reset(), Ok(FORGOTTEN.0), Ok(1)], vec![1, 1], false),
+        (vec![reset(), denied()], vec![1, 1], false),
     ];
-    for (applies_once, answers, sequences, succeeds) in table {
-        let forward = forward_to(Scripted { applies_once, ..scripted(Some("a"), &["a"], answers) });
+    for (answers, sequences, succeeds) in table {
+        let forward = forward(Some("a"), &["a"], answers);
         let written = forward.write(delete_key(), &Credential::none()).await;
         assert!(
             if succeeds { written.is_ok() } else { matches!(written, Err(BackendError::TimedOut(_))) },
@@ -347,8 +340,7 @@ async fn a_write_is_repeated_only_where_that_is_safe() {
 
 #[tokio::test(start_paused = true)]
 async fn a_write_waits_for_its_only_server_until_the_response_timeout() {
-    let forward =
-        forward_to(Scripted { frozen: vec!["a".into()], applies_once: true, ..scripted(Some("a"), &["a"], vec![]) });
+    let forward = forward_to(Scripted { frozen: vec!["a".into()], ..scripted(Some("a"), &["a"], vec![]) });
     assert_eq!(forward.write(delete_key(), &Credential::none()).await, Err(BackendError::TimedOut(SHORT.response)));
     assert_eq!(asked(&forward), ["a"]);
 }

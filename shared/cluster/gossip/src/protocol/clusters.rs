@@ -62,7 +62,7 @@ impl Record {
 
     /// Whether the member is a server of a cluster, and not known to be down.
     pub(crate) fn is_serving(&self) -> bool {
-        // The WAN pool has only the second of these tags, and 0.1.0 has only the first.
+        // The WAN pool has only the second of these tags, and a new cluster gets it a moment after the first.
         let is_formed = || self.tags.contains_key(tags::FORMED) || self.cluster().is_some();
         !self.facts.down && tags::has_server_role(&self.tags) && is_formed()
     }
@@ -154,11 +154,6 @@ impl Protocol {
 
         let reason = match self.check_cluster(sender) {
             Err(other) => format!("{WRONG_CLUSTER}{other}"),
-            Ok(()) if self.has_other_servers(theirs) => format!(
-                "{WRONG_CLUSTER}{:?} and {:?} have no server in common, and only one of them has a cluster ID; check the join \
-                 addresses",
-                own.name, sender.name
-            ),
             Ok(()) if is_expected => return None,
             Ok(()) => format!(
                 "{WRONG_CLUSTER}{:?} has the address of a former member of the pool of {:?}; if they belong together, join them",
@@ -167,20 +162,6 @@ impl Protocol {
         };
         refusals::report(refusals::Protocol::Gossip, sender.identity.address, &reason);
         Some(reason)
-    }
-
-    /// Whether a peer's table has the running servers of another cluster, where only one cluster has an ID. The other
-    /// still has servers of 0.1.0.
-    fn has_other_servers(&self, theirs: &PoolState) -> bool {
-        let own = self.own();
-        let is_local_server = |record: &&Record| record.is_serving() && record.datacenter() == own.datacenter();
-        let servers: Vec<&Record> = theirs.records.iter().filter(is_local_server).collect();
-        let has_id =
-            theirs.records.iter().any(|record| record.datacenter() == own.datacenter() && record.cluster().is_some());
-        !servers.is_empty()
-            && has_id != own.cluster().is_some()
-            && self.table.all().any(|record| is_local_server(&record))
-            && servers.iter().all(|server| self.table.record(&server.name).is_none())
     }
 
     /// Whether to take a member's description of itself, which this node has requested from an address in its pool.

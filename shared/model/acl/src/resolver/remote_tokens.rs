@@ -48,8 +48,6 @@ const MAX_TOKENS: usize = 16 * 1024;
 pub enum TokenSourceError {
     #[error("the servers do not accept this agent's token")]
     AgentRejected,
-    #[error("the server that has the token is of an earlier version: upgrade it")]
-    ServerTooOld,
     #[error("invalid response: {0}")]
     InvalidResponse(String),
     /// The message of the connection or of the server.

@@ -18,9 +18,9 @@ pub struct SenderClock {
 }
 
 impl SenderClock {
-    /// This node's time at which the sender's clock had this reading. Releases before 0.5.0 send none.
-    pub fn sent_at(&mut self, reading_ms: Option<u64>, arrival: Instant) -> Instant {
-        let Some(reading) = reading_ms.map(Duration::from_millis) else { return arrival };
+    /// This node's time at which the sender's clock had this reading.
+    pub fn sent_at(&mut self, reading_ms: u64, arrival: Instant) -> Instant {
+        let reading = Duration::from_millis(reading_ms);
         let (former_reading, former_at) = self.latest.unwrap_or((reading, arrival));
         let Some(elapsed) = reading.checked_sub(former_reading) else {
             // A later message has overtaken this one.
@@ -43,13 +43,12 @@ mod tests {
         let start = Instant::now();
         let mut clock = SenderClock::default();
         for (case, reading_ms, arrival_ms, sent_ms) in [
-            ("the first", Some(70_000), 300, 300),
-            ("a quicker one", Some(71_000), 1000, 1000),
-            ("a delayed one", Some(72_000), 6000, 2010),
-            ("an overtaken one", Some(71_500), 6000, 1510),
-            ("from a slow clock", Some(172_000), 103_000, 103_000),
-            ("from an earlier release", None, 104_000, 104_000),
-            ("an absurd reading", Some(u64::MAX), 105_000, 105_000),
+            ("the first", 70_000, 300, 300),
+            ("a quicker one", 71_000, 1000, 1000),
+            ("a delayed one", 72_000, 6000, 2010),
+            ("an overtaken one", 71_500, 6000, 1510),
+            ("from a slow clock", 172_000, 103_000, 103_000),
+            ("an absurd reading", u64::MAX, 105_000, 105_000),
         ] {
             let sent = clock.sent_at(reading_ms, start + Duration::from_millis(arrival_ms));
             assert_eq!((sent - start).as_millis(), sent_ms, "{case}");
