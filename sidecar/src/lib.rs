@@ -32,7 +32,7 @@ mod copy_policy;
 mod dropped_rows;
 mod enrollment;
 mod identity;
-mod last_good;
+pub mod last_good;
 mod refusal;
 mod role;
 mod round;

@@ -9,6 +9,7 @@
 //! - [`namespaces`] gives every agent its own host with a network that can be cut, if the kernel allows it;
 //! - [`hanging_syncs`] and [`dead_disk`] let disks hang;
 //! - [`large`] tests with many keys, [`cluster::fleet`] with many hosts, and [`former`] builds the previous release;
+//! - [`released`] has the data of each release;
 //! - [`abuse`] attacks an agent while a normal client uses it;
 //! - [`mirror`] connects two registries with `lictor mirror`;
 //! - [`patroni`] runs PostgreSQL servers that elect their leader through an agent, [`lock`] competes for a lock;
@@ -51,6 +52,7 @@ pub mod patroni;
 pub mod ports;
 pub mod process;
 pub mod python;
+pub mod released;
 pub mod source;
 pub mod stop;
 pub mod wait;

@@ -16,7 +16,7 @@ mod lineages;
 mod operator;
 mod readiness;
 mod rebuilds;
-pub(crate) mod released;
+mod released;
 mod slow_parts;
 mod snapshot;
 mod snapshot_safeguards;
