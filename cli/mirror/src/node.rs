@@ -173,3 +173,16 @@ pub async fn state(registry: &Registry) -> anyhow::Result<Option<State>> {
         remaining: serde_json::from_str(&check.notes).unwrap_or_default(),
     }))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_published_state_keeps_its_recorded_form() {
+        let recorded =
+            concat!(r#"[["Unknown",{"Since":[{"Epoch":null,"Index":7}]}],[{"Host":"a"},{"Lock":"b"},{"Query":"c"}]]"#,);
+        let read: ([Comparison; 2], [Remaining; 3]) = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+    }
+}

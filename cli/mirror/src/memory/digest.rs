@@ -48,13 +48,13 @@ impl fmt::Debug for Digest {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::item::Item;
 
     /// With another digest, an item in an existing journal would look changed on both sides.
     #[test]
     fn an_item_has_its_recorded_digest() {
         let row = r#"{"Port": 80, "Meta": {"owner": "Zoë", "empty": ""}, "Tags": [], "Address": "a"}"#;
-        let item = crate::item::Item::new(&serde_json::from_str(row).unwrap());
+        let item = Item::new(&serde_json::from_str(row).unwrap());
         assert_eq!(String::from(item.digest), "2d6fe52a4f836bb8704b73e3a835587f");
     }
 }

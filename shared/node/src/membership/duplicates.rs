@@ -98,8 +98,7 @@ mod tests {
 
     #[test]
     fn the_file_keeps_its_recorded_form() {
-        let recorded =
-            concat!(r#"{"node":"a","node_id":"00000000-0000-0000-0000-000000000001","duplicate":"192.0.2.1:8301"}"#,);
+        let recorded = r#"{"node":"a","node_id":"00000000-0000-0000-0000-000000000001","duplicate":"192.0.2.1:8301"}"#;
         let read: Encounter = serde_json::from_str(recorded).unwrap();
         assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
     }
