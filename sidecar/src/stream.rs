@@ -452,7 +452,7 @@ impl StreamTask {
         {
             self.settings.cluster.set(cluster);
         }
-        self.publish_cluster_level(cluster, heartbeat.cluster_level());
+        self.publish_cluster_level(cluster, ClusterLevel(heartbeat.level));
 
         let server_index = Index(heartbeat.index);
         let knows_leader = heartbeat.known_leader;

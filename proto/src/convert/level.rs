@@ -38,12 +38,6 @@ impl From<internal::LevelSupport> for LevelSupport {
     }
 }
 
-impl internal::Heartbeat {
-    pub fn cluster_level(&self) -> ClusterLevel {
-        ClusterLevel(self.level)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use lictor_registry::{command::Command, state::Record};

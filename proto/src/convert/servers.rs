@@ -18,7 +18,7 @@ impl From<&ServersReport> for internal::ServersReport {
         Self {
             servers: report.servers.iter().map(Into::into).collect(),
             last_index: report.last_index.0,
-            level: report.level.as_ref().map(Into::into),
+            level: Some((&report.level).into()),
         }
     }
 }
@@ -28,7 +28,8 @@ impl TryFrom<internal::ServersReport> for ServersReport {
 
     fn try_from(report: internal::ServersReport) -> Result<Self, DecodeError> {
         let servers = report.servers.into_iter().map(ServerReport::try_from).collect::<Result<_, DecodeError>>()?;
-        Ok(Self { servers, last_index: Index(report.last_index), level: report.level.map(Into::into) })
+        let level = required(report.level, "ServersReport.level")?.into();
+        Ok(Self { servers, last_index: Index(report.last_index), level })
     }
 }
 

@@ -593,7 +593,7 @@ fn an_outcome_comes_back() {
 #[test]
 fn a_report_of_the_servers_comes_back() {
     let server = ServerReport {
-        support: Some(LevelSupport { program: ClusterLevel::V3, data: ClusterLevel::V2, holds: true }),
+        support: Some(LevelSupport { program: ClusterLevel(3), data: ClusterLevel::V2, holds: true }),
         name: "n1".into(),
         node_id: Uuid::from_u128(7),
         address: "10.0.0.1:8300".into(),
@@ -608,7 +608,7 @@ fn a_report_of_the_servers_comes_back() {
     let report = ServersReport {
         servers: vec![server, silent],
         last_index: Index(41),
-        level: Some(LevelRise::without_archive(ClusterLevel::V2)),
+        level: LevelRise::without_archive(ClusterLevel::V2),
     };
     assert_eq!(ServersReport::try_from(internal::ServersReport::from(&report)), Ok(report));
 }

@@ -105,11 +105,7 @@ impl RaftNode {
         });
         let state = self.inner.reader.load();
         let level = state.level_rise().cloned().unwrap_or_else(|| LevelRise::without_archive(state.level()));
-        ServersReport {
-            servers: servers.collect(),
-            level: Some(level),
-            last_index: Index(own.map_or(0, |last| last.index)),
-        }
+        ServersReport { servers: servers.collect(), level, last_index: Index(own.map_or(0, |last| last.index)) }
     }
 
     /// Counts each last contact from the time that the next heartbeat was due, so that an idle leader does not use up autopilot's

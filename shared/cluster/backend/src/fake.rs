@@ -178,7 +178,7 @@ impl Fake {
         };
         let last_index = server.last_index;
         if self.contact().known_leader {
-            Ok(ServersReport { servers: vec![server], last_index, level: None })
+            Ok(ServersReport { servers: vec![server], last_index, ..ServersReport::default() })
         } else {
             Err(BackendError::NoLeader)
         }

@@ -14,7 +14,7 @@ use lictor_acl::Credential;
 use lictor_base::time::Time;
 use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
-    level::LevelRise,
+    level::{ClusterLevel, LevelRise},
     model::{Index, NodeName, timeline::Sender},
     view::Contact,
 };
@@ -23,14 +23,20 @@ use uuid::Uuid;
 use crate::{BackendError, upgrade::LevelSupport};
 
 /// The servers, as their leader sees them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServersReport {
     /// All servers, voting or not.
     pub servers: Vec<ServerReport>,
     /// The index of the last entry in the leader's log.
     pub last_index: Index,
-    /// The cluster's level. `None` from a server before 0.3.0.
-    pub level: Option<LevelRise>,
+    /// The cluster's level.
+    pub level: LevelRise,
+}
+
+impl Default for ServersReport {
+    fn default() -> Self {
+        Self { servers: Vec::new(), last_index: Index(0), level: LevelRise::without_archive(ClusterLevel::SUPPORTED) }
+    }
 }
 
 /// One server, as the leader sees it.

@@ -41,20 +41,19 @@ impl ServersReport {
         self.servers.iter().filter_map(|server| server.support)
     }
 
-    /// `None` for the report of a server before 0.3.0.
-    pub fn progress(&self) -> Option<Progress> {
-        let present = self.level.as_ref()?.level;
+    pub fn progress(&self) -> Progress {
+        let present = self.level.level;
         if self.supports().all(|support| support.program <= present) {
-            return Some(Progress::Complete);
+            return Progress::Complete;
         }
         let Some(level) = self.common_level().filter(|common| *common > present) else {
             let older = self.names(|support| support.is_some_and(|support| support.program <= present));
-            return Some(Progress::Waiting { older, silent: self.names(|support| support.is_none()) });
+            return Progress::Waiting { older, silent: self.names(|support| support.is_none()) };
         };
         // A hold keeps nothing once a data directory refuses the older release.
         let has_begun = self.supports().any(|support| support.data >= level);
         let by = self.names(|support| support.is_some_and(|support| support.holds));
-        Some(if by.is_empty() || has_begun { Progress::Rising(level) } else { Progress::Held { level, by } })
+        if by.is_empty() || has_begun { Progress::Rising(level) } else { Progress::Held { level, by } }
     }
 
     fn names(&self, is_selected: impl Fn(Option<LevelSupport>) -> bool) -> Vec<NodeName> {
@@ -114,10 +113,10 @@ mod tests {
                 servers: servers
                     .map(|(name, support)| ServerReport { name: name.into(), support, ..ServerReport::default() })
                     .collect(),
-                level: Some(LevelRise::without_archive(ClusterLevel(level))),
+                level: LevelRise::without_archive(ClusterLevel(level)),
                 ..ServersReport::default()
             };
-            let text = report.progress().unwrap().to_string();
+            let text = report.progress().to_string();
             assert!(text.contains(expected), "{supports:?}: {text}");
         }
     }

@@ -297,7 +297,7 @@ mod tests {
             (server(2, Some(90), 1000), server(4, Some(90), 1000), [true, false], 0),
         ] {
             let servers = vec![server(1, Some(0), 1000), second, third];
-            let report = ServersReport { servers, last_index: Index(1000), level: None };
+            let report = ServersReport { servers, last_index: Index(1000), ..ServersReport::default() };
             let row = HealthRow::new(&report, &members, &Autopilot::default());
             assert_eq!([row.servers[1].healthy, row.servers[2].healthy], healthy);
             assert_eq!((row.healthy, row.failure_tolerance), (healthy == [true, true], tolerance));

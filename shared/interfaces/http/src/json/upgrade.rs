@@ -15,18 +15,9 @@ pub struct Upgrade {
 }
 
 impl Upgrade {
-    /// A report has no level until a new cluster has got its first one.
-    fn progress(&self) -> Progress {
-        self.report.progress().unwrap_or(Progress::Rising(ClusterLevel::FLOOR))
-    }
-
-    fn level(&self) -> ClusterLevel {
-        self.report.level.as_ref().map_or(ClusterLevel::V2, |rise| rise.level)
-    }
-
     /// The oldest release that all data directories accept, if a server or this agent has a higher level.
     fn rollback_release(&self) -> Option<&'static str> {
-        let required = self.report.supports().map(|support| support.data).fold(self.level(), Ord::max);
+        let required = self.report.supports().map(|support| support.data).fold(self.report.level.level, Ord::max);
         let newest = self.report.supports().map(|support| support.program).fold(ClusterLevel::SUPPORTED, Ord::max);
         required.release().filter(|_| required < newest)
     }
@@ -82,10 +73,10 @@ impl Upgrade {
 /// What `lictor doctor` needs to know about levels.
 pub fn for_doctor(report: &ServersReport) -> lictor_doctor::Levels {
     let holding = match report.progress() {
-        Some(Progress::Held { by, .. }) => by.iter().map(ToString::to_string).collect(),
+        Progress::Held { by, .. } => by.iter().map(ToString::to_string).collect(),
         _ => Vec::new(),
     };
-    let lower_levels = report.level.iter().flat_map(|rise| 1..rise.level.0);
+    let lower_levels = 1..report.level.level.0;
     let refused_releases = lower_levels.filter_map(|level| ClusterLevel(level).release()).collect();
     lictor_doctor::Levels { holding, refused_releases }
 }
@@ -150,7 +141,7 @@ enum Role {
 
 impl<'a> UpgradeRow<'a> {
     pub fn new(upgrade: &'a Upgrade) -> Self {
-        let progress = upgrade.progress();
+        let progress = upgrade.report.progress();
         let state = match progress {
             Progress::Complete => UpgradeState::Complete,
             Progress::Waiting { .. } if upgrade.is_stale => UpgradeState::Unknown,
@@ -164,9 +155,9 @@ impl<'a> UpgradeRow<'a> {
         };
 
         let rollback_to = upgrade.rollback_release();
-        let archived = upgrade.report.level.as_ref().filter(|rise| !rise.archive.is_empty());
+        let archived = Some(&upgrade.report.level).filter(|rise| !rise.archive.is_empty());
         Self {
-            level: upgrade.level().0,
+            level: upgrade.report.level.level.0,
             state,
             summary,
             rollback_to,
