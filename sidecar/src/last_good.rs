@@ -387,4 +387,19 @@ mod tests {
         fs::write(&path, &later).unwrap();
         assert!(matches!(load(directory, "dc1"), Err(LoadError::Version(2))));
     }
+
+    #[test]
+    fn the_header_keeps_its_recorded_form() {
+        let recorded = concat!(
+            r#"{"node":"a","datacenter":"dc1","release":"0.5.0","server_ids":[7],"index":20,"#,
+            r#""epoch":"00000000000000ff","led_at":21,"#,
+            r#""last_uses":[{"Service":["web",1]},{"Node":["b",2]},{"Proxies":["db",3]}],"indexes":{"nodes":1,"#,
+            r#""nodes_gone":2,"services":3,"services_gone":4,"checks":5,"by_status":[6,7,8],"coordinates":9,"#,
+            r#""queries":10,"queries_gone":11,"access":12,"mesh":13,"restored":14},"access":{"enabled":true,"#,
+            r#""allowed_otherwise":true,"down_policy":"allow","policy_ttl":{"secs":30,"nanos":0},"#,
+            r#""key_list_policy":true,"primary_datacenter":"dc2","has_global_tokens":true}}"#,
+        );
+        let read: Header = serde_json::from_str(recorded).unwrap();
+        assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
+    }
 }
