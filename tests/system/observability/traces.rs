@@ -16,7 +16,13 @@ use opentelemetry_proto::tonic::{
     common::v1::{KeyValue, any_value::Value},
     trace::v1::span::SpanKind,
 };
-use tokio::{net::TcpListener, runtime::Runtime};
+use rustls::ServerConfig;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    runtime::Runtime,
+};
+use tokio_rustls::TlsAcceptor;
 use tonic::{Request, Response, Status, transport::Server};
 
 /// Longest time until spans reach the collector, on a busy machine.
@@ -60,8 +66,9 @@ impl TraceService for Kept {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        if request.metadata().get("x-key").is_none_or(|key| key != KEY) {
-            return Err(Status::unauthenticated("whose are these?"));
+        let key = request.metadata().get("x-key").map_or_default(|key| key.to_str().unwrap());
+        if key != KEY {
+            return Err(Status::unauthenticated(format!("unknown key {key}")));
         }
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for of_resource in request.into_inner().resource_spans {
@@ -90,7 +97,7 @@ impl TraceService for Kept {
 struct Collector {
     port: u16,
     kept: Kept,
-    _runtime: Runtime,
+    runtime: Runtime,
 }
 
 impl Collector {
@@ -102,7 +109,32 @@ impl Collector {
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
         let server = Server::builder().add_service(TraceServiceServer::new(kept.clone()));
         runtime.spawn(server.serve_with_incoming(incoming));
-        Self { port, kept, _runtime: runtime }
+        Self { port, kept, runtime }
+    }
+
+    /// Also listens with TLS. Returns that port, and its certificate in PEM.
+    fn listen_with_tls(&self) -> (u16, String) {
+        let identity = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let mut config = ServerConfig::builder_with_provider(lictor_net::tls::provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![identity.cert.der().clone()], identity.signing_key.into())
+            .unwrap();
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        let acceptor = TlsAcceptor::from(Arc::new(config));
+
+        let listener = self.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let plain_port = self.port;
+        self.runtime.spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let Ok(mut secured) = acceptor.accept(stream).await else { continue };
+                let mut plain = TcpStream::connect(("127.0.0.1", plain_port)).await.unwrap();
+                tokio::spawn(async move { copy_bidirectional(&mut secured, &mut plain).await });
+            }
+        });
+        (port, identity.cert.pem())
     }
 
     fn spans(&self) -> Vec<Seen> {
@@ -232,4 +264,50 @@ fn unavailable_collector_delays_no_request() {
     assert_eq!(last.status, 200);
     agent.terminate();
     assert!(collector.spans().iter().any(|span| span.name == "GET /v1/status/peers"), "{:?}", collector.spans());
+}
+
+#[test]
+fn a_silent_collector_fills_the_queue_and_does_not_hold_up_a_stop() {
+    /// The spans of the queue and of one request.
+    const KEPT: u64 = 4096 + 512;
+    const EXCESS: u64 = 200;
+
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut agent = tracing(Agent::dev("host-1"), silent.local_addr().unwrap().port(), 1.0).started();
+    for _ in 0..KEPT + EXCESS {
+        agent.http().require("GET", "/v1/status/leader", b"").unwrap();
+    }
+    assert!(counted(&agent, "lost") >= EXCESS);
+    assert_eq!(counted(&agent, "sent"), 0);
+    assert!(agent.terminate().success());
+}
+
+#[test]
+fn spans_need_a_trusted_certificate_and_the_right_key() {
+    let collector = Collector::start(0);
+    let (port, certificate) = collector.listen_with_tls();
+    let start = |name: &str, is_trusted: bool, key: &str| {
+        let mut agent = Agent::dev(name).with_config_directory().argument("-log-level=debug");
+        let endpoint = format!("https://localhost:{port}");
+        let settings = serde_json::json!({"traces": {"otlp_endpoint": endpoint, "headers": {"X-Key": key}}});
+        agent.write_file("traces.json", &settings.to_string());
+        if is_trusted {
+            let path = agent.directory().join("collector.pem");
+            std::fs::write(&path, &certificate).unwrap();
+            agent.set_environment(&[("SSL_CERT_FILE", path.display().to_string())]);
+        }
+        agent.started()
+    };
+    let distrustful = start("distrustful", false, KEY);
+    let stranger = start("stranger", true, "a-key-of-nobody");
+    let customer = start("customer", true, KEY);
+
+    for (agent, reason) in [(&distrustful, "certificate"), (&stranger, "Unauthenticated")] {
+        agent.wait_for_log("trace export failed", LIMIT);
+        let log = agent.log();
+        assert!(log.lines().any(|line| line.contains("trace export failed") && line.contains(reason)), "{log}");
+        assert!(!log.contains("a-key-of"), "{log}");
+    }
+    wait::until("spans come", LIMIT, || wait::ensure(counted(&customer, "sent") > 0, || customer.log()));
+    assert!(collector.spans().iter().all(|span| span.node == "customer"), "{:?}", collector.spans());
 }

@@ -48,7 +48,7 @@ fn crates_that_are_never_linked() {
         ("lictor", vec!["lictor-features", "lictor-test-support"]),
         (
             "lictor-sidecar",
-            vec!["openraft", "redb", "object_store", "lictor-server", "opentelemetry-proto", "pprof", "backtrace"],
+            vec!["openraft", "redb", "object_store", "lictor-server", "opentelemetry", "pprof", "backtrace"],
         ),
         ("lictor-server", vec!["lictor-sidecar", "lictor-linear", "lictor-test-support", "turmoil"]),
         ("lictor-proto", vec!["openraft", "redb"]),
