@@ -149,7 +149,7 @@ async fn forms_of_a_file() {
         "clusters": [{"name": "b", "cluster": {"server": "SERVER", "extensions": null}}],
         "users": [{"name": "c", "user": {"token": "5ecre7-token"}}],
     });
-    let forms: [(&str, Vec<u8>); 10] = [
+    let forms: [(&str, Vec<u8>); 14] = [
         ("CRLF", KUBECONFIG.replace('\n', "\r\n").into()),
         ("UTF-16LE", marked.encode_utf16().flat_map(u16::to_le_bytes).collect()),
         ("UTF-16BE", marked.encode_utf16().flat_map(u16::to_be_bytes).collect()),
@@ -160,11 +160,37 @@ async fn forms_of_a_file() {
         ("folded Base64", with_cluster(&format!("certificate-authority-data: {start}\n      {end}")).into()),
         ("empty CA", with_cluster("certificate-authority: \"\"\n    tls-server-name: null").into()),
         ("empty user", format!("{KUBECONFIG}    tokenFile: \"\"\n    exec: null\n    as-user-extra: null\n").into()),
+        (
+            "aliases",
+            KUBECONFIG.replace("name: local", "name: &a local").replace("cluster: local", "cluster: *a").into(),
+        ),
+        ("names like other types", KUBECONFIG.replace("local", "0123").replace("lictor", "no").into()),
+        ("repeated key", format!("current-context: other\n{KUBECONFIG}").into()),
+        ("documents", format!("---\n{KUBECONFIG}---\ncurrent-context: other\n").into()),
     ];
     for (form, content) in forms {
         let server = open(&[&content]).await.unwrap_or_else(|error| panic!("{form}: {error}"));
         assert_eq!(server.url, "SERVER", "{form}");
         assert_eq!(server.headers, [(http::header::AUTHORIZATION, "Bearer 5ecre7-token".into())], "{form}");
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_file_is_refused_in_one_line_without_its_token() {
+    let doubled: String = (0..40).map(|level| format!("a{0}: &a{0} [*a{level}, *a{level}]\n", level + 1)).collect();
+    let repeated = format!("    as: &a {}\n    as-groups: [{}]\n", "a".repeat(1 << 18), "*a,".repeat(1000));
+    for (flaw, content) in [
+        ("open quote", KUBECONFIG.replace("token\"", "token")),
+        ("a string for a user", KUBECONFIG.replace("    token: ", "    ")),
+        ("a string for a list", KUBECONFIG.replace("token:", "as-groups:")),
+        ("only a token", "5ecre7".into()),
+        ("nesting", format!("{KUBECONFIG}a:\n{}", "- ".repeat(100_000))),
+        ("nested aliases", format!("{KUBECONFIG}a0: &a0 a\n{doubled}")),
+        ("aliases of a long string", format!("{KUBECONFIG}{repeated}")),
+    ] {
+        let error = open(&[content.as_bytes()]).await.err().unwrap_or_else(|| panic!("{flaw}")).to_string();
+        assert!(error.contains("not a kubeconfig file"), "{flaw}: {error}");
+        assert!(!error.contains("5ecre7") && !error.contains('\n'), "{flaw}: {error}");
     }
 }
 
