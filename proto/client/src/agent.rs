@@ -56,6 +56,7 @@ impl Agent {
             None => endpoint(&url)?.connect_lazy(),
             Some(authority) => {
                 let connector = config.tls.connector(&uri)?;
+                let connector = tower::service_fn(move |_| connector.clone().connect());
                 // If the application enables tonic's own TLS, tonic refuses `https` with another connector.
                 endpoint(&format!("http://{authority}"))?.origin(uri.clone()).connect_with_connector_lazy(connector)
             }

@@ -6,10 +6,8 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    task::{Context, Poll},
 };
 
-use futures_util::{FutureExt, future::BoxFuture};
 use hyper_util::rt::TokioIo;
 use rustls::{
     ClientConfig, RootCertStore,
@@ -108,23 +106,9 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    async fn connect(self) -> io::Result<TokioIo<TlsStream<TcpStream>>> {
+    pub(crate) async fn connect(self) -> io::Result<TokioIo<TlsStream<TcpStream>>> {
         let stream = TcpStream::connect((self.host, self.port)).await?;
         stream.set_nodelay(true)?;
         self.tls.connect(self.name, stream).await.map(TokioIo::new)
-    }
-}
-
-impl tower::Service<Uri> for Connector {
-    type Response = TokioIo<TlsStream<TcpStream>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        self.clone().connect().boxed()
     }
 }

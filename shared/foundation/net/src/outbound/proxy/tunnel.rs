@@ -1,10 +1,6 @@
 //! Connects through a proxy, with `CONNECT` (RFC 9110, section 9.3.6) or SOCKS 5 (RFC 1928). The proxy resolves the host.
 
-use std::{
-    future::{Ready, ready},
-    io,
-    task::{Context, Poll},
-};
+use std::{future::ready, io};
 
 use bytes::Bytes;
 use http::{
@@ -13,7 +9,7 @@ use http::{
 };
 use http_body_util::Full;
 use hyper_util::{client::legacy::connect::proxy::SocksV5, rt::TokioIo};
-use tower::Service;
+use tower::{Service, service_fn};
 
 use super::Proxy;
 use crate::outbound::{
@@ -73,7 +69,10 @@ async fn http_tunnel(stream: Box<dyn Stream>, proxy: &HttpUrl, target: &str) -> 
 }
 
 async fn socks_tunnel(stream: Box<dyn Stream>, proxy: &HttpUrl, target: &str) -> Result<Box<dyn Stream>, TunnelError> {
-    let mut socks = SocksV5::new(Uri::default(), Connected(Some(stream)));
+    // hyper-util expects a connector, and calls it once.
+    let mut stream = Some(TokioIo::new(stream));
+    let connector = service_fn(move |_| ready(stream.take().ok_or(io::Error::from(io::ErrorKind::NotConnected))));
+    let mut socks = SocksV5::new(Uri::default(), connector);
     if let Some((user, password)) = proxy.login() {
         socks = socks.with_auth(String::from_utf8_lossy(&user).into(), String::from_utf8_lossy(&password).into());
     }
@@ -81,21 +80,4 @@ async fn socks_tunnel(stream: Box<dyn Stream>, proxy: &HttpUrl, target: &str) ->
     let target = Uri::builder().authority(target).build()?;
     let tunnel = socks.call(target).await.map_err(|error| TransferError(error.into()))?;
     Ok(tunnel.into_inner())
-}
-
-/// Gives an open connection to hyper-util, which expects a connector.
-struct Connected(Option<Box<dyn Stream>>);
-
-impl Service<Uri> for Connected {
-    type Response = TokioIo<Box<dyn Stream>>;
-    type Error = io::Error;
-    type Future = Ready<io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        ready(self.0.take().map(TokioIo::new).ok_or_else(|| io::ErrorKind::NotConnected.into()))
-    }
 }
