@@ -127,7 +127,7 @@ impl Page {
             notes.by = Some(function.into());
         } else if line.trim() == "<!-- expect -->" {
             notes.expect = true;
-        } else {
+        } else if !line.starts_with("<!-- COMPAT(") {
             let not_run = comment(line, "not run").is_some_and(|why| !why.trim().is_empty());
             assert!(not_run || !line.trim().starts_with("<!--"), "{}: unknown directive {line}", self.name);
             notes.not_run |= not_run;
