@@ -11,7 +11,8 @@ use rustls::{
 use crate::DiscoveryError;
 
 pub async fn read(path: &Path) -> Result<Vec<u8>, DiscoveryError> {
-    tokio::fs::read(path).await.map(to_utf8).map_err(|error| format!("cannot read {}: {error}", path.display()).into())
+    let text = tokio::fs::read(path).await.and_then(to_utf8);
+    text.map_err(|error| format!("cannot read {}: {error}", path.display()).into())
 }
 
 /// Parses the certificates of trusted CAs.

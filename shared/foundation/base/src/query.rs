@@ -15,11 +15,7 @@ pub struct Query {
 impl Query {
     /// Parses the text after the `?` (form encoding: `+` is a space).
     pub fn parse(text: &str) -> Self {
-        let pairs = text.split('&').filter(|pair| !pair.is_empty()).map(|pair| {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            (decode_form(name), decode_form(value))
-        });
-        Self { pairs: pairs.collect() }
+        Self { pairs: form_urlencoded::parse(text.as_bytes()).into_owned().collect() }
     }
 
     /// All pairs, in order.
@@ -66,16 +62,13 @@ pub fn decode_bytes(text: &str) -> Vec<u8> {
     percent_decode_str(text).collect()
 }
 
-fn decode_form(text: &str) -> String {
-    decode_path(&text.replace('+', " "))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn escapes() {
+        let decode_form = |text: &str| Query::parse(&format!("a={text}")).get("a").unwrap().to_owned();
         for (text, form, path) in [
             ("", "", ""),
             ("a%2Fb", "a/b", "a/b"),

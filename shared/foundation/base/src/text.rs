@@ -19,8 +19,7 @@ pub fn powershell_word(text: &str) -> String {
 
 /// Two lowercase hexadecimal digits for each byte.
 pub fn hex(bytes: impl AsRef<[u8]>) -> String {
-    let digits = bytes.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+    data_encoding::HEXLOWER.encode(bytes.as_ref())
 }
 
 #[cfg(test)]

@@ -211,10 +211,7 @@ fn events_after(events: &[u8], last_index: u64) -> Result<Vec<u8>, serde_json::E
 
 /// The index of an event list that ends with this event: the exclusive or of the two halves of its UUID.
 fn index_of(id: &str) -> Option<u64> {
-    let digits: String = id.chars().filter(|character| *character != '-').collect();
-    let number = u128::from_str_radix(&digits, 16).ok().filter(|_| digits.len() == 32)?;
-    let upper = (number >> 64) as u64;
-    let lower = number as u64;
+    let (upper, lower) = uuid::Uuid::try_parse(id).ok()?.as_u64_pair();
     Some(upper ^ lower)
 }
 

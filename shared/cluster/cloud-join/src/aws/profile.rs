@@ -66,8 +66,8 @@ impl Profile {
     async fn values(&self) -> Option<Values> {
         let mut merged: Option<Values> = None;
         for path in &self.files {
-            let content = tokio::fs::read(path).await.unwrap_or_default();
-            let text = String::from_utf8(to_utf8(content)).unwrap_or_default();
+            let content = tokio::fs::read(path).await.and_then(to_utf8).unwrap_or_default();
+            let text = String::from_utf8_lossy_owned(content);
             let Some(values) = section(&text, &self.name) else { continue };
             let merged = merged.get_or_insert_default();
             if access_key(&values).is_some() {

@@ -86,11 +86,11 @@ pub fn read_text_bytes(path: &Path) -> io::Result<Vec<u8>> {
     if !file.is_file() || file.len() > MAX_FILE_BYTES {
         return Err(io::Error::other(format!("not a regular file of at most {} MiB", MAX_FILE_BYTES >> 20)));
     }
-    Ok(decode(timed_files::read(path)?))
+    decode(timed_files::read(path)?)
 }
 
-fn decode(bytes: Vec<u8>) -> Vec<u8> {
-    let text = text_file::to_utf8(bytes);
+fn decode(bytes: Vec<u8>) -> io::Result<Vec<u8>> {
+    let text = text_file::to_utf8(bytes)?;
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text.into_iter().peekable();
     while let Some(byte) = rest.next() {
@@ -100,7 +100,7 @@ fn decode(bytes: Vec<u8>) -> Vec<u8> {
             _ => decoded.push(byte),
         }
     }
-    decoded
+    Ok(decoded)
 }
 
 #[cfg(test)]
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn encodings_and_line_ends() {
         for bytes in [&b"a\r\nb"[..], b"\xef\xbb\xbfa\rb", b"\xff\xfea\0\n\0b\0", b"\xfe\xff\0a\0\n\0b"] {
-            assert_eq!(decode(bytes.into()), b"a\nb");
+            assert_eq!(decode(bytes.into()).unwrap(), b"a\nb");
         }
     }
 }
