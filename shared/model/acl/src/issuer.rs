@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "for tests only")]
 
 use aws_lc_rs::{
+    encoding::{AsDer, PublicKeyX509Der},
     rand::SystemRandom,
     rsa::PublicKeyComponents,
     signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair},
@@ -14,20 +15,12 @@ use serde_json::{Value, json};
 
 /// An RSA key for these tests only. Generating one takes long.
 const RSA: &[u8] = include_bytes!("issuer/rsa.pkcs8");
-/// The DER prefix of each key type, which precedes the key itself (RFC 5480, RFC 8410).
-const P256: &str = "3059301306072a8648ce3d020106082a8648ce3d030107034200";
-const P384: &str = "3076301006072a8648ce3d020106052b81040022036200";
-const ED25519: &str = "302a300506032b6570032100";
 
 enum Pair {
     Rsa(Box<RsaKeyPair>),
     P256(EcdsaKeyPair),
     P384(EcdsaKeyPair),
     Ed25519(Ed25519KeyPair),
-}
-
-fn pem(kind: &str, der: &[u8]) -> String {
-    format!("-----BEGIN {kind}-----\n{}\n-----END {kind}-----\n", STANDARD.encode(der))
 }
 
 /// An issuer with its private key.
@@ -91,15 +84,12 @@ impl Issuer {
 
     /// The public key in PEM, as `PUBLIC KEY`.
     pub fn pem(&self) -> String {
-        let (before, key) = match &self.pair {
-            Pair::Rsa(_) => return include_str!("issuer/rsa.pub.pem").into(),
-            Pair::P256(pair) => (P256, pair.public_key().as_ref()),
-            Pair::P384(pair) => (P384, pair.public_key().as_ref()),
-            Pair::Ed25519(pair) => (ED25519, pair.public_key().as_ref()),
+        let der: Result<PublicKeyX509Der<'_>, _> = match &self.pair {
+            Pair::Rsa(pair) => pair.public_key().as_der(),
+            Pair::P256(pair) | Pair::P384(pair) => pair.public_key().as_der(),
+            Pair::Ed25519(pair) => pair.public_key().as_der(),
         };
-        let before = (0..before.len()).step_by(2).map(|at| u8::from_str_radix(&before[at..at + 2], 16).unwrap());
-        let der: Vec<u8> = before.chain(key.iter().copied()).collect();
-        pem("PUBLIC KEY", &der)
+        format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", STANDARD.encode(der.unwrap().as_ref()))
     }
 
     /// The public key as a JSON Web Key (RFC 7518, section 6; RFC 8037, section 2).

@@ -3,13 +3,10 @@
 
 use std::path::PathBuf;
 
-use aws_lc_rs::{rand::SystemRandom, rsa::KeyPair, signature::RSA_PKCS1_SHA256};
-use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use http::{HeaderName, Method};
-use lictor_base::text_file::to_utf8;
-use lictor_base::{query, time::Time};
+use jsonwebtoken::{Algorithm, EncodingKey, Header};
+use lictor_base::{query, text_file::to_utf8, time::Time};
 use lictor_sys::user::{HOME_VARIABLE, SETTINGS_DIRECTORY};
-use rustls::pki_types::{PrivatePkcs8KeyDer, pem::PemObject};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -65,7 +62,7 @@ impl CredentialSource {
 
     pub async fn token(&self, client: &Client) -> Result<String, DiscoveryError> {
         if let Some(path) = self.explicit.as_ref().or(self.default.as_ref()) {
-            match tokio::fs::read(path).await.map(to_utf8) {
+            match tokio::fs::read(path).await.and_then(to_utf8) {
                 Ok(text) => {
                     let file: Result<CredentialsFile, _> = serde_json::from_slice(&text);
                     let file = file.map_err(|error| format!("{}: unusable credentials: {error}", path.display()))?;
@@ -93,7 +90,8 @@ impl CredentialsFile {
         Ok(match self {
             Self::ServiceAccount { client_email, private_key, private_key_id, token_uri } => {
                 let url = token_uri.unwrap_or_else(|| default.clone());
-                let assertion = assertion(&client_email, &private_key, private_key_id.as_deref(), &url)?;
+                let assertion = assertion(&client_email, &private_key, private_key_id, &url)
+                    .map_err(|error| format!("private_key: not an RSA key in PEM ({error})"))?;
                 let grant = query::encode("urn:ietf:params:oauth:grant-type:jwt-bearer");
                 Request::post(url, FORM, format!("grant_type={grant}&assertion={assertion}"))
             }
@@ -108,19 +106,10 @@ impl CredentialsFile {
 }
 
 /// A signed statement that this program is the service account.
-fn assertion(account: &str, key: &str, key_id: Option<&str>, audience: &str) -> Result<String, String> {
-    let key = PrivatePkcs8KeyDer::from_pem_slice(key.as_bytes()).map_err(|error| format!("private_key: {error}"))?;
-    let key = KeyPair::from_pkcs8(key.secret_pkcs8_der()).map_err(|error| format!("private_key: {error}"))?;
-
+fn assertion(account: &str, key: &str, key_id: Option<String>, audience: &str) -> jsonwebtoken::errors::Result<String> {
     let now = Time::now().0 / 1000;
-    let header = json!({"alg": "RS256", "typ": "JWT", "kid": key_id});
+    let header = Header { kid: key_id, ..Header::new(Algorithm::RS256) };
     let claims =
         json!({"iss": account, "scope": SCOPE, "aud": audience, "iat": now, "exp": now + ASSERTION_LIFETIME_S});
-    let part = |part: &serde_json::Value| BASE64_URL_SAFE_NO_PAD.encode(part.to_string());
-    let text = format!("{}.{}", part(&header), part(&claims));
-
-    let mut signature = vec![0; key.public_modulus_len()];
-    let signed = key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature);
-    signed.map_err(|_| "private_key: cannot sign")?;
-    Ok(format!("{text}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
+    jsonwebtoken::encode(&header, &claims, &EncodingKey::from_rsa_pem(key.as_bytes())?)
 }

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use jsonwebtoken::Algorithm;
 use lictor_base::{duration, time::Time};
 use lictor_registry::fields::{Fields, Strictness, fold};
 use serde_json::Value;
 use smol_str::SmolStr;
 
 use super::{
-    Claims, Identity, LoginError, MethodError, claims, key::Algorithm, key_set::KeySet, key_source::KeySource,
+    Claims, Identity, LoginError, MethodError, claims, key::ALGORITHMS, key_set::KeySet, key_source::KeySource,
     signature,
 };
 
@@ -118,13 +119,17 @@ impl Jwt {
 
 fn algorithms(names: &[SmolStr]) -> Result<Vec<Algorithm>, MethodError> {
     if names.is_empty() {
-        // A key accepts only algorithms for its type (`Key::is_for`), and algorithms
-        // with a shared secret are not supported.
-        return Ok(Algorithm::all());
+        // A key accepts only the algorithms for its type (`Key::is_for`).
+        return Ok(ALGORITHMS.into());
     }
-    let unknown =
-        |name: &str| format!("JWTSupportedAlgs: unknown algorithm {name:?} (supported: {})", Algorithm::names());
-    names.iter().map(|name| Algorithm::parse(name).ok_or_else(|| MethodError::Config(unknown(name)))).collect()
+
+    let parse = |name: &SmolStr| {
+        name.parse().ok().filter(|algorithm| ALGORITHMS.contains(algorithm)).ok_or_else(|| {
+            let supported = ALGORITHMS.map(|algorithm| format!("{algorithm:?}")).join(", ");
+            MethodError::Config(format!("JWTSupportedAlgs: unknown algorithm {name:?} (supported: {supported})"))
+        })
+    };
+    names.iter().map(parse).collect()
 }
 
 fn mappings(fields: &mut Fields<'_>, key: &str) -> Result<Vec<Mapping>, MethodError> {

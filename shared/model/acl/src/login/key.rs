@@ -1,70 +1,37 @@
-//! The public keys of an auth method, from PEM or a JSON Web Key Set (RFC 7517), and the signature algorithms (RFC
-//! 7518, section 3). Algorithms with a shared secret (HS256 and similar) and `none` are not supported.
+//! The public keys of an auth method, from PEM or a JSON Web Key Set (RFC 7517), with the algorithms that fit them.
 
-use aws_lc_rs::signature::{self, RsaPublicKeyComponents, UnparsedPublicKey};
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use std::ops::RangeInclusive;
+
+use jsonwebtoken::{
+    Algorithm::{self, ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512},
+    AlgorithmFamily, DecodingKey, DecodingKeyKind,
+    jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse},
+};
 use rustls::{
     pki_types::{CertificateDer, SubjectPublicKeyInfoDer, pem::PemObject},
     server::ParsedCertificate,
 };
+use serde::Deserialize;
 use serde_json::Value;
+use x509_parser::{
+    oid_registry::{OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384, OID_SIG_ED25519},
+    prelude::{FromDer, SubjectPublicKeyInfo},
+    public_key::PublicKey,
+};
 
-use super::der::{Public, unwrap_key, without_zeros};
-
+/// The supported algorithms. Those with a shared secret, such as HS256, are not among them.
+pub(super) const ALGORITHMS: [Algorithm; 9] = [RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA];
 /// Accepted RSA key sizes in bits. Smaller keys are insecure, larger ones are slow.
-const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
-
-/// A signature algorithm.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Algorithm {
-    Rs256,
-    Rs384,
-    Rs512,
-    Ps256,
-    Ps384,
-    Ps512,
-    Es256,
-    Es384,
-    EdDsa,
-}
-
-impl Algorithm {
-    const NAMES: [(&'static str, Self); 9] = [
-        ("RS256", Self::Rs256),
-        ("RS384", Self::Rs384),
-        ("RS512", Self::Rs512),
-        ("PS256", Self::Ps256),
-        ("PS384", Self::Ps384),
-        ("PS512", Self::Ps512),
-        ("ES256", Self::Es256),
-        ("ES384", Self::Es384),
-        ("EdDSA", Self::EdDsa),
-    ];
-
-    /// Finds an algorithm by name.
-    pub fn parse(name: &str) -> Option<Self> {
-        Self::NAMES.iter().find(|(known, _)| *known == name).map(|(_, algorithm)| *algorithm)
-    }
-
-    /// All supported algorithms.
-    pub fn all() -> Vec<Self> {
-        Self::NAMES.map(|(_, algorithm)| algorithm).to_vec()
-    }
-
-    /// The names of all supported algorithms.
-    pub fn names() -> String {
-        Self::NAMES.map(|(name, _)| name).join(", ")
-    }
-}
+const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 
 /// A public key with its intended use.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(super) struct Key {
-    public: Public,
+    pub public: DecodingKey,
+    /// The algorithms that the key may be used with.
+    algorithms: Vec<Algorithm>,
     /// The `kid`. A key without one matches any `kid`.
     id: Option<String>,
-    /// The only algorithm that the key may be used with, if it is restricted.
-    only: Option<Algorithm>,
 }
 
 impl Key {
@@ -79,115 +46,103 @@ impl Key {
                 match ParsedCertificate::try_from(&certificate) {
                     Ok(parsed) => parsed.subject_public_key_info(),
                     // As in Consul, the content decides, and not the label.
-                    Err(_) if unwrap_key(&certificate).is_some() => certificate.to_vec().into(),
+                    Err(_) if Self::of_der(&certificate).is_some() => certificate.to_vec().into(),
                     Err(_) => return Err("invalid certificate"),
                 }
             }
         };
-        let public = unwrap_key(&info).ok_or("unsupported key type (supported: RSA, P-256, P-384, Ed25519)")?;
-        Self { public, id: None, only: None }.validated()
+        Self::of_der(&info).ok_or("unsupported key type (supported: RSA, P-256, P-384, Ed25519)")?.validated()
+    }
+
+    /// Parses a SubjectPublicKeyInfo (RFC 5280, 4.1.2.7). Returns `None` if its type is not supported.
+    pub fn of_der(der: &[u8]) -> Option<Self> {
+        let (rest, info) = SubjectPublicKeyInfo::from_der(der).ok()?;
+        if !rest.is_empty() || info.subject_public_key.unused_bits != 0 {
+            return None;
+        }
+
+        let kind = &info.algorithm.algorithm;
+        let bytes = &info.subject_public_key.data;
+        let curve = info.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
+        let curve = curve.filter(|_| *kind == OID_KEY_TYPE_EC_PUBLIC_KEY);
+        let (public, algorithms): (_, &[_]) = match info.parsed() {
+            Ok(PublicKey::RSA(key)) => {
+                (DecodingKey::from_rsa_raw_components(key.modulus, key.exponent), AlgorithmFamily::Rsa.algorithms())
+            }
+            _ if curve == Some(OID_EC_P256) => (DecodingKey::from_ec_der(bytes), &[ES256]),
+            _ if curve == Some(OID_NIST_EC_P384) => (DecodingKey::from_ec_der(bytes), &[ES384]),
+            _ if *kind == OID_SIG_ED25519 => (DecodingKey::from_ed_der(bytes), &[EdDSA]),
+            _ => return None,
+        };
+        Some(Self { public, algorithms: algorithms.into(), id: None })
     }
 
     /// Parses a key of a set. Returns `None` if its type or use is not supported, as RFC 7517, section 5, requires.
     pub fn of_set(jwk: &Value) -> Result<Option<Self>, &'static str> {
-        let text = |name: &str| jwk.get(name).and_then(Value::as_str);
-        let bytes = |name: &str| {
-            let text = text(name).ok_or("a part of the key is missing")?;
-            URL_SAFE_NO_PAD.decode(text).map_err(|_| "a part of the key is not base64url without padding")
-        };
-        let point = |length: usize| {
-            let x = bytes("x")?;
-            let y = bytes("y")?;
-            let fits = x.len() == length && y.len() == length;
-            if fits {
-                Ok([&[4], &x[..], &y[..]].concat())
-            } else {
-                Err("the size of its point does not match its curve")
-            }
-        };
-
-        if text("use").is_some_and(|purpose| purpose != "sig") {
-            return Ok(None);
-        }
-        let only = match text("alg").map(Algorithm::parse) {
-            Some(None) => return Ok(None),
-            Some(only) => only,
-            None => None,
-        };
-
-        let public = match (text("kty"), text("crv")) {
-            (Some("RSA"), _) => {
-                let modulus = bytes("n")?;
-                let exponent = bytes("e")?;
-                Public::Rsa { modulus: without_zeros(&modulus).to_vec(), exponent: without_zeros(&exponent).to_vec() }
-            }
-            (Some("EC"), Some("P-256")) => Public::P256(point(32)?),
-            (Some("EC"), Some("P-384")) => Public::P384(point(48)?),
-            (Some("OKP"), Some("Ed25519")) => Public::Ed25519(bytes("x")?),
+        let jwk = Jwk::deserialize(jwk).map_err(|_| "not a JSON Web Key")?;
+        let mut algorithms = match &jwk.algorithm {
+            AlgorithmParameters::RSA(_) => AlgorithmFamily::Rsa.algorithms().to_vec(),
+            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => vec![ES256],
+            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => vec![ES384],
+            AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => vec![EdDSA],
             _ => return Ok(None),
         };
-        Self { public, id: text("kid").map(str::to_owned), only }.validated().map(Some)
+        if let Some(only) = jwk.common.key_algorithm {
+            algorithms.retain(|algorithm| only == (*algorithm).into());
+        }
+        let signs = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature));
+        if !signs || algorithms.is_empty() {
+            return Ok(None);
+        }
+
+        let public = DecodingKey::from_jwk(&jwk).map_err(|_| "a part of the key is not base64url without padding")?;
+        Self { public, algorithms, id: jwk.common.key_id }.validated().map(Some)
     }
 
+    /// Refuses a key that could verify no signature. The library would notice that only at a login.
     fn validated(self) -> Result<Self, &'static str> {
         let is_point = |point: &[u8], length: usize| point.len() == 2 * length + 1 && point[0] == 4;
-        match &self.public {
-            Public::Rsa { modulus, exponent } => {
-                let bits = modulus.len() * 8 - modulus.first().map_or(0, |first| first.leading_zeros() as usize);
-                let is_odd = |number: &[u8]| number.last().is_some_and(|last| last % 2 == 1);
-                if !RSA_BITS.contains(&bits) {
-                    return Err("its modulus must have 2048 to 8192 bits");
-                }
-                let is_exponent = is_odd(exponent) && exponent.len() <= 4 && exponent[..] != [1];
-                if is_odd(modulus) && is_exponent { Ok(self) } else { Err("invalid RSA key") }
-            }
-            Public::P256(point) if !is_point(point, 32) => Err("not an uncompressed point of P-256"),
-            Public::P384(point) if !is_point(point, 48) => Err("not an uncompressed point of P-384"),
-            Public::Ed25519(key) if key.len() != 32 => Err("an Ed25519 key must have 32 bytes"),
-            _ => Ok(self),
+        match self.public.kind() {
+            DecodingKeyKind::RsaModulusExponent { n, e } => Ok(Self { public: rsa_key(n, e)?, ..self }),
+            DecodingKeyKind::SecretOrDer(key) => match self.algorithms[..] {
+                [ES256] if !is_point(key, 32) => Err("not an uncompressed point of P-256"),
+                [ES384] if !is_point(key, 48) => Err("not an uncompressed point of P-384"),
+                [EdDSA] if key.len() != 32 => Err("an Ed25519 key must have 32 bytes"),
+                _ => Ok(self),
+            },
         }
     }
 
     /// Whether the key is suitable for this algorithm and this `kid`.
     pub fn is_for(&self, algorithm: Algorithm, id: Option<&str>) -> bool {
-        use Algorithm::{EdDsa, Es256, Es384, Ps256, Ps384, Ps512, Rs256, Rs384, Rs512};
-        let fits_type = match &self.public {
-            Public::Rsa { .. } => matches!(algorithm, Rs256 | Rs384 | Rs512 | Ps256 | Ps384 | Ps512),
-            Public::P256(_) => algorithm == Es256,
-            Public::P384(_) => algorithm == Es384,
-            Public::Ed25519(_) => algorithm == EdDsa,
-        };
         let fits_id = id.is_none() || self.id.is_none() || self.id.as_deref() == id;
-        fits_type && fits_id && self.only.is_none_or(|only| only == algorithm)
+        fits_id && self.algorithms.contains(&algorithm)
+    }
+}
+
+impl PartialEq for Key {
+    fn eq(&self, other: &Self) -> bool {
+        let numbers = |key: &Self| Jwk::from_decoding_key(&key.public, None).ok();
+        self.id == other.id && self.algorithms == other.algorithms && numbers(self) == numbers(other)
+    }
+}
+
+impl Eq for Key {}
+
+/// Validates the numbers of an RSA key. Removes their leading zeros, which DER and some issuers add and aws-lc refuses.
+fn rsa_key(modulus: &[u8], exponent: &[u8]) -> Result<DecodingKey, &'static str> {
+    let [modulus, exponent] = [modulus, exponent].map(|number| {
+        let zeros = number.iter().take_while(|byte| **byte == 0).count();
+        &number[zeros..]
+    });
+    let bits = modulus.len() * 8 - modulus.first().map_or(0, |first| first.leading_zeros() as usize);
+    if !RSA_BITS.contains(&bits) {
+        return Err("its modulus must have 2048 to 8192 bits");
     }
 
-    /// Verifies a signature.
-    pub fn has_signed(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
-        use Algorithm::{EdDsa, Es256, Es384, Ps256, Ps384, Ps512, Rs256, Rs384, Rs512};
-        let verified = match &self.public {
-            Public::Rsa { modulus, exponent } => {
-                let parameters = match algorithm {
-                    Rs256 => &signature::RSA_PKCS1_2048_8192_SHA256,
-                    Rs384 => &signature::RSA_PKCS1_2048_8192_SHA384,
-                    Rs512 => &signature::RSA_PKCS1_2048_8192_SHA512,
-                    Ps256 => &signature::RSA_PSS_2048_8192_SHA256,
-                    Ps384 => &signature::RSA_PSS_2048_8192_SHA384,
-                    Ps512 => &signature::RSA_PSS_2048_8192_SHA512,
-                    Es256 | Es384 | EdDsa => return false,
-                };
-                RsaPublicKeyComponents { n: modulus, e: exponent }.verify(parameters, message, signature)
-            }
-            Public::P256(point) if algorithm == Es256 => {
-                UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, point).verify(message, signature)
-            }
-            Public::P384(point) if algorithm == Es384 => {
-                UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_FIXED, point).verify(message, signature)
-            }
-            Public::Ed25519(key) if algorithm == EdDsa => {
-                UnparsedPublicKey::new(&signature::ED25519, key).verify(message, signature)
-            }
-            _ => return false,
-        };
-        verified.is_ok()
+    let is_odd = |number: &[u8]| number.last().is_some_and(|last| last % 2 == 1);
+    if !is_odd(modulus) || !is_odd(exponent) || exponent.len() > 4 || exponent == [1] {
+        return Err("invalid RSA key");
     }
+    Ok(DecodingKey::from_rsa_raw_components(modulus, exponent))
 }

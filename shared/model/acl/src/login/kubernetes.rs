@@ -56,7 +56,7 @@ impl Kubernetes {
         }
         let scheme = if host.contains("://") { "" } else { "https://" };
         let url = format!("{scheme}{}/", host.trim_end_matches('/'));
-        if signature::parts(&own_token).is_err() {
+        if signature::check_form(&own_token).is_err() {
             let expected = "the token of a service account that may create TokenReviews and get ServiceAccounts";
             return Err(MethodError::Config(format!("ServiceAccountJWT is missing or not a JWT: {expected}")));
         }
@@ -80,7 +80,7 @@ impl Kubernetes {
     /// # Errors
     /// The token is not a JWT.
     pub fn review(token: &str) -> Result<(&'static str, String), LoginError> {
-        signature::parts(token)?;
+        signature::check_form(token)?;
         let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}});
         Ok((REVIEWS, review.to_string()))
     }

@@ -2,8 +2,8 @@
 //!
 //! `method` parses the configuration of an auth method, which authenticates a client and returns its [`Identity`]:
 //!
-//! - `jwt`: validates a JWT. `key_source` locates the keys, `key_set` and `key` parse them (`der` decodes
-//!   them), `signature` parses a JWT and verifies its signature, `claims` validates and maps the claims.
+//! - `jwt`: validates a JWT. `key_source` locates the keys, `key_set` and `key` parse them,
+//!   `signature` verifies the signature, `claims` validates and maps the claims.
 //! - `kubernetes`: has the requests by which a Kubernetes API server verifies the token of a service account.
 //!
 //! `rule` applies the binding rules to an identity to determine the permissions, and `interpolation` renders the names
@@ -21,7 +21,6 @@
 //! Rules".
 
 mod claims;
-mod der;
 mod endpoint;
 mod identity;
 mod interpolation;
@@ -58,9 +57,12 @@ pub enum LoginError {
     /// The token is not a valid JWT.
     #[error("not a JWT: {0}")]
     Form(&'static str),
+    /// The header is malformed, or has an algorithm such as `none` or ES512.
+    #[error("the header of the JWT is invalid or not supported: {0:?}")]
+    Header(String),
     /// The auth method does not accept the signature algorithm.
-    #[error("algorithm {0:?} is not allowed by the method (JWTSupportedAlgs)")]
-    Algorithm(String),
+    #[error("algorithm \"{0:?}\" is not allowed by the method (JWTSupportedAlgs)")]
+    Algorithm(jsonwebtoken::Algorithm),
     /// The auth method has no matching key.
     #[error("no key of the method matches its algorithm and \"kid\"")]
     NoKey,

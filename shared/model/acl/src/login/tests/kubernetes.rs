@@ -37,6 +37,7 @@ fn the_host_may_be_a_name_or_a_url() {
         ("CACert", "x", "CACert: no CERTIFICATE"),
         ("ServiceAccountJWT", "", "ServiceAccountJWT is missing or not a JWT"),
         ("ServiceAccountJWT", "x", "ServiceAccountJWT is missing or not a JWT"),
+        ("ServiceAccountJWT", "e30.e30.eA\n", "ServiceAccountJWT is missing or not a JWT"),
         ("Hosts", "x", "did you mean \"host\""),
     ] {
         let mut config = config_of("x");
@@ -67,7 +68,9 @@ fn a_review_names_the_service_account() {
         }
     }
     assert!(ServiceAccount::reviewed(b"<html>").is_err());
-    assert_eq!(Kubernetes::review("x").unwrap_err(), LoginError::Form("expected two dots, found none"));
+    assert!(matches!(Kubernetes::review("x"), Err(LoginError::Form(_))));
+    // The API server may know more algorithms.
+    assert!(Kubernetes::review(&Issuer::of("ES256").sign_with(&json!({"alg": "ES512"}), &claims())).is_ok());
     assert_eq!(account().path(), "api/v1/namespaces/shop/serviceaccounts/web");
     let annotated = json!({"metadata": {"annotations": {"consul.hashicorp.com/service-name": "shop-web"}}});
     assert_eq!(account().renamed(annotated.to_string().as_bytes()).name, "shop-web");

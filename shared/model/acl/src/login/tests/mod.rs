@@ -97,7 +97,7 @@ fn claims_determine_whether_a_login_succeeds() {
         (json!({"exp": NOW as f64 + 0.5}), "accepted"),
         (json!({"exp": 1e300}), "accepted"),
         (json!({"exp": "tomorrow"}), "\"exp\" is not a number"),
-        (json!({"exp": [NOW]}), "\"exp\" is not a number"),
+        (json!({"exp": [NOW]}), "has the wrong type"),
         (json!({"nbf": NOW + 60}), "accepted"),
         (json!({"nbf": NOW + 61}), "not valid for another 1 s"),
         (json!({"nbf": "x"}), "\"nbf\" is not a number"),
@@ -114,7 +114,9 @@ fn claims_determine_whether_a_login_succeeds() {
         (json!({"exp": NOW + 211, "iat": null, "nbf": null}), "not valid for another 1 s"),
         (json!({"exp": null, "iat": null, "nbf": null}), "one of the claims"),
         (json!({"sub": null, "groups": null}), "accepted"),
-        (json!({"sub": {"x": 1}}), "\"sub\" is not a string"),
+        (json!({"sub": {"x": 1}}), "has the wrong type"),
+        (json!({"sub": 7}), "accepted"),
+        (json!({"team": {"x": 1}}), "\"team\" is not a string"),
         (json!({"sub": long}), "\"sub\" is longer than 1 KiB"),
         (json!({"groups": [["ops"]]}), "\"groups\" is not a string"),
         (json!({"groups": vec!["g"; 1000]}), "accepted"),
@@ -229,13 +231,13 @@ fn keys_are_for_what_they_say() {
         (&issuer, json!({"alg": "ES256", "kid": "mine"}), "accepted"),
         (&issuer, json!({"alg": "ES256"}), "accepted"),
         (&issuer, json!({"alg": "ES256", "kid": "gone"}), "no key of the method matches"),
-        (&issuer, json!({"alg": "ES256", "kid": 7}), "accepted"),
+        (&issuer, json!({"alg": "ES256", "kid": 7}), "invalid type: integer"),
         (&issuer, json!({"alg": "ES256", "crit": ["exp"]}), "\"crit\""),
         (&issuer, json!({"alg": "RS256"}), "no key of the method matches"),
-        (&issuer, json!({"alg": "es256"}), "is not allowed"),
-        (&issuer, json!({"alg": ["ES256"]}), "is not allowed"),
-        (&issuer, json!({}), "is not allowed"),
-        (&issuer, json!([]), "not a JSON object"),
+        (&issuer, json!({"alg": "es256"}), "not supported: \"JSON error: unknown variant `es256`\""),
+        (&issuer, json!({"alg": ["ES256"]}), "header of the JWT is invalid"),
+        (&issuer, json!({}), "missing field `alg`"),
+        (&issuer, json!([]), "header of the JWT is invalid"),
         (&other, json!({"alg": "ES256", "kid": "mine"}), "signature does not match"),
         // A key in the JWT's own header is ignored.
         (&other, json!({"alg": "ES256", "jwk": other.jwk("mine")}), "signature does not match"),
@@ -261,9 +263,27 @@ fn unsigned_and_hmac_tokens_are_rejected() {
         });
         let found =
             method.identify(&format!("{message}.{}", signature.unwrap_or_default()), NO_KEYS, now()).unwrap_err();
-        let expected = if name == "RS256" { LoginError::Signature } else { LoginError::Algorithm(name.into()) };
+        let expected = match name {
+            "RS256" => LoginError::Signature,
+            "HS256" => LoginError::Algorithm(jsonwebtoken::Algorithm::HS256),
+            _ => LoginError::Header(format!("JSON error: unknown variant `{name}`")),
+        };
         assert_eq!(found, expected);
     }
+}
+
+#[test]
+fn a_modulus_may_have_leading_zeros() {
+    use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+
+    let issuer = Issuer::of("RS256");
+    let of_key = |jwk: &Value| method(&json!({"JWKS": {"keys": [jwk]}, "BoundAudiences": ["lictor"]}));
+    let mut jwk = issuer.jwk("a");
+    let modulus = URL_SAFE_NO_PAD.decode(jwk["n"].as_str().unwrap()).unwrap();
+    jwk["n"] = URL_SAFE_NO_PAD.encode([&[0], &modulus[..]].concat()).into();
+    assert_eq!(reason(of_key(&jwk).identify(&issuer.sign(&claims()), NO_KEYS, now())), "accepted");
+    assert_eq!(of_key(&jwk), of_key(&issuer.jwk("a")));
+    assert_ne!(of_key(&Issuer::of("ES256").jwk("a")), of_key(&Issuer::of("ES256").jwk("a")));
 }
 
 #[test]
@@ -302,7 +322,7 @@ fn methods_that_could_not_work_are_refused() {
         (json!({"JWKS": {"keys": [even]}}), "keys[0]: invalid RSA key"),
         (json!({"JWKS": {"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}}), "2048 to 8192 bits"),
         (json!({"JWKS": {"keys": [{"kty": "RSA", "n": "AQ==", "e": "AQAB"}]}}), "not base64url"),
-        (json!({"JWKS": {"keys": [{"kty": "EC", "crv": "P-256", "x": "AQ", "y": "AQ"}]}}), "does not match its curve"),
+        (json!({"JWKS": {"keys": [{"kty": "EC", "crv": "P-256", "x": "AQ", "y": "AQ"}]}}), "not an uncompressed point"),
         (json!({"JWKS": {"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "AQ"}]}}), "32 bytes"),
         (json!({"JWTValidationPubKeys": keys}), "more than 32 keys"),
         (json!({"JWTValidationPubKeys": ["x"]}), "JWTValidationPubKeys[0]: not a PUBLIC KEY"),
@@ -363,7 +383,10 @@ fn malformed_jwt_is_rejected() {
         &format!("{good}\n"),
     ] {
         let found = method.identify(token, NO_KEYS, now());
-        assert!(matches!(found, Err(LoginError::Form(_) | LoginError::Signature)), "{token:?}: {found:?}");
+        assert!(
+            matches!(found, Err(LoginError::Form(_) | LoginError::Header(_) | LoginError::Signature)),
+            "{token:?}: {found:?}"
+        );
     }
     assert_eq!(method.identify(&long, NO_KEYS, now()), Err(LoginError::Form("longer than 16 KiB")));
     // The signed content may not be a set of claims.
@@ -402,6 +425,6 @@ proptest! {
 
     #[test]
     fn no_bytes_panic_as_a_key(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let _ = super::der::unwrap_key(&bytes);
+        let _ = super::key::Key::of_der(&bytes);
     }
 }
