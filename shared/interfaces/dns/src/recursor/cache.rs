@@ -1,13 +1,10 @@
 //! Caches the recursors' responses for their lifetime, and beyond it for outages (RFC 8767). Pure: the caller passes the time.
 //!
-//! The number of entries and their size are limited. If the cache is full, the entry that expires first is evicted.
+//! The number of entries and their size are limited. If the cache is full, names that were asked only once are evicted first.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use quick_cache::{Weighter, unsync};
 use tokio::time::Instant;
 
 use super::{question::Key, response::RawResponse};
@@ -16,10 +13,12 @@ use super::{question::Key, response::RawResponse};
 pub(super) const ENTRIES_MAX: usize = 20_000;
 /// Limit on the size of the cache, in bytes.
 const BYTES_MAX: usize = 32 << 20;
-/// Approximate overhead of an entry in bytes, without its response and two copies of its key.
+/// Approximate overhead of an entry in bytes, without its response and its key.
 const ENTRY_BYTES: usize = 256;
 /// How long an expired response is served without asking, after the recursors have failed to renew it.
 const RECHECK_AFTER: Duration = Duration::from_secs(10);
+/// How often useless entries are removed even if there is room.
+const SWEEP_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A response and when it was received.
 #[derive(Clone, Debug)]
@@ -32,6 +31,10 @@ impl RecursorAnswer {
     pub(super) fn is_expired(&self, now: Instant) -> bool {
         now >= expiry(self)
     }
+
+    fn is_useless(&self, max_stale: Duration, now: Instant) -> bool {
+        now.checked_duration_since(expiry(self)).is_some_and(|expired| expired >= max_stale)
+    }
 }
 
 #[derive(Debug)]
@@ -39,22 +42,27 @@ struct Entry {
     cached: RecursorAnswer,
     /// Until then, the recursors are not asked.
     refresh_at: Instant,
-    number: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Cache {
     max_stale: Duration,
-    entries: HashMap<Key, Entry>,
-    /// Keys by expiry time. The number distinguishes entries with the same time.
-    by_expiry: BTreeMap<(Instant, u64), Key>,
-    bytes: usize,
-    number: u64,
+    entries: unsync::Cache<Key, Entry, Size>,
+    swept_at: Option<Instant>,
+}
+
+/// Weighs entries in bytes. The minimum limits their number.
+struct Size;
+
+impl Weighter<Key, Entry> for Size {
+    fn weight(&self, key: &Key, entry: &Entry) -> u64 {
+        (entry.cached.answer.bytes() + key.bytes() + ENTRY_BYTES).max(BYTES_MAX.div_ceil(ENTRIES_MAX)) as u64
+    }
 }
 
 impl Cache {
     pub(super) fn new(max_stale: Duration) -> Self {
-        Self { max_stale, ..Self::default() }
+        Self { max_stale, entries: unsync::Cache::with_weighter(BYTES_MAX as u64, Size), swept_at: None }
     }
 
     pub(super) fn clear(&mut self) {
@@ -69,11 +77,7 @@ impl Cache {
     /// The response that is served if the recursors fail.
     pub(super) fn fallback(&self, key: &Key, now: Instant) -> Option<RecursorAnswer> {
         let cached = &self.entries.get(key)?.cached;
-        (cached.answer.is_conclusive() && !self.is_useless(expiry(cached), now)).then(|| cached.clone())
-    }
-
-    fn is_useless(&self, expiry: Instant, now: Instant) -> bool {
-        now.checked_duration_since(expiry).is_some_and(|expired| expired >= self.max_stale)
+        (cached.answer.is_conclusive() && !cached.is_useless(self.max_stale, now)).then(|| cached.clone())
     }
 
     /// Records the result of a query. A failure does not replace an expired answer.
@@ -81,9 +85,9 @@ impl Cache {
         let has_failed = result.as_ref().is_none_or(|cached| !cached.answer.is_conclusive());
         if has_failed && let Some(stale) = self.fallback(&key, now) {
             let remaining = self.max_stale - now.saturating_duration_since(expiry(&stale));
-            self.entries
-                .entry(key)
-                .and_modify(|entry| entry.refresh_at = entry.refresh_at.max(now + RECHECK_AFTER.min(remaining)));
+            if let Some(mut entry) = self.entries.peek_mut(&key) {
+                entry.refresh_at = entry.refresh_at.max(now + RECHECK_AFTER.min(remaining));
+            }
         } else if let Some(cached) = result {
             self.put(key, cached);
         }
@@ -92,47 +96,25 @@ impl Cache {
     /// Caches a response, if its lifetime allows that. A denial without one is kept for outages, because musl uses the addresses of
     /// one family only if the query for the other has an answer, too.
     pub(super) fn put(&mut self, key: Key, cached: RecursorAnswer) {
-        self.remove(&key);
-        let bytes = size(&key, &cached);
-        if (cached.answer.lifetime == 0 && !cached.answer.is_bare_denial()) || bytes > BYTES_MAX {
-            return;
+        let now = cached.since;
+        if self.swept_at.is_none_or(|swept_at| now >= swept_at + SWEEP_INTERVAL) {
+            self.entries.retain(|_, entry| !entry.cached.is_useless(self.max_stale, now));
+            self.swept_at = Some(now);
         }
 
-        while self.entries.len() >= ENTRIES_MAX || self.bytes + bytes > BYTES_MAX {
-            let Some(first) = self.by_expiry.values().next().cloned() else { break };
-            self.remove(&first);
+        if cached.answer.lifetime == 0 && !cached.answer.is_bare_denial() {
+            self.entries.remove(&key);
+        } else {
+            self.entries.insert(key, Entry { refresh_at: expiry(&cached), cached });
         }
-        // Remove useless entries even if there is room.
-        while let Some((_, expired_key)) =
-            self.by_expiry.first_key_value().filter(|((expiry, _), _)| self.is_useless(*expiry, cached.since))
-        {
-            let expired_key = expired_key.clone();
-            self.remove(&expired_key);
-        }
-
-        self.number += 1;
-        self.bytes += bytes;
-        self.by_expiry.insert((expiry(&cached), self.number), key.clone());
-        self.entries.insert(key, Entry { refresh_at: expiry(&cached), cached, number: self.number });
     }
 
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
-
-    fn remove(&mut self, key: &Key) {
-        if let Some(Entry { cached, number, .. }) = self.entries.remove(key) {
-            self.by_expiry.remove(&(expiry(&cached), number));
-            self.bytes -= size(key, &cached);
-        }
-    }
 }
 
 fn expiry(cached: &RecursorAnswer) -> Instant {
     cached.since + Duration::from_secs(u64::from(cached.answer.lifetime))
-}
-
-fn size(key: &Key, cached: &RecursorAnswer) -> usize {
-    cached.answer.bytes() + 2 * key.bytes() + ENTRY_BYTES
 }

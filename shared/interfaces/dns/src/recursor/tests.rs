@@ -141,7 +141,7 @@ fn the_cache_is_bounded_and_forgets() {
     let question = message(false);
     let start = Instant::now();
     let asked = asked(&question);
-    let mut cache = Cache::default();
+    let mut cache = Cache::new(Duration::ZERO);
     let kept =
         |ttl: u32, since| RecursorAnswer { answer: Arc::new(received(&answer(&question, &[ttl]), &asked)), since };
     cache.put(asked.key(), kept(0, start));
@@ -152,12 +152,13 @@ fn the_cache_is_bounded_and_forgets() {
 
     let key = |number: u32| ForwardedQuery::ours(&name(&format!("host-{number}.test.")), RecordType::A).key();
     let entry = kept(600, start);
-    for number in 0..cache::ENTRIES_MAX as u32 {
+    for number in 0..2 * cache::ENTRIES_MAX as u32 {
         cache.put(key(number), entry.clone());
     }
-    // The entry that expires first was evicted.
-    assert!(cache.get(&asked.key(), start).is_none());
-    assert!(cache.get(&key(0), start).is_some());
+    assert!((cache::ENTRIES_MAX - 10..=cache::ENTRIES_MAX).contains(&cache.len()), "{}", cache.len());
+    // The flood has evicted its own entries, although they live longer.
+    assert!(cache.get(&asked.key(), start).is_some());
+    assert!(cache.get(&key(2 * cache::ENTRIES_MAX as u32 - 1), start).is_some());
     cache.put(key(u32::MAX), kept(600, start + Duration::from_secs(600)));
     assert_eq!(cache.len(), 1);
 }

@@ -1,212 +1,100 @@
 //! A cache with limits on entries and bytes, for keys that come from clients.
 //!
-//! If the cache is full, the oldest entries are evicted first, but an entry used since its last turn is skipped once
-//! (second chance). So a flood of keys that are requested once evicts only its own entries, not frequently used ones.
-//! [`BoundedCache::evict_unused`] removes entries without recent use. Each shard has a lock that is held for one lookup
-//! or for the eviction of a few entries.
+//! `quick_cache` evicts first the entries that were requested only once, so a flood of keys does not displace those in
+//! frequent use. [`BoundedCache::evict_unused`] removes entries without recent use.
 
-use std::{
-    collections::{HashMap, VecDeque, hash_map::RandomState},
-    hash::BuildHasher,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicU8, Ordering::Relaxed},
 };
 
-use parking_lot::{Mutex, MutexGuard};
-
-const SHARDS: usize = 16;
+use quick_cache::{Weighter, sync::Cache};
 
 /// The limits of a cache.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
-    /// Number of entries; each shard has its part of them.
     pub entries: usize,
     /// Total size in bytes, of keys and values.
     pub bytes: usize,
     /// Length of a key in bytes. Entries with longer keys are not cached.
     pub key_bytes: usize,
+    /// The size in bytes of the largest entry that must find room.
+    pub entry_bytes: usize,
 }
 
 /// A cache with limits. See the module documentation.
 pub(crate) struct BoundedCache<V> {
-    shards: [Mutex<Shard<V>>; SHARDS],
-    hashing: RandomState,
-    limits: Limits,
-    bytes: AtomicUsize,
-    /// Whether a value was used outside the cache since the last call.
-    was_used: fn(&V) -> bool,
+    /// Each entry with the size of its value in bytes.
+    entries: Cache<Vec<u8>, (Arc<Entry<V>>, usize), Limits>,
+    key_bytes: usize,
 }
 
-struct Shard<V> {
-    entries: HashMap<Arc<[u8]>, Entry<V>>,
-    /// All keys, in the order in which they are considered for eviction.
-    order: VecDeque<Arc<[u8]>>,
-}
-
-struct Entry<V> {
-    value: V,
-    weight_bytes: usize,
-    /// Whether the entry was used since it was last considered for eviction.
-    used: bool,
-    /// The number of [`BoundedCache::evict_unused`] calls since the entry was last used.
-    idle_sweeps: u8,
+/// A value with the time since its last use.
+#[derive(Debug, Default)]
+pub(crate) struct Entry<V> {
+    pub value: V,
+    /// The number of [`BoundedCache::evict_unused`] calls since the last use.
+    idle_sweeps: AtomicU8,
 }
 
 impl<V> Entry<V> {
-    fn touch(&mut self) {
-        self.used = true;
-        self.idle_sweeps = 0;
+    /// Records a use. Only a use without a lookup needs to call this.
+    pub fn touch(&self) {
+        self.idle_sweeps.store(0, Relaxed);
     }
 }
 
-impl<V: Clone> BoundedCache<V> {
-    /// Creates an empty cache for values that are only used through it.
+impl<V> Weighter<Vec<u8>, (V, usize)> for Limits {
+    /// The minimum weight limits the number of entries.
+    fn weight(&self, key: &Vec<u8>, (_, value_bytes): &(V, usize)) -> u64 {
+        (key.len() + value_bytes).max(self.bytes.div_ceil(self.entries)) as u64
+    }
+}
+
+impl<V> BoundedCache<V> {
     pub fn new(limits: Limits) -> Self {
-        Self::with_external_use(limits, |_| false)
+        // Each shard gets a part of the bytes. With this estimate, there are so few shards that large entries fit.
+        let large_entries = limits.bytes / limits.entry_bytes;
+        Self { entries: Cache::with_weighter(large_entries, limits.bytes as u64, limits), key_bytes: limits.key_bytes }
     }
 
-    /// Creates an empty cache for values that may also be used elsewhere. `was_used` returns
-    /// whether that happened since its last call.
-    pub fn with_external_use(limits: Limits, was_used: fn(&V) -> bool) -> Self {
-        let shard = || Mutex::new(Shard { entries: HashMap::new(), order: VecDeque::new() });
-        let shards = std::array::from_fn(|_| shard());
-        Self { shards, hashing: RandomState::new(), limits, bytes: AtomicUsize::new(0), was_used }
-    }
-
-    /// Returns the value of a key.
-    pub fn get(&self, key: &[u8]) -> Option<V> {
-        let mut shard = self.lock(self.shard_index(key));
-        let entry = shard.entries.get_mut(key)?;
+    pub fn get(&self, key: &[u8]) -> Option<Arc<Entry<V>>> {
+        let (entry, _) = self.entries.get(key)?;
         entry.touch();
-        Some(entry.value.clone())
+        Some(entry)
     }
 
-    /// Returns the value of a key, and creates it if it is missing. Returns `None` if the key is too long.
-    pub fn get_or_insert(&self, key: &[u8], make: impl FnOnce() -> V) -> Option<V> {
-        if key.len() > self.limits.key_bytes {
+    /// Returns the entry of a key, and creates it if it is missing. Returns `None` if the key is too long.
+    pub fn get_or_default(&self, key: &[u8]) -> Option<Arc<Entry<V>>>
+    where
+        V: Default,
+    {
+        if key.len() > self.key_bytes {
             return None;
         }
-        let shard_index = self.shard_index(key);
-        let mut shard = self.lock(shard_index);
-        if let Some(entry) = shard.entries.get_mut(key) {
-            entry.touch();
-            return Some(entry.value.clone());
-        }
-        let value = make();
-        self.add(&mut shard, key, value.clone(), 0);
-        drop(shard);
-        self.shrink(shard_index);
-        Some(value)
+        let Ok((entry, _)) = self.entries.get_or_insert_with(key, || Ok::<_, !>(Default::default()));
+        entry.touch();
+        Some(entry)
     }
 
     /// Inserts or replaces a value with a size of `value_bytes`. Does nothing if the key is too long.
-    pub fn insert(&self, key: &[u8], value: V, value_bytes: usize) {
-        if key.len() > self.limits.key_bytes {
-            return;
-        }
-        let shard_index = self.shard_index(key);
-        let mut shard = self.lock(shard_index);
-        match shard.entries.get_mut(key) {
-            Some(entry) => {
-                entry.value = value;
-                self.set_weight(entry, key.len() + value_bytes);
-            }
-            None => self.add(&mut shard, key, value, value_bytes),
-        }
-        drop(shard);
-        self.shrink(shard_index);
-    }
-
-    /// Updates the size of a value, which may evict this or other entries.
-    pub fn update_size(&self, key: &[u8], value_bytes: usize) {
-        let shard_index = self.shard_index(key);
-        if let Some(entry) = self.lock(shard_index).entries.get_mut(key) {
-            self.set_weight(entry, key.len() + value_bytes);
-        }
-        self.shrink(shard_index);
-    }
-
-    /// Removes entries that nothing has used since the call before the last one. Returns their size in bytes.
-    pub fn evict_unused(&self) -> usize {
-        let mut evicted_bytes = 0;
-        for shard_index in 0..SHARDS {
-            let mut shard = self.lock(shard_index);
-            let Shard { entries, order } = &mut *shard;
-            entries.retain(|_, entry| {
-                if (self.was_used)(&entry.value) {
-                    entry.touch();
-                }
-                entry.idle_sweeps += 1;
-                let stays = entry.idle_sweeps <= 2;
-                if !stays {
-                    evicted_bytes += entry.weight_bytes;
-                    self.bytes.fetch_sub(entry.weight_bytes, Relaxed);
-                }
-                stays
-            });
-            order.retain(|key| entries.contains_key(key));
-            entries.shrink_to(2 * entries.len());
-            order.shrink_to(2 * order.len());
-        }
-        evicted_bytes
-    }
-
-    fn add(&self, shard: &mut Shard<V>, key: &[u8], value: V, value_bytes: usize) {
-        while shard.entries.len() >= self.limits.entries / SHARDS && self.evict_one(shard) {}
-        let key = Arc::<[u8]>::from(key);
-        let mut entry = Entry { value, weight_bytes: 0, used: false, idle_sweeps: 0 };
-        self.set_weight(&mut entry, key.len() + value_bytes);
-        shard.entries.insert(key.clone(), entry);
-        shard.order.push_back(key);
-    }
-
-    fn set_weight(&self, entry: &mut Entry<V>, weight_bytes: usize) {
-        self.bytes.fetch_add(weight_bytes, Relaxed);
-        self.bytes.fetch_sub(entry.weight_bytes, Relaxed);
-        entry.weight_bytes = weight_bytes;
-    }
-
-    /// Evicts entries, starting with this shard, until the size is within its limit.
-    fn shrink(&self, first: usize) {
-        for step in 0..SHARDS {
-            if self.bytes.load(Relaxed) <= self.limits.bytes {
-                return;
-            }
-            let mut shard = self.lock((first + step) % SHARDS);
-            while self.bytes.load(Relaxed) > self.limits.bytes {
-                if !self.evict_one(&mut shard) {
-                    break;
-                }
-            }
+    pub fn insert(&self, key: Vec<u8>, value: V, value_bytes: usize) {
+        if key.len() <= self.key_bytes {
+            self.entries.insert(key, (Arc::new(Entry { value, idle_sweeps: AtomicU8::new(0) }), value_bytes));
         }
     }
 
-    /// Evicts the first entry without use since its last turn. Returns false if the shard is empty.
-    fn evict_one(&self, shard: &mut Shard<V>) -> bool {
-        while let Some(key) = shard.order.pop_front() {
-            match shard.entries.get_mut(&key) {
-                Some(entry) if (self.was_used)(&entry.value) || entry.used => {
-                    entry.used = false;
-                    shard.order.push_back(key);
-                }
-                _ => {
-                    let dropped = shard.entries.remove(&key);
-                    self.bytes.fetch_sub(dropped.map_or(0, |entry| entry.weight_bytes), Relaxed);
-                    return true;
-                }
-            }
-        }
-        false
+    /// Updates the size of a value, which may evict this or other entries. An evicted entry does not return.
+    pub fn update_size(&self, key: &[u8], entry: &Arc<Entry<V>>, value_bytes: usize) {
+        // A soft replacement does not count as a use.
+        let _ = self.entries.replace(key.into(), (entry.clone(), value_bytes), true);
     }
 
-    fn shard_index(&self, key: &[u8]) -> usize {
-        usize::try_from(self.hashing.hash_one(key) % SHARDS as u64).unwrap_or(0)
-    }
-
-    fn lock(&self, shard_index: usize) -> MutexGuard<'_, Shard<V>> {
-        self.shards[shard_index].lock()
+    /// Removes entries that nothing has used since the call before the last one. Returns about their size in bytes.
+    pub fn evict_unused(&self) -> u64 {
+        let before = self.entries.weight();
+        self.entries.retain(|_, (entry, _)| entry.idle_sweeps.fetch_add(1, Relaxed) < 2);
+        before.saturating_sub(self.entries.weight())
     }
 }
 
@@ -214,8 +102,7 @@ impl<V: Clone> BoundedCache<V> {
 impl<V> BoundedCache<V> {
     /// The number of entries and their size in bytes.
     pub fn size(&self) -> (usize, usize) {
-        let entries = self.shards.iter().map(|shard| shard.lock().entries.len()).sum();
-        (entries, self.bytes.load(Relaxed))
+        (self.entries.len(), self.entries.iter().map(|(key, (_, value_bytes))| key.len() + value_bytes).sum())
     }
 }
 
@@ -223,77 +110,91 @@ impl<V> BoundedCache<V> {
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { entries: 160, bytes: 10_000, key_bytes: 100 };
+    const LIMITS: Limits = Limits { entries: 160, bytes: 16_000, key_bytes: 100, entry_bytes: 4000 };
 
     fn key(number: usize) -> Vec<u8> {
         number.to_string().into_bytes()
     }
 
-    #[test]
-    fn used_entries_survive_a_flood() {
-        let map = BoundedCache::new(LIMITS);
-        map.get_or_insert(b"used", || 7);
-        for number in 0..10_000 {
-            map.get_or_insert(&key(number), || 0);
-            assert_eq!(map.get(b"used"), Some(7));
-        }
-        assert!(map.size().0 <= LIMITS.entries);
-        assert_eq!(map.get(b"0"), None);
+    /// Does what a request does that finds no current response.
+    fn fill(cache: &BoundedCache<()>, key: &[u8], bytes: usize) -> Arc<Entry<()>> {
+        let entry = cache.get_or_default(key).unwrap();
+        cache.update_size(key, &entry, bytes);
+        entry
     }
 
     #[test]
-    fn cache_size_is_bounded_and_returns_to_zero() {
-        let map = BoundedCache::new(LIMITS);
-        for number in 0..1000 {
-            map.get_or_insert(&key(number), || ());
-            map.update_size(&key(number), 100 * (number % 30));
-            assert!(map.size().1 <= LIMITS.bytes, "{number}: {:?}", map.size());
+    fn used_entries_survive_a_flood() {
+        for bytes in [0, 300, LIMITS.entry_bytes] {
+            let cache = BoundedCache::new(LIMITS);
+            for number in 0..10_000 {
+                fill(&cache, &key(number), bytes);
+                match number {
+                    ..1000 => {}
+                    // The cache is full, so the entry has to prove its use.
+                    1000..1003 => drop(fill(&cache, b"used", 10)),
+                    _ => assert!(cache.get(b"used").is_some(), "{bytes} bytes, {number}"),
+                }
+            }
+            assert!(cache.size().0 <= LIMITS.entries);
         }
-        map.get_or_insert(b"heavy", || ());
-        map.update_size(b"heavy", LIMITS.bytes + 1);
-        assert_eq!(map.get(b"heavy"), None);
-        assert!(map.size().1 <= LIMITS.bytes);
+    }
+
+    #[test]
+    fn cache_size_is_bounded() {
+        let cache = BoundedCache::new(LIMITS);
         for number in 0..1000 {
-            map.update_size(&key(number), 0);
+            fill(&cache, &key(number), 100 * (number % 30));
+            assert!(cache.size().1 <= LIMITS.bytes, "{number}: {:?}", cache.size());
         }
-        let (entries, bytes) = map.size();
-        assert!(bytes <= 3 * entries, "{entries} entries, {bytes} bytes");
+        fill(&cache, b"heavy", LIMITS.bytes + 1);
+        assert!(cache.get(b"heavy").is_none());
+        assert!(cache.size().1 <= LIMITS.bytes);
+    }
+
+    #[test]
+    fn the_largest_entries_find_room() {
+        let cache = BoundedCache::new(Limits { entries: 8192, ..LIMITS });
+        for number in 0..3 {
+            fill(&cache, &key(number), LIMITS.entry_bytes);
+        }
+        assert_eq!(cache.size().0, 3);
     }
 
     #[test]
     fn unused_entries_are_evicted() {
-        let map = BoundedCache::new(LIMITS);
+        let cache = BoundedCache::new(LIMITS);
         for number in 0..10 {
-            map.get_or_insert(&key(number), || ());
-            map.update_size(&key(number), 10);
+            fill(&cache, &key(number), 199);
         }
-        assert_eq!((map.evict_unused(), map.get(b"7")), (0, Some(())));
-        assert_eq!(map.evict_unused(), 0);
-        assert_eq!(map.evict_unused(), (0..10).filter(|n| *n != 7).map(|n| key(n).len() + 10).sum::<usize>());
-        assert_eq!(map.size(), (1, 11));
-        map.evict_unused();
-        assert_eq!(map.size(), (0, 0));
+        assert_eq!(cache.evict_unused(), 0);
+        assert!(cache.get(b"7").is_some());
+        assert_eq!(cache.evict_unused(), 0);
+        assert_eq!(cache.evict_unused(), 9 * 200);
+        assert_eq!(cache.size(), (1, 200));
+        cache.evict_unused();
+        assert_eq!(cache.size(), (0, 0));
     }
 
     #[test]
-    fn externally_used_entries_are_kept() {
-        let map = BoundedCache::with_external_use(LIMITS, |value: &Arc<AtomicUsize>| value.swap(0, Relaxed) > 0);
-        let used = map.get_or_insert(b"used", Arc::default).unwrap();
+    fn entries_that_are_used_without_a_lookup_are_kept() {
+        let cache = BoundedCache::new(LIMITS);
+        let used = fill(&cache, b"used", 10);
         for _ in 0..5 {
-            used.store(1, Relaxed);
-            map.evict_unused();
+            used.touch();
+            cache.evict_unused();
         }
         for number in 0..10_000 {
-            used.store(1, Relaxed);
-            map.get_or_insert(&key(number), Arc::default);
+            fill(&cache, &key(number), 300);
         }
-        assert!(map.get(b"used").is_some());
+        assert!(cache.get(b"used").is_some());
     }
 
     #[test]
     fn a_long_key_is_not_kept() {
-        let map = BoundedCache::new(LIMITS);
-        assert_eq!(map.get_or_insert(&[0; 101], || ()), None);
-        assert_eq!(map.size(), (0, 0));
+        let cache = BoundedCache::<()>::new(LIMITS);
+        assert!(cache.get_or_default(&[0; 101]).is_none());
+        cache.insert(vec![0; 101], (), 0);
+        assert_eq!(cache.size(), (0, 0));
     }
 }

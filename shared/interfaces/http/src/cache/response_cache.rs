@@ -16,10 +16,7 @@
 
 use std::{
     fmt, io,
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -36,7 +33,7 @@ use lictor_telemetry::metrics::CatalogResponse;
 use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
-use super::bounded_cache::{BoundedCache, Limits};
+use super::bounded_cache::{BoundedCache, Entry, Limits};
 use crate::{
     answer::{Answer, WeakAnswer},
     counting::UsageSubject,
@@ -52,27 +49,25 @@ pub(crate) const ANSWER_BYTES: usize = 8 * 1024 * 1024;
 /// Approximate overhead of a slot in bytes: its structure, headers and topics.
 const SLOT_BYTES: usize = 1024;
 /// The limits for responses.
-const ANSWERS: Limits = Limits { entries: 8 * 1024, bytes: 32 * 1024 * 1024, key_bytes: 2 * 1024 };
+const ANSWERS: Limits =
+    Limits { entries: 8 * 1024, bytes: 32 * 1024 * 1024, key_bytes: 2 * 1024, entry_bytes: ANSWER_BYTES };
 /// The limits for targets.
-const TARGETS: Limits = Limits { entries: 4 * 1024, bytes: 2 * 1024 * 1024, key_bytes: 1024 };
+const TARGETS: Limits = Limits { entries: 4 * 1024, bytes: 2 * 1024 * 1024, key_bytes: 1024, entry_bytes: 2 * 1024 };
 
 /// Unused responses are removed after two to three times this interval.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(20);
 /// Free memory is returned to the system if one cleanup has removed at least this many bytes.
-const RELEASE_THRESHOLD_BYTES: usize = 256 * 1024;
+const RELEASE_THRESHOLD_BYTES: u64 = 256 * 1024;
 
 /// The response cache of a node.
 pub struct ResponseCache {
-    slots: BoundedCache<Arc<CacheSlot>>,
+    slots: BoundedCache<Slot>,
     targets: BoundedCache<Target>,
 }
 
 impl Default for ResponseCache {
     fn default() -> Self {
-        Self {
-            slots: BoundedCache::with_external_use(ANSWERS, |slot: &Arc<CacheSlot>| slot.used.swap(false, Relaxed)),
-            targets: BoundedCache::new(TARGETS),
-        }
+        Self { slots: BoundedCache::new(ANSWERS), targets: BoundedCache::new(TARGETS) }
     }
 }
 
@@ -105,16 +100,14 @@ pub(crate) struct Target {
 impl ResponseCache {
     /// Looks up a path and query string for callers with these permissions.
     pub(crate) fn target(&self, rights: &[u8], text: &str) -> Option<Target> {
-        if rights.is_empty() {
-            return self.targets.get(text.as_bytes());
-        }
-        self.targets.get(&[rights, text.as_bytes()].concat())
+        let key = if rights.is_empty() { text.as_bytes() } else { &[rights, text.as_bytes()].concat() };
+        self.targets.get(key).map(|entry| entry.value.clone())
     }
 
     /// Stores a path and query string.
     pub(crate) fn remember(&self, rights: &[u8], text: &str, endpoint: usize, cache_ref: &CacheRef) {
         let target = Target { endpoint, cache_ref: cache_ref.clone() };
-        self.targets.insert(&[rights, text.as_bytes()].concat(), target, size_of::<Target>());
+        self.targets.insert([rights, text.as_bytes()].concat(), target, size_of::<Target>());
     }
 
     /// Returns the cached response to a question if it is current, or else the result of `encode`. Also returns its
@@ -126,13 +119,13 @@ impl ResponseCache {
         topics: impl Iterator<Item = Topic>,
         encode: impl FnOnce(&State) -> Option<Answer>,
     ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
-        let Some(slot) = self.slots.get_or_insert(question, Arc::default) else {
+        let Some(slot) = self.slots.get_or_default(question) else {
             CatalogResponse::Encoded.count();
             return Some((encode(&reader.load_full())?, None));
         };
         let (answer, weight_bytes) = slot.answer(reader, topics, encode)?;
         if let Some(weight_bytes) = weight_bytes {
-            self.slots.update_size(question, weight_bytes);
+            self.slots.update_size(question, &slot, weight_bytes);
         }
         Some((answer, Some(Arc::downgrade(&slot))))
     }
@@ -147,7 +140,7 @@ impl ResponseCache {
         topics: Vec<Topic>,
         encode: &(dyn Fn(&State) -> Option<Answer> + Sync),
     ) -> Option<(Answer, Option<Weak<CacheSlot>>)> {
-        let slot = self.slots.get_or_insert(question, Arc::default).unwrap_or_default();
+        let slot = self.slots.get_or_default(question).unwrap_or_default();
         let at_arrival = with_indexes(topics.iter().cloned(), &reader.load());
         let reuse = |last: &Option<CachedResponse>| {
             let answer = last.as_ref()?.at_least(&at_arrival)?;
@@ -176,7 +169,7 @@ impl ResponseCache {
             .map(|answer| CachedResponse { answer: Stored::Strong(answer), versions: versions.clone() });
 
         let weight_bytes = store(&mut slot.lock(), &answer, versions);
-        self.slots.update_size(question, weight_bytes);
+        self.slots.update_size(question, &slot, weight_bytes);
         Some((answer, Some(Arc::downgrade(&slot))))
     }
 }
@@ -229,11 +222,11 @@ pub(crate) fn key_parameters(query: &Query) -> impl Iterator<Item = (&str, &str)
 }
 
 /// Stores the response to one question.
+pub(crate) type CacheSlot = Entry<Slot>;
+
 #[derive(Debug, Default)]
-pub(crate) struct CacheSlot {
+pub(crate) struct Slot {
     cached: Mutex<Option<CachedResponse>>,
-    /// Whether the slot was used since the last check. Requests with a known target do not look it up in the cache.
-    used: AtomicBool,
     scan_queue: Mutex<Weak<ScanQueue>>,
 }
 
@@ -302,7 +295,8 @@ impl CurrentAnswer for CacheSlot {
     fn current(&self, reader: &Reader) -> Option<Answer> {
         // A large response must pass `large_responses`.
         let answer = self.lock().as_ref()?.current(&reader.load()).filter(|answer| answer.large_body().is_none())?;
-        self.used.store(true, Relaxed);
+        // Requests with a known target do not look the slot up in the cache.
+        self.touch();
         CatalogResponse::Cached.count();
         Some(answer)
     }
@@ -330,13 +324,13 @@ impl CacheSlot {
     }
 
     fn scan_queue(&self) -> Arc<ScanQueue> {
-        let mut current = self.scan_queue.lock();
+        let mut current = self.value.scan_queue.lock();
         let queue = current.upgrade().unwrap_or_default();
         *current = Arc::downgrade(&queue);
         queue
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<CachedResponse>> {
-        self.cached.lock()
+        self.value.cached.lock()
     }
 }
