@@ -8,6 +8,7 @@ use hickory_resolver::proto::rr::Name;
 use http::{HeaderValue, Uri, uri::Authority};
 use lictor_base::query::decode_bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use url::{Position, Url};
 
 /// Replaces a password in messages, as in Go's client.
 const HIDDEN: &str = "***";
@@ -97,33 +98,22 @@ impl HttpUrl {
 
     /// Resolves the location of a redirect (RFC 3986, 5.2).
     pub fn join(&self, location: &str) -> Result<Self, UrlError> {
-        let location = location.split('#').next().unwrap_or_default();
-        let scheme = self.scheme();
-        if !Self::is_relative(location) {
-            let scheme = if location.starts_with("//") { format!("{scheme}:") } else { String::new() };
-            let next = Self::parse(&(scheme + location))?;
-            let path = without_dots(next.uri.path());
-            return if path == next.uri.path() { Ok(next) } else { next.with_target(&path, next.uri.query()) };
-        }
-
-        let (path, query) = match location.split_once('?') {
-            Some((path, query)) => (path, Some(query)),
-            None => (location, self.uri.query().filter(|_| location.is_empty())),
+        let (base, reference) = if Self::is_relative(location) {
+            (self.clone(), location)
+        } else if location.starts_with("//") {
+            (Self::parse(&format!("{}:{location}", self.scheme()))?, "")
+        } else {
+            (Self::parse(location)?, "")
         };
-        let path = match path {
-            "" => self.uri.path().to_owned(),
-            path if path.starts_with('/') => without_dots(path),
-            path => {
-                let folder = self.uri.path().rsplit_once('/').map_or("", |(folder, _)| folder);
-                without_dots(&format!("{folder}/{path}"))
-            }
-        };
-        self.with_target(&path, query)
-    }
 
-    fn with_target(&self, path: &str, query: Option<&str>) -> Result<Self, UrlError> {
-        let query = query.map_or_default(|query| format!("?{query}"));
-        Self::parse(&format!("{}://{}{path}{query}", self.scheme(), self.authority))
+        // `Url` has the rules of browsers, which refuse zones and empty hosts, encode more under the scheme `http`,
+        // and take a backslash for a slash. So it gets only the target.
+        let reference = reference.replace('\\', "%5C");
+        let joined = Url::parse(&format!("target://host{}", base.target())).and_then(|url| url.join(&reference));
+        let joined =
+            joined.map_err(|error| UrlError { text: without_query_values(location), problem: error.to_string() })?;
+        let target = &joined[Position::BeforePath..Position::AfterQuery];
+        Self::parse(&format!("{}://{}{target}", base.scheme(), base.authority))
     }
 
     /// Whether a redirect's location has no host.
@@ -244,23 +234,6 @@ fn without_user(authority: &Authority) -> &str {
 /// Whether a reference starts with a scheme and `mark`. A colon later in the text does not count.
 fn has_scheme(reference: &str, mark: &str) -> bool {
     reference.find([':', '/', '?', '#']).is_some_and(|at| at > 0 && reference[at..].starts_with(mark))
-}
-
-/// Removes `.` and `..` from an absolute path (RFC 3986, 5.2.4).
-fn without_dots(path: &str) -> String {
-    let mut segments = Vec::new();
-    for segment in path.split('/').skip(1) {
-        match segment {
-            "." => {}
-            ".." => _ = segments.pop(),
-            segment => segments.push(segment),
-        }
-    }
-    // At the end of a path, they denote a directory.
-    if path.ends_with("/.") || path.ends_with("/..") {
-        segments.push("");
-    }
-    format!("/{}", segments.join("/"))
 }
 
 /// Replaces the passwords of all URLs in a text, also those that a query may have: `http://user:***@host/?key=***`. A URL
@@ -446,7 +419,9 @@ mod tests {
             ("../../../../x", "http://u:***@a:1/x"),
             ("?r", "http://u:***@a:1/b/c/d?r"),
             ("#f", "http://u:***@a:1/b/c/d?q"),
-            ("a b", "http://u:***@a:1/b/c/a b"),
+            ("a b", "http://u:***@a:1/b/c/a%20b"),
+            ("/\\b/x?y='z'", "http://u:***@a:1/%5Cb/x?y='z'"),
+            ("/.//b/x", "http://u:***@a:1//b/x"),
         ] {
             let next = base.join(location).unwrap();
             let (address, query) = expected.split_once('?').unzip();
@@ -454,6 +429,10 @@ mod tests {
             assert_eq!(next.uri.query(), query, "{location}");
         }
         assert!(base.join("ftp://a/").is_err());
+        for origin in ["http://:8080", "http://[fe80::1%25eth0]:1", "http://A:80"] {
+            let next = HttpUrl::parse(&format!("{origin}/a/b")).unwrap().join("../c").unwrap();
+            assert_eq!(next.to_string(), format!("{origin}/c"));
+        }
     }
 
     #[test]
