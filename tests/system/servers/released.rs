@@ -59,7 +59,11 @@ fn assert_has_recorded_rows(agent: &Agent, fixture: &Fixture, letter: char) {
     }
 
     for (path, pointer) in [("/v1/acl/policies", "/Access/Policy"), ("/v1/query", "/Query")] {
-        assert_eq!(texts(&json(path), "/ID"), texts(&recorded(fixture, letter, pointer), "/id"), "{path}");
+        let expected = texts(&recorded(fixture, letter, pointer), "/id");
+        let mut found = texts(&json(path), "/ID");
+        // The leader adds the built-in policies that a release lacked.
+        found.retain(|id| expected.contains(id) || !id.starts_with("00000000-"));
+        assert_eq!(found, expected, "{path}");
     }
 }
 
@@ -128,7 +132,8 @@ fn a_sidecar_answers_from_its_directory_without_servers() {
 fn a_new_cluster_restores_each_archive() {
     for fixture in Fixture::all() {
         eprintln!("{fixture:?}");
-        let agent = with_access(Agent::dev("new")).started();
+        let has_mesh = recorded(&fixture, 'A', "/Mesh/Ca") != json!([]);
+        let agent = with_access(Agent::dev("new")).argument(format!("-hcl=mesh {{ enabled = {has_mesh} }}")).started();
         fixture.unpack(agent.directory());
         let archive = fs::read(agent.directory().join("registry.snap")).unwrap();
         agent.http().require("PUT", "/v1/snapshot", &archive).unwrap();
