@@ -38,6 +38,8 @@ struct RaftServerRow<'a> {
     leader: bool,
     protocol_version: &'static str,
     voter: bool,
+    // The schema also describes the recorded responses of Consul, which lack it.
+    #[schemars(skip_serializing_if = "Option::is_none")]
     last_index: u64,
 }
 

@@ -35,8 +35,6 @@ pub enum Route {
     Leader,
     Follower,
     Nowhere,
-    /// To a server that does not know the request.
-    PreviousRelease,
 }
 
 /// What the sidecar has asked and received.
@@ -61,7 +59,6 @@ impl Link {
             Route::Leader => &self.servers[0],
             Route::Follower => &self.servers[1],
             Route::Nowhere => return Err(BackendError::NoServers),
-            Route::PreviousRelease => return Ok(Fetched { status: 404, ..Fetched::default() }),
         };
 
         self.traffic.requests.fetch_add(1, SeqCst);

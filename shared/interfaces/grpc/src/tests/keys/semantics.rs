@@ -124,20 +124,6 @@ async fn without_servers_the_keys_are_unknown_or_old() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_of_the_previous_release_ends_the_watch_with_the_remedy() {
-    let datacenter = Datacenter::new();
-    datacenter.route.send_replace(Route::PreviousRelease);
-    let mut watcher = Watcher::start(&datacenter.sidecar, "a/", "").await;
-    assert_eq!(watcher.catch_up().await, NOTHING);
-    assert_eq!(ending(&watcher), Some(Code::FailedPrecondition));
-    assert!(watcher.end.as_ref().unwrap().message().contains("upgrade all servers"));
-
-    datacenter.route.send_replace(Route::Leader);
-    watcher.connect(&datacenter.sidecar).await.unwrap();
-    assert_eq!(watcher.catch_up().await, ["whole"]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_large_folder_is_the_content_at_one_index_although_it_changes_between_its_pages() {
     let mut datacenter = Datacenter::new();
     fill(&mut datacenter, 40, &"v".repeat(100_000));

@@ -23,9 +23,9 @@ pub struct HostRow {
     /// The address of its node. Empty if that is not in the catalog.
     address: String,
     admitted: String,
-    /// The source address of its request. Empty if it was admitted below level 4.
+    /// The source address of its request. Empty if it was not recorded.
     admitted_from: String,
-    /// The ID of the invitation. Empty for an introduction, and if it was admitted below level 4.
+    /// The ID of the invitation. Empty for an introduction, and if it was not recorded.
     invitation: String,
     /// Its valid tokens.
     pub(super) tokens: Vec<HostTokenRow>,

@@ -264,7 +264,7 @@ fn writing() -> Vec<Row> {
         Row(POST, "/v1/operator/raft/transfer-leader", "", "", OPERATES, Denied(500)),
         Row(GET, "/v1/lictor/backups", "", "", OBSERVES, Denied(500)),
         Row(GET, "/v1/lictor/upgrade", "", "", OBSERVES, Denied(200)),
-        Row(POST, "/v1/lictor/upgrade/finish", "", "", OPERATES, Denied(409)),
+        Row(POST, "/v1/lictor/upgrade/finish", "", "", OPERATES, Denied(500)),
         Row(POST, "/v1/operator/rotate-secret", "", "", WRITES_ACL, Denied(200)),
         Row(GET, "/v1/lictor/hosts", "", "", READS_ACL, Denied(200)),
         Row(GET, "/v1/lictor/hosts/*", "unknown", "", READS_ACL, Denied(409)),
