@@ -202,7 +202,7 @@ pub struct Restored {
     pub index: Index,
     /// Signs that it was the wrong archive, as sentences for the operator.
     pub warnings: Vec<String>,
-    /// `None` if the leader has no data directory, or runs 0.1.0.
+    /// `None` if the leader has no data directory.
     pub previous: Option<PreviousArchive>,
 }
 
