@@ -6,6 +6,7 @@ use lictor_tests::{
     command::attempt,
     former, wait,
 };
+use rustix::process::Signal;
 
 use super::{LIMIT, admin, invite, rebuild, restore, save, secrets, valid, wait_for_status, wait_until_working};
 
@@ -80,8 +81,11 @@ fn each_release_restores_the_hosts_of_the_other_into_a_new_cluster() {
         } else {
             cluster.servers[0].roll_back(&former)
         }
+        // A host that meets the empty cluster may use its invitation again, and get other tokens.
+        cluster.sidecars.iter_mut().for_each(Agent::freeze);
         rebuild(&mut cluster);
         assert!(restore(&cluster, &snapshot).contains("sidecar-1. Repeat the exclusions"));
+        cluster.sidecars.iter_mut().for_each(|host| host.signal(Signal::CONT));
 
         cluster.sidecars.push(cluster.files().host(name, &invitation).started());
         cluster.sidecars.iter().for_each(wait_until_working);
