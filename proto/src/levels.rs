@@ -44,7 +44,7 @@ impl Schema {
     /// `None` for malformed bytes, and for an item without a level.
     fn level(&self, message: &str, mut bytes: &[u8]) -> Option<ClusterLevel> {
         let fields = self.0.get(message);
-        let mut highest = ClusterLevel::V1;
+        let mut highest = ClusterLevel(1);
         while !bytes.is_empty() {
             let (number, wire_type) = decode_key(&mut bytes).ok()?;
             let field = fields?.get(&number.into())?;
@@ -111,7 +111,7 @@ mod tests {
             (register(plain), 1),
             (register(placed), 2),
             (Command::Drain(DrainCommand::Expire), 2),
-            (Command::RaiseLevel(LevelRise::without_archive(ClusterLevel::V3).into()), 3),
+            (Command::RaiseLevel(LevelRise::without_archive(ClusterLevel(3)).into()), 3),
         ] {
             assert_eq!(SCHEMA.level("Command", &encode_command(&command)), Some(ClusterLevel(level)), "{command:?}");
         }

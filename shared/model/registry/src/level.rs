@@ -4,6 +4,9 @@
 //! The leader commits the lowest level of all servers, and proposes nothing above it. So the previous release can take
 //! over any data directory until the level rises. `proto/levels.txt` has the level of everything that is stored, and
 //! [`Feature`] that of each behavior.
+//!
+//! A running cluster has at least [`ClusterLevel::FLOOR`]. A new cluster and older data have less until their leader raises
+//! them, which it does before the first write. Only `state/replay` knows what lower levels did.
 
 use std::fmt;
 
@@ -20,22 +23,18 @@ const RELEASES: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0
 pub struct ClusterLevel(pub u32);
 
 impl ClusterLevel {
-    /// Every cluster begins with it.
+    /// A new cluster begins with it.
     pub const V1: Self = Self(1);
-    /// The cluster has an ID. Release 0.2.0 stores no number.
+    /// The cluster has an ID, and stores no level yet.
     pub const V2: Self = Self(2);
-    /// The cluster stores its level, and servers refuse programs below it.
-    pub const V3: Self = Self(3);
-    /// The cluster has records of hosts.
-    pub const V4: Self = Self(4);
     /// Commands carry the premises of their authorization.
     pub const V5: Self = Self(5);
     /// All servers prove themselves to each other.
     pub const V6: Self = Self(6);
     /// The highest level of this program.
     pub const SUPPORTED: Self = Self(RELEASES.len() as u32);
-    /// The highest level of the previous release.
-    pub const PREVIOUS: Self = Self(Self::SUPPORTED.0 - 1);
+    /// The lowest level at which this program writes: the highest of the previous release.
+    pub const FLOOR: Self = Self(Self::SUPPORTED.0 - 1);
 
     /// The first release with this level, if this program knows it.
     #[must_use]
@@ -43,14 +42,15 @@ impl ClusterLevel {
         RELEASES.get(self.0.checked_sub(1)? as usize).copied()
     }
 
-    /// The releases of all lower levels.
-    pub fn earlier_releases(self) -> impl Iterator<Item = &'static str> {
-        (1..self.0).map(Self).map_while(Self::release)
-    }
-
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {
         self >= feature.level()
+    }
+
+    /// Whether it is below [`Self::FLOOR`], and none of those that a new cluster passes.
+    #[must_use]
+    pub fn is_outdated(self) -> bool {
+        Self::V2 < self && self < Self::FLOOR
     }
 }
 
@@ -63,49 +63,20 @@ impl fmt::Display for ClusterLevel {
     }
 }
 
-/// A behavior that depends on the cluster's level.
+/// This program does not join a cluster that the previous release runs at this level.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster has level {}, but this release needs level {}: run Lictor {} on all servers, finish that upgrade with \
+     `lictor operator upgrade finish`, and then start this release",
+    .0.0,
+    ClusterLevel::FLOOR.0,
+    RELEASES[RELEASES.len() - 2]
+)]
+pub struct BelowFloor(pub ClusterLevel);
+
+/// A behavior that a cluster at [`ClusterLevel::FLOOR`] lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    /// A repeated write is applied once.
-    WriteIds,
-    Timeline,
-    Drains,
-    /// Localities and named ports.
-    Placement,
-    /// Checks that follow a session.
-    SessionChecks,
-    /// A large tree of keys is deleted without tombstones.
-    WholeTreeDeletion,
-    /// The servers' secret can be replaced.
-    SecretRotation,
-    /// Policies may have the spellings that only Consul accepted before.
-    PolicySpellings,
-    /// A token keeps the letter case of its accessor ID.
-    AccessorCapitals,
-    /// The timeline knows when an excluded key was last deleted.
-    ExcludedDeletions,
-    /// Services may belong to the cluster, because every possible leader watches their TTLs.
-    AgentlessRegistrations,
-    /// Hosts and invitations are typed state, and the descriptions of their tokens have no effect.
-    Hosts,
-    /// Sidecars neither receive nor wait for changes without rows.
-    SparseViews,
-    /// Consecutive writes and barriers of a node share a stream.
-    CallSeries,
-    /// A prepared query without instances fails if it cannot ask a datacenter.
-    FailoverErrors,
-    /// A command is applied only to a state in which its caller has the permission.
-    Premises,
-    /// Only an explicit claim takes the name of a host, and no other name gets its node ID.
-    ExplicitClaims,
-    /// An expired deletion raises the index of its folder, and not that of all prefixes.
-    FolderTombstones,
-    /// Checks may decide about a tag, and expect a status code or a body.
-    TagChecks,
-    /// The service mesh can be turned on.
-    Mesh,
-    /// The replica of an auth method knows which method of that name it is.
-    MethodOrigins,
     /// Under access control that denies, no server is accepted without the handshake.
     ServerProofs,
     /// The state refuses mistakes that it can see beforehand, and keeps an operator's decisions.
@@ -120,29 +91,12 @@ impl Feature {
     #[must_use]
     pub fn level(self) -> ClusterLevel {
         match self {
-            Self::WriteIds
-            | Self::Timeline
-            | Self::Drains
-            | Self::Placement
-            | Self::SessionChecks
-            | Self::WholeTreeDeletion
-            | Self::SecretRotation => ClusterLevel::V2,
-            Self::PolicySpellings | Self::AccessorCapitals | Self::ExcludedDeletions | Self::AgentlessRegistrations => {
-                ClusterLevel::V3
-            }
-            Self::Hosts | Self::SparseViews | Self::CallSeries | Self::FailoverErrors => ClusterLevel::V4,
-            Self::Premises
-            | Self::ExplicitClaims
-            | Self::FolderTombstones
-            | Self::TagChecks
-            | Self::Mesh
-            | Self::MethodOrigins => ClusterLevel::V5,
             Self::ServerProofs | Self::Safeguards | Self::BootstrapMemory | Self::ManagementGuard => ClusterLevel::V6,
         }
     }
 }
 
-/// A cluster's rise to level 3 or higher.
+/// A rise of a cluster's level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LevelRise {
     pub level: ClusterLevel,

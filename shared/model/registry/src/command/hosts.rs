@@ -7,8 +7,7 @@ use uuid::Uuid;
 
 use crate::model::{AccessToken, Host, HostId, NodeName, SecretDigest, TokenPurpose};
 
-/// The content of [`Command::Host`](super::Command::Host). Propose it by
-/// [`State::host_commands`](crate::state::State::host_commands), which works at every level.
+/// The content of [`Command::Host`](super::Command::Host).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HostCommand {
     /// Check that a host may have a name, create its tokens, and end those of the name's former host.
@@ -25,7 +24,7 @@ pub enum HostCommand {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applicant {
     pub name: NodeName,
-    /// `None` before 0.4.0. IDs are public, so this is no proof.
+    /// `None` in older logs. IDs are public, so this is no proof.
     pub node_id: Option<Uuid>,
     /// The source address of the request.
     pub address: Option<IpAddr>,

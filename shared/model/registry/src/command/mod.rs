@@ -7,7 +7,6 @@ mod access;
 mod coordination;
 mod drains;
 mod hosts;
-mod level_one;
 mod mesh;
 mod premises;
 mod queries;
@@ -40,12 +39,11 @@ pub use self::{
     timeline::TimelineCommand,
 };
 use crate::{
-    level::{Feature, LevelRise},
+    level::LevelRise,
     model::{
-        Autopilot, Check, CheckDefinition, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId,
+        Autopilot, Check, CheckId, Index, Node, NodeCoordinate, NodeName, Service, ServiceId,
         timeline::{Author, Cause},
     },
-    state::AccessRow,
 };
 
 /// A write to the registry.
@@ -139,14 +137,6 @@ impl Command {
         }
     }
 
-    /// A feature that the command needs beyond the levels of its fields (`proto/levels.txt`).
-    pub fn feature(&self) -> Option<Feature> {
-        match self.plain() {
-            Self::Access(AccessCommand::Put { row: AccessRow::Servers(_), .. }) => Some(Feature::SecretRotation),
-            _ => None,
-        }
-    }
-
     /// Adds the author.
     #[must_use]
     pub fn by(self, author: impl Into<Author>) -> Self {
@@ -182,43 +172,6 @@ impl Command {
                 _ => false,
             }),
             _ => false,
-        }
-    }
-
-    /// The definitions of the checks that the command writes.
-    pub fn check_definitions(&self) -> Vec<&CheckDefinition> {
-        match self {
-            Self::Register(registration) => registration.checks.iter().map(Check::any_definition).collect(),
-            Self::Transaction(operations) => {
-                let definitions = operations.iter().filter_map(|operation| match operation {
-                    Operation::Put(CatalogRow::Check(check), _) => Some(check.any_definition()),
-                    _ => None,
-                });
-                definitions.collect()
-            }
-            Self::By(_, command) | Self::Once(_, command) | Self::Assuming(_, command) => command.check_definitions(),
-            _ => Vec::new(),
-        }
-    }
-
-    /// Whether applying the command twice has the same effect as applying it once. Such a
-    /// command may be retried after a timeout.
-    pub fn is_idempotent(&self) -> bool {
-        match self {
-            Self::Register(_) | Self::Deregister(_) | Self::UpdateCoordinates(_) => true,
-            Self::Identify(_) | Self::RaiseLevel(_) => true,
-            Self::Once(..) | Self::Timeline(TimelineCommand::Lead { .. } | TimelineCommand::Expire(..)) => true,
-            Self::By(_, command) | Self::Assuming(_, command) => command.is_idempotent(),
-            // The second attempt would find the modify index that the first one wrote.
-            Self::SetAutopilot { expected, .. } => expected.is_none(),
-            // Another client may have written between the two attempts, and the second would overwrite that.
-            Self::Key(_) | Self::Transaction(_) | Self::Timeline(TimelineCommand::Purge(_)) => false,
-            // The second attempt would conflict with the result of the first.
-            Self::Restore(_) | Self::Access(_) | Self::Host(_) => false,
-            // IDs are never reused for another session or query.
-            Self::Session(_) | Self::Query(QueryCommand::Create(_)) => true,
-            // As with keys. Also, a second delete finds nothing and reports that.
-            Self::Query(_) | Self::Drain(_) | Self::Mesh(_) => false,
         }
     }
 }

@@ -10,7 +10,6 @@ use smol_str::SmolStr;
 use uuid::{Uuid, uuid};
 
 use super::{Capitals, Index, Invitee};
-use crate::level::{ClusterLevel, Feature};
 
 /// The ID of the policy that allows everything.
 pub const MANAGEMENT_POLICY: Uuid = uuid!("00000000-0000-0000-0000-000000000001");
@@ -118,7 +117,7 @@ pub struct TemplatedPolicy {
     pub datacenters: Vec<SmolStr>,
 }
 
-/// The permissions of a token or role. Their `Hash` in responses depends on the `Debug` output of this type.
+/// The permissions of a token or role.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
     /// Policy IDs. Deleted policies are ignored.
@@ -197,20 +196,6 @@ impl AccessToken {
             return self.clone();
         }
         Arc::new(Self { secret: Secret::digested(self.secret.digest), ..(**self).clone() })
-    }
-
-    /// The token as a cluster of this level can store it.
-    #[must_use]
-    pub fn at_level(mut self, level: ClusterLevel) -> Self {
-        if !level.has(Feature::AccessorCapitals) {
-            self.accessor_capitals = Capitals::NONE;
-        }
-        if !level.has(Feature::Hosts)
-            && let Some(invitee) = self.invitee.take()
-        {
-            self.description = invitee.description();
-        }
-        self
     }
 
     /// Whether the token has not expired.

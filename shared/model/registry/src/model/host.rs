@@ -107,7 +107,7 @@ impl HostToken {
 }
 
 impl TokenPurpose {
-    /// The description of a new token. Releases before 0.4.0 recognize the token by it.
+    /// The description of a new token. Consul's archives have no other mark of a host's token.
     pub fn description(self, node: &str) -> SmolStr {
         match self {
             Self::Agent => format_smolstr!("Agent of node {node}, issued by auto_config"),
@@ -124,7 +124,7 @@ impl Invitee {
         }
     }
 
-    /// The default description of the token. Releases before 0.4.0 recognize the invitation by it.
+    /// The default description of the token. Consul's archives have no other mark of an invitation.
     pub fn description(&self) -> SmolStr {
         match self {
             Self::AnyNewNode => "Invitation for any new node".into(),

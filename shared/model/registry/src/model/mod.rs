@@ -493,7 +493,7 @@ impl CheckDefinition {
         !self.expect_status.is_empty() || !self.expect_body.is_empty()
     }
 
-    /// Whether the servers store it only with [`Feature::TagChecks`](crate::level::Feature::TagChecks).
+    /// Whether it has fields that Consul lacks.
     pub fn has_tag_or_expectations(&self) -> bool {
         !self.tag.is_empty() || self.has_expectations()
     }

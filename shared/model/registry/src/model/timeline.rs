@@ -113,7 +113,7 @@ numbered! {
 /// Where a command has entered the cluster, according to that node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sender {
-    /// The agent; `NODE.DATACENTER` if it is in another datacenter. Empty for an agent of 0.1.0.
+    /// The agent; `NODE.DATACENTER` if it is in another datacenter. Empty in entries of an agent of 0.1.0.
     pub node: NodeName,
     /// The address of the client's connection to that agent.
     pub address: Option<IpAddr>,

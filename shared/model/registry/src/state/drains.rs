@@ -98,7 +98,7 @@ impl State {
         self.drains_on(service).filter(|drain| drain.weight.is_none()).max_by_key(|drain| drain.until)
     }
 
-    /// Whether a drain holds the check with this ID. Agents of 0.1.0 try to remove it.
+    /// Whether a drain holds the check with this ID. No other write changes or removes it.
     pub(super) fn is_held_by_drain(&self, node: &str, id: &str) -> bool {
         let check = (!self.drains.is_empty()).then(|| self.node_check(node, id)).flatten();
         let service =

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{State, apply::Changes};
-use crate::level::{ClusterLevel, Feature, LevelRise};
+use super::{State, apply::Changes, replay::Rule};
+use crate::level::{ClusterLevel, LevelRise};
 
 impl State {
     /// The cluster's level. A sidecar knows at most level 2 before its first heartbeat.
@@ -13,11 +13,6 @@ impl State {
             (None, Some(_)) => ClusterLevel::V2,
             (None, None) => ClusterLevel::V1,
         }
-    }
-
-    /// Whether the level is certainly below that of a feature. A sidecar that has just received or loaded its state cannot tell.
-    pub fn is_known_to_lack(&self, feature: Feature) -> bool {
-        self.level_rise().is_some_and(|rise| !rise.level.has(feature))
     }
 
     /// The latest rise of the level.
@@ -31,7 +26,7 @@ impl State {
     }
 
     pub(super) fn raise_level(&mut self, rise: &Arc<LevelRise>, changes: &mut Changes) {
-        if rise.level.has(Feature::Hosts) && !self.level().has(Feature::Hosts) {
+        if self.predates(Rule::Hosts) && rise.level >= Rule::Hosts.level() {
             self.convert_descriptions(changes);
         }
         if rise.level > self.level() {

@@ -28,6 +28,7 @@
 //! A clone costs a few reference counts. The main modules:
 //!
 //! - `tables` defines where each table goes, `rows` inserts and removes rows, and `apply` executes commands.
+//! - `replay` has the former effects of commands, for the logs of earlier releases.
 //! - `with_keys` has the only type that reads keys and the timeline.
 //! - `row_set` orders rows by names in them, so that large tables need no keys.
 //! - `topic` defines what a reader can wait for, and `minimum_index` handles changes without a log index.
@@ -57,6 +58,7 @@ mod premises;
 mod protection;
 mod proxies;
 mod queries;
+mod replay;
 mod restore;
 mod roles;
 mod row_set;
@@ -86,7 +88,7 @@ pub use self::{
     difference::Difference,
     drains::LastInstances,
     hints::{Endpoint, Hint, HintCounts, Hints, HostCondition, HostHint, InstanceDigest},
-    hosts::{HostError, check_host_name, describes_membership},
+    hosts::{HostError, check_host_name},
     keys::HeldLock,
     keys::rows::{StoredKeys, after_prefix},
     mesh::MeshRow,
@@ -94,6 +96,7 @@ pub use self::{
     protection::{Protected, Protection},
     queries::template::{PlaceholderError, TemplateError, check as check_template},
     queries::{IsTemplate, MAX_QUERY_NAME_BYTES},
+    replay::describes_membership,
     restore::{MAX_SAVED_INDEX, RESTORE_LIMIT},
     rows::{Change, Loader, Record, Row},
     steering::{PREFER, Policies, Requester, Vicinity, WHEN_UNHEALTHY},

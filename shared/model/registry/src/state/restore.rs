@@ -18,8 +18,8 @@ use uuid::Uuid;
 use super::{Loader, Record, State, apply::Changes};
 use crate::{
     command::{Refusal, RestoreCommand},
-    level::Feature,
     model::Index,
+    state::replay::Rule,
 };
 
 /// Maximum time between two parts of a restore.
@@ -114,7 +114,7 @@ impl State {
         state.indexes.restored = index;
         state.staged = None;
 
-        if self.level().has(Feature::Hosts) {
+        if !self.predates(Rule::Hosts) {
             state.restore_hosts(self, time);
         }
 
@@ -227,14 +227,14 @@ mod tests {
     fn the_level_survives_a_restore_and_a_restart_and_never_falls() {
         let raise = |level| Command::RaiseLevel(LevelRise::without_archive(level).into());
         let mut log = Log::new();
-        log.apply(&raise(ClusterLevel::V3));
+        log.apply(&raise(ClusterLevel(3)));
         assert!(!log.state.saved_records().any(|record| matches!(record, Record::Level(_))));
 
         let parts = log.begin(ID, &saved(1), 4);
         assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(1) }).is_done());
         log.restart();
         log.apply(&raise(ClusterLevel::V2));
-        assert_eq!(log.state.level(), ClusterLevel::V3);
+        assert_eq!(log.state.level(), ClusterLevel(3));
     }
 
     #[test]

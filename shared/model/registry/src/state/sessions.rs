@@ -17,8 +17,8 @@ use uuid::Uuid;
 use super::{Row, State, Topic, apply::Changes};
 use crate::{
     command::{Refusal, SessionCommand},
-    level::Feature,
     model::{Check, Index, Key, SESSION, Session, Status},
+    state::replay::Rule,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -131,7 +131,7 @@ impl State {
     }
 
     fn follows_sessions(&self, check: &Check) -> bool {
-        check.kind == SESSION && self.level().has(Feature::SessionChecks)
+        check.kind == SESSION && !self.predates(Rule::SessionChecks)
     }
 
     fn update_session_checks(&mut self, session: &Session, status: Status, description: &str, changes: &mut Changes) {

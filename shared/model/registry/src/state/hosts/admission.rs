@@ -8,12 +8,11 @@ use smol_str::SmolStr;
 use super::HostError;
 use crate::{
     command::{Applicant, HostClaim, Refusal},
-    level::Feature,
     model::{
         AGENTLESS_NODE, AccessToken, Host, HostId, HostStatus, HostToken, Invitee, Key, MIRRORED_SERF_HEALTH, Node,
         SERF_HEALTH, Status,
     },
-    state::{State, apply::Changes},
+    state::{State, apply::Changes, replay::Rule},
 };
 
 /// The limit of `node_name`.
@@ -23,7 +22,7 @@ pub(super) const RESERVATION_MS: u64 = 60_000;
 
 /// What becomes of the catalog's node with the name of an admitted host.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Admission {
+enum Admission {
     /// The host continues it, if there is one.
     Continues,
     /// It is removed, because the host would adopt the services of another one.
@@ -84,9 +83,10 @@ impl State {
     /// Ends the `former` host of the claimed name. It leaves no record if the applicant is that host.
     fn succeed(&mut self, former: &Host, claim: &HostClaim, changes: &mut Changes) {
         let applicant = &claim.applicant;
-        let is_same_host = match self.level().has(Feature::ExplicitClaims) {
-            true => applicant.proves_to_be(former) || repeats_admission(claim, former),
-            false => applicant.claims_to_be(former),
+        let is_same_host = if self.predates(Rule::ExplicitClaims) {
+            applicant.claims_to_be(former)
+        } else {
+            applicant.proves_to_be(former) || repeats_admission(claim, former)
         };
         if is_same_host {
             return self.delete_tokens(former, changes);
@@ -96,7 +96,12 @@ impl State {
         self.end_host(&Host { node_id, ..former.clone() }, HostStatus::Replaced(changes.time), changes);
     }
 
-    pub(super) fn check_claim(&self, claim: &HostClaim, now: Time) -> Result<Admission, HostError> {
+    /// Checks a claim before it is proposed: an agent may repeat a refused one, which must not fill the log.
+    pub fn check_admission(&self, claim: &HostClaim, now: Time) -> Result<(), HostError> {
+        self.check_claim(claim, now).map(drop)
+    }
+
+    fn check_claim(&self, claim: &HostClaim, now: Time) -> Result<Admission, HostError> {
         let applicant = &claim.applicant;
         let name = &applicant.name;
         let invitation = self.check_invitation(claim, now)?;
@@ -151,7 +156,7 @@ impl State {
     pub fn check_not_ended(&self, applicant: &Applicant, invited: Option<Time>) -> Result<(), HostError> {
         let records = || self.hosts_named(&applicant.name);
         // Its successor may have the same node ID.
-        let proven = records().find(|host| self.level().has(Feature::ExplicitClaims) && applicant.proves_to_be(host));
+        let proven = records().find(|host| !self.predates(Rule::ExplicitClaims) && applicant.proves_to_be(host));
         let latest = proven.or_else(|| records().find(|host| applicant.claims_to_be(host)));
         let applies = |end: Time| invited.is_none_or(|invited| invited <= end);
         match latest.map(|host| host.status) {

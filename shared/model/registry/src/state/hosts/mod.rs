@@ -6,10 +6,8 @@
 //!
 //! - `admission` decides who gets a name, and `nodes` what a registration under that name means.
 //! - `restore` merges the hosts of an archive with the present ones.
-//! - `descriptions` converts from and to the state below level 4. At any level, read through [`State::with_hosts`].
 
 mod admission;
-mod descriptions;
 mod error;
 mod nodes;
 mod restore;
@@ -22,10 +20,10 @@ use imbl::{OrdMap, OrdSet};
 use lictor_base::time::Time;
 use uuid::Uuid;
 
-pub use self::{admission::check_host_name, descriptions::describes_membership, error::HostError};
+pub use self::{admission::check_host_name, error::HostError};
 use super::{AccessRow, State, apply::Changes};
 use crate::{
-    command::{HostCommand, Refusal},
+    command::{Applicant, HostCommand, Refusal},
     model::{AccessToken, Host, HostId, HostStatus, Key},
 };
 
@@ -44,7 +42,7 @@ pub(super) struct Hosts {
     pub rows: OrdMap<HostKey, Arc<Host>>,
     /// The current hosts, by the accessor IDs of their tokens.
     by_token: OrdMap<Uuid, HostKey>,
-    /// The current hosts, by their node IDs. Below level 5, several may have the same one.
+    /// The current hosts, by their node IDs. In older data, several may have the same one.
     by_node_id: OrdSet<(Uuid, HostKey)>,
 }
 
@@ -136,6 +134,15 @@ impl State {
         self.hosts.of_token(accessor)
     }
 
+    pub fn is_host_token(&self, token: &AccessToken) -> bool {
+        self.host_of_token(token.accessor).is_some()
+    }
+
+    /// Whether an agent has the token that was issued for its name.
+    pub fn is_admitted(&self, applicant: &Applicant) -> bool {
+        self.current_host(&applicant.name).is_some_and(|host| applicant.proves_to_be(host))
+    }
+
     /// Whether a token is an invitation, or belongs to a host.
     pub fn is_membership(&self, accessor: Uuid) -> bool {
         self.host_of_token(accessor).is_some() || self.access_token(accessor).is_some_and(|own| own.invitee.is_some())
@@ -190,7 +197,7 @@ impl State {
         self.end_host(&host, HostStatus::Removed(changes.time), changes);
     }
 
-    fn end_host(&mut self, host: &Host, status: HostStatus, changes: &mut Changes) {
+    pub(super) fn end_host(&mut self, host: &Host, status: HostStatus, changes: &mut Changes) {
         self.delete_tokens(host, changes);
         self.hosts.limit_ended();
         self.hosts.put(Arc::new(Host { status, ..host.clone() }));

@@ -1,6 +1,4 @@
 //! Connects hosts with the catalog's nodes. A host's token writes any node of its name, so it ends when another node claims that.
-//!
-//! Below level 5, any write with another address is a claim, and node IDs are not reserved.
 
 use std::sync::Arc;
 
@@ -10,12 +8,11 @@ use uuid::Uuid;
 use super::{HostError, admission::RESERVATION_MS};
 use crate::{
     command::{Applicant, Registration},
-    level::Feature,
     model::{
         Host, HostStatus, Key, Node, SERF_HEALTH, SERVER_SERVICE,
         timeline::{Author, Cause},
     },
-    state::{State, apply::Changes},
+    state::{State, apply::Changes, replay::Rule},
 };
 
 /// Whose node a registration describes.
@@ -40,7 +37,7 @@ impl State {
 
     /// The node that a removal of this current host takes with it: the one of its name, also if others have written it.
     pub fn node_ending_with(&self, host: &Host) -> Option<&Arc<Node>> {
-        if !self.level().has(Feature::ExplicitClaims) {
+        if self.predates(Rule::ExplicitClaims) {
             return self.node_of_host(host);
         }
         let node = self.node(&host.id.name)?;
@@ -50,7 +47,7 @@ impl State {
 
     /// Whether a node that has had the host's name in an archive, or before the admission, may describe its machine.
     pub(super) fn may_be_node_of(&self, host: &Host, node: &Node) -> bool {
-        let is_unclaimed = self.level().has(Feature::ExplicitClaims) && !host.is_claimed_by(node);
+        let is_unclaimed = !self.predates(Rule::ExplicitClaims) && !host.is_claimed_by(node);
         is_unclaimed || self.node_of_host(host).is_some() || host.has_address_of(node)
     }
 
@@ -62,7 +59,7 @@ impl State {
             return false;
         }
         // It may even imitate the metadata. But the announcement of a real server would have ended the host.
-        self.current_host(name).is_none() || !self.level().has(Feature::ExplicitClaims)
+        self.current_host(name).is_none() || self.predates(Rule::ExplicitClaims)
     }
 
     /// Whether the catalog has the host as a member of the pool, alive or failed.
@@ -96,9 +93,9 @@ impl State {
 
     /// The current host of another name for which a node ID is reserved, whether it runs or not.
     pub(super) fn other_host_with_id(&self, name: &str, node_id: Option<Uuid>) -> Option<&Arc<Host>> {
-        let id = node_id.filter(|_| self.level().has(Feature::ExplicitClaims))?;
+        let id = node_id.filter(|_| !self.predates(Rule::ExplicitClaims))?;
         let other = self.hosts.with_node_id(id).find(|host| host.id.name.key() != Key::new(name))?;
-        // A host may have been renamed before the cluster had that level.
+        // A host may have been renamed before the cluster had that rule.
         let has_it_already = self.current_host(name).is_some_and(|host| host.has_node_id(node_id))
             || self.node(name).is_some_and(|node| node.id == node_id);
         (!has_it_already).then_some(other)
@@ -146,7 +143,7 @@ impl State {
 
         self.check_not_reserved(&node.name, node.id)?;
 
-        let needs_claim = self.level().has(Feature::ExplicitClaims);
+        let needs_claim = !self.predates(Rule::ExplicitClaims);
         let host = self.current_host(&node.name);
         if host.is_some_and(|host| host.tokens.iter().any(|token| Some(token.accessor) == author.token)) {
             return Ok(Registrant::Host);

@@ -10,12 +10,11 @@ use uuid::Uuid;
 
 use super::key_of;
 use crate::{
-    level::Feature,
     model::{
         AccessToken, Host, HostStatus, Index, Node,
         timeline::{Action, Event, EventKind, Place},
     },
-    state::{AccessRow, Record, State, StateWithKeys, apply::Changes},
+    state::{AccessRow, Record, State, StateWithKeys, apply::Changes, replay::Rule},
 };
 
 impl StateWithKeys {
@@ -30,12 +29,8 @@ impl StateWithKeys {
             }
         }
 
-        // From that level on, the last step of the restore does this, so that it misses no change.
-        if !self.level().has(Feature::Hosts) {
-            restored.merge_hosts(&self.with_hosts());
-        }
-        let tokens = restored.membership_tokens().map(|token| AccessToken::clone(token).at_level(self.level()));
-        tokens.map(|token| Record::Access(AccessRow::Token(Arc::new(token)))).collect()
+        // The last step of the restore merges them with the present ones, so that it misses no change.
+        restored.membership_tokens().map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
     }
 
     fn deleted_tokens(&self) -> impl Iterator<Item = Uuid> {
@@ -53,7 +48,7 @@ impl State {
     pub(in crate::state) fn restore_hosts(&mut self, present: &Self, now: Time) {
         // All readers get the whole state.
         let changes = &mut Changes::at(now);
-        if present.level().has(Feature::ExplicitClaims) {
+        if !present.predates(Rule::ExplicitClaims) {
             self.rise.clone_from(&present.rise);
         }
         if self.hosts.rows.is_empty() {

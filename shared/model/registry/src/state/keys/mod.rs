@@ -22,11 +22,11 @@ use self::{expiring::Expiring, rows::KeyRows};
 use super::{State, StateWithKeys, StoredKeys, Topic, apply::Changes};
 use crate::{
     command::{KeyCommand, KeyEntry, Refusal},
-    level::Feature,
     model::{
         Behavior, Index, KeyValue, Session,
         timeline::{KeyOperation, Scope},
     },
+    state::replay::Rule,
 };
 
 /// Limit on the remembered deletions, and on the lock delays. The oldest ones are removed first.
@@ -258,7 +258,7 @@ impl State {
     }
 
     fn delete_tree(&mut self, prefix: &SmolStr, changes: &mut Changes) {
-        let limit = if self.level().has(Feature::WholeTreeDeletion) { MAX_DELETED_ONE_BY_ONE } else { usize::MAX };
+        let limit = if self.predates(Rule::WholeTreeDeletion) { usize::MAX } else { MAX_DELETED_ONE_BY_ONE };
         let keys: Vec<_> = self.keys.rows.names_below(prefix).take(limit.saturating_add(1)).collect();
         if keys.len() <= limit {
             // The timeline is read backwards, and then has them in their order.

@@ -11,7 +11,7 @@
 //! - missing keys and empty prefixes below it.
 //!
 //! It does not count for a folder with keys below it, which therefore keeps its index during deletions elsewhere. Only
-//! `Keys::forgotten` counts for everything. It gets the tombstones beyond the limit, and all of them below cluster level 5.
+//! `Keys::forgotten` counts for everything. It gets the tombstones beyond the limit.
 
 use std::{iter, time::Duration};
 
@@ -19,7 +19,10 @@ use lictor_base::time::Time;
 use smol_str::SmolStr;
 
 use super::{MAX_EXPIRED_PER_COMMAND, MAX_REMEMBERED, time_after};
-use crate::{level::Feature, model::Index, state::State};
+use crate::{
+    model::Index,
+    state::{State, replay::Rule},
+};
 
 /// How long the name of a deleted key is remembered: Consul's `tombstone_ttl`.
 const TOMBSTONE_TTL: Duration = Duration::from_mins(15);
@@ -65,7 +68,7 @@ impl State {
 
     /// The last deletion of an unknown key in any of these folders.
     fn deleted_in<'a>(&self, folders: impl IntoIterator<Item = &'a str>) -> Index {
-        if !self.has_folder_tombstones() {
+        if self.predates(Rule::FolderTombstones) {
             return self.keys.forgotten;
         }
         folders.into_iter().map(|folder| self.tombstone(folder)).fold(self.keys.forgotten, Index::max)
@@ -79,26 +82,22 @@ impl State {
         self.keys.rows.names_below(prefix).next().is_some()
     }
 
-    fn has_folder_tombstones(&self) -> bool {
-        self.level().has(Feature::FolderTombstones)
-    }
-
     pub(super) fn add_tombstone(&mut self, key: SmolStr, now: Time) {
         self.keys.put_tombstone(key, self.index, time_after(now, TOMBSTONE_TTL));
     }
 
     /// Records the deletion of a tree whose keys get no tombstones.
     pub(super) fn add_tree_tombstone(&mut self, prefix: &str, now: Time) {
-        if self.has_folder_tombstones() {
-            self.add_tombstone(folder_of(prefix).into(), now);
-        } else {
+        if self.predates(Rule::FolderTombstones) {
             self.keys.forgotten = self.index;
+        } else {
+            self.add_tombstone(folder_of(prefix).into(), now);
         }
     }
 
     /// Call it when a key is written. If the key has the name of a folder, its tombstone also stands for other keys.
     pub(super) fn remove_tombstone(&mut self, key: &str) {
-        if folder_of(key) != key || !self.has_folder_tombstones() {
+        if folder_of(key) != key || self.predates(Rule::FolderTombstones) {
             self.keys.tombstones.remove(key);
         }
     }
@@ -112,7 +111,7 @@ impl State {
 
             // A merge need not make room, and that of a folder with content never does.
             let needs_room = is_full && (folder_of(&key) == key || count >= MAX_EXPIRED_PER_COMMAND);
-            if needs_room || !self.has_folder_tombstones() {
+            if needs_room || self.predates(Rule::FolderTombstones) {
                 self.keys.forgotten = self.keys.forgotten.max(index);
             } else {
                 self.merge_into_folder(&key, index, now);

@@ -603,7 +603,7 @@ fn a_check_follows_the_sessions_with_its_name() {
         checks: vec![check],
     })));
     let owner = |number| create(Session { name: "owner".into(), node_checks: vec!["s".into()], ..session(number) });
-    assert!(!log.done(&owner(1)), "a server of 0.1.0 would refuse it");
+    assert!(!log.done(&owner(1)), "as in a log of 0.1.0");
     log.apply(&identify());
     let mut copy = log.state.clone();
     let passing = Status::Passing;

@@ -79,7 +79,7 @@ fn deletions_elsewhere_leave_an_index_and_take_no_memory() {
         ("app/lock-N", vec![prefix("app/config/")]),
         ("N", vec![prefix("app/"), prefix("app/config")]),
     ] {
-        for (level, is_quiet) in [(ClusterLevel::V4, false), (ClusterLevel::V5, true)] {
+        for (level, is_quiet) in [(ClusterLevel(4), false), (ClusterLevel::V5, true)] {
             let mut log = Log::at(level);
             log.set(["app/config/colour"]);
             let observe = |log: &Log| quiet.iter().map(|topic| log.observe(topic)).collect::<Vec<_>>();
@@ -139,7 +139,7 @@ proptest! {
     #[test]
     fn an_index_never_decreases_and_shows_every_change(steps in prop::collection::vec(any_step(), 1..60)) {
         let topics: Vec<_> = TEXTS.iter().flat_map(|text| [Topic::Key((*text).into()), Topic::Prefix((*text).into())]).collect();
-        let mut log = Log::at(ClusterLevel::V4);
+        let mut log = Log::at(ClusterLevel(4));
         for step in &steps {
             let before: Vec<_> = topics.iter().map(|topic| log.observe(topic)).collect();
             match step {

@@ -4,8 +4,8 @@
 //! deletion.
 
 use crate::{
-    level::Feature,
     model::{Index, timeline::Scope},
+    state::replay::Rule,
     state::{State, StateWithKeys},
 };
 
@@ -24,7 +24,7 @@ impl State {
     /// Updates the head's index of the last deletion. Call it before the keys of a scope are deleted.
     pub(in crate::state) fn note_deletion(&mut self, deleted: &Scope) {
         let Some(exclusions) = &self.timeline.head.exclusions else { return };
-        if !self.level().has(Feature::ExcludedDeletions) {
+        if self.predates(Rule::ExcludedDeletions) {
             return;
         }
 

@@ -191,7 +191,7 @@ impl Timeline {
         }
     }
 
-    /// The record of the head, unless nothing was ever recorded. Release 0.1.0 could not read it.
+    /// The record of the head, unless nothing was ever recorded.
     pub fn head_record(&self) -> Option<Record> {
         (self.head != Head::default()).then(|| Record::TimelineHead(self.head.clone()))
     }

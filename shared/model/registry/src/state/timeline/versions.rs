@@ -26,7 +26,7 @@ pub enum Point {
 /// Why the timeline cannot answer a question.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Incomplete {
-    #[error("No history is kept: the leader has history.enabled = false, or a server still runs 0.1.0")]
+    #[error("No history is kept: the leader has history.enabled = false")]
     NotRecorded,
     #[error("The history of keys begins at index {} ({}); choose a later point", .0.index, moment(.0.time))]
     Forgotten(Mark),

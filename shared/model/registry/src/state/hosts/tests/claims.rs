@@ -71,7 +71,7 @@ fn only_an_explicit_claim_ends_a_host_and_only_the_host_delays_its_expiry() {
 
 #[test]
 fn a_host_without_a_known_id_or_address_outlasts_a_deployment_and_a_restore_of_that() {
-    let mut registry = Registry::at(ClusterLevel::V3);
+    let mut registry = Registry::at(ClusterLevel(3));
     let deployed = register(&Node { id: None, ..Machine::new("db", 1).node() }, service("db")).by(Cause::Request);
     registry.apply(&deployed);
     let saved = registry.state.clone();
@@ -104,7 +104,7 @@ fn the_id_of_an_absent_host_goes_to_no_other_name() {
 
 #[test]
 fn hosts_that_shared_an_id_before_the_rise_keep_it() {
-    let mut registry = Registry::at(ClusterLevel::V4);
+    let mut registry = Registry::at(ClusterLevel(4));
     registry.join("former", 1);
     registry.deregister("former");
     let renamed = registry.join("renamed", 1);

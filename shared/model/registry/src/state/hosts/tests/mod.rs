@@ -14,13 +14,13 @@ use crate::{
         AccessCommand, Applicant, Command, Deregistration, HostClaim, HostCommand, Named, Presence, Registration,
         RestoreCommand,
     },
-    level::{ClusterLevel, Feature, LevelRise},
+    level::{ClusterLevel, LevelRise},
     model::{
         AccessToken, Check, EXTERNAL_NODE, Index, Invitee, Node, SERF_HEALTH, Secret, SecretDigest, Status,
         TokenPurpose,
         timeline::{Author, Cause},
     },
-    state::{AccessRow, HostError, Loader, Record, StateWithKeys},
+    state::{AccessRow, HostError, Loader, Record, StateWithKeys, replay::Rule},
 };
 
 /// A host's disk.
@@ -75,10 +75,26 @@ impl Registry {
     }
 
     fn write(&mut self, command: HostCommand) -> Result<(), HostError> {
-        for command in self.state.host_commands(command, self.now)? {
-            assert!(self.apply(&command), "{command:?}");
+        if let HostCommand::Admit(claim) = &command {
+            if self.state.predates(Rule::Hosts) {
+                self.admit_by_descriptions(claim);
+                return Ok(());
+            }
+            self.state.check_admission(claim, self.now)?;
         }
+        let command = Command::Host(command);
+        assert!(self.apply(&command), "{command:?}");
         Ok(())
+    }
+
+    /// Writes what a leader of 0.3.0 did.
+    fn admit_by_descriptions(&mut self, claim: &HostClaim) {
+        let former = self.state.with_hosts().current_host(&claim.applicant.name).cloned();
+        for (_, token) in claim.tokens() {
+            self.put(token.clone(), Presence::Absent);
+        }
+        let gone = former.iter().flat_map(|host| &host.tokens).map(|token| AccessRow::TokenGone(token.accessor));
+        self.apply(&Command::Access(AccessCommand::Remove(gone.collect())));
     }
 
     fn new_token(&mut self, description: &str) -> AccessToken {
@@ -93,14 +109,19 @@ impl Registry {
 
     fn put(&mut self, token: AccessToken, presence: Presence) -> Uuid {
         let accessor = token.accessor;
-        let row = AccessRow::Token(Arc::new(token.at_level(self.state.level())));
+        let row = AccessRow::Token(Arc::new(token));
         assert!(self.apply(&Command::Access(AccessCommand::Put { row, named: Named::default(), presence })));
         accessor
     }
 
     fn invite(&mut self, node: Option<&str>) -> Uuid {
         let invitee = node.map_or(Invitee::AnyNewNode, |node| Invitee::Node(node.into()));
-        let token = AccessToken { invitee: Some(invitee), expires: Some(Time(u64::MAX)), ..self.new_token("a note") };
+        let token = if self.state.predates(Rule::Hosts) {
+            self.new_token(&invitee.description())
+        } else {
+            AccessToken { invitee: Some(invitee), ..self.new_token("a note") }
+        };
+        let token = AccessToken { expires: Some(Time(u64::MAX)), ..token };
         self.put(token, Presence::Absent)
     }
 
@@ -154,7 +175,7 @@ impl Registry {
     }
 
     fn remove(&mut self, name: &str) {
-        let id = self.state.with_hosts().current_host(name).unwrap().id.clone();
+        let id = self.state.current_host(name).unwrap().id.clone();
         self.write(HostCommand::Remove(id)).unwrap();
     }
 
@@ -165,7 +186,6 @@ impl Registry {
         let archived = loader.finish(saved.index()).with_hosts().into_owned();
         let others = saved.saved_records().filter(|record| match record {
             Record::Access(AccessRow::Token(token)) => !archived.is_membership(token.accessor),
-            Record::Host(_) => self.state.level().has(Feature::Hosts),
             _ => true,
         });
         let records = others.chain(self.state.restored_memberships(&archived)).collect();

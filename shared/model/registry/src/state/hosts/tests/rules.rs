@@ -7,15 +7,16 @@ use crate::{
     state::{check_host_name, hosts::admission::RESERVATION_MS},
 };
 
-const V3: ClusterLevel = ClusterLevel::V3;
-const V4: ClusterLevel = ClusterLevel::V4;
+const V3: ClusterLevel = ClusterLevel(3);
+const V4: ClusterLevel = ClusterLevel(4);
+const V5: ClusterLevel = ClusterLevel::V5;
 
 #[test]
 fn names_are_validated_and_compared_as_in_the_catalog() {
     for name in ["", " a", "a\nb", "_Agentless", "\u{212a}afka-1", "..", "a//b", &"a".repeat(129)] {
         assert!(check_host_name(name).is_err(), "{name:?}");
     }
-    for level in [V3, V4] {
+    for level in [V4, V5] {
         let mut registry = Registry::at(level);
         let first = registry.join("BÜRO 1", 1);
         let invitation = registry.invite(Some("bÜro 1"));
@@ -97,8 +98,9 @@ fn descriptions_have_no_effect_after_the_rise() {
     let [running, off, taken] =
         [("running", 1), ("off", 2), ("taken", 3)].map(|(name, number)| registry.join(name, number));
     registry.deregister("off");
-    let id = registry.state.with_hosts().current_host("off").unwrap().id.clone();
-    registry.write(HostCommand::NotePresence(id)).unwrap();
+    let token = AccessToken::clone(registry.state.access_token(off.token.unwrap()).unwrap());
+    let description = format!("{}; absent since 2026-12-31T12:00:00Z", token.description).into();
+    registry.put(AccessToken { description, ..token }, Presence::Present);
     registry.deregister("taken");
     registry.register_external("taken");
     let invitation = registry.invite(Some("new"));
@@ -144,7 +146,7 @@ fn only_tokens_that_the_servers_could_have_issued_here_are_converted() {
 
 #[test]
 fn a_new_cluster_gets_the_latest_hosts_of_its_archives_at_any_level() {
-    for (saving, restoring) in [(V3, V3), (V3, V4), (V4, V3), (V4, V4)] {
+    for (saving, restoring) in [(V3, V4), (V3, V5), (V4, V4), (V4, V5), (V5, V5)] {
         let mut lost = Registry::at(saving);
         let former = lost.join("web", 1);
         let earlier = lost.state.clone();
@@ -164,7 +166,7 @@ fn a_new_cluster_gets_the_latest_hosts_of_its_archives_at_any_level() {
 
 #[test]
 fn a_host_outlasts_the_archive_of_another_cluster_with_its_name() {
-    for level in [V3, V4] {
+    for level in [V4, V5] {
         let mut registry = Registry::at(level);
         let own = registry.join("web", 1);
         let mut other = Registry { now: registry.now, tokens: registry.tokens, ..Registry::at(level) };
@@ -209,7 +211,7 @@ fn a_general_invitation_admits_a_host_that_changes_over() {
         ("another machine runs in Consul", MIRRORED_SERF_HEALTH, Status::Passing, 2, false),
         ("an external node", "ping", Status::Critical, 1, false),
     ] {
-        for level in [V3, V4] {
+        for level in [V4, V5] {
             let mut registry = Registry::at(level);
             let node = Node { id: None, ..Machine::new("web", 1).node() };
             let checks = vec![Check { id: check.into(), status, ..Check::default() }];

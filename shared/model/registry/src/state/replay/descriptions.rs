@@ -1,18 +1,15 @@
 //! Hosts and invitations below level 4, and in the archives of such clusters and of Consul. There, they are ordinary tokens
 //! that only their descriptions mark. No other module parses a description.
 //!
-//! That state has no node IDs, no reserved names and no ended hosts, and an admission takes several commands.
+//! That state has no node IDs, no reserved names and no ended hosts.
 
 use std::{borrow::Cow, cmp::Reverse, collections::BTreeMap, sync::Arc};
 
-use lictor_base::time::{Time, moment, parse_moment};
-use smol_str::{SmolStr, format_smolstr};
-use uuid::Uuid;
+use lictor_base::time::parse_moment;
+use smol_str::SmolStr;
 
-use super::{HostError, admission::Admission};
+use super::Rule;
 use crate::{
-    command::{AccessCommand, Applicant, Command, Deregistration, HostCommand, Named, Presence},
-    level::Feature,
     model::{AccessToken, Grants, Host, HostId, HostStatus, HostToken, Index, Invitee, Key, TokenPurpose},
     state::{AccessRow, State, apply::Changes},
 };
@@ -73,9 +70,9 @@ pub fn describes_membership(description: &str) -> bool {
 }
 
 impl State {
-    /// This state with its hosts and invitations, at any level. Below level 4, that reads all tokens.
+    /// This state of an archive with its hosts and invitations. If it has no records of hosts, that reads all tokens.
     pub fn with_hosts(&self) -> Cow<'_, Self> {
-        if self.level().has(Feature::Hosts) || !self.hosts.rows.is_empty() {
+        if !self.predates(Rule::Hosts) || !self.hosts.rows.is_empty() {
             return Cow::Borrowed(self);
         }
         let mut state = self.clone();
@@ -86,28 +83,6 @@ impl State {
             state.hosts.put(Arc::new(host));
         }
         Cow::Owned(state)
-    }
-
-    /// Whether a token was issued to a host. It is quick at any level.
-    pub fn is_host_token(&self, token: &AccessToken) -> bool {
-        if self.level().has(Feature::Hosts) {
-            return self.host_of_token(token.accessor).is_some();
-        }
-        Description::of(token).is_some()
-    }
-
-    /// Whether an agent has the token that was issued for its name. It is quick at any level.
-    pub fn is_admitted(&self, applicant: &Applicant) -> bool {
-        if self.level().has(Feature::Hosts) {
-            return self.current_host(&applicant.name).is_some_and(|host| applicant.proves_to_be(host));
-        }
-        let description = applicant.token.and_then(|digest| Description::of(self.access_token_by_secret(digest)?));
-        description.is_some_and(|own| own.purpose == TokenPurpose::Agent && Key::new(own.node) == applicant.name.key())
-    }
-
-    /// Whether another description would end an invitation.
-    pub fn depends_on_description(&self, token: &AccessToken) -> bool {
-        !self.level().has(Feature::Hosts) && as_invitation(token).is_some()
     }
 
     fn described_hosts(&self) -> Vec<Host> {
@@ -148,7 +123,7 @@ impl State {
         let hosts = self.described_hosts();
         let mut changed: Vec<_> = self.access_tokens().filter_map(|token| as_invitation(token)).collect();
         // Nothing would remove the note of an absence.
-        changed.extend(hosts.iter().flat_map(|host| self.described_as(host, HostStatus::Joined)));
+        changed.extend(hosts.iter().flat_map(|host| self.without_absence(host)));
         for token in changed {
             let create_index = token.create_index;
             self.change_token(token, create_index, changes);
@@ -174,72 +149,15 @@ impl State {
         self.is_server(&node.name) || (is_external && tokens.all(|token| token.create_index < node.create_index))
     }
 
-    /// The host's tokens whose descriptions change with this status.
-    fn described_as(&self, host: &Host, status: HostStatus) -> Vec<AccessToken> {
+    /// The host's tokens whose descriptions have a note, without it.
+    fn without_absence(&self, host: &Host) -> Vec<AccessToken> {
         let mut changed = Vec::new();
         for HostToken { purpose, accessor, .. } in &host.tokens {
-            let mut description = purpose.description(&host.id.name);
-            if let HostStatus::Absent(since) = status {
-                description = format_smolstr!("{description}{ABSENT}{}", moment(since));
-            }
+            let description = purpose.description(&host.id.name);
             if let Some(token) = self.access_token(*accessor).filter(|token| token.description != description) {
                 changed.push(AccessToken { description, ..AccessToken::clone(token) });
             }
         }
         changed
     }
-
-    /// The commands that execute `command` at the cluster's level. Propose each when the previous one is done.
-    ///
-    /// # Errors
-    /// The command would be refused.
-    pub fn host_commands(&self, command: HostCommand, now: Time) -> Result<Vec<Command>, HostError> {
-        if !self.level().has(Feature::Hosts) {
-            return self.with_hosts().token_commands(&command, now);
-        }
-        if let HostCommand::Admit(claim) = &command {
-            // An agent may repeat a refused claim, which must not fill the log.
-            self.check_claim(claim, now)?;
-        }
-        Ok(vec![Command::Host(command)])
-    }
-
-    fn token_commands(&self, command: &HostCommand, now: Time) -> Result<Vec<Command>, HostError> {
-        let mut commands = Vec::new();
-        match command {
-            HostCommand::Admit(claim) => {
-                let name = &claim.applicant.name;
-                // First, because only the former tokens allow another attempt to claim the name.
-                if self.check_claim(claim, now)? == Admission::Replaces {
-                    commands.push(Command::Deregister(Deregistration::Node(name.clone())));
-                }
-                commands.extend(claim.tokens().map(|(_, token)| put(token.clone(), Presence::Absent)));
-                // Last, so that a host keeps working if its request fails.
-                commands.extend(self.current_host(name).map(|former| removal(former, Vec::new())));
-            }
-            HostCommand::Remove(id) => {
-                let host = self.require_current(id)?;
-                commands.push(removal(&host, self.invitations_for(&id.name, now)));
-                if self.node_of_host(&host).is_some() {
-                    commands.push(Command::Deregister(Deregistration::Node(id.name.clone())));
-                }
-            }
-            HostCommand::Forget(id) => commands.push(removal(&self.require_current(id)?, Vec::new())),
-            HostCommand::NotePresence(id) => {
-                let host = self.require_current(id)?;
-                let changed = self.described_as(&host, self.presence_of(&host, now));
-                commands.extend(changed.into_iter().map(|token| put(token, Presence::Present)));
-            }
-        }
-        Ok(commands)
-    }
-}
-
-fn put(token: AccessToken, presence: Presence) -> Command {
-    Command::Access(AccessCommand::Put { row: AccessRow::Token(Arc::new(token)), named: Named::default(), presence })
-}
-
-fn removal(host: &Host, invitations: Vec<Uuid>) -> Command {
-    let accessors = host.tokens.iter().map(|token| token.accessor).chain(invitations);
-    Command::Access(AccessCommand::Remove(accessors.map(AccessRow::TokenGone).collect()))
 }
