@@ -32,6 +32,7 @@ use crate::{
         replication::Replicator,
         sessions::{self, SessionTimers},
         timeline,
+        upgrade::Upgrades,
         watch_streams::WatchStreamMonitor,
     },
     mesh::{self, BuiltInCa},
@@ -210,6 +211,7 @@ impl Role for ServerRole {
         let enrollment = server.start_enrollment(&executor.consensus, wan.clone());
         let issues_certificates = enrollment.is_some();
         let backend = server.start_backend(executor.clone(), wan);
+        let upgrades = executor.upgrades.clone();
 
         // The RPC port.
         let parts = ServerParts {
@@ -232,7 +234,7 @@ impl Role for ServerRole {
         // Background tasks.
         last_seen::start(server.config.data_dir.clone(), server.config.rejoin_age_max, &server.tasks);
         server.start_leader_tasks(timers, backend.clone());
-        server.start_duties(backend.clone(), expect, tags, stream_monitor, issues_certificates)?;
+        server.start_duties(backend.clone(), upgrades, expect, tags, stream_monitor, issues_certificates)?;
         Ok(backend)
     }
 
@@ -376,6 +378,7 @@ impl ServerContext {
     fn start_duties(
         self,
         backend: Arc<dyn Backend>,
+        upgrades: Arc<Upgrades>,
         expect: usize,
         tags: BTreeMap<String, String>,
         stream_monitor: WatchStreamMonitor,
@@ -395,6 +398,7 @@ impl ServerContext {
             cluster,
             expected_cluster: config.expected_cluster,
             raft,
+            upgrades,
             client,
             trust,
             authority,

@@ -8,6 +8,9 @@ use clap::Args;
 use lictor_config::{AgentFlags, Config};
 use lictor_dns::{FileEffect, FileKind, LoadedSettings};
 use lictor_net::tls::Tls;
+use lictor_node::DataDirLock;
+use lictor_registry::level::{BelowFloor, ClusterLevel};
+use lictor_server::raft::data_dir::DataDir;
 
 /// Flags of `validate`.
 #[derive(Args, Debug)]
@@ -49,6 +52,7 @@ pub fn run(flags: ValidateFlags, out: &mut impl Write, warnings: &mut impl Write
 
     if !flags.settings_only {
         check_named_files(&mut config).context(failed)?;
+        check_level(&mut config).context(failed)?;
     }
     lictor_node::exposure::check(&config).context(failed)?;
     lictor_agent::validate_files(&config.services, &config.checks, config.script_checks).context(failed)?;
@@ -79,6 +83,17 @@ fn check_named_files(config: &mut Config) -> anyhow::Result<()> {
         }
         config.warnings.push(problem.message.clone());
     }
+    Ok(())
+}
+
+/// Fails if a server runs on the data directory, in a cluster that this release would not join.
+fn check_level(config: &mut Config) -> Result<(), BelowFloor> {
+    let Some(path) = &config.data_dir else { return Ok(()) };
+    let Some(level) = DataDir::level(path).filter(|level| *level < ClusterLevel::FLOOR) else { return Ok(()) };
+    if DataDirLock::is_held(path) {
+        return Err(BelowFloor(level));
+    }
+    config.warnings.push(format!("Unless all servers are stopped, this one cannot start: {}", BelowFloor(level)));
     Ok(())
 }
 

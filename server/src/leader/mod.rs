@@ -87,6 +87,7 @@ use self::{
     mesh::MeshProgress,
     proofs::Proofs,
     reconcile::MissingMembers,
+    upgrade::Upgrades,
     watch_streams::{FailureLimiter, WatchStreamMonitor},
 };
 use crate::{
@@ -128,6 +129,7 @@ pub struct Duties {
     /// The setting `expected_cluster_id`.
     pub expected_cluster: Option<ClusterId>,
     pub raft: RaftNode,
+    pub upgrades: Arc<Upgrades>,
     /// Asks other servers for their cluster.
     pub client: Client,
     /// Checks the proofs of other servers.
@@ -174,7 +176,6 @@ impl Duties {
             duties: self,
             failure_limiter: FailureLimiter::default(),
             has_deferred_failures: false,
-            has_founded: false,
             mesh: MeshProgress::default(),
             pending_server_changes: HashSet::new(),
         };
@@ -212,8 +213,6 @@ struct DutyLoop {
     failure_limiter: FailureLimiter,
     /// Whether the last pass kept a failed node from turning critical, for its watch stream or by `failure_limiter`.
     has_deferred_failures: bool,
-    /// Whether this process was the first leader of its cluster.
-    has_founded: bool,
     mesh: MeshProgress,
     /// The Raft IDs of servers whose addition or removal has outlasted a pass. Raft may complete it before the next
     /// pass, which then only logs it.
@@ -283,11 +282,14 @@ impl DutyLoop {
         }
         let _timer = RECONCILE.time();
 
-        // Includes members that the pool has pruned: they must leave the catalog, too.
-        let members = self.proofs.demote_unproven(self.duties.pool.known());
-        self.duties.set_up(&members, &mut self.has_founded).await;
+        if let Err(error) = self.duties.set_up().await {
+            tracing::debug!(%error, "cannot set up the cluster; retrying");
+            return;
+        }
         self.duties.update_mesh(&mut self.mesh).await;
 
+        // Includes members that the pool has pruned: they must leave the catalog, too.
+        let members = self.proofs.demote_unproven(self.duties.pool.known());
         let missing = self.missing_members.update(&members, &self.duties.reader.base(), Instant::now());
         let confirmed_failures = self.confirm_failures(&members, &missing).await;
         self.update_registry(&members, &missing, &confirmed_failures).await;

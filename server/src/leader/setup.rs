@@ -1,55 +1,56 @@
 //! The first commands of a new cluster and of a new leader.
 
-use lictor_backend::upgrade::{LevelSupport, Progress};
-use lictor_gossip::Member;
+use lictor_backend::{forward::AskError, upgrade::LevelSupport};
+use lictor_base::cluster::ClusterId;
 use lictor_registry::{
     command::Command,
     level::{ClusterLevel, LevelRise},
     model::{Autopilot, Index},
 };
 
-use super::{Duties, identity, propose, timeline};
+use super::{Duties, propose, timeline};
 use crate::raft::{Initiator, RaiseError};
 
 impl Duties {
-    /// Proposes the cluster's ID, the start of this term in the timeline, and the settings of autopilot, if the state
-    /// lacks them. A new cluster gets its level here, without an archive. If a server is older or does not answer,
-    /// `upgrade` raises it later, or a later call if there is a hold. `has_founded` remembers a new cluster for these calls.
-    pub(super) async fn set_up(&self, members: &[Member], has_founded: &mut bool) {
+    /// Proposes the cluster's ID, a level from the floor on, the start of this term in the timeline, and the settings of autopilot,
+    /// if the state lacks them.
+    ///
+    /// # Errors
+    /// The level is still below the floor, so nothing can be written.
+    pub(super) async fn set_up(&self) -> Result<(), AskError> {
         let Self { raft, reader, .. } = self;
-        let lacks_autopilot = reader.base().autopilot().is_none();
-        let is_new = lacks_autopilot && reader.base().level() == ClusterLevel::V1;
-
-        if let Some(identify) = identity::command(&reader.base(), self.cluster.get(), &raft.local_report(), members) {
-            propose(raft, identify).await;
+        if reader.base().cluster().is_none() {
+            raft.propose(Command::Identify(self.cluster.get().unwrap_or_else(ClusterId::random))).await?;
         }
+        if reader.base().level() < ClusterLevel::FLOOR {
+            if reader.base().autopilot().is_none() {
+                self.set_first_level().await?;
+            } else {
+                self.upgrades.finish(Initiator::Leader).await?;
+            }
+        }
+
         if let Some(lead) = timeline::command(&reader.base(), &self.address.name, raft.term(), self.exclusions.clone())
         {
             propose(raft, lead).await;
         }
-
-        *has_founded |= is_new;
-        let is_held = || matches!(raft.local_report().progress(), Some(Progress::Held { .. }));
-        if *has_founded
-            && reader.base().level() == ClusterLevel::V2
-            && (is_new || is_held())
-            && let Err(error) = self.set_first_level().await
-        {
-            tracing::debug!(%error, "new cluster waits for its level");
-        }
-        // Last, because writes that need a level wait for it.
+        // Last, because it marks the cluster as set up.
         let autopilot = autopilot_command(reader.base().autopilot().map(|stored| &**stored), &self.autopilot);
         if let Some(command) = autopilot {
             propose(raft, command).await;
         }
+        Ok(())
     }
 
+    /// Gives a new cluster its level, without an archive. If a server is older or does not answer, `upgrade` raises it later.
     async fn set_first_level(&self) -> Result<(), RaiseError> {
         let raise = |level, initiator| self.raft.raise_level(LevelRise::without_archive(level), initiator);
-        match raise(ClusterLevel::SUPPORTED, Initiator::Leader).await {
-            Err(RaiseError::Held) => raise(held_level(self.raft.local_report().supports()), Initiator::Operator).await,
-            raised => raised,
-        }
+        let level = match raise(ClusterLevel::SUPPORTED, Initiator::Leader).await {
+            Err(RaiseError::Held) => held_level(self.raft.local_report().supports()),
+            Err(RaiseError::Unconfirmed(_) | RaiseError::Interrupted(_)) => ClusterLevel::FLOOR,
+            raised => return raised,
+        };
+        raise(level, Initiator::Operator).await
     }
 }
 
@@ -58,7 +59,7 @@ impl Duties {
 fn held_level(supports: impl Iterator<Item = LevelSupport>) -> ClusterLevel {
     match supports.filter(|support| support.holds).map(|support| support.program).min() {
         Some(oldest) if oldest > ClusterLevel::SUPPORTED => ClusterLevel::SUPPORTED,
-        _ => ClusterLevel::PREVIOUS,
+        _ => ClusterLevel::FLOOR,
     }
 }
 
@@ -90,7 +91,7 @@ mod tests {
         let server = |program, holds| LevelSupport { program, data: ClusterLevel::V2, holds };
         let later = server(ClusterLevel(own.0 + 1), true);
         assert_eq!(held_level([server(own, false), later].into_iter()), own);
-        assert_eq!(held_level([server(own, true), later].into_iter()), ClusterLevel::PREVIOUS);
+        assert_eq!(held_level([server(own, true), later].into_iter()), ClusterLevel::FLOOR);
     }
 
     #[test]

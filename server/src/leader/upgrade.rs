@@ -1,9 +1,9 @@
 //! The leader's duty to finish an upgrade: once all servers support a higher level, it keeps an archive and raises the cluster's.
-//! While a server has `upgrade.hold`, it waits for the operator.
+//! While a server has `upgrade.hold`, it waits for the operator. Older data rises to the floor in any case.
 
 use std::{sync::Arc, time::Duration};
 
-use lictor_backend::{forward::AskError, upgrade::Progress};
+use lictor_backend::{ServersReport, forward::AskError, upgrade::Progress};
 use lictor_base::{backoff::Backoff, tasks::Tasks};
 use lictor_doctor::{Notices, Symptom, SymptomKind};
 use lictor_registry::{
@@ -36,8 +36,8 @@ impl Upgrades {
         tasks.spawn_loop("upgrades", async move {
             let mut backoff = Backoff::new(PAUSE, MAX_PAUSE);
             loop {
-                // `setup` gives a new cluster its level.
-                let is_set_up = reader.load().autopilot().is_some() && reader.load().level() > ClusterLevel::V1;
+                // `setup` gives a cluster its ID, and a new one its level.
+                let is_set_up = reader.load().autopilot().is_some() && reader.load().cluster().is_some();
                 let is_due = is_set_up && self.is_rising();
                 let finished = if is_due { self.finish(Initiator::Leader).await } else { Ok(()) };
                 match finished {
@@ -56,7 +56,7 @@ impl Upgrades {
     }
 
     fn is_rising(&self) -> bool {
-        self.consensus.report(false).is_ok_and(|report| matches!(report.progress(), Some(Progress::Rising(_))))
+        self.consensus.report(false).is_ok_and(|report| matches!(next_level(&report, Initiator::Leader), Ok(Some(_))))
     }
 
     /// Raises the cluster's level to that of its servers, unless it has it.
@@ -65,7 +65,8 @@ impl Upgrades {
     /// [`AskError`]: `Rejected` names the condition that the upgrade waits for.
     pub async fn finish(&self, initiator: Initiator) -> Result<(), AskError> {
         let _attempt = self.attempt.lock().await;
-        let Some(level) = self.next_level(initiator).await? else { return Ok(()) };
+        self.consensus.read_index().await?;
+        let Some(level) = next_level(&self.consensus.report(false)?, initiator)? else { return Ok(()) };
         let rise = match self.archives.keep_before_upgrade().await? {
             Some(archive) => LevelRise { level, server: archive.server.into(), archive: archive.path.into() },
             None => LevelRise::without_archive(level),
@@ -80,16 +81,17 @@ impl Upgrades {
         tracing::info!(cluster_level = level.0, snapshot = %rise.archive, "upgrade finished: older servers can no longer return");
         Ok(())
     }
+}
 
-    /// `None` if the upgrade is complete.
-    async fn next_level(&self, initiator: Initiator) -> Result<Option<ClusterLevel>, AskError> {
-        self.consensus.read_index().await?;
-        match self.consensus.report(false)?.progress() {
-            Some(Progress::Complete) | None => Ok(None),
-            Some(Progress::Rising(level)) => Ok(Some(level)),
-            Some(Progress::Held { level, .. }) if initiator == Initiator::Operator => Ok(Some(level)),
-            Some(progress) => Err(AskError::Rejected(progress.to_string())),
-        }
+/// `None` if the upgrade is complete.
+fn next_level(report: &ServersReport, initiator: Initiator) -> Result<Option<ClusterLevel>, AskError> {
+    let is_below_floor = report.level.level < ClusterLevel::FLOOR;
+    match report.progress() {
+        Progress::Rising(level) => Ok(Some(level.max(ClusterLevel::FLOOR))),
+        Progress::Held { level, .. } if initiator == Initiator::Operator => Ok(Some(level.max(ClusterLevel::FLOOR))),
+        _ if is_below_floor => Ok(Some(ClusterLevel::FLOOR)),
+        Progress::Complete => Ok(None),
+        progress => Err(AskError::Rejected(progress.to_string())),
     }
 }
 

@@ -226,6 +226,13 @@ impl DataDir {
         }
     }
 
+    /// The level of the directory at `path`; `None` unless it is that of a cluster's server. Changes nothing, and needs no lock.
+    pub fn level(path: &Path) -> Option<ClusterLevel> {
+        let identity: Identity = serde_json::from_slice(&fs::read(path.join(IDENTITY)).ok()?).ok()?;
+        let has_cluster_id = path.join(RAFT_DIR).join(CLUSTER_FILE).exists();
+        identity.level.or(has_cluster_id.then_some(ClusterLevel::V2))
+    }
+
     pub fn path(&self) -> &Path {
         self.lock.directory()
     }

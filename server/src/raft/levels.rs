@@ -1,7 +1,8 @@
 //! The levels of this server and of its peers (see `lictor_registry::level`).
 //!
 //! Every request and response of Raft ends with the [`LevelClaim`] of its sender, so a claim is as authentic as a vote. A server
-//! exchanges no votes or entries with a program below the cluster's level.
+//! exchanges no votes or entries with a program below the cluster's level. Neither does it join earlier releases in a cluster below
+//! the floor: its leadership would raise the level, and end the way back that their hold keeps.
 //!
 //! A data directory has a level too, which older programs refuse at their start. A server takes that of its leader before it accepts
 //! entries or a snapshot. So no directory holds anything above its level.
@@ -10,7 +11,10 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use lictor_backend::upgrade::LevelSupport;
 use lictor_base::tasks::Tasks;
-use lictor_registry::{level::ClusterLevel, view::Reader};
+use lictor_registry::{
+    level::{BelowFloor, ClusterLevel},
+    view::Reader,
+};
 use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
@@ -24,17 +28,20 @@ const RETENTION: Duration = Duration::from_hours(1);
 /// How long a heartbeat waits for the level's file, so that on a sound disk its response already has the new level.
 const QUICK_STORE: Duration = Duration::from_millis(50);
 
-/// A server's program is below the cluster's level. The text reads the same at both servers.
+/// Why two servers of one cluster cannot work together. The text reads the same at both.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the server at {address} runs a release that is too old for its cluster, which needs {needed}; upgrade it")]
-pub(super) struct TooOld {
-    pub address: String,
-    pub needed: ClusterLevel,
+pub(super) enum Mismatch {
+    #[error("the server at {address} runs a release that is too old for its cluster, which needs {needed}; upgrade it")]
+    TooOld { address: String, needed: ClusterLevel },
+    #[error(transparent)]
+    BelowFloor(#[from] BelowFloor),
 }
 
 pub(super) struct Levels {
     address: String,
     holds: bool,
+    /// Whether the stored state was set up at this start. If so, its level is not that of a new cluster.
+    was_set_up: bool,
     reader: Reader,
     /// The level of the data directory.
     data: Mutex<ClusterLevel>,
@@ -51,6 +58,7 @@ impl Levels {
         Self {
             address: settings.server.rpc.clone(),
             holds: settings.holds_level,
+            was_set_up: reader.base().autopilot().is_some(),
             reader,
             data: Mutex::new(stored.unwrap_or(ClusterLevel::V2)),
             file: Arc::new(settings.level_file.clone().into()),
@@ -69,12 +77,19 @@ impl Levels {
     }
 
     /// Checks that this server and the one at `address` both support the level of their cluster.
-    pub fn check(&self, theirs: LevelClaim, address: &str) -> Result<(), TooOld> {
+    pub fn check(&self, theirs: LevelClaim, address: &str) -> Result<(), Mismatch> {
         let own = self.own();
-        let needed = own.cluster.max(theirs.cluster);
+        // A server may lag behind a rise, which begins with the data directories.
+        let reached = own.cluster.max(own.data).max(theirs.cluster).max(theirs.data);
+        let is_outdated = reached.is_outdated() || (self.was_set_up && reached < ClusterLevel::FLOOR);
+        if is_outdated && theirs.program < own.program {
+            return Err(BelowFloor(reached).into());
+        }
+
+        let needed = own.cluster.max(theirs.cluster).max(ClusterLevel::FLOOR);
         let programs = [(own.program, self.address.as_str()), (theirs.program, address)];
         match programs.into_iter().find(|(program, _)| *program < needed) {
-            Some((_, address)) => Err(TooOld { address: address.into(), needed }),
+            Some((_, address)) => Err(Mismatch::TooOld { address: address.into(), needed }),
             None => Ok(()),
         }
     }
@@ -138,22 +153,46 @@ impl From<LevelClaim> for LevelSupport {
 
 #[cfg(test)]
 mod tests {
-    use lictor_registry::{state::State, view};
+    use lictor_base::time::Time;
+    use lictor_registry::{command::Command, level::LevelRise, model::Index, state::StateWithKeys, view};
 
     use super::*;
     use crate::raft::ServerAddress;
 
     #[test]
-    fn the_server_below_the_level_of_the_cluster_is_named() {
-        let (mut writer, reader) = view::new();
-        let mut state = State::default();
-        state.set_level(ClusterLevel::V3);
-        writer.replace(state);
-        let settings = RaftSettings::new(1, ServerAddress { rpc: "own".into(), ..ServerAddress::default() });
-        let levels = Levels::new(&settings, reader, Tasks::new());
-        for (program, cluster, expected) in [(3, 1, None), (99, 3, None), (2, 1, Some("peer")), (99, 99, Some("own"))] {
-            let claim = LevelClaim { cluster: ClusterLevel(cluster), ..LevelClaim::implied(ClusterLevel(program)) };
-            assert_eq!(levels.check(claim, "peer").err().map(|error| error.address).as_deref(), expected, "{claim:?}");
+    fn servers_work_together_from_the_floor_on_and_in_a_new_cluster() {
+        let too_old =
+            |address: &str, needed| Err(Mismatch::TooOld { address: address.into(), needed: ClusterLevel(needed) });
+        let below_floor = |level| Err(BelowFloor(ClusterLevel(level)).into());
+        for (case, stored, (program, data, cluster), expected) in [
+            ("a rolling upgrade", Some(5), (5, 5, 5), Ok(())),
+            ("an unfinished upgrade", Some(4), (5, 4, 4), below_floor(4)),
+            ("an empty server beside it", None, (5, 4, 4), below_floor(4)),
+            ("a hold since 0.3.0", Some(2), (5, 2, 2), below_floor(2)),
+            ("a skipped release", Some(4), (4, 4, 4), below_floor(4)),
+            ("this server has missed the rise", Some(4), (5, 5, 5), Ok(())),
+            ("a leader that has not applied it", Some(4), (5, 5, 4), Ok(())),
+            ("the peer has missed it", Some(5), (5, 4, 4), Ok(())),
+            ("older data on all servers", Some(3), (6, 3, 3), Ok(())),
+            ("a new cluster", None, (5, 2, 2), Ok(())),
+            ("a new cluster with 0.4.0", None, (4, 2, 1), too_old("peer", 5)),
+            ("a finished upgrade", Some(6), (5, 5, 5), too_old("peer", 6)),
+            ("a later release", Some(6), (7, 6, 6), Ok(())),
+            ("a later level", Some(6), (7, 7, 7), too_old("own", 7)),
+        ] {
+            let mut state = StateWithKeys::default();
+            if let Some(level) = stored {
+                let rise = Command::RaiseLevel(LevelRise::without_archive(ClusterLevel(level)).into());
+                state.apply(Index(1), Time(1), &rise);
+                state.apply(Index(2), Time(1), &Command::SetAutopilot { autopilot: Box::default(), expected: None });
+            }
+            let (mut writer, reader) = view::new();
+            writer.replace(state);
+            let settings = RaftSettings::new(1, ServerAddress { rpc: "own".into(), ..ServerAddress::default() });
+            let levels = Levels::new(&settings, reader, Tasks::new());
+
+            let [program, data, cluster] = [program, data, cluster].map(ClusterLevel);
+            assert_eq!(levels.check(LevelClaim { program, data, cluster, holds: false }, "peer"), expected, "{case}");
         }
     }
 }

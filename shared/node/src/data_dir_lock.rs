@@ -52,6 +52,12 @@ impl DataDirLock {
         }
     }
 
+    /// Whether a process has the directory now.
+    pub fn is_held(directory: &Path) -> bool {
+        let file = File::open(directory.join(Self::FILE));
+        file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    }
+
     pub fn directory(&self) -> &Path {
         &self.directory
     }

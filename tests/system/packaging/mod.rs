@@ -3,6 +3,7 @@
 mod aarch64;
 mod compose;
 mod dependencies;
+mod former_code;
 mod former_failures;
 mod gate;
 mod image;

@@ -2,10 +2,11 @@
 //!
 //! A rise has two steps. First every server stores the level in its data directory, so that no older program can start there. Then the
 //! leader commits it. The set of servers does not change in between. The directories come first, because a server that
-//! returned to the older program between the steps could otherwise never catch up.
+//! returned to the older program between the steps could otherwise never catch up. A rise to the floor needs only a quorum: no
+//! program below it takes part anyway.
 //!
 //! The leader finds a command's level in its encoded bytes, so no handler can forget a field. It looks only while the
-//! cluster is below the program's level.
+//! cluster is below the program's level. Below the floor, every write waits.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use lictor_backend::upgrade::{LevelSupport, Progress};
 use lictor_base::time::Time;
 use lictor_registry::{
     command::Command,
-    level::{ClusterLevel, Feature, LevelRise},
+    level::{ClusterLevel, LevelRise},
     model::NodeName,
 };
 use tokio::{
@@ -41,22 +42,27 @@ pub enum Initiator {
 }
 
 impl RaftNode {
-    /// Raises the level, if all servers confirm now that they support it.
+    /// Raises the level. Above the floor, all servers must confirm now that they support it, and a hold counts.
     ///
     /// # Errors
     /// [`RaiseError`]. Data directories may have the new level nevertheless.
     pub async fn raise_level(&self, rise: LevelRise, initiator: Initiator) -> Result<(), RaiseError> {
         let level = rise.level;
         let _membership = self.lock_membership().await?;
-        self.wait_for_servers(Duration::ZERO, |support| support.program >= level)
-            .await
-            .map_err(RaiseError::Unconfirmed)?;
-        if initiator == Initiator::Leader && matches!(self.local_report().progress(), Some(Progress::Held { .. })) {
-            return Err(RaiseError::Held);
+        let needs_all = level > ClusterLevel::FLOOR;
+        if needs_all {
+            let is_supported = |support: LevelSupport| support.program >= level;
+            self.wait_for_servers(Duration::ZERO, is_supported).await.map_err(RaiseError::Unconfirmed)?;
+            if initiator == Initiator::Leader && matches!(self.local_report().progress(), Progress::Held { .. }) {
+                return Err(RaiseError::Held);
+            }
         }
 
         self.inner.levels.raise_data(level).await.map_err(|error| ProposeError::Stopped(stopped(error)))?;
-        self.wait_for_servers(STORE_LIMIT, |support| support.data >= level).await.map_err(RaiseError::Interrupted)?;
+        if needs_all {
+            let is_stored = |support: LevelSupport| support.data >= level;
+            self.wait_for_servers(STORE_LIMIT, is_stored).await.map_err(RaiseError::Interrupted)?;
+        }
         FailPoint::LevelStored.pass();
 
         self.propose(Command::RaiseLevel(rise.into())).await?;
@@ -106,10 +112,6 @@ impl RaftNode {
 
     pub(super) async fn check_level_of(&self, id: u64, rpc: &str) -> Result<(), CallError> {
         let needed = self.inner.levels.own().data;
-        // The question does not tell the first two levels apart.
-        if needed <= ClusterLevel::V2 {
-            return Ok(());
-        }
         self.inner.peers.client(id, rpc).require_level(needed).await
     }
 
@@ -117,7 +119,7 @@ impl RaftNode {
     pub(super) async fn fit_to_level(
         &self,
         time: Time,
-        mut command: Command,
+        command: Command,
         catch_up: &CatchUp,
     ) -> Result<Proposal, ProposeError> {
         let level = || self.inner.reader.load().level();
@@ -131,22 +133,22 @@ impl RaftNode {
         // A new leader may not have applied the last rise yet.
         catch_up.get_or_init(|| self.catch_up()).await.clone()?;
         let level = level();
-        if level == ClusterLevel::V1 {
-            command.reduce_to_level_one();
+        if level < ClusterLevel::FLOOR {
+            // This leader is not ready yet, so the caller tries again.
+            return Err(ProposeError::NotLeader { leader: None });
         }
         encode_within(level, time, &command).map_err(|needed| match self.local_report().progress() {
             // The level has just risen, so the caller tries again.
-            Some(Progress::Complete) | None => ProposeError::NotLeader { leader: None },
-            Some(progress) => ProposeError::NotUpgraded { needed, progress },
+            Progress::Complete => ProposeError::NotLeader { leader: None },
+            progress => ProposeError::NotUpgraded { needed, progress },
         })
     }
 
-    /// Waits until the view has all committed entries, and until the first leader has set up a new cluster.
+    /// Waits until the view has all committed entries, and until the leader has raised a new cluster or older data to the floor.
     async fn catch_up(&self) -> Result<(), ReadError> {
         self.read_index().await?;
         let end = Instant::now() + 2 * self.inner.settings.leader_limit();
-        // The configuration of autopilot follows the level.
-        while self.inner.reader.load().autopilot().is_none() && Instant::now() < end {
+        while self.inner.reader.load().level() < ClusterLevel::FLOOR && Instant::now() < end {
             sleep(PAUSE).await;
         }
         Ok(())
@@ -156,6 +158,6 @@ impl RaftNode {
 /// Encodes a command, or returns the level that it needs if that is above `level`.
 fn encode_within(level: ClusterLevel, time: Time, command: &Command) -> Result<Proposal, ClusterLevel> {
     let proposal = Proposal::new(time, command.clone());
-    let needed = proposal.level().max(command.feature().map_or(ClusterLevel::V1, Feature::level));
+    let needed = proposal.level().max(ClusterLevel::FLOOR);
     if needed <= level { Ok(proposal) } else { Err(needed) }
 }

@@ -17,10 +17,10 @@ pub(super) fn encode(key: &[u8], record: &Record) -> Vec<u8> {
     [&checksum(key, &content).to_le_bytes()[..], &content[..]].concat()
 }
 
-/// Whether the servers of a cluster with this level can read all of a record. Format 3 implies level 2.
+/// Whether the servers of a cluster with this level can read all of a record.
 pub(super) fn fits(record: &Record, level: ClusterLevel) -> bool {
     level == ClusterLevel::SUPPORTED
-        || lictor_proto::levels::of_record(&lictor_proto::encode_record(record)) <= level.max(ClusterLevel::V2)
+        || lictor_proto::levels::of_record(&lictor_proto::encode_record(record)) <= level.max(ClusterLevel::FLOOR)
 }
 
 pub(super) fn decode(table: Table, key: &[u8], stored: &[u8]) -> Result<Record, Failure> {

@@ -3,6 +3,7 @@
 //! The cluster starts with the previous release, built from the Git history. To start with another program:
 //! `LICTOR_FORMER=/usr/bin/lictor tests/run upgrade`.
 
+mod floor;
 mod levels;
 mod load;
 mod rollback;
