@@ -25,7 +25,7 @@ use opentelemetry_sdk::{
 };
 use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
-use tonic::{metadata::MetadataMap, transport::Channel};
+use tonic::{Request, metadata::MetadataMap, transport::Channel};
 
 /// Maximum number of queued spans, in addition to those of the current request.
 const QUEUE_CAPACITY: usize = 4096;
@@ -66,10 +66,15 @@ impl Exporter {
     /// # Errors
     /// The collector's address is invalid.
     pub fn start(settings: &Traces, config: &Config) -> anyhow::Result<Self> {
+        let headers = MetadataMap::from_headers(settings.headers.iter().cloned().collect());
         let mut collector = SpanExporter::builder()
             .with_tonic()
             .with_channel(channel(settings)?)
-            .with_metadata(MetadataMap::from_headers(settings.headers.iter().cloned().collect()))
+            .with_interceptor(move |mut request: Request<()>| {
+                // Replaces those from `OTEL_EXPORTER_OTLP_HEADERS`, which may be the secrets for another collector.
+                *request.metadata_mut() = headers.clone();
+                Ok(request)
+            })
             .with_timeout(RESPONSE_TIMEOUT)
             .with_retry_policy(RetryPolicy::recommended().with_initial_delay(FIRST_PAUSE).with_max_delay(LONGEST_PAUSE))
             .build()?;

@@ -294,7 +294,9 @@ fn spans_need_a_trusted_certificate_and_the_right_key() {
         if is_trusted {
             let path = agent.directory().join("collector.pem");
             std::fs::write(&path, &certificate).unwrap();
-            agent.set_environment(&[("SSL_CERT_FILE", path.display().to_string())]);
+            // Only the settings give headers.
+            let foreign = ("OTEL_EXPORTER_OTLP_HEADERS", format!("x-key={}", if key == KEY { "other" } else { KEY }));
+            agent.set_environment(&[("SSL_CERT_FILE", path.display().to_string()), foreign]);
         }
         agent.started()
     };
