@@ -4,7 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quick_cache::{Weighter, unsync};
+use quick_cache::{OptionsBuilder, Weighter, unsync};
 use tokio::time::Instant;
 
 use super::{question::Key, response::RawResponse};
@@ -13,6 +13,8 @@ use super::{question::Key, response::RawResponse};
 pub(super) const ENTRIES_MAX: usize = 20_000;
 /// Limit on the size of the cache, in bytes.
 const BYTES_MAX: usize = 32 << 20;
+/// The share of the cache that a flood cannot take. Expired names stay there for outages, so new ones need room beside it.
+const PROTECTED_SHARE: f64 = 0.5;
 /// Approximate overhead of an entry in bytes, without its response and its key.
 const ENTRY_BYTES: usize = 256;
 /// How long an expired response is served without asking, after the recursors have failed to renew it.
@@ -62,7 +64,10 @@ impl Weighter<Key, Entry> for Size {
 
 impl Cache {
     pub(super) fn new(max_stale: Duration) -> Self {
-        Self { max_stale, entries: unsync::Cache::with_weighter(BYTES_MAX as u64, Size), swept_at: None }
+        let options = OptionsBuilder::new().weight_capacity(BYTES_MAX as u64).hot_allocation(PROTECTED_SHARE).build();
+        let options = options.expect("the capacity is set");
+        let entries = unsync::Cache::with_options(options, Size, Default::default(), Default::default());
+        Self { max_stale, entries, swept_at: None }
     }
 
     pub(super) fn clear(&mut self) {

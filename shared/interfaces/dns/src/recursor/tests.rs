@@ -158,7 +158,8 @@ fn the_cache_is_bounded_and_forgets() {
     assert!((cache::ENTRIES_MAX - 10..=cache::ENTRIES_MAX).contains(&cache.len()), "{}", cache.len());
     // The flood has evicted its own entries, although they live longer.
     assert!(cache.get(&asked.key(), start).is_some());
-    assert!(cache.get(&key(2 * cache::ENTRIES_MAX as u32 - 1), start).is_some());
+    let latest = 2 * cache::ENTRIES_MAX as u32 - 5000..2 * cache::ENTRIES_MAX as u32;
+    assert!(latest.into_iter().all(|number| cache.get(&key(number), start).is_some()), "new names have room");
     cache.put(key(u32::MAX), kept(600, start + Duration::from_secs(600)));
     assert_eq!(cache.len(), 1);
 }
