@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use jsonwebtoken::{
     Algorithm::{self, ES256, ES384, EdDSA, PS256, PS384, PS512, RS256, RS384, RS512},
     AlgorithmFamily, DecodingKey, DecodingKeyKind,
-    jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse},
+    jwk::Jwk,
 };
 use rustls::{
     pki_types::{CertificateDer, SubjectPublicKeyInfoDer, pem::PemObject},
@@ -79,23 +79,24 @@ impl Key {
 
     /// Parses a key of a set. Returns `None` if its type or use is not supported, as RFC 7517, section 5, requires.
     pub fn of_set(jwk: &Value) -> Result<Option<Self>, &'static str> {
-        let jwk = Jwk::deserialize(jwk).map_err(|_| "not a JSON Web Key")?;
-        let mut algorithms = match &jwk.algorithm {
-            AlgorithmParameters::RSA(_) => AlgorithmFamily::Rsa.algorithms().to_vec(),
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P256 => vec![ES256],
-            AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P384 => vec![ES384],
-            AlgorithmParameters::OctetKeyPair(key) if key.curve == EllipticCurve::Ed25519 => vec![EdDSA],
+        // Before it is parsed, so that a flaw of an unused key has no effect.
+        let mut algorithms = match (jwk["kty"].as_str(), jwk["crv"].as_str()) {
+            (Some("RSA"), _) => AlgorithmFamily::Rsa.algorithms().to_vec(),
+            (Some("EC"), Some("P-256")) => vec![ES256],
+            (Some("EC"), Some("P-384")) => vec![ES384],
+            (Some("OKP"), Some("Ed25519")) => vec![EdDSA],
             _ => return Ok(None),
         };
-        if let Some(only) = jwk.common.key_algorithm {
-            algorithms.retain(|algorithm| only == (*algorithm).into());
+        if let Some(only) = jwk["alg"].as_str() {
+            algorithms.retain(|algorithm| only.parse().ok() == Some(*algorithm));
         }
-        let signs = matches!(jwk.common.public_key_use, None | Some(PublicKeyUse::Signature));
-        if !signs || algorithms.is_empty() {
+        if algorithms.is_empty() || jwk["use"].as_str().is_some_and(|purpose| purpose != "sig") {
             return Ok(None);
         }
 
-        let public = DecodingKey::from_jwk(&jwk).map_err(|_| "a part of the key is not base64url without padding")?;
+        let jwk = Jwk::deserialize(jwk).map_err(|_| "a field of the key has the wrong type")?;
+        let public = DecodingKey::from_jwk(&jwk)
+            .map_err(|_| "a part of the key is missing, or is not base64url without padding")?;
         Self { public, algorithms, id: jwk.common.key_id }.validated().map(Some)
     }
 

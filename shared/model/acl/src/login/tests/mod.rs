@@ -175,8 +175,8 @@ fn every_algorithm_is_verified_by_its_key_in_every_form() {
         of_set.as_object_mut().unwrap().remove("JWTValidationPubKeys");
         // Other keys in the set are ignored, including unsupported types.
         let strange = json!({"kty": "oct", "k": "c2VjcmV0"});
-        let sealing = json!({"kty": "RSA", "use": "enc", "n": "AQAB", "e": "AQAB"});
-        of_set["JWKS"] = json!({"keys": [strange, sealing, issuer.jwk("a"), Issuer::of("ES256").jwk("b")]});
+        let sealing = json!({"kty": "RSA", "use": "enc", "kid": 1, "n": "AQAB"});
+        of_set["JWKS"] = json!({"keys": [strange, sealing, null, issuer.jwk("a"), Issuer::of("ES256").jwk("b")]});
         for config in [&of_pem, &of_set] {
             assert_eq!(reason(method(config).identify(&token, NO_KEYS, now())), "accepted", "{algorithm}: {config}");
             // The signature is valid for the original text only.
