@@ -108,7 +108,8 @@ impl HttpUrl {
 
         // `Url` has the rules of browsers, which refuse zones and empty hosts, encode more under the scheme `http`,
         // and take a backslash for a slash. So it gets only the target.
-        let reference = reference.replace('\\', "%5C");
+        let (path, rest) = reference.split_at(reference.find('?').unwrap_or(reference.len()));
+        let reference = path.replace('\\', "%5C") + rest;
         let joined = Url::parse(&format!("target://host{}", base.target())).and_then(|url| url.join(&reference));
         let joined =
             joined.map_err(|error| UrlError { text: without_query_values(location), problem: error.to_string() })?;
@@ -421,6 +422,7 @@ mod tests {
             ("#f", "http://u:***@a:1/b/c/d?q"),
             ("a b", "http://u:***@a:1/b/c/a%20b"),
             ("/\\b/x?y='z'", "http://u:***@a:1/%5Cb/x?y='z'"),
+            ("/x?c=\\d", "http://u:***@a:1/x?c=\\d"),
             ("/.//b/x", "http://u:***@a:1//b/x"),
         ] {
             let next = base.join(location).unwrap();
