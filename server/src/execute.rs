@@ -130,7 +130,7 @@ impl Executor {
         let writes = WriteBatches::new(Proposals(consensus.clone()));
         let confirmations = Coalesce::new(Confirmation(consensus.clone()), tasks.clone());
         let limiter = RequestLimiter::default();
-        let upgrades = Upgrades::new(consensus.clone(), archives.clone());
+        let upgrades = Upgrades::new(consensus.clone(), archives.clone(), tasks.clone());
         Arc::new(Self {
             consensus,
             writes,

@@ -313,7 +313,7 @@ impl ServerContext {
 
         let executor = Executor::new(consensus, timers, archives, authority.clone(), reader.clone(), tasks);
         executor.limiter.set(config.request_limits);
-        executor.upgrades.clone().start(reader.clone(), notices.clone(), tasks);
+        executor.upgrades.clone().start(reader.clone(), notices.clone());
         Ok(executor)
     }
 

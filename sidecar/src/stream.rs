@@ -28,7 +28,7 @@ use lictor_proto::{
     internal::{Heartbeat, Resumption, WatchEvent, WatchRequest},
 };
 use lictor_registry::{
-    level::{BelowFloor, ClusterLevel},
+    level::ClusterLevel,
     model::{Index, Key},
     state::{State, Topic},
 };
@@ -88,8 +88,6 @@ pub(super) enum StreamEnd {
     OtherLineage,
     #[error("the server belongs to another cluster")]
     OtherCluster,
-    #[error(transparent)]
-    BelowFloor(#[from] BelowFloor),
     /// Contains the servers that work.
     #[error("{0}")]
     OthersAreBetter(Flaw, Vec<SocketAddr>),
@@ -413,7 +411,7 @@ impl StreamTask {
         }
     }
 
-    /// Puts the cluster's ID and level into the view, and wakes the agent: the servers may now store more fields of its registrations.
+    /// Puts the cluster's ID and level into the view, and wakes the requests that wait for the level.
     fn publish_cluster_level(&mut self, cluster: Option<ClusterId>, level: ClusterLevel) {
         let base = self.decoder.writer.state();
         if cluster.is_some() && base.level() != level && base.index() > Index(0) && self.decoder.replacement.is_none() {
@@ -434,11 +432,6 @@ impl StreamTask {
         let own_cluster = self.settings.cluster.get();
         let cluster = self.check_cluster(&heartbeat, own_cluster)?;
         self.check_lineage(&heartbeat, server.address)?;
-        let level = ClusterLevel(heartbeat.level);
-        // Servers of this release raise older data as soon as they have a leader.
-        if heartbeat.known_leader && level.is_outdated() {
-            return Err(BelowFloor(level).into());
-        }
 
         if let Some(access) = heartbeat.access.take() {
             follow_settings(&self.authority, access.into());
@@ -547,8 +540,7 @@ impl StreamTask {
             StreamEnd::NotOpened(AskError::Rejected(reason)) => {
                 error!(%server, reason, "server rejects this node")
             }
-            StreamEnd::BelowFloor(_)
-            | StreamEnd::Absorb(AbsorbError::Decode(_) | AbsorbError::OutOfPlace(_) | AbsorbError::TooLarge) => {
+            StreamEnd::Absorb(AbsorbError::Decode(_) | AbsorbError::OutOfPlace(_) | AbsorbError::TooLarge) => {
                 error!(%server, %ended, "cannot follow server");
             }
             _ if had_worked => warn!(%server, %ended, "server stream ended; switching to another server"),

@@ -24,16 +24,17 @@ pub struct Upgrades {
     consensus: Arc<dyn Consensus>,
     archives: Arc<ArchiveService>,
     attempt: Mutex<()>,
+    tasks: Tasks,
 }
 
 impl Upgrades {
-    pub fn new(consensus: Arc<dyn Consensus>, archives: Arc<ArchiveService>) -> Arc<Self> {
-        Arc::new(Self { consensus, archives, attempt: Mutex::default() })
+    pub fn new(consensus: Arc<dyn Consensus>, archives: Arc<ArchiveService>, tasks: Tasks) -> Arc<Self> {
+        Arc::new(Self { consensus, archives, attempt: Mutex::default(), tasks })
     }
 
     /// Starts the task that finishes upgrades without a hold, and tells `lictor doctor` about its failures.
-    pub fn start(self: Arc<Self>, reader: Reader, notices: Notices, tasks: &Tasks) {
-        tasks.spawn_loop("upgrades", async move {
+    pub fn start(self: Arc<Self>, reader: Reader, notices: Notices) {
+        self.tasks.clone().spawn_loop("upgrades", async move {
             let mut backoff = Backoff::new(PAUSE, MAX_PAUSE);
             loop {
                 // `setup` gives a cluster its ID, and a new one its level.
@@ -62,12 +63,21 @@ impl Upgrades {
     /// Raises the cluster's level to that of its servers, unless it has it.
     ///
     /// # Errors
-    /// [`AskError`]: `Rejected` names the condition that the upgrade waits for.
+    /// [`AskError`]: `Rejected` tells an operator the condition that the upgrade waits for.
     pub async fn finish(&self, initiator: Initiator) -> Result<(), AskError> {
         let _attempt = self.attempt.lock().await;
         self.consensus.read_index().await?;
-        let Some(level) = next_level(&self.consensus.report(false)?, initiator)? else { return Ok(()) };
-        let rise = match self.archives.keep_before_upgrade().await? {
+        let report = self.consensus.report(false)?;
+        let Some(level) = next_level(&report, initiator)? else { return Ok(()) };
+
+        let archive = self.archives.keep_before_upgrade().await;
+        if let Err(error) = &archive
+            && report.level.level < ClusterLevel::FLOOR
+        {
+            // Nothing could be written under this leader, and another server may have room.
+            self.tasks.fail(format!("cannot raise the level of the stored data: {error}"));
+        }
+        let rise = match archive? {
             Some(archive) => LevelRise { level, server: archive.server.into(), archive: archive.path.into() },
             None => LevelRise::without_archive(level),
         };
@@ -78,12 +88,12 @@ impl Upgrades {
             }
             return Err(error.into());
         }
-        tracing::info!(cluster_level = level.0, snapshot = %rise.archive, "upgrade finished: older servers can no longer return");
+        tracing::info!(cluster_level = level.0, snapshot = %rise.archive, "upgrade finished: servers below this level can no longer return");
         Ok(())
     }
 }
 
-/// `None` if the upgrade is complete.
+/// `None` if the upgrade is complete, or the leader must wait.
 fn next_level(report: &ServersReport, initiator: Initiator) -> Result<Option<ClusterLevel>, AskError> {
     let is_below_floor = report.level.level < ClusterLevel::FLOOR;
     match report.progress() {
@@ -91,6 +101,7 @@ fn next_level(report: &ServersReport, initiator: Initiator) -> Result<Option<Clu
         Progress::Held { level, .. } if initiator == Initiator::Operator => Ok(Some(level.max(ClusterLevel::FLOOR))),
         _ if is_below_floor => Ok(Some(ClusterLevel::FLOOR)),
         Progress::Complete => Ok(None),
+        _ if initiator == Initiator::Leader => Ok(None),
         progress => Err(AskError::Rejected(progress.to_string())),
     }
 }

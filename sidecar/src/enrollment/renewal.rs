@@ -39,7 +39,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// As long as a request waits for its connection.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
 
-/// The fingerprints in a server's heartbeat. A server may lack the CAs, or be too old to send them.
+/// The fingerprints in a server's heartbeat. A server may lack the CAs.
 #[derive(Clone, Copy, Debug)]
 pub struct Announcement {
     server: SocketAddr,

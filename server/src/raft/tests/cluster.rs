@@ -375,7 +375,8 @@ async fn damaged_files_stop_the_start_by_name() {
             path = files(&path).max().unwrap();
         }
         let whole = fs::read(&path).unwrap();
-        let mut damaged = whole[..whole.len() - whole.len() / 3].to_vec();
+        // The end of the database may have only free pages.
+        let mut damaged = whole[..whole.len() / 3].to_vec();
         if file == "raft/log" {
             let written = whole.len() - whole.iter().rev().take_while(|byte| **byte == 0).count();
             damaged = whole;

@@ -72,9 +72,6 @@ fn backend_error(error: JsonCallError) -> BackendError {
     match error {
         JsonCallError::Backend(error) => error,
         JsonCallError::Json(error) => BackendError::Failed(error.to_string()),
-        JsonCallError::Refused { status: 404, .. } => {
-            BackendError::Refused("The leader has no agentless checks and registrations: upgrade the servers".into())
-        }
         JsonCallError::Refused { reason, .. } => BackendError::Refused(reason),
     }
 }

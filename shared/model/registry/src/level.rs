@@ -63,7 +63,7 @@ impl fmt::Display for ClusterLevel {
     }
 }
 
-/// This program does not join a cluster that the previous release runs at this level.
+/// The previous release runs a cluster at this level, which is too low for this program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cluster has level {}, but this release needs level {}: run Lictor {} on all servers, finish that upgrade with \

@@ -1,6 +1,6 @@
 //! A cluster that the previous release holds below its own level: this release does not join it, but opens its data.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
 use lictor_tests::{agent::Agent, cluster::Cluster, former, wait};
 use serde_json::json;
@@ -36,8 +36,16 @@ fn a_rolling_upgrade_is_refused_until_the_previous_one_is_finished() {
     assert!(!is_valid && text.contains(REMEDY), "{text}");
 
     upgrade(&mut cluster.sidecars[0]);
-    cluster.sidecars[0].wait_for_log(REMEDY, LIMIT);
-    assert!(!cluster.sidecars[0].command(&["ready", "-synced"]).status.success());
+    let sidecar = cluster.sidecars[0].http();
+    wait::until("the sidecar stops the rollout", LIMIT, || {
+        let answer = sidecar.get("/v1/lictor/ready?synced")?;
+        wait::ensure(answer.status == 503 && answer.text().contains(REMEDY), || answer.text())
+    });
+    sidecar.put("/v1/agent/service/register", &json!({"Name": "web", "Port": 80})).unwrap();
+    wait::until("the servers still learn of its services", LIMIT, || {
+        let instances = cluster.servers[0].passing("web")?;
+        wait::ensure(instances.len() == 1, || format!("{instances:?}"))
+    });
 
     let server = &mut cluster.servers[2];
     upgrade(server);
@@ -54,6 +62,22 @@ fn a_rolling_upgrade_is_refused_until_the_previous_one_is_finished() {
     upgrade(&mut cluster.servers[2]);
     cluster.settle();
     assert_eq!(cluster.sidecars[0].http().json("/v1/kv/before?raw"), Ok(json!(1)));
+}
+
+#[test]
+fn a_server_that_cannot_keep_the_older_data_ends() {
+    let Some(former) = former::find() else { return };
+    let mut server = Agent::server("server", 1).of_program(&former).argument(format!("-hcl={HOLD}")).started();
+    let archives = server.data_directory().join("before-upgrade");
+    fs::write(&archives, "not a directory").unwrap();
+    upgrade(&mut server);
+    server.wait_for_log("cannot save the current state", LIMIT);
+    assert_eq!(server.wait_for_end().code(), Some(1));
+
+    fs::remove_file(&archives).unwrap();
+    server.start();
+    wait::until("a write", LIMIT, || server.http().put("/v1/kv/after", &json!(2)));
+    assert!(archives.join("1.snap").exists());
 }
 
 #[test]

@@ -10,6 +10,7 @@ use http::StatusCode;
 use lictor_acl::Membership;
 use lictor_agent::SyncState;
 use lictor_reads::{Mode, Reads, ViewFault};
+use lictor_registry::level::BelowFloor;
 use tokio::time::timeout;
 
 use crate::{Context, Failure, answer::Answer, route::Request};
@@ -49,6 +50,8 @@ enum NotReady {
     Unsent,
     #[error("the servers refuse registrations of this agent; its log has the reason")]
     Rejected,
+    #[error(transparent)]
+    BelowFloor(BelowFloor),
 }
 
 pub(crate) async fn ready(context: &Context, request: &Request) -> Result<Answer, Failure> {
@@ -86,6 +89,11 @@ async fn check_synced(context: &Context) -> Result<(), NotReady> {
     match check_view(context).await {
         Err(NotReady::NoLeader) if !context.is_server() => return Err(NotReady::CutOff),
         result => result?,
+    }
+    // Such a sidecar follows its servers nevertheless: otherwise they would keep serving its failed instances.
+    let level = context.reader.load().level();
+    if level.is_outdated() {
+        return Err(NotReady::BelowFloor(BelowFloor(level)));
     }
     check_lookups(&context.reads)?;
     check_membership(context)?;
