@@ -141,6 +141,12 @@ fn run_rows(cluster: &mut Cluster, network: &Network, limit: Duration) {
                 failures.push(row);
             }
         }
+
+        // A follower that has taken rejected packets for the leader's end keeps no lease in that term. It would vote
+        // for the other follower in a later row, which expects the leader to stay.
+        let leader = settled_leader(cluster);
+        let transfer = || cluster.servers[leader].http().require("POST", "/v1/operator/raft/transfer-leader", b"");
+        wait::until("a new term", GENEROUS_LIMIT, transfer);
     }
     assert!(failures.is_empty(), "not within {limit:?}:\n{}", failures.join("\n"));
 }
