@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn the_published_state_keeps_its_recorded_form() {
         let recorded =
-            concat!(r#"[["Unknown",{"Since":[{"Epoch":null,"Index":7}]}],[{"Host":"a"},{"Lock":"b"},{"Query":"c"}]]"#,);
+            r#"[["Unknown",{"Since":[{"Epoch":null,"Index":7}]}],[{"Host":"a"},{"Lock":"b"},{"Query":"c"}]]"#;
         let read: ([Comparison; 2], [Remaining; 3]) = serde_json::from_str(recorded).unwrap();
         assert_eq!(serde_json::to_string(&read).unwrap(), recorded);
     }
