@@ -40,6 +40,10 @@ impl LeaderContact {
         self.state.lock().heard.map(|at| at.elapsed())
     }
 
+    pub fn is_within_lease(&self) -> bool {
+        self.silence().is_some_and(|silence| silence < self.lease)
+    }
+
     pub fn since_start(&self) -> Duration {
         self.started.elapsed()
     }

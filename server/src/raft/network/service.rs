@@ -176,6 +176,8 @@ impl Server {
             denial
         } else if method == Method::Vote {
             self.raft.vote(request).await.map_err(unavailable)?
+        } else if self.leader_connection.has_returned(&denial.vote) && self.contact.is_within_lease() {
+            denial
         } else {
             self.raft.pre_vote(request).await.map_err(unavailable)?
         };

@@ -16,7 +16,8 @@
 //! - a leader that stops in an orderly way: it closes its connections after Raft has stopped, and then leads no more.
 //!
 //! A proxy or a firewall can produce the same evidence for a leader that runs. That costs an election and nothing else, because
-//! a quorum confirms every read.
+//! a quorum confirms every read. openraft grants no further lease in that term, so if the leader connects again, this server
+//! denies pre-votes itself ([`LatestConnection::has_returned`]).
 
 use std::{io::ErrorKind, time::Duration};
 
@@ -42,6 +43,8 @@ const ROUNDS: usize = 3;
 pub(in crate::raft) struct LeaderConnection {
     leader: Vote,
     closed: CancellationToken,
+    /// Whether an earlier connection of this leader was closed.
+    is_repeated: bool,
 }
 
 /// The latest connection of a leader.
@@ -58,8 +61,19 @@ impl LatestConnection {
     pub fn used(&self, leader: &Vote, closed: &CancellationToken) {
         let is_known = |latest: &LeaderConnection| latest.leader == *leader && !latest.closed.is_cancelled();
         if !self.0.borrow().as_ref().is_some_and(is_known) {
-            self.0.send_replace(Some(LeaderConnection { leader: *leader, closed: closed.clone() }));
+            self.0.send_modify(|latest| {
+                let is_repeated = latest.as_ref().is_some_and(|former| former.leader == *leader);
+                *latest = Some(LeaderConnection { leader: *leader, closed: closed.clone(), is_repeated });
+            });
         }
+    }
+
+    /// Whether `leader` is connected again, after this server may have taken it for dead.
+    pub fn has_returned(&self, leader: &Vote) -> bool {
+        let latest = self.0.borrow();
+        latest
+            .as_ref()
+            .is_some_and(|latest| latest.leader == *leader && latest.is_repeated && !latest.closed.is_cancelled())
     }
 }
 
@@ -79,7 +93,7 @@ impl RaftNode {
     async fn next_death(&self, connections: &mut watch::Receiver<Option<LeaderConnection>>) -> Option<Vote> {
         loop {
             let latest = connections.borrow_and_update().clone();
-            if let Some(LeaderConnection { leader, closed }) = latest {
+            if let Some(LeaderConnection { leader, closed, .. }) = latest {
                 let has_ended = async {
                     closed.cancelled().await;
                     self.is_refused_by(leader.leader_id.node_id).await

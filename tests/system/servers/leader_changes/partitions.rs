@@ -141,12 +141,6 @@ fn run_rows(cluster: &mut Cluster, network: &Network, limit: Duration) {
                 failures.push(row);
             }
         }
-
-        // A follower that has taken rejected packets for the leader's end keeps no lease in that term. It would vote
-        // for the other follower in a later row, which expects the leader to stay.
-        let leader = settled_leader(cluster);
-        let transfer = || cluster.servers[leader].http().require("POST", "/v1/operator/raft/transfer-leader", b"");
-        wait::until("a new term", GENEROUS_LIMIT, transfer);
     }
     assert!(failures.is_empty(), "not within {limit:?}:\n{}", failures.join("\n"));
 }
@@ -161,4 +155,22 @@ fn a_sidecar_that_reaches_a_majority_writes_and_sees_changes() {
 #[test]
 fn a_sidecar_recovers_from_every_partition_in_the_promised_time() {
     on_separate_hosts(|cluster, network| run_rows(cluster, network, STRICT_LIMIT));
+}
+
+/// Rejected packets look like the end of the leader's process, so each follower gives up its lease in turn.
+#[test]
+fn a_leader_stays_if_each_follower_has_taken_it_for_dead_at_another_time() {
+    on_separate_hosts(|cluster, network| {
+        let leader = settled_leader(cluster);
+        for follower in [FollowerA, FollowerB].map(|role| role.host(leader)) {
+            network.block(leader, follower, None, Packets::Rejected);
+            network.block(follower, leader, None, Packets::Rejected);
+            cluster.servers[follower].wait_for_log("the leader's process has ended", GENEROUS_LIMIT);
+            wait::hold("the leader stays", Duration::from_secs(1), || {
+                cluster.servers[leader].http().put("/v1/kv/stays", &json!(follower)).map(drop)
+            });
+            network.heal();
+            assert_eq!(settled_leader(cluster), leader);
+        }
+    });
 }
