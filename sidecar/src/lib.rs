@@ -17,7 +17,7 @@
 //! A sidecar takes no part in Raft and never clears its view: when all servers are gone, lookups
 //! are answered from the last state, and [`Backend::contact`] returns its age. With a data
 //! directory, `state_saver` also stores that state in a file (`last_good`), from which a sidecar
-//! answers if it starts while no server is reachable. The file can be deleted without losing data.
+//! answers if it starts while no server is reachable. `write_ahead` adds each revocation to it before the view shows that.
 //!
 //! **Another lineage.** Each stream begins with the view's position, which the server compares with its lineage. If the
 //! servers were rebuilt or have lost the end of their log, their whole state replaces the view, whatever its index, but
@@ -43,8 +43,9 @@ pub mod stream_decoder;
 mod stream_decoder_tests;
 mod subscription_state;
 mod subscriptions;
+mod write_ahead;
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use lictor_acl::Authority;
 use lictor_backend::{
@@ -54,7 +55,10 @@ use lictor_backend::{
 use lictor_base::{cluster::OwnCluster, tasks::Tasks};
 use lictor_config::CatalogCopy;
 use lictor_proto::client::Client;
-use lictor_registry::{model::NodeName, view::Writer};
+use lictor_registry::{
+    model::{Index, NodeName},
+    view::Writer,
+};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -67,9 +71,12 @@ use self::{
     stream::{StreamParts, StreamTask},
     stream_decoder::StreamDecoder,
 };
-pub use self::{copy_policy::CopyLimits, enrollment::Announcement, role::SidecarRole, state_saver::LastKnown};
+pub use self::{
+    copy_policy::CopyLimits, enrollment::Announcement, role::SidecarRole, state_saver::LastKnown,
+    write_ahead::WriteAhead,
+};
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct SidecarSettings {
     /// The node's name.
     pub node: NodeName,
@@ -93,8 +100,8 @@ pub struct SidecarSettings {
     pub behind_limit: Duration,
     /// The longest delay between attempts when no server can be followed.
     pub max_backoff: Duration,
-    /// The directory for the last good state. `None` disables it.
-    pub data_dir: Option<PathBuf>,
+    /// The file for the last good state. `None` disables it.
+    pub file: Option<Arc<WriteAhead>>,
     /// The state that an earlier process of this node has stored.
     pub last_known: Option<LastKnown>,
     /// How much of the catalog to copy.
@@ -118,7 +125,7 @@ impl SidecarSettings {
             silence_limit: Duration::from_secs(4),
             behind_limit: Duration::from_secs(4),
             max_backoff: Duration::from_secs(2),
-            data_dir: None,
+            file: None,
             last_known: None,
             copy: CatalogCopy::default(),
             copy_limits: CopyLimits::default(),
@@ -153,17 +160,20 @@ impl Sidecar {
         }
 
         if let Some(last_known) = settings.last_known.take() {
-            contact.set_initial_age(last_known.age);
+            if last_known.state.index() > Index(0) {
+                contact.set_initial_age(last_known.age);
+                decoder.writer.replace(last_known.state);
+            }
             server_ids.set(last_known.server_ids);
             last_uses.load(last_known.last_uses);
             last_known.access.into_iter().for_each(|access| refusal::follow_settings(&authority, access));
-            decoder.writer.replace(last_known.state);
+            last_known.floor.into_iter().for_each(|floor| decoder.writer.set_floor(floor));
             decoder.needs_reload = last_known.needs_reload;
         }
 
         let known = KnownServers::new(servers.clone(), contact.clone(), settings.pool_size.clone(), connect);
         let reader = decoder.writer.reader();
-        if let Some(directory) = settings.data_dir.clone() {
+        if let Some(file) = settings.file.clone() {
             let sources = StateSources {
                 reader: reader.clone(),
                 authority: authority.clone(),
@@ -171,7 +181,9 @@ impl Sidecar {
                 server_ids: server_ids.clone(),
                 last_uses,
             };
-            let saver = StateSaver::new(directory, &settings, sources);
+            decoder.file = Some(file.clone());
+            tasks.spawn_loop("revocations in the stored state", file.clone().follow_authority());
+            let saver = StateSaver::new(file, &settings, sources);
             tasks.spawn("last good state", saver.run(tasks.stopping()));
         }
 

@@ -17,9 +17,9 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    Connect, Sidecar, SidecarSettings,
+    Connect, Sidecar, SidecarSettings, WriteAhead,
     enrollment::{Enrollment, Renewals, RunningNode, load_for_next_start, without_enrollment},
-    identity, state_saver,
+    identity, last_good, state_saver,
 };
 
 /// The average time between attempts to rejoin a failed server. One server at a time, because
@@ -81,18 +81,15 @@ impl Role for SidecarRole {
             identity::store_cluster(directory, context.cluster.clone(), &context.tasks);
         }
 
-        // If stale answers are disabled, there is no use for a stored state.
-        let max_age = config.values.discovery_max_stale;
         let mut settings = SidecarSettings {
             node_id,
             cluster: context.cluster.clone(),
             pool_size: PoolSize::Live(context.pool.clone()),
             timeouts: config.rpc_timeouts,
-            data_dir: config.data_dir.clone().filter(|_| !max_age.is_zero()),
             copy: config.catalog_copy.clone(),
             ..SidecarSettings::new(&config.node_name, &config.datacenter)
         };
-        settings.last_known = state_saver::last_known(&settings, max_age).await;
+        open_stored_state(&context, &mut settings).await;
 
         let connect = client_factory(&context, &settings);
         let announcement = settings.announcement.subscribe();
@@ -129,6 +126,21 @@ impl Role for SidecarRole {
     async fn hand_over(&mut self) {}
 
     async fn stop(&mut self) {}
+}
+
+async fn open_stored_state(context: &NodeContext, settings: &mut SidecarSettings) {
+    let Some(directory) = context.config.data_dir.clone() else { return };
+    let max_age = context.config.values.discovery_max_stale;
+    if max_age.is_zero() {
+        // Without stale answers there is no use for a stored state. A former one would miss the revocations until its next use.
+        drop(tokio::task::spawn_blocking(move || last_good::remove_except(&directory, None)));
+        return;
+    }
+
+    let (last_known, file) = state_saver::last_known(&directory, &settings.datacenter, max_age).await.unzip();
+    let NodeContext { reader, authority, notices, .. } = context;
+    settings.last_known = last_known;
+    settings.file = Some(WriteAhead::new(directory, file, reader.clone(), authority.clone(), notices.clone()));
 }
 
 /// The clients share their backoff for handshakes, but no connections.

@@ -1,18 +1,18 @@
 //! Writes the last good state to disk, infrequently and off the async threads, so that it never delays the stream.
 //!
 //! The whole file is written when the catalog has changed, coordinates aside, but at most every [`SPACING`]. Other changes are
-//! appended at that pace. A revoked permission or a change of the mesh is appended immediately, and another lineage is written immediately, unless the
+//! appended at that pace, unless `write_ahead` has done so with a revocation. Another lineage is written immediately, unless the
 //! file was just written. Without changes the file is written every [`REFRESH`], because it contains the time at which the view
-//! was last current. It is also written at a clean shutdown. A write error is logged once and the write is retried.
+//! was last current. It is also written at a clean shutdown. A failed write is retried.
 
-use std::{io, mem, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use lictor_acl::{Authority, ServerSettings};
 use lictor_base::{ticks::aligned, time::Time};
 use lictor_registry::{
     lineage::Position,
     model::Index,
-    state::{State, Topic},
+    state::State,
     view::{Age, Reader},
 };
 use parking_lot::Mutex;
@@ -27,7 +27,8 @@ use crate::{
     SidecarSettings,
     contact::ServerContact,
     copy_policy::{LastUse, LastUses},
-    last_good::{self, Header, LoadError, Stored},
+    last_good::{self, Header, LoadError, StateFile, Stored},
+    write_ahead::WriteAhead,
 };
 
 const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -75,7 +76,10 @@ impl ServerIds {
 /// The state that an earlier process of this node has stored.
 #[derive(Clone, Debug)]
 pub struct LastKnown {
+    /// Empty if it is too old, or may allow too much.
     pub state: State,
+    /// The position of its permissions, if that is not the state's. No older state may replace it.
+    pub floor: Option<Position>,
     /// The Raft IDs of the cluster that it came from.
     pub server_ids: Vec<u64>,
     pub age: Age,
@@ -87,37 +91,39 @@ pub struct LastKnown {
     pub needs_reload: bool,
 }
 
-/// Loads the stored state, unless it is older than `max_age`. A file that cannot be used is logged and ignored.
-pub async fn last_known(settings: &SidecarSettings, max_age: Duration) -> Option<LastKnown> {
-    let directory = settings.data_dir.clone()?;
-    let datacenter = settings.datacenter.clone();
+/// Loads the stored state, which is empty if it is older than `max_age`. A file that cannot be used is logged and ignored.
+pub async fn last_known(directory: &Path, datacenter: &str, max_age: Duration) -> Option<(LastKnown, StateFile)> {
     let path = directory.join(last_good::FILE_NAME);
-    let loaded = spawn_blocking(move || last_good::load(&directory, &datacenter)).await;
-    match loaded {
-        Ok(Ok(Stored { header, state, has_appended })) => {
-            let age = age_since(header.led_at, Time::now());
-            let usable = age.assumed() < max_age;
-            info!(path = %path.display(), index = header.index.0, age = ?age.reported(), usable, "loaded the stored state");
-            let Header { server_ids, last_uses, access, release, .. } = header;
-            usable.then_some(LastKnown {
-                state,
-                server_ids,
-                age,
-                last_uses,
-                access,
-                needs_reload: has_appended || release != RELEASE,
-            })
-        }
-        Ok(Err(LoadError::Absent)) => None,
+    let directory = directory.to_owned();
+    let datacenter = datacenter.to_owned();
+    // A file of an earlier release has no reserve. Without room for one, the first revocation marks the file.
+    let load = move || last_good::load(&directory, &datacenter).inspect(|stored| drop(stored.file.reserve()));
+    let Stored { header, state, appended, file } = match spawn_blocking(load).await {
+        Ok(Ok(stored)) => stored,
+        Ok(Err(LoadError::Absent)) => return None,
         Ok(Err(error)) => {
             warn!(path = %path.display(), %error, "stored state not used");
-            None
+            return None;
         }
         Err(error) => {
             warn!(path = %path.display(), %error, "cannot read the stored state");
-            None
+            return None;
         }
+    };
+
+    let path = file.path().display();
+    let age = age_since(header.led_at, Time::now());
+    let usable = age.assumed() < max_age && state.index() > Index(0);
+    info!(%path, index = header.index.0, age = ?age.reported(), usable, "loaded the stored state");
+    if file.mark().is_some() {
+        warn!(%path, "the stored state lacks a revocation; what that may concern is refused until a server answers");
     }
+
+    let Header { server_ids, last_uses, access, release, .. } = header;
+    let floor = if usable { appended } else { Some(file.stored().position) };
+    let state = if usable { state } else { State::default() };
+    let needs_reload = floor.is_some() || release != RELEASE;
+    Some((LastKnown { state, floor, server_ids, age, last_uses, access, needs_reload }, file))
 }
 
 /// A time in the future shows that the clock was set back, as on a host that starts without a battery.
@@ -147,7 +153,7 @@ pub struct StateSources {
 
 /// The task that writes the file.
 pub struct StateSaver {
-    directory: PathBuf,
+    file: Arc<WriteAhead>,
     /// Has the fields that never change.
     header: Header,
     sources: StateSources,
@@ -160,31 +166,19 @@ struct FileSummary {
     indexes: Vec<Index>,
     /// Another lineage may have the same indexes.
     replacements: u64,
-    is_partial: bool,
     settings: Option<Arc<ServerSettings>>,
-    /// Its common tables, with the appended changes.
-    common: State,
-    end: FileEnd,
+    /// With the appended changes.
+    common_index: Index,
     at: Instant,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum FileEnd {
-    /// An earlier process has written the file, and may have left a part of a section.
-    Unknown,
-    State,
-    Appended,
-}
-
 impl FileSummary {
-    fn new(state: &State, authority: &Authority, end: FileEnd) -> Self {
+    fn new(state: &State, authority: &Authority) -> Self {
         Self {
             indexes: state.significant_indexes().collect(),
             replacements: state.replacements(),
-            is_partial: state.is_partial(),
             settings: authority.server_settings(),
-            common: state.only_common_tables(),
-            end,
+            common_index: state.common_index(),
             at: Instant::now(),
         }
     }
@@ -210,16 +204,15 @@ enum Write {
 }
 
 impl StateSaver {
-    pub fn new(directory: PathBuf, settings: &SidecarSettings, sources: StateSources) -> Self {
+    pub fn new(file: Arc<WriteAhead>, settings: &SidecarSettings, sources: StateSources) -> Self {
         let node = settings.node.to_string();
         let datacenter = settings.datacenter.clone();
         let header = Header { node, datacenter, release: RELEASE.into(), ..Header::default() };
 
         // A state loaded at startup is already on disk.
         let state = sources.reader.base();
-        let written =
-            (state.index() > Index(0)).then(|| FileSummary::new(&state, &sources.authority, FileEnd::Unknown));
-        Self { directory, header, sources, written, is_failing: false }
+        let written = (state.index() > Index(0)).then(|| FileSummary::new(&state, &sources.authority));
+        Self { file, header, sources, written, is_failing: false }
     }
 
     /// Runs until `stopping`, then writes a last time. Errors are logged and the write is retried.
@@ -250,51 +243,49 @@ impl StateSaver {
         Ok(())
     }
 
-    /// Returns when the file may allow something that the servers do not, or is of a former lineage. A restarted agent would
-    /// take that for a sign that the servers have lost its registrations, and overwrite them with those in the file.
+    /// Returns when the file has former settings, or is of a former lineage. A restarted agent would take that for a sign that the
+    /// servers have lost its registrations, and overwrite them with those in the file.
     async fn invalidation(&self) {
         let changes = self.sources.authority.changes();
-        let mesh_changes = self.sources.reader.wait_for(&Topic::Mesh);
         loop {
             let next = changes.next();
-            let next_of_mesh = mesh_changes.next();
-            let is_invalid = |written: &FileSummary| {
-                let state = self.sources.reader.base();
-                !written.is_continued_by(&state, &self.sources.authority)
-                    || state.revokes_access_since(&written.common)
-                    || state.indexes().mesh > written.common.indexes().mesh
-            };
-            if !self.sources.reader.is_withheld() && self.written.as_ref().is_some_and(is_invalid) {
+            let state = self.sources.reader.base();
+            let is_invalid = |written: &FileSummary| !written.is_continued_by(&state, &self.sources.authority);
+            if self.may_store(&state) && self.written.as_ref().is_some_and(is_invalid) {
                 return;
             }
-            tokio::select! {
-                () = next => {}
-                () = next_of_mesh => {}
-            }
+            drop(state);
+            next.await;
         }
+    }
+
+    /// A view that still comes from a file with sections is no state of the servers at any index.
+    fn may_store(&self, state: &State) -> bool {
+        state.index() > Index(0) && !self.file.is_withdrawn() && !self.sources.reader.has_floor()
     }
 
     /// The write that brings the file up to date, as far as the occasion requires.
     fn due_write(&self, state: &State, has_leader: bool, occasion: Occasion) -> Option<Write> {
-        let Some(written) = self.written.as_ref().filter(|_| !self.is_failing) else { return Some(Write::Whole) };
+        let status = self.file.status();
+        let Some(written) = self.written.as_ref().filter(|_| status.is_valid && !self.is_failing) else {
+            return Some(Write::Whole);
+        };
         let has_old_catalog = |refresh| {
             !state.significant_indexes().eq(written.indexes.iter().copied())
                 || (has_leader && written.at.elapsed() >= refresh)
         };
-        let has_old_common =
-            written.common.common_index() != state.common_index() || state.revokes_access_since(&written.common);
+        let has_old_common = written.common_index != state.common_index();
 
         let needs_whole = match occasion {
             Occasion::Periodic => has_old_catalog(REFRESH),
             Occasion::Invalidation => false,
             // The next start can resume only from a file without appended sections.
-            Occasion::Shutdown => has_old_catalog(SPACING) || has_old_common || written.end == FileEnd::Appended,
+            Occasion::Shutdown => has_old_catalog(SPACING) || has_old_common || status.has_sections,
         };
         if needs_whole || !written.is_continued_by(state, &self.sources.authority) {
             return Some(Write::Whole);
         }
-        let can_append = written.end != FileEnd::Unknown && written.is_partial == state.is_partial();
-        has_old_common.then_some(if can_append { Write::Append } else { Write::Whole })
+        has_old_common.then_some(Write::Append)
     }
 
     /// Returns the write that was due.
@@ -302,29 +293,24 @@ impl StateSaver {
         // The age comes first, because it must also hold for the state.
         let contact = self.sources.contact.contact();
         let state = self.sources.reader.base();
-        if state.index() == Index(0) || self.sources.reader.is_withheld() {
+        if !self.may_store(&state) {
             return None;
         }
         let write = self.due_write(&state, contact.known_leader, occasion)?;
 
-        let directory = self.directory.clone();
-        let saving = if let Some(written) = self.written.as_mut().filter(|_| write == Write::Append) {
-            let since = mem::replace(&mut written.common, state.only_common_tables());
-            written.end = FileEnd::Appended;
-            spawn_blocking(move || last_good::append(&directory, &state, &since))
+        if let Some(written) = self.written.as_mut().filter(|_| write == Write::Append) {
+            written.common_index = state.common_index();
         } else {
-            let summary = FileSummary::new(&state, &self.sources.authority, FileEnd::State);
+            let summary = FileSummary::new(&state, &self.sources.authority);
             let header = self.header_of(&state, contact.age, &summary);
             self.written = Some(summary);
-            spawn_blocking(move || last_good::save(&directory, &header, &state))
-        };
-
-        let saved = saving.await.map_err(io::Error::other).flatten();
-        if let Some(error) = saved.as_ref().err().filter(|_| !self.is_failing) {
-            let directory = self.directory.display();
-            warn!(%directory, %error, "cannot store the state; a restart without servers would have no data");
+            let file = self.file.clone();
+            self.is_failing = !spawn_blocking(move || file.replace(&header, &state)).await.unwrap_or(false);
         }
-        self.is_failing = saved.is_err();
+        // New tokens may still fit into the former file.
+        if write == Write::Append || self.is_failing {
+            self.file.request_write();
+        }
         Some(write)
     }
 
@@ -344,9 +330,10 @@ impl StateSaver {
 
 #[cfg(test)]
 mod tests {
+    use lictor_doctor::Notices;
     use lictor_registry::{
         model::{AccessToken, Node, Secret},
-        state::{AccessRow, Change, Loader, Row},
+        state::{AccessRow, Change, Row},
         view::{self, Writer},
     };
     use uuid::Uuid;
@@ -363,60 +350,107 @@ mod tests {
         assert_eq!(age_since(led_at(age, Time(1000)), Time(9000)), age, "also after the next restart");
     }
 
-    fn saver(directory: PathBuf) -> (Writer, StateSaver) {
-        let (writer, reader) = view::new();
-        let sources = StateSources {
-            authority: Arc::new(Authority::open(reader.clone())),
-            contact: Arc::new(ServerContact::new(reader.clone(), SPACING)),
-            reader,
-            server_ids: Arc::default(),
-            last_uses: LastUses::default(),
-        };
-        (writer, StateSaver::new(directory, &SidecarSettings::new("web-1", "dc1"), sources))
+    struct Host {
+        writer: Writer,
+        saver: StateSaver,
+    }
+
+    impl Host {
+        fn new(directory: &Path) -> Self {
+            let (writer, reader) = view::new();
+            let authority = Arc::new(Authority::open(reader.clone()));
+            let file = WriteAhead::new(directory.into(), None, reader.clone(), authority.clone(), Notices::default());
+            let sources = StateSources {
+                authority,
+                contact: Arc::new(ServerContact::new(reader.clone(), SPACING)),
+                reader,
+                server_ids: Arc::default(),
+                last_uses: LastUses::default(),
+            };
+            Self { writer, saver: StateSaver::new(file, &SidecarSettings::new("web-1", "dc1"), sources) }
+        }
+
+        fn receive(&mut self, rows: Vec<Row>) {
+            let mut state = self.writer.state().without_keys();
+            let position = Position { epoch: None, index: Index(state.index().0 + 1) };
+            let touched = state.absorb(&Change { position, rows });
+            self.saver.file.before_showing(&state, false);
+            self.writer.publish(state, &touched);
+        }
+    }
+
+    fn node(name: &str) -> Row {
+        Row::Node(Node { name: name.into(), ..Node::default() }.into())
+    }
+
+    /// Waits until the file has these numbers of nodes and tokens, and this position of its sections.
+    async fn wait_for(directory: &Path, expected: (usize, usize, Option<u64>)) {
+        let deadline = Instant::now() + Duration::from_secs(20);
+        loop {
+            let found = last_good::load(directory, "dc1").map(|Stored { state, appended, .. }| {
+                (state.node_count(), state.access_tokens().count(), appended.map(|position| position.index.0))
+            });
+            if found.as_ref().is_ok_and(|found| *found == expected) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{found:?} instead of {expected:?}");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     #[tokio::test]
     async fn tokens_are_appended_also_while_the_catalog_changes() {
         let directory = tempfile::tempdir().unwrap();
-        let (mut writer, mut saver) = saver(directory.path().to_owned());
+        let mut host = Host::new(directory.path());
         let accessor = Uuid::from_u128(100);
         let login = Row::Access(AccessRow::Token(AccessToken::new(accessor, Secret::new("a")).into()));
         let logout = Row::Access(AccessRow::TokenGone(accessor));
-        let node = |name: &str| Row::Node(Node { name: name.into(), ..Node::default() }.into());
 
-        // The last three values are the stored nodes and tokens, and whether a start must load the state again.
-        for (rows, occasion, write, stored) in [
-            (vec![node("a")], Occasion::Periodic, Write::Whole, (1, 0, false)),
-            (vec![login.clone()], Occasion::Periodic, Write::Append, (1, 1, true)),
-            (vec![node("b"), logout.clone()], Occasion::Invalidation, Write::Append, (1, 0, true)),
-            (vec![login], Occasion::Periodic, Write::Whole, (2, 1, false)),
-            (vec![logout], Occasion::Invalidation, Write::Append, (2, 0, true)),
-            (vec![], Occasion::Shutdown, Write::Whole, (2, 0, false)),
+        for (rows, write, stored) in [
+            (vec![node("a")], Some((Occasion::Periodic, Write::Whole)), (1, 0, None)),
+            (vec![login.clone()], Some((Occasion::Periodic, Write::Append)), (1, 1, Some(2))),
+            (vec![node("b"), logout.clone()], None, (1, 0, Some(3))),
+            // The file never has this token, but a server below index 5 does.
+            (vec![login.clone()], None, (1, 0, Some(3))),
+            (vec![logout.clone()], None, (1, 0, Some(5))),
+            (vec![login], Some((Occasion::Periodic, Write::Whole)), (2, 1, None)),
+            (vec![logout], None, (2, 0, Some(7))),
+            (vec![], Some((Occasion::Shutdown, Write::Whole)), (2, 0, None)),
         ] {
-            let mut state = writer.state().without_keys();
-            let position = Position { epoch: None, index: Index(state.index().0 + 1) };
-            let touched = state.absorb(&Change { position, rows });
-            writer.publish(state, &touched);
-
-            assert_eq!(saver.save(occasion).await, Some(write), "{position:?}");
-            let Stored { state, has_appended, .. } = last_good::load(directory.path(), "dc1").unwrap();
-            assert_eq!((state.node_count(), state.access_tokens().count(), has_appended), stored, "{position:?}");
+            host.receive(rows);
+            if let Some((occasion, write)) = write {
+                assert_eq!(host.saver.save(occasion).await, Some(write), "{stored:?}");
+            }
+            wait_for(directory.path(), stored).await;
         }
+    }
+
+    #[tokio::test]
+    async fn a_new_file_has_the_revocations_since_its_state() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut host = Host::new(directory.path());
+        let accessor = Uuid::from_u128(100);
+        host.receive(vec![Row::Access(AccessRow::Token(AccessToken::new(accessor, Secret::new("a")).into()))]);
+        let state = host.writer.reader().base();
+        host.receive(vec![Row::Access(AccessRow::TokenGone(accessor))]);
+
+        assert!(host.saver.file.replace(&host.saver.header, &state));
+        wait_for(directory.path(), (0, 0, Some(2))).await;
     }
 
     #[tokio::test]
     async fn a_failed_write_is_repeated_without_a_change() {
         let parent = tempfile::tempdir().unwrap();
         let directory = parent.path().join("data");
-        let (mut writer, mut saver) = saver(directory.clone());
-        writer.replace(Loader::default().finish(Index(5)));
+        let mut host = Host::new(&directory);
+        host.receive(vec![node("a")]);
 
         std::fs::write(&directory, "not a directory").unwrap();
-        assert_eq!(saver.save(Occasion::Periodic).await, Some(Write::Whole));
+        assert_eq!(host.saver.save(Occasion::Periodic).await, Some(Write::Whole));
         std::fs::remove_file(&directory).unwrap();
 
-        assert_eq!(saver.save(Occasion::Periodic).await, Some(Write::Whole));
-        assert_eq!(last_good::load(&directory, "dc1").unwrap().state.index(), Index(5));
-        assert_eq!(saver.save(Occasion::Periodic).await, None);
+        assert_eq!(host.saver.save(Occasion::Periodic).await, Some(Write::Whole));
+        wait_for(&directory, (1, 0, None)).await;
+        assert_eq!(host.saver.save(Occasion::Periodic).await, None);
     }
 }

@@ -378,7 +378,7 @@ impl StreamTask {
             protocol_version: PROTOCOL_VERSION,
             server_ids: self.server_ids.ids(),
             node_id: self.settings.node_id.map_or_default(|id| id.as_bytes().to_vec().into()),
-            position: Some(self.decoder.writer.state().position().into()),
+            position: Some(self.decoder.position().into()),
             // COMPAT(0.5.0): without this, its servers send an empty change for each index.
             has_sparse_view: true,
         }
@@ -500,7 +500,9 @@ impl StreamTask {
     /// Records whether the server has reached the view's index. Fails if it has been behind for too long.
     fn check_lag(&mut self, server: &mut FollowedServer, server_index: Index) -> Result<(), StreamEnd> {
         // The index of another lineage is not comparable, and its state may take long to arrive.
-        if server_index >= self.decoder.index() || (self.decoder.expects_other_lineage() && server_index > Index(0)) {
+        if server_index >= self.decoder.position().index
+            || (self.decoder.expects_other_lineage() && server_index > Index(0))
+        {
             server.has_reached_view = true;
             server.behind_since = None;
             self.streams_behind = 0;
@@ -555,8 +557,8 @@ impl StreamTask {
             error!(
                 %ended,
                 "the servers' registry is older than this node's view: they lag, or have lost data. This node keeps \
-                 serving its own state. To use theirs, stop this agent, delete last-good.state and \
-                 last-used.state in its data directory, and start it again"
+                 serving its own state. To use theirs, stop this agent, delete last-good.state* and \
+                 last-used.state* in its data directory, and start it again"
             );
         }
     }

@@ -5,18 +5,21 @@
 //! already has are skipped. A gap is an error, after which the next stream must start with the whole state. The
 //! index of the view never decreases, whatever a server sends, unless the server has another lineage.
 
+use std::sync::Arc;
+
 use lictor_proto::{
     DecodeError, decode_change, decode_known_record,
     internal::{Changes, Heartbeat, Records, WatchEvent, watch_event::Event},
 };
 use lictor_registry::{
+    lineage::Position,
     model::Index,
     state::{ChangedTopics, Loader, State},
     view::Writer,
 };
 use tracing::warn;
 
-use crate::dropped_rows::DroppedRows;
+use crate::{WriteAhead, dropped_rows::DroppedRows};
 
 /// The most records accepted in one whole state. Far above the size of a real registry.
 const MAX_RECORDS: usize = 20_000_000;
@@ -82,16 +85,29 @@ pub struct StreamDecoder {
     /// Whether the view is from a file that no stream may continue (`LastKnown::needs_reload`).
     pub needs_reload: bool,
     pub(crate) dropped_rows: DroppedRows,
+    pub(crate) file: Option<Arc<WriteAhead>>,
 }
 
 impl StreamDecoder {
     pub fn new(writer: Writer) -> Self {
-        Self { writer, loading: None, replacement: None, needs_reload: false, dropped_rows: DroppedRows::default() }
+        Self {
+            writer,
+            loading: None,
+            replacement: None,
+            needs_reload: false,
+            dropped_rows: DroppedRows::default(),
+            file: None,
+        }
     }
 
     /// The index of the view.
     pub fn index(&self) -> Index {
         self.writer.state().index()
+    }
+
+    /// The position that a server must have reached. After a restart, it may not be the view's.
+    pub(crate) fn position(&self) -> Position {
+        self.writer.reader().position()
     }
 
     /// Whether the server has another lineage, whose state has not arrived yet.
@@ -139,7 +155,7 @@ impl StreamDecoder {
 
     fn finish_state(&mut self, index: Index) -> Result<(), AbsorbError> {
         let (loader, _) = self.loading.take().ok_or(AbsorbError::OutOfPlace("the end of a state"))?;
-        let had = self.index();
+        let had = self.position().index;
         if index < had && !self.expects_other_lineage() {
             return Err(AbsorbError::Older { had, found: index });
         }
@@ -151,10 +167,17 @@ impl StreamDecoder {
     pub fn replace(&mut self, state: State) {
         let former = self.writer.state().position();
         let new = state.position();
+        if new.index < self.position().index && !self.expects_other_lineage() {
+            self.replacement = None;
+            return;
+        }
         self.needs_reload = false;
         self.dropped_rows.record_replacement();
+        self.file.iter().for_each(|file| file.before_showing(&state, true));
 
         match self.replacement.take() {
+            // The file had the catalog of one lineage, and the permissions of the next.
+            None | Some(Replacement::Unverified) if new.index < former.index => {}
             None => return self.writer.replace(state),
             Some(Replacement::Unverified) => return self.writer.reload(state),
             Some(Replacement::Diverged) => {
@@ -163,6 +186,17 @@ impl StreamDecoder {
             Some(Replacement::NewCluster) => warn!("switched to the registry of a newly formed cluster"),
         }
         self.writer.replace_lineage(state);
+    }
+
+    /// Shows the next state from the server. `touched` is `None` if anything may have changed.
+    pub(crate) fn publish(&mut self, state: State, touched: Option<&ChangedTopics>) {
+        if let Some(file) = self.file.as_ref().filter(|_| state.index() >= self.index()) {
+            file.before_showing(&state, touched.is_none());
+        }
+        match touched {
+            Some(touched) => self.writer.publish(state, touched),
+            None => self.writer.replace(state),
+        }
     }
 
     fn apply_changes(&mut self, changes: &Changes) -> Result<(), AbsorbError> {
@@ -187,7 +221,7 @@ impl StreamDecoder {
         }
 
         if state.index() > had {
-            self.writer.publish(state, &touched);
+            self.publish(state, Some(&touched));
         }
         Ok(())
     }

@@ -212,19 +212,18 @@ impl StreamTask {
             return self.decoder.replace(state);
         }
 
-        let writer = &mut self.decoder.writer;
-        let base = writer.state();
+        let base = self.decoder.writer.state();
         if base.is_partial() {
             let mut state = State::clone(&base);
             let mut touched = state.rejoin();
             touched.extend(state.absorb_parts(parts, position, indexes.into()));
-            writer.publish(state, &touched);
+            self.decoder.publish(state, Some(&touched));
         } else {
             // Until now, the view had everything, or nothing. An empty view is no copy of the requested topics.
             let known = subscriptions.subscribed().iter().filter(|_| base.index() > Index(0)).cloned();
             let mut state = base.restricted_to(known);
             state.absorb_parts(parts, position, indexes.into());
-            writer.replace(state);
+            self.decoder.publish(state, None);
         }
     }
 }

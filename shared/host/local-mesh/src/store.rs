@@ -1,10 +1,12 @@
 //! Keeps leaves in the data directory, one private file for each, so that a host that restarts without servers still has them.
 //!
-//! This is an optional part. A damaged leaf is requested again, and one that cannot be written stays in memory. All functions block, for a
-//! limited time.
+//! This is an optional part. A damaged leaf is requested again, and one that cannot be written stays in memory. On a full disk, a new leaf
+//! overwrites the former one. The stored state has its root by then, because it gets each root before the view does. All functions block,
+//! for a limited time.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Write},
     path::{Path, PathBuf},
 };
 
@@ -15,6 +17,8 @@ use lictor_sys::{durable_files, timed_files};
 use crate::Leaf;
 
 const DIRECTORY: &str = "leaves";
+/// Spaces fill a file to a multiple of this, so that a leaf with a longer chain fits into it.
+const BLOCK_BYTES: usize = 4096;
 
 #[derive(Clone)]
 pub(crate) struct Store(PathBuf);
@@ -58,12 +62,18 @@ impl Store {
     }
 
     pub fn save(&self, leaf: &Leaf) -> io::Result<()> {
-        let content = serde_json::to_vec(leaf)?;
+        let mut content = serde_json::to_vec(leaf)?;
+        content.resize(content.len().next_multiple_of(BLOCK_BYTES), b' ');
         let directory = self.0.clone();
         let path = self.path(&leaf.service);
         let write = move |path: &Path| {
             durable_files::create_directory(&directory)?;
-            durable_files::replace(path, content)
+            match durable_files::replace(path, &content) {
+                Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                    overwrite(path, content).or(Err(error))
+                }
+                replaced => replaced,
+            }
         };
         timed_files::access(&path, write).inspect_err(|error| report(&path, error))
     }
@@ -71,6 +81,18 @@ impl Store {
     pub fn remove(&self, service: &str) {
         remove(&self.path(service));
     }
+}
+
+/// Needs no space. A power loss may damage the file, whereas the former leaf would end sooner or later.
+fn overwrite(path: &Path, mut content: Vec<u8>) -> io::Result<()> {
+    let mut file = fs::File::options().write(true).open(path)?;
+    let length = usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?;
+    if content.len() > length.next_multiple_of(BLOCK_BYTES) {
+        return Err(io::ErrorKind::StorageFull.into());
+    }
+    content.resize(content.len().max(length), b' ');
+    file.write_all(&content)?;
+    file.sync_data()
 }
 
 fn remove(path: &Path) {

@@ -49,10 +49,11 @@ pub fn replace(path: &Path, bytes: impl AsRef<[u8]>) -> io::Result<()> {
 /// # Errors
 /// As [`replace`], and any error of `write`.
 pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    blocking(|| write_and_rename(path, write))
+    blocking(|| rename(&prepare(path, write)?, path))
 }
 
-fn write_and_rename(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+/// The first step of [`replace_with`], for a thread that serves no tasks. Returns the synced file, which the caller renames or removes.
+pub fn prepare(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<PathBuf> {
     let temporary = temporary_path(path);
     // A file left behind by a crash may have other permissions.
     remove_if_present(&temporary)?;
@@ -67,16 +68,7 @@ fn write_and_rename(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>
         return Err(error);
     }
     record(|| Operation::SyncFile(temporary.clone()));
-    rename(&temporary, path)
-}
-
-/// Appends to an existing file. Durable on return. After a crash, a power loss or an error, it may have only a part of the bytes.
-pub fn append(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    blocking(|| {
-        let mut file = File::options().append(true).open(path)?;
-        file.write_all(bytes)?;
-        file.sync_data()
-    })
+    Ok(temporary)
 }
 
 /// Renames a file within its directory. Durable on return; the content must already be synced.

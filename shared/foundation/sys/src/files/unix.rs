@@ -11,7 +11,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{Access, access},
+    fs::{Access, FallocateFlags, access, fallocate},
     io::Errno,
 };
 
@@ -70,6 +70,22 @@ pub fn read_at(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
 /// Writes all bytes. The file's own position is undefined afterwards.
 pub fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
     file.write_all_at(bytes, offset)
+}
+
+/// Extends a shorter file to this length, with zeros that take their space now. A full disk then fails no write to them, unless the
+/// file system copies on write. After an error, the file has its former length.
+pub fn allocate(file: &File, length: u64) -> io::Result<()> {
+    let former = file.metadata()?.len();
+    if former >= length {
+        return Ok(());
+    }
+    let allocated = match fallocate(file, FallocateFlags::empty(), former, length - former) {
+        Err(Errno::NOTSUP | Errno::NOSYS | Errno::INVAL) => {
+            write_at(file, former, &vec![0; usize::try_from(length - former).map_err(io::Error::other)?])
+        }
+        allocated => allocated.map_err(io::Error::from),
+    };
+    allocated.inspect_err(|_| drop(file.set_len(former)))
 }
 
 /// Follows links.

@@ -143,6 +143,11 @@ pub fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
     Ok(())
 }
 
+/// NTFS allocates the space of a file that is not sparse with its length.
+pub fn allocate(file: &File, length: u64) -> io::Result<()> {
+    if file.metadata()?.len() < length { file.set_len(length) } else { Ok(()) }
+}
+
 pub fn identity(path: &Path) -> io::Result<Identity> {
     let file = open_any(path, FILE_READ_ATTRIBUTES)?;
     let mut place = BY_HANDLE_FILE_INFORMATION::default();

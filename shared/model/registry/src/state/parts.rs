@@ -171,11 +171,16 @@ impl State {
             return None;
         }
 
+        let rows = self.common_changes(&since.cloned().unwrap_or_default());
+        (since.is_none() || !rows.is_empty()).then_some(CommonPart { is_whole: since.is_none(), rows })
+    }
+
+    /// The rows that turn the common tables of any other state into these. No row removes the mesh's CA.
+    pub fn common_changes(&self, before: &Self) -> Vec<Row> {
         let mut rows = Vec::new();
-        let before = since.cloned().unwrap_or_default();
         for group in CommonTables::all() {
             match group {
-                CommonTables::Queries => rows.extend(self.changed_queries(&before)),
+                CommonTables::Queries => rows.extend(self.changed_queries(before)),
                 CommonTables::Access => {
                     rows.extend(
                         self.access.changes(&before.access).filter_map(|row| row.for_sidecars().map(Row::Access)),
@@ -186,7 +191,17 @@ impl State {
                     .extend(self.autopilot.clone().filter(|_| self.autopilot != before.autopilot).map(Row::Autopilot)),
             }
         }
-        (since.is_none() || !rows.is_empty()).then_some(CommonPart { is_whole: since.is_none(), rows })
+        rows
+    }
+
+    /// Whether the roots or the config entries differ from those of any other state.
+    pub fn changes_mesh_since(&self, earlier: &Self) -> bool {
+        self.mesh.ca != earlier.mesh.ca || self.mesh.changes(&earlier.mesh).next().is_some()
+    }
+
+    /// Whether this state may refuse something that any other one allows.
+    pub fn may_revoke_since(&self, earlier: &Self) -> bool {
+        self.revokes_access_since(earlier) || self.changes_mesh_since(earlier)
     }
 
     /// A state with only the common tables, which shares their memory.

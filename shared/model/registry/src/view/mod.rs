@@ -37,7 +37,7 @@ use std::{
     },
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use lictor_base::time::Time;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::OwnedNotified, oneshot};
@@ -53,6 +53,7 @@ pub use self::{
 use self::{change_tracker::Trackers, demand::PendingDemand};
 use crate::{
     command::Command,
+    lineage::Position,
     model::Index,
     state::{ChangedTopics, HintCounts, Hints, Marks, State, StateWithKeys, Topic, UseMarks, for_each_woken},
 };
@@ -82,6 +83,8 @@ struct Shared {
     whole_readers: AtomicUsize,
     /// See [`Reader::is_withheld`].
     is_withheld: AtomicBool,
+    /// See [`Writer::set_floor`].
+    floor: ArcSwapOption<Position>,
 }
 
 /// The parts of the visible state.
@@ -171,6 +174,12 @@ impl Writer {
         }
     }
 
+    /// Records that the base, which comes from a file, has the permissions of this position and not of its own. It ends with the next
+    /// state from a server.
+    pub fn set_floor(&mut self, floor: Position) {
+        self.shared.floor.store(Some(Arc::new(floor)));
+    }
+
     /// Publishes the next state and wakes the readers that wait for a topic in `touched`.
     ///
     /// A state older than the current one is ignored.
@@ -212,6 +221,7 @@ impl Shared {
             return;
         }
 
+        let is_from_server = index > base.index() || matches!(update, Update::Reset { .. });
         let is_restored = base.index() > Index(0) && state.restored() != base.restored();
         state.replacements = base.replacements + u64::from(has_diverged || is_restored);
         match update {
@@ -223,6 +233,9 @@ impl Shared {
         layers.base_with_keys = Arc::new(state);
         layers.base = Arc::new(layers.base_with_keys.without_keys());
         self.refresh_visible(&mut layers, update);
+        if is_from_server && self.floor.load().is_some() {
+            self.floor.store(None);
+        }
         let trackers = layers.trackers.mark(update);
         drop(layers);
 
@@ -389,6 +402,16 @@ impl Reader {
     /// The current snapshot, without keys.
     pub fn load(&self) -> arc_swap::Guard<Arc<State>> {
         self.shared.visible.load()
+    }
+
+    /// The position of the latest permissions that this node has applied, also before a restart. An older server may allow too much.
+    pub fn position(&self) -> Position {
+        self.shared.floor.load().as_deref().copied().unwrap_or_else(|| self.load().position())
+    }
+
+    /// Whether the view still has a [floor](Writer::set_floor).
+    pub fn has_floor(&self) -> bool {
+        self.shared.floor.load().is_some()
     }
 
     /// Whether the servers answer, but refuse to send their state to this node. The view is then empty or outdated, and
