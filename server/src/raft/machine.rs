@@ -2,10 +2,12 @@
 //!
 //! For each batch of committed entries it applies all of them, swaps the view **once**, notifies the
 //! change sink and then answers the callers, so a caller that has its answer can read its own write.
+//! A batch that revokes something waits until its commit index is stored: a server that restarts without a leader applies no more than that,
+//! and must not allow what it has refused.
 //! Applying uses no clock and no I/O. The state is written to the store on a blocking thread, from a clone
 //! that costs a few reference counts; a replaced state is dropped on such a thread, too.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt};
 use lictor_registry::{
@@ -19,18 +21,23 @@ use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{ApplyResponder, EntryResponder, RaftStateMachine},
 };
+use tokio::time::timeout;
 
 use super::{
     Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig,
     command_metrics::CommandMetrics,
     environment,
     epochs::Epochs,
+    log::LogReader,
     snapshot::{Snapshot, SnapshotData},
     store::{StateStore, Stored},
 };
 
 /// The most entries applied between two view swaps. Limits the delay of the first one while a long log is replayed.
 const BATCH_ENTRIES: usize = 1024;
+
+/// The longest delay of a revocation by a slow disk.
+const COMMIT_INDEX_LIMIT: Duration = Duration::from_millis(250);
 
 /// Memory is returned to the system after a commit that frees more than this.
 const RELEASE_THRESHOLD_BYTES: usize = 4 << 20;
@@ -53,6 +60,7 @@ pub(super) struct Machine {
     view: view::Writer,
     sink: Arc<dyn ChangeSink>,
     store: Arc<StateStore>,
+    log: LogReader,
     /// The index up to which the state reads its keys from the store.
     stored_keys: Option<Index>,
 }
@@ -70,7 +78,13 @@ struct Batch {
 impl Machine {
     /// Creates a state machine that continues from the store's content, and publishes it. openraft then replays the
     /// log from there.
-    pub fn new(view: view::Writer, sink: Arc<dyn ChangeSink>, store: Arc<StateStore>, stored: Stored) -> Self {
+    pub fn new(
+        view: view::Writer,
+        sink: Arc<dyn ChangeSink>,
+        store: Arc<StateStore>,
+        stored: Stored,
+        log: LogReader,
+    ) -> Self {
         let Stored { meta, state } = stored;
         let mut machine = Self {
             applied: meta.last_log_id,
@@ -81,6 +95,7 @@ impl Machine {
             view,
             sink,
             store,
+            log,
         };
         if machine.applied.is_some() {
             machine.replace_view();
@@ -143,10 +158,20 @@ impl Machine {
         Outcome::Done
     }
 
-    fn publish(&mut self, batch: Batch) {
+    fn revokes_since_view(&self) -> bool {
+        let shown = self.view.state();
+        shown.common_index() != self.state.common_index() && self.state.may_revoke_since(&shown)
+    }
+
+    async fn publish(&mut self, batch: Batch) {
         if batch.changes.is_empty() {
             return;
         }
+        if self.revokes_since_view() {
+            // The log reports its own failure.
+            let _ = timeout(COMMIT_INDEX_LIMIT, self.log.store_commit_index(self.applied)).await;
+        }
+
         if batch.replaced {
             self.replace_view();
         } else {
@@ -186,10 +211,10 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let (entry, responder) = entry?;
             self.apply_entry(entry, responder, &mut batch)?;
             if batch.changes.len() >= BATCH_ENTRIES {
-                self.publish(std::mem::take(&mut batch));
+                self.publish(std::mem::take(&mut batch)).await;
             }
         }
-        self.publish(batch);
+        self.publish(batch).await;
 
         if let Some(former) = former {
             environment::spawn_detached(move || {
@@ -252,8 +277,6 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::raft::tests::snapshot::stored;
 

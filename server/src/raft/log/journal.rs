@@ -213,6 +213,7 @@ impl Journal {
                 encode(buffer, RecordKind::Purged, &self.metadata.purged.map(format::LogId::from))?;
                 changes.push(IndexChange::Purged(upto.index()));
             }
+            LogOperation::Nothing => {}
         }
         Ok(())
     }

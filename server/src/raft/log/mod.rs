@@ -4,7 +4,8 @@
 //! immediately, appends a job to the queue, and wakes the writer. The writer takes the whole queue, persists it in
 //! **one** commit and then completes the jobs in order, so all waiting callers share one fsync. Entries, votes,
 //! truncation and purge go through the same queue, because Raft's safety depends on their order. `save_committed`
-//! is called before every apply and only records the index, which is written with the next commit, or after a pause.
+//! is called before every apply and only records the index, which is written with the next commit, after a pause, or on
+//! request.
 //!
 //! Reads come from the in-memory tail, which holds every entry that is not yet durable and up
 //! to 1024 recent ones. Only a restart or a follower that is far behind reads the journal.
@@ -92,6 +93,8 @@ struct Log {
     committed: Option<LogId>,
     /// Whether the commit index has changed since it was last written.
     committed_moved: bool,
+    /// The commit index that a restart would find.
+    durable_committed: Option<LogId>,
     purged: Option<LogId>,
     last: Option<LogId>,
     tail: Tail,
@@ -126,6 +129,8 @@ enum LogOperation {
     Truncate(u64),
     /// Removes the entries up to and including this one.
     Purge(LogId),
+    /// Only starts a commit, for the commit index.
+    Nothing,
 }
 
 enum OnDurable {
@@ -172,6 +177,16 @@ impl LogReader {
         let log = self.shared.lock();
         let first = log.in_commit.first_index.or(log.queued.first_index)?;
         (first <= log.committed?.index()).then_some(first)
+    }
+
+    /// Returns when a restart would apply the log up to this committed entry, also without a leader.
+    pub async fn store_commit_index(&self, entry: Option<LogId>) -> io::Result<()> {
+        if self.shared.lock().durable_committed >= entry {
+            return Ok(());
+        }
+        let (sender, stored) = oneshot::channel();
+        self.shared.queue(LogOperation::Nothing, OnDurable::Waiting(sender), |log| log.committed_moved = true)?;
+        durable(stored).await
     }
 
     /// The number of commits since the start.
@@ -325,6 +340,7 @@ impl Shared {
             vote: metadata.vote,
             committed: metadata.committed,
             committed_moved: false,
+            durable_committed: metadata.committed,
             purged: metadata.purged,
             last,
             tail: Tail::new(last.map_or(0, |id| id.index() + 1)),

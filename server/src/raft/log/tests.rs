@@ -57,7 +57,8 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {
         let log = open((!self.in_memory).then(|| dir.path().join("log")).as_deref());
         let (store, stored) =
             StateStore::open((!self.in_memory).then(|| dir.path()), |reason| panic!("{reason}")).unwrap();
-        Ok((dir, log, Machine::new(view::new().0, Arc::new(Ignored), Arc::new(store), stored)))
+        let machine = Machine::new(view::new().0, Arc::new(Ignored), Arc::new(store), stored, log.reader());
+        Ok((dir, log, machine))
     }
 }
 

@@ -90,6 +90,7 @@ pub(super) fn take_batch(log: &mut Log) -> Batch {
 pub(super) fn complete_batch(shared: &Shared, batch: Batch) {
     let mut log = shared.lock();
     log.commits += 1;
+    log.durable_committed = batch.committed.or(log.durable_committed);
     log.in_commit = Unstored::default();
     log.sync_times.end(Instant::now());
     for job in &batch.jobs {
@@ -114,7 +115,7 @@ fn durable(log: &Log, batch: &Batch) -> u64 {
     let queued = log.queue.iter().filter_map(|job| match &job.operation {
         LogOperation::Append(entries) => entries.first().map(RaftEntry::index),
         LogOperation::Truncate(from) => Some(*from),
-        LogOperation::Vote(_) | LogOperation::Purge(_) => None,
+        LogOperation::Vote(_) | LogOperation::Purge(_) | LogOperation::Nothing => None,
     });
     written.max().unwrap_or(0).min(queued.min().unwrap_or(u64::MAX))
 }

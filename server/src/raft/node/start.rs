@@ -59,7 +59,7 @@ impl RaftNode {
 
         let log_reader = log.reader();
         let reader = writer.reader();
-        let machine = Machine::new(writer, sink, store.clone(), stored);
+        let machine = Machine::new(writer, sink, store.clone(), stored, log.reader());
         let directory = settings.data_dir.as_ref().map(|dir| dir.join(RAFT_DIR));
         let admission = Admission::new(&settings, directory.as_deref(), reader.clone(), log.reader(), recovered);
         let admission = Arc::new(admission);

@@ -116,7 +116,8 @@ async fn replaced_state_is_dropped_on_another_thread() {
     loader.push(Record::Key(Arc::new(row)));
     let (store, empty) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
     let (writer, reader) = view::new();
-    let mut machine = Machine::new(writer, Arc::new(Ignored), Arc::new(store), empty);
+    let log = crate::raft::log::LogStore::open(None, |reason| panic!("{reason}")).unwrap();
+    let mut machine = Machine::new(writer, Arc::new(Ignored), Arc::new(store), empty, log.reader());
     let next = snapshot::read(&sent(&stored(70))[..]).unwrap();
     for received in [Stored { meta: meta(5), state: loader.finish_at(5) }, next] {
         let meta = received.meta.clone();
