@@ -16,10 +16,7 @@ use lictor_backend::{
 use lictor_base::tasks::Tasks;
 use lictor_registry::{
     command::{Command, KeyCommand, Operation, Outcome, Premise, Refusal, SessionCommand, Written},
-    model::{
-        Index,
-        timeline::{Author, Cause},
-    },
+    model::Index,
     view::Reader,
 };
 use tokio::sync::{Mutex, OnceCell};
@@ -163,9 +160,8 @@ impl Executor {
                 None => Err(AskError::NotLeader { leader: self.consensus.leader() }),
             },
             Request::SaveArchive(options) => self.archives.save(*options).await.map(Response::Archive),
-            Request::RestoreArchive { pieces, is_forced } => {
-                let author = Author { token: self.authority.accessor(by), ..Cause::Request.into() };
-                self.archives.restore(mem::take(pieces), *is_forced, author).await.map(Response::Restored)
+            Request::RestoreArchive { pieces, options } => {
+                self.archives.restore(mem::take(pieces), *options, &self.authority, by).await.map(Response::Restored)
             }
             Request::ListBackups { .. } => Ok(Response::Backups(self.archives.list().await)),
             Request::ChangeServers(change) => self.consensus.change_servers(change).await.map(Response::Changed),
@@ -185,7 +181,8 @@ impl Executor {
     /// Authorizes and proposes a write, until it is applied to a state for which it was authorized.
     pub(crate) async fn write(&self, command: &mut Command, by: &Credential) -> WriteResult {
         for attempt in 0..MAX_AUTHORIZATIONS {
-            let _turn = if attempt == 0 { None } else { Some(self.repetitions.lock().await) };
+            let takes_turns = attempt > 0 || mesh::screening::takes_turns(command);
+            let _turn = if takes_turns { Some(self.repetitions.lock().await) } else { None };
             let result = match self.admit(command, by, &self.begin_batch()).await? {
                 Admission::Propose(premises) => self.writes.write(command.clone().assuming(premises)).await,
                 Admission::Unchanged(written) => Ok(written),
@@ -226,6 +223,8 @@ impl Executor {
         premises.extend(last_management::check(&self.authority, &self.reader, by, command)?);
         screening::check_drains(&self.reader.load(), command)?;
         mesh::screening::check(&self.reader.load(), command)?;
+        let rights = || self.authority.identify_locally(by).map(|caller| caller.rights.clone());
+        mesh::screening::check_room(&self.reader.load(), command, rights)?;
         if self.limiter.sheds_write(command) {
             return Err(AskError::Shed);
         }

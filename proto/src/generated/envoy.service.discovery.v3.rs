@@ -182,6 +182,8 @@ pub struct FilterChain {
     pub filters: ::prost::alloc::vec::Vec<Filter>,
     #[prost(message, optional, tag = "6")]
     pub transport_socket: ::core::option::Option<TransportSocket>,
+    #[prost(string, tag = "7")]
+    pub name: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "9")]
     pub transport_socket_connect_timeout: ::core::option::Option<Duration>,
 }
@@ -600,6 +602,10 @@ pub struct DownstreamTlsContext {
     pub common_tls_context: ::core::option::Option<CommonTlsContext>,
     #[prost(message, optional, tag = "2")]
     pub require_client_certificate: ::core::option::Option<BoolValue>,
+    #[prost(bool, tag = "7")]
+    pub disable_stateless_session_resumption: bool,
+    #[prost(bool, tag = "10")]
+    pub disable_stateful_session_resumption: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpstreamTlsContext {

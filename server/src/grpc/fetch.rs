@@ -12,7 +12,12 @@ use std::{
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use lictor_backend::{ByteStream, Fetched};
-use lictor_proto::internal::FetchReply;
+use lictor_local_mesh::{COPY_PATH, SIGN_PATH};
+use lictor_proto::{
+    connection::ConnectInfo,
+    internal::{FetchReply, FetchRequest},
+};
+use lictor_registry::model::timeline::Sender;
 use tonic::Status;
 
 /// The most bytes of a body in one message.
@@ -56,6 +61,18 @@ impl Stream for FetchStream {
             None => Some(Ok(FetchReply { body, ..FetchReply::default() })),
         })
     }
+}
+
+/// The log names the host that gets a certificate of the mesh. That must be what the connection shows, whatever the request claims.
+pub(super) fn with_verified_sender(mut request: tonic::Request<FetchRequest>) -> tonic::Request<FetchRequest> {
+    if [SIGN_PATH, COPY_PATH].contains(&request.get_ref().path_and_query.as_str()) {
+        let sender = request.extensions().get::<ConnectInfo>().map(|info| Sender {
+            node: info.seen.node_name().unwrap_or_default().into(),
+            address: info.remote.map(|remote| remote.ip().to_canonical()),
+        });
+        request.get_mut().sender = sender.as_ref().map(Into::into);
+    }
+    request
 }
 
 #[cfg(test)]

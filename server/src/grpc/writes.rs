@@ -19,6 +19,7 @@ use tonic::Status;
 use super::{Inner, requests::Head};
 use crate::{
     execute::{Admission, needs_new_authorization},
+    mesh,
     raft::AwaitedAt,
 };
 
@@ -59,6 +60,10 @@ impl Inner {
         let mut decided = Vec::with_capacity(writes.len());
         for (encoded, by) in writes.clone() {
             let result = match decode(encoded) {
+                // It gets its turn below, like a write whose premise has failed.
+                Ok(command) if mesh::screening::takes_turns(&command) => {
+                    Some(Ok(Written { index: Index(0), outcome: command::Outcome::Refused(Refusal::FalsePremise) }))
+                }
                 Ok(mut command) => match self.executor.admit(&mut command, &by, &batch).await {
                     Ok(Admission::Propose(premises)) => {
                         admitted.push(command.assuming(premises));

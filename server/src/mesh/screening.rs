@@ -1,13 +1,17 @@
 //! Validates the mesh's commands of clients before the log. An agent has done so already, but a server trusts no agent.
 
+use std::sync::Arc;
+
+use lictor_acl::{Level, Rights};
 use lictor_backend::forward::AskError;
 use lictor_mesh::{
+    WILDCARD,
     ca::{CaError, check_lives},
     entries::{self, MAX_KIND_BYTES},
 };
 use lictor_registry::{
     command::{Command, MeshCommand},
-    model::{CaKey, EntryId, MeshCa},
+    model::{CaKey, ConfigEntry, MeshCa},
     state::State,
 };
 
@@ -17,6 +21,12 @@ use super::{issuer, key::SigningKey, original_ca_of};
 const MAX_CA_BYTES: usize = 512 << 10;
 /// The bytes that an entry counts in addition to its name and content.
 const ROW_BYTES: usize = 64;
+/// The size to which denials can grow all intentions, in bytes. The copy of another datacenter has room for it.
+const MAX_BYTES_WITH_DENIALS: usize = 2 * MAX_KIND_BYTES;
+/// The part of that which tokens for only some destinations share.
+const SHARED_BYTES: usize = MAX_BYTES_WITH_DENIALS / 8 * 7;
+/// The size above which an entry is written alone, in bytes.
+const LARGE_ENTRY_BYTES: usize = 4 << 10;
 
 pub fn check(state: &State, command: &Command) -> Result<(), AskError> {
     let Command::Mesh(command) = command.plain() else { return Ok(()) };
@@ -27,23 +37,57 @@ fn check_command(state: &State, command: &MeshCommand) -> Result<(), CaError> {
     let present = original_ca_of(state)?;
     match command {
         MeshCommand::SetEntry { content: None, .. } => Ok(()),
-        MeshCommand::SetEntry { id, content: Some(content), .. } => check_entry(state, id, content),
+        MeshCommand::SetEntry { id, content: Some(content), .. } => {
+            Ok(entries::check(id, content, state.config_entry(id.kind, &id.name).map(Arc::as_ref))?)
+        }
         MeshCommand::SetCa { ca, key, .. } => check_ca(present, ca, key.as_deref()),
         MeshCommand::Copy { .. } => Err(CaError::Invalid("only a leader copies the mesh".into())),
     }
 }
 
-/// Each kind has its own room, so that the owner of a service cannot block a denial.
-fn check_entry(state: &State, id: &EntryId, content: &str) -> Result<(), CaError> {
-    entries::check(id, content)?;
+/// Whether a write must wait for others like it. [`check_room`] does not see those in flight, which could together take all the room.
+pub fn takes_turns(command: &Command) -> bool {
+    match command.plain() {
+        Command::Mesh(MeshCommand::SetEntry { content: Some(content), .. }) => content.len() > LARGE_ENTRY_BYTES,
+        _ => false,
+    }
+}
 
-    let bytes = |name: &str, content: &str| ROW_BYTES + name.len() + content.len();
-    let old = state.config_entry(id.kind, &id.name).map_or(0, |old| bytes(&old.id.name, &old.content));
-    let new = bytes(&id.name, content);
-    let used = || state.config_entries(id.kind).map(|entry| bytes(&entry.id.name, &entry.content)).sum::<usize>();
-    if new > old && used() - old + new > MAX_KIND_BYTES {
+/// Refuses an entry for which its kind has no room. Denials have more, which no token for some destinations can use up.
+///
+/// `rights` returns those of the writer, or `None` for a server.
+pub fn check_room(
+    state: &State,
+    command: &Command,
+    rights: impl FnOnce() -> Option<Arc<Rights>>,
+) -> Result<(), AskError> {
+    let Command::Mesh(MeshCommand::SetEntry { id, content: Some(content), .. }) = command.plain() else {
+        return Ok(());
+    };
+    let bytes = |entry: &Arc<ConfigEntry>| ROW_BYTES + entry.id.name.len() + entry.content.len();
+    let former = state.config_entry(id.kind, &id.name);
+    let growth = (ROW_BYTES + id.name.len() + content.len()).saturating_sub(former.map_or(0, bytes));
+    if growth == 0 {
+        return Ok(());
+    }
+    let total = state.config_entries(id.kind).map(bytes).sum::<usize>() + growth;
+    if total <= MAX_KIND_BYTES {
+        return Ok(());
+    }
+
+    let limit = if !entries::only_denies(id, content, former.map(Arc::as_ref)) {
+        MAX_KIND_BYTES
+    } else if let Some(rights) = rights().filter(|rights| !rights.allow_intentions(Level::Write, WILDCARD)) {
+        // The entries that a token may write are its share. As in a `Capacity`, it gets three quarters of what the others leave.
+        let is_foreign = |entry: &&Arc<ConfigEntry>| !rights.allow_intentions(Level::Write, &entry.id.name);
+        let foreign: usize = state.config_entries(id.kind).filter(is_foreign).map(bytes).sum();
+        foreign + SHARED_BYTES.saturating_sub(foreign) / 4 * 3
+    } else {
+        MAX_BYTES_WITH_DENIALS
+    };
+    if total > limit {
         let kind = id.kind.as_str();
-        return Err(CaError::Invalid(format!("the {kind} entries would exceed {MAX_KIND_BYTES} bytes (delete some)")));
+        return Err(AskError::Rejected(format!("the {kind} entries would exceed {limit} bytes (delete some)")));
     }
     Ok(())
 }
@@ -53,6 +97,7 @@ fn check_ca(present: &MeshCa, ca: &MeshCa, key: Option<&CaKey>) -> Result<(), Ca
     if !ca.continues(present) || ca.is_copy() || ca.default_policy != present.default_policy {
         return Err(CaError::Unavailable("the trust domain or the default policy has changed (try again)".into()));
     }
+    super::distrust::check(present, ca)?;
     if ca.bootstrapped != present.bootstrapped {
         return Err(CaError::Unavailable("the leader has written entries of its files (try again)".into()));
     }

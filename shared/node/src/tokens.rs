@@ -18,7 +18,9 @@ use crate::RoleError;
 pub(super) fn start(authority: &Arc<Authority>, backend: Arc<dyn Backend>, reader: Reader, tasks: &Tasks) {
     authority.connect(Arc::new(ServerTokens { backend, reader }));
     let authority = authority.clone();
-    tasks.spawn_loop("tokens of other nodes", async move { authority.refresh_tokens().await });
+    tasks.spawn_loop("tokens of other nodes", async move {
+        tokio::join!(authority.refresh_tokens(), authority.announce_outages());
+    });
 }
 
 /// The tokens that this node uses itself: those set at runtime, if they are stored, then those of the configuration.

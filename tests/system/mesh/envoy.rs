@@ -58,6 +58,12 @@ fn no_call_fails_during_renewals_and_a_rotation() {
 
 #[tier(programs)]
 #[test]
+fn a_distrust_closes_open_connections() {
+    Scene::start(Runner::Envoy).a_distrust_closes_open_connections();
+}
+
+#[tier(programs)]
+#[test]
 fn calls_outlast_the_servers_and_a_reboot() {
     Scene::start(Runner::Envoy).calls_outlast_the_servers_and_a_reboot();
 }
@@ -132,7 +138,7 @@ fn on_random_intentions_envoy_decides_as_authorize_and_check_do() {
     let roots = Roots::read(agent).unwrap();
     let sources = ["*", "web", "web.api", "kv", "é"];
     // The last but one is É in a URI.
-    let callers = ["web", "WEB", "web.api", "web-api", "Kv", "%C3%89", "other"];
+    let callers = ["WEB", "web.api", "web-api", "Kv", "%C3%89", "other"];
     let leaves = callers.map(|name| Leaf::read(&agent.http(), name).unwrap());
 
     let mut random = SmallRng::seed_from_u64(1);

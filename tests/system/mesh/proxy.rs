@@ -6,7 +6,7 @@ use lictor_tests::{binary, child, process::Process, tier};
 use rustix::process::Signal;
 
 use super::{
-    tls::{Leaf, Roots, dial},
+    tls::{Leaf, Roots, as_client, dial},
     *,
 };
 
@@ -111,6 +111,29 @@ impl Scene {
         assert_eq!(greet(&web).unwrap(), "db hello");
     }
 
+    pub fn a_distrust_closes_open_connections(mut self) {
+        let caller = &self.cluster.sidecars[0];
+        let stolen = Leaf::read(&with_token(caller, self.tokens[0]), "web").unwrap();
+        let roots = Roots::read(caller).unwrap();
+        let mut thief = as_client(connect(self.public_port).unwrap(), &stolen, &roots);
+        assert_eq!(greet(&mut thief).unwrap(), "db hello");
+
+        admin(&self.cluster, &["connect", "ca", "rotate", "-distrust"]);
+        wait::until("the thief is cut off", LIMIT, || greet(&mut thief).err().ok_or("it is connected"));
+        wait_for_call(self.from_web);
+        assert!(dial(self.public_port, &stolen, &roots).is_err());
+
+        // A proxy without its agent keeps its roots, so only the caller's proxy can close this one.
+        if self.runner != Runner::Agent {
+            let open = connect(self.from_web).unwrap();
+            assert_eq!(greet(&open).unwrap(), "db hello");
+            self.cluster.sidecars[1].kill();
+            assert_eq!(greet(&open).unwrap(), "db hello");
+            admin(&self.cluster, &["connect", "ca", "rotate", "-distrust"]);
+            wait::until("the caller closes it", LIMIT, || greet(&open).err().ok_or("it is connected"));
+        }
+    }
+
     pub fn no_call_fails_during_renewals_and_a_rotation(self) {
         let open = connect(self.from_web).unwrap();
         let callee = with_token(&self.cluster.sidecars[1], self.tokens[2]);
@@ -171,6 +194,46 @@ pub(super) fn wait_for_call(port: u16) {
 #[test]
 fn a_new_denial_closes_open_connections() {
     Scene::start(Runner::Command).a_new_denial_closes_open_connections();
+}
+
+#[test]
+fn a_distrust_closes_open_connections() {
+    Scene::start(Runner::Command).a_distrust_closes_open_connections();
+}
+
+#[test]
+fn the_end_of_a_token_closes_the_calls_of_its_service() {
+    let scene = Scene::start(Runner::Command);
+    let open = connect(scene.from_web).unwrap();
+    assert_eq!(greet(&open).unwrap(), "db hello");
+
+    let own = with_token(scene.server(), scene.tokens[0]).json("/v1/acl/token/self").unwrap();
+    admin(&scene.cluster, &["acl", "token", "delete", "-accessor-id", own["AccessorID"].as_str().unwrap()]);
+    wait::until("the connection closes", LIMIT, || greet(&open).err().ok_or("it is open"));
+}
+
+#[test]
+fn the_down_policy_deny_applies_after_the_policy_ttl() {
+    let mut cluster =
+        cluster_with(1, 1, |agent| agent.argument(r#"-hcl=acl { down_policy = "deny" policy_ttl = "3s" }"#));
+    let host = &cluster.sidecars[0];
+    let db = Echo::start("db");
+    let own = token(&cluster, "db");
+    let upstream = ports::free();
+    let public_port = register(host, own, "db", db.port, &[("db", upstream)]);
+    intend(host, "db", "db", "allow");
+    let _proxy = start(host, own, "db", &["-sidecar-for=db"]);
+    wait_for_call(upstream);
+    let open = connect(upstream).unwrap();
+    assert_eq!(greet(&open).unwrap(), "db hello");
+
+    cluster.kill_servers();
+    // Without a wake-up, the proxy would ask again only after 30 seconds.
+    wait::until("the proxy refuses", Duration::from_secs(15), || {
+        wait::ensure(connect(public_port).is_err() && greet(&open).is_err(), || "it is open".into())
+    });
+    cluster.servers[0].start();
+    wait_for_call(upstream);
 }
 
 #[test]

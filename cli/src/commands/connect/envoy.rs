@@ -43,6 +43,9 @@ Examples:
 const HOT_RESTART: [&str; 5] =
     ["--restart-epoch", "--hot-restart-version", "--base-id", "--use-dynamic-base-id", "--disable-hot-restart"];
 
+/// How long connections outlast a denial or a distrust, in seconds. Envoy's default is ten minutes, and no bootstrap can change it.
+const DRAIN_TIME: [&str; 2] = ["--drain-time-s", "30"];
+
 /// Flags of `connect envoy`.
 #[derive(Args, Debug)]
 #[command(after_long_help = EXAMPLES)]
@@ -134,6 +137,9 @@ pub async fn run(flags: EnvoyFlags, out: &mut impl io::Write) -> anyhow::Result<
     let is_for_hot_restart = |word: &OsString| HOT_RESTART.iter().any(|name| word.to_string_lossy().starts_with(name));
     if !flags.arguments.iter().any(is_for_hot_restart) {
         command.arg("--disable-hot-restart");
+    }
+    if !flags.arguments.iter().any(|word| word.to_string_lossy().starts_with(DRAIN_TIME[0])) {
+        command.args(DRAIN_TIME);
     }
     supervise(command.args(&flags.arguments)).await
 }

@@ -7,6 +7,7 @@ use lictor_mesh::{ServiceUri, ca::SignedLeaf};
 use lictor_registry::model::{Index, MeshCa};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
+use uuid::Uuid;
 
 /// The part of its life after which a leaf is renewed. The rest is the outage that it outlasts.
 const RENEWAL: Range<f64> = 0.2..0.25;
@@ -22,6 +23,9 @@ pub struct Leaf {
     /// Higher than that of the leaf before it.
     pub index: Index,
     pub renew_at: Time,
+    /// The accessor ID of the token against whose share it counts, also after a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<Uuid>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +41,7 @@ impl Leaf {
     pub(crate) fn new(service: &str, private_key: String, certificate: SignedLeaf, index: Index, now: Time) -> Self {
         let life_ms = certificate.valid_before.0.saturating_sub(now.0);
         let renew_at = Time(now.0 + (life_ms as f64 * rand::random_range(RENEWAL)) as u64);
-        Self { service: service.into(), private_key, certificate, index, renew_at }
+        Self { service: service.into(), private_key, certificate, index, renew_at, owner: None }
     }
 
     pub(crate) fn has_expired(&self, now: Time) -> bool {
@@ -52,7 +56,8 @@ impl Leaf {
         }
 
         // Without a cross-signature, a new leaf would fail at peers that do not know the new root yet.
-        let has_successor = ca.active.id != *root_id && ca.active.cross_signed.is_some();
+        let signs_for_active = ca.signing_root_id() == Some(&ca.active.id);
+        let has_successor = ca.active.id != *root_id && ca.active.cross_signed.is_some() && signs_for_active;
         if has_successor || now >= self.renew_at { Condition::Due } else { Condition::Current }
     }
 }

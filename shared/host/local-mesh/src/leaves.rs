@@ -1,27 +1,25 @@
-//! The table of this host's leaves, and their renewal.
+//! Hands out this host's leaves, renews them, and removes those that have ended.
 
 use std::{
-    collections::HashMap,
     path::Path,
     sync::{Arc, Once},
     time::Duration,
 };
 
+use lictor_acl::{Level, Resource};
 use lictor_base::{tasks::Tasks, time::Time};
 use lictor_mesh::ca::SignRequest;
 use lictor_reads::Caller;
 use lictor_registry::{model::Index, state::Topic};
 use parking_lot::Mutex;
-use smol_str::SmolStr;
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
+use uuid::Uuid;
 
-use crate::{Leaf, LeafError, Signer, key, leaf::Condition, signing::SIGN_LIMIT, store::Store};
+use crate::{Leaf, LeafError, Signer, key, leaf::Condition, signing::SIGN_LIMIT, store::Store, table::Table};
 
-/// The most leaves of an agent. Beyond it, the one that was read least recently makes room.
-pub const MAX_LEAVES: usize = 4096;
 /// The time between two attempts to renew a leaf that still serves.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How long a caller with [`Patience::Brief`] waits for such a renewal.
@@ -50,14 +48,17 @@ pub struct FailingRenewal {
 pub struct Leaves {
     signer: Signer,
     store: Option<Store>,
-    slots: Mutex<HashMap<SmolStr, Arc<Slot>>>,
+    table: Mutex<Table>,
     store_error: Mutex<Option<String>>,
     sweeper: Once,
     tasks: Tasks,
 }
 
+/// The place of one name's leaf.
 #[derive(Default)]
-struct Slot {
+pub(crate) struct Slot {
+    /// The accessor ID of the token that has asked first.
+    pub owner: Option<Uuid>,
     /// Held during a renewal, so that concurrent callers share it.
     renewal: tokio::sync::Mutex<()>,
     state: Mutex<SlotState>,
@@ -66,7 +67,8 @@ struct Slot {
 #[derive(Default)]
 struct SlotState {
     leaf: Option<Arc<Leaf>>,
-    last_read: Option<Instant>,
+    /// That of the last leaf, also if that is discarded.
+    index: Index,
     failure: Option<Failure>,
 }
 
@@ -80,17 +82,12 @@ impl Leaves {
     /// Loads the stored leaves. Without any, it starts nothing.
     pub fn start(signer: Signer, data_dir: Option<&Path>, tasks: &Tasks) -> Arc<Self> {
         let store = data_dir.map(Store::new);
-        let mut slots = HashMap::new();
-        for leaf in store.iter().flat_map(Store::load) {
-            let slot: &mut Arc<Slot> = slots.entry(leaf.service.clone()).or_default();
-            slot.state.lock().leaf = Some(Arc::new(leaf));
-        }
-
-        let has_leaves = !slots.is_empty();
+        let stored = store.as_ref().map_or_default(Store::load);
+        let has_leaves = !stored.is_empty();
         let leaves = Arc::new(Self {
             signer,
             store,
-            slots: Mutex::new(slots),
+            table: Mutex::new(Table::new(stored)),
             store_error: Mutex::default(),
             sweeper: Once::new(),
             tasks: tasks.clone(),
@@ -108,14 +105,29 @@ impl Leaves {
     /// The leaf of a service, renewed if that is due and possible. The caller has checked the permission.
     ///
     /// # Errors
-    /// There is no leaf that a peer would accept, or the servers refuse the token.
+    /// There is no leaf that a peer would accept, the servers refuse the token, or the token has no room for another leaf.
     pub async fn get(
         self: &Arc<Self>,
         service: &str,
         caller: Caller<'_>,
         patience: Patience,
     ) -> Result<Arc<Leaf>, LeafError> {
-        let slot = self.slot(service);
+        let leaf = self.find_or_request(service, caller, patience).await?;
+        // Another token may have got it, from a root that was made after the revocation of this one.
+        let authority = &self.signer.reads.authority;
+        let identity = authority.identify_since_root(caller.token, caller.claimant, &leaf.certificate.root_id).await?;
+        identity.rights.require(Resource::Service, Level::Write, service)?;
+        Ok(leaf)
+    }
+
+    async fn find_or_request(
+        self: &Arc<Self>,
+        service: &str,
+        caller: Caller<'_>,
+        patience: Patience,
+    ) -> Result<Arc<Leaf>, LeafError> {
+        let reader = self.signer.reads.authority.accessor(caller.token);
+        let slot = self.change_table(|table| table.read(service, reader))?;
         let _renewal = match self.usable(&slot) {
             Some((leaf, Condition::Current)) => return Ok(leaf),
             Some((leaf, _)) if slot.has_just_failed() => return Ok(leaf),
@@ -133,10 +145,14 @@ impl Leaves {
             Some(_) if patience == Patience::Brief => BRIEF_LIMIT,
             Some(_) | None => SIGN_LIMIT,
         };
-        let former_index = slot.state.lock().leaf.as_ref().map_or(Index(0), |leaf| leaf.index);
+        let former_index = slot.state.lock().index;
         let requested = timeout(limit, self.request(service, former_index, caller)).await;
         match requested.unwrap_or_else(|_| Err(no_answer())) {
-            Ok(leaf) => Ok(self.keep(&slot, leaf).await),
+            Ok(leaf) => {
+                self.keep(&slot, leaf).await;
+                // The disk may be slow, so the roots are compared again.
+                self.usable(&slot).map(|(leaf, _)| leaf).ok_or_else(just_distrusted)
+            }
             Err(error @ LeafError::Denied(_)) => Err(error),
             Err(error) => {
                 slot.record_failure(&error);
@@ -146,25 +162,27 @@ impl Leaves {
         }
     }
 
-    /// Returns when [`Self::get`] may have another result than `leaf`. It subscribes at the call.
+    /// Returns when [`Self::get`] may have another result than `leaf`. It subscribes at the call, and the leaf counts as followed
+    /// until then.
     pub fn outdated(&self, leaf: &Leaf) -> impl Future<Output = ()> + use<> {
         let reader = &self.signer.reads.reader;
         let roots = reader.wait_for(&Topic::Roots);
         let next = roots.next();
+        let followed = self.table.lock().get(&leaf.service);
 
         let now = Time::now();
         let is_current = reader.load().mesh_ca().is_some_and(|ca| leaf.condition(ca, now) == Condition::Current);
         let pause = if is_current { Duration::from_millis(leaf.renew_at.0 - now.0) } else { RETRY_PAUSE / 4 };
         async move {
             drop(timeout(pause, next).await);
-            drop(roots);
+            drop((roots, followed));
         }
     }
 
     /// Of the leaves whose renewal keeps failing, the one that ends first.
     pub fn failing_renewal(&self) -> Option<FailingRenewal> {
         let mut failing = Vec::new();
-        for slot in self.slots.lock().values() {
+        for slot in self.table.lock().slots() {
             let state = slot.state.lock();
             let (Some(leaf), Some(Failure { first, last, reason })) = (&state.leaf, &state.failure) else { continue };
             if *last - *first >= FAILING_AFTER && last.elapsed() < FAILURE_MEMORY {
@@ -180,26 +198,19 @@ impl Leaves {
         self.store_error.lock().clone()
     }
 
-    fn slot(&self, service: &str) -> Arc<Slot> {
-        let mut slots = self.slots.lock();
-        if slots.len() >= MAX_LEAVES && !slots.contains_key(service) {
-            // Failed requests go first, so that they displace no leaf during an outage.
-            let value = |slot: &Slot| {
-                let state = slot.state.lock();
-                (state.leaf.is_some(), state.last_read)
-            };
-            // A slot in use stays: its new leaf would have a file that nothing removes.
-            let idle = slots.iter().filter(|(_, slot)| !slot.is_in_use());
-            let least = idle.min_by_key(|(_, slot)| value(slot)).map(|(name, _)| name.clone());
-            self.remove(&mut slots, Vec::from_iter(least));
+    /// Also removes the files of the leaves that leave the table.
+    fn change_table<T>(&self, change: impl FnOnce(&mut Table) -> T) -> T {
+        let mut table = self.table.lock();
+        let result = change(&mut table);
+        let removed = table.take_removed();
+        if let Some(store) = self.store.as_ref().filter(|_| !removed.is_empty()).cloned() {
+            spawn_blocking(move || removed.iter().for_each(|leaf| store.remove(&leaf.service)));
         }
-        let slot = slots.entry(service.into()).or_default();
-        slot.state.lock().last_read = Some(Instant::now());
-        slot.clone()
+        result
     }
 
     fn usable(&self, slot: &Slot) -> Option<(Arc<Leaf>, Condition)> {
-        let leaf = slot.state.lock().leaf.clone()?;
+        let leaf = slot.leaf()?;
         let condition = leaf.condition(self.signer.reads.reader.load().mesh_ca()?, Time::now());
         (condition != Condition::Worthless).then_some((leaf, condition))
     }
@@ -209,9 +220,9 @@ impl Leaves {
         let request = SignRequest { service: service.into(), public_key: key.public };
         let certificate = self.signer.sign(&request, caller).await?;
 
-        // The server may have a root that this view still lacks.
+        // The server may have a root that this view still lacks, and with it the revocations before it.
         let reads = &self.signer.reads;
-        if reads.reader.load().mesh_ca().is_none_or(|ca| ca.active.id != certificate.root_id) {
+        if reads.reader.load().mesh_ca().is_none_or(|ca| ca.signing_root_id() != Some(&certificate.root_id)) {
             reads.catch_up().await.map_err(LeafError::unavailable)?;
         }
 
@@ -221,44 +232,62 @@ impl Leaves {
         if leaf.has_expired(now) {
             return Err(LeafError::unavailable("by this host's clock, a new leaf has expired: check the clocks"));
         }
+        if self.is_distrusted(&leaf) {
+            return Err(just_distrusted());
+        }
         Ok(leaf)
     }
 
-    async fn keep(self: &Arc<Self>, slot: &Slot, leaf: Leaf) -> Arc<Leaf> {
-        let leaf = Arc::new(leaf);
-        *slot.state.lock() = SlotState { leaf: Some(leaf.clone()), last_read: Some(Instant::now()), failure: None };
+    /// Whether the view has roots, but not that of this leaf.
+    fn is_distrusted(&self, leaf: &Leaf) -> bool {
+        let state = self.signer.reads.reader.load();
+        state.mesh_ca().is_some_and(|ca| ca.roots().all(|root| root.id != leaf.certificate.root_id))
+    }
+
+    async fn keep(self: &Arc<Self>, slot: &Slot, leaf: Leaf) {
+        let leaf = Arc::new(Leaf { owner: slot.owner, ..leaf });
+        let former = std::mem::replace(&mut *slot.state.lock(), SlotState::of(leaf.clone())).leaf;
         self.start_sweeper();
 
         if let Some(store) = self.store.clone() {
-            let stored = leaf.clone();
             let authority = self.signer.reads.authority.clone();
             let save = move || {
-                let saved = store.save(&stored);
+                let saved = store.save(&leaf);
+                // Each spelling has its own file.
+                if let Some(former) = former.filter(|former| saved.is_ok() && former.service != leaf.service) {
+                    store.remove(&former.service);
+                }
                 // The sweeper may have run since the leaf was signed.
                 if authority.membership().has_ended() {
-                    store.remove(&stored.service);
+                    store.remove(&leaf.service);
                 }
                 saved
             };
             let saved = spawn_blocking(save).await;
             *self.store_error.lock() = saved.ok().and_then(Result::err).map(|error| error.to_string());
         }
-        leaf
     }
 
     fn start_sweeper(self: &Arc<Self>) {
         self.sweeper.call_once(|| self.tasks.spawn_loop("removal of leaves", self.clone().sweep()));
     }
 
-    /// Removes expired leaves, and all of them when this host has been removed from the cluster.
+    /// Removes expired and distrusted leaves, and all of them when this host has been removed from the cluster.
     async fn sweep(self: Arc<Self>) {
         let reads = &self.signer.reads;
         let membership = reads.reader.wait_for(&Topic::AnyToken);
+        let roots = reads.reader.wait_for(&Topic::Roots);
         loop {
-            let next = membership.next();
+            let next_membership = membership.next();
+            let next_roots = roots.next();
             self.remove_ended(reads.authority.membership().has_ended());
+            // A view without servers may be older than a stored leaf.
+            if reads.backend.contact().known_leader {
+                self.discard_distrusted().await;
+            }
             tokio::select! {
-                () = next => {}
+                () = next_membership => {}
+                () = next_roots => {}
                 () = sleep(SWEEP_INTERVAL) => {}
             }
         }
@@ -266,26 +295,43 @@ impl Leaves {
 
     fn remove_ended(&self, has_host_ended: bool) {
         let now = Time::now();
-        let has_ended = |slot: &Arc<Slot>| {
-            has_host_ended
-                || (!slot.is_in_use() && slot.state.lock().leaf.as_ref().is_none_or(|leaf| leaf.has_expired(now)))
-        };
-        let mut slots = self.slots.lock();
-        let ended = slots.iter().filter(|(_, slot)| has_ended(slot)).map(|(name, _)| name.clone()).collect();
-        self.remove(&mut slots, ended);
+        let has_ended =
+            |slot: &Slot, is_idle| has_host_ended || (is_idle && slot.leaf().is_none_or(|leaf| leaf.has_expired(now)));
+        self.change_table(|table| table.remove_ended(has_ended));
     }
 
-    fn remove(&self, slots: &mut HashMap<SmolStr, Arc<Slot>>, mut services: Vec<SmolStr>) {
-        services.retain(|service| slots.remove(service).is_some_and(|slot| slot.state.lock().leaf.is_some()));
-        if let Some(store) = self.store.clone().filter(|_| !services.is_empty()) {
-            spawn_blocking(move || services.iter().for_each(|service| store.remove(service)));
+    /// Without its file, a leaf cannot return with an older view.
+    async fn discard_distrusted(&self) {
+        let has_distrusted = |slot: &&Arc<Slot>| slot.leaf().is_some_and(|leaf| self.is_distrusted(&leaf));
+        let slots: Vec<_> = self.table.lock().slots().filter(has_distrusted).cloned().collect();
+        for slot in slots {
+            // A renewal writes the same file.
+            let _renewal = slot.renewal.lock().await;
+            let leaf = slot.state.lock().leaf.take_if(|leaf| self.is_distrusted(leaf));
+            if let Some((leaf, store)) = leaf.zip(self.store.clone()) {
+                drop(spawn_blocking(move || store.remove(&leaf.service)).await);
+            }
         }
     }
 }
 
+impl SlotState {
+    fn of(leaf: Arc<Leaf>) -> Self {
+        Self { index: leaf.index, leaf: Some(leaf), failure: None }
+    }
+}
+
 impl Slot {
-    fn is_in_use(self: &Arc<Self>) -> bool {
-        Arc::strong_count(self) > 1
+    pub fn empty(owner: Option<Uuid>) -> Self {
+        Self { owner, ..Self::default() }
+    }
+
+    pub fn stored(leaf: Leaf) -> Self {
+        Self { owner: leaf.owner, state: Mutex::new(SlotState::of(Arc::new(leaf))), ..Self::default() }
+    }
+
+    pub fn leaf(&self) -> Option<Arc<Leaf>> {
+        self.state.lock().leaf.clone()
     }
 
     fn has_just_failed(&self) -> bool {
@@ -303,4 +349,8 @@ impl Slot {
 
 fn no_answer() -> LeafError {
     LeafError::unavailable("no server has signed it in time")
+}
+
+fn just_distrusted() -> LeafError {
+    LeafError::unavailable("its root has just been distrusted")
 }

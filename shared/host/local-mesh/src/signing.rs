@@ -11,6 +11,9 @@ use lictor_backend::{
 };
 use lictor_mesh::ca::{CaError, CertificateAuthority, SignRequest, SignedLeaf};
 use lictor_reads::{Caller, Mode, Reads};
+use lictor_registry::model::timeline::Sender;
+
+use crate::signatures::Requester;
 
 /// The path of the call between nodes. It is not a public endpoint.
 pub const SIGN_PATH: &str = "/internal/mesh/sign";
@@ -72,24 +75,42 @@ pub struct Signer {
 impl Signer {
     pub(crate) async fn sign(&self, request: &SignRequest, caller: Caller<'_>) -> Result<SignedLeaf, LeafError> {
         let reads = &self.reads;
-        let Some(ca) = self.ca else {
+        if self.ca.is_none() {
             let caller = json_call::Caller { token: caller.token, claimant: caller.claimant };
             return Ok(SIGN.send(request, caller, |fetch| reads.backend.fetch(fetch)).await?);
-        };
+        }
+        let own = Sender { node: reads.settings.node_name.as_str().into(), address: None };
+        self.sign_for(Some(&own), request, caller).await
+    }
+
+    async fn sign_for(
+        &self,
+        agent: Option<&Sender>,
+        request: &SignRequest,
+        caller: Caller<'_>,
+    ) -> Result<SignedLeaf, LeafError> {
+        let reads = &self.reads;
+        let ca = self.ca.ok_or_else(|| LeafError::unavailable("only a server signs"))?;
 
         reads.require(Mode::Consistent).await.map_err(LeafError::unavailable)?;
-        let identity = reads.authority.identify_for(caller.token, caller.claimant).await?;
+        // The state is chosen first: a root that arrives during the authorization may follow a revocation which that has missed.
+        let state = reads.reader.base();
+        let identity = match state.mesh_ca().and_then(|ca| ca.signing_root_id()) {
+            Some(root_id) => reads.authority.identify_since_root(caller.token, caller.claimant, root_id).await?,
+            None => reads.authority.identify_for(caller.token, caller.claimant).await?,
+        };
         identity.rights.require(Resource::Service, Level::Write, &request.service)?;
-        Ok(ca.sign(&reads.reader.base(), &reads.settings.datacenter, request)?)
+
+        let leaf = ca.sign(&state, &reads.settings.datacenter, request)?;
+        Requester { accessor: identity.accessor, agent }.record_leaf(&request.service, &leaf);
+        Ok(leaf)
     }
 
     /// Answers the call of a sidecar.
     pub async fn answer(&self, fetch: &Fetch) -> Result<Bytes, LeafError> {
-        if self.ca.is_none() {
-            return Err(LeafError::unavailable("only a server signs"));
-        }
         let request = SIGN.decode_request(&fetch.body).map_err(|error| LeafError::Invalid(error.to_string()))?;
-        let signed = self.sign(&request, Caller { token: &fetch.token, claimant: fetch.claimant }).await?;
+        let caller = Caller { token: &fetch.token, claimant: fetch.claimant };
+        let signed = self.sign_for(fetch.sender.as_ref(), &request, caller).await?;
         Ok(SIGN.encode_response(&signed))
     }
 }

@@ -21,7 +21,7 @@ use lictor_proto::{
     },
 };
 use lictor_registry::{
-    model::{self, ANONYMOUS, Key, SERVER_SERVICE},
+    model::{self, Key, SERVER_SERVICE},
     state::{Instance, State, Topic},
     view::TopicWatch,
 };
@@ -60,13 +60,10 @@ impl ConsulServices {
             path_and_query: format!("{path}?dc={}", query::encode(datacenter)),
             body: body.to_string().into(),
             token,
-            any_server: false,
             limit: LOGIN_LIMIT,
-            datacenter: String::new(),
             once: true,
-            crossed: false,
-            sender: None,
             claimant: ConnectInfo::claimant(extensions),
+            ..Fetch::default()
         };
         let answer =
             self.interface.answer(fetch).await.ok_or_else(|| Status::unavailable("this server is starting"))?;
@@ -114,10 +111,8 @@ impl AclService for ConsulServices {
 
 /// Any token may ask, except the anonymous one.
 fn require_token(authorization: &Authorization) -> Result<(), Status> {
-    let is_anonymous = authorization
-        .authority
-        .identify_locally(&authorization.token)
-        .is_some_and(|caller| caller.accessor == Some(ANONYMOUS));
+    let is_anonymous =
+        authorization.authority.identify_locally(&authorization.token).is_some_and(|caller| caller.is_anonymous());
     if is_anonymous { Err(Status::unauthenticated("a token is required (x-consul-token)")) } else { Ok(()) }
 }
 

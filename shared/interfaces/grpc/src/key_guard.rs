@@ -8,9 +8,11 @@ use lictor_base::{
     blocked_endpoints::{BlockedEndpoints, Data},
     network::Network,
 };
-use lictor_net::tls::Tls;
+use lictor_net::{sources::may_write, tls::Tls};
 use lictor_reads::keys::KeySubject;
 use tonic::Status;
+
+use crate::stream::Authorization;
 
 /// The restrictions of HTTP that apply at one port. The default has none.
 #[derive(Clone, Debug, Default)]
@@ -53,26 +55,25 @@ impl KeyGuard {
             .map_err(|blocked| Status::failed_precondition(blocked.to_string()))
     }
 
-    /// `has_token`: access control is enabled, and the caller has sent a token of its own.
-    pub(crate) fn check(&self, subject: &KeySubject, has_token: bool) -> Result<(), Status> {
+    /// Fails if HTTP would not serve these keys to the caller.
+    pub(crate) fn check(&self, subject: &KeySubject, caller: &Authorization) -> Result<(), Status> {
         self.check_data(match subject {
             KeySubject::Key(key) => Data::Key(key),
             KeySubject::Prefix(prefix) => Data::Keys(prefix),
         })?;
-        self.check_reach(has_token)
+        self.check_reach(caller)
     }
 
     /// As [`Self::check`], for the leaf of a service.
-    pub(crate) fn check_leaf(&self, service: &str, has_token: bool) -> Result<(), Status> {
+    pub(crate) fn check_leaf(&self, service: &str, caller: &Authorization) -> Result<(), Status> {
         self.check_data(Data::Path(&format!("/v1/agent/connect/ca/leaf/{service}")))?;
-        self.check_reach(has_token)
+        self.check_reach(caller)
     }
 
     /// Fails if HTTP would refuse this client's write to a path.
     pub(crate) fn check_write(&self, path: &str, client: Option<IpAddr>) -> Result<(), Status> {
         self.check_data(Data::Path(path))?;
-        let has_client = |network: &Network| client.is_some_and(|client| network.contains(client.to_canonical()));
-        if !self.write_from.is_empty() && !self.write_from.iter().any(has_client) {
+        if !may_write(&self.write_from, client) {
             return Err(Status::permission_denied(
                 "http_config.allow_write_http_from of this agent does not have your address (add its network)",
             ));
@@ -80,11 +81,11 @@ impl KeyGuard {
         Ok(())
     }
 
-    fn check_reach(&self, has_token: bool) -> Result<(), Status> {
-        if !has_token && !self.http.admits_all_clients() {
+    fn check_reach(&self, caller: &Authorization) -> Result<(), Status> {
+        if !caller.is_authenticated && !self.http.admits_all_clients() {
             return Err(Status::permission_denied(
                 "this port is more open than the agent's HTTP, so it serves keys only with access control (send a \
-                 token, or serve HTTP at this address)",
+                 token other than the agent's default one, or serve HTTP at this address)",
             ));
         }
         Ok(())

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use lictor_acl::{Credential, Denial, Level, Resource, Rights};
+use lictor_acl::{AuthenticatedCaller, Credential, Denial, Level, Resource};
 use lictor_base::{blocked_endpoints::Data, tasks::Tasks, tenancy};
 use lictor_net::limits::{Capacity, Claimant, Lease};
 use lictor_proto::{
@@ -29,7 +29,6 @@ use rand::seq::SliceRandom;
 use smol_str::SmolStr;
 use tonic::{Request, Response, Status};
 use tracing::debug_span;
-use uuid::Uuid;
 
 use crate::{
     feed::{Feed, Feeds},
@@ -123,9 +122,9 @@ impl RegistryService {
 
     /// The permissions of a token.
     pub(crate) async fn authorization(&self, token: Credential, claimant: Claimant) -> Result<Authorization, Status> {
-        let authority = self.inner.reads.authority.clone();
-        let rights = authority.identify_for(&token, claimant).await.map_err(denied)?.rights.clone();
-        Ok(Authorization { authority, token, rights })
+        let authority = &self.inner.reads.authority;
+        let caller = authority.identify_for(&token, claimant).await.map_err(denied)?;
+        Ok(Authorization::new(authority, token, &caller))
     }
 
     pub(crate) fn reads(&self) -> &Arc<Reads> {
@@ -146,10 +145,7 @@ impl RegistryService {
 struct Caller {
     client: Claimant,
     token: Credential,
-    /// Whether it has sent a token, and access control has verified it.
-    has_own_token: bool,
-    accessor: Option<Uuid>,
-    rights: Arc<Rights>,
+    identity: Arc<AuthenticatedCaller>,
 }
 
 impl Caller {
@@ -158,13 +154,13 @@ impl Caller {
         let service = request.service.clone();
         let selection = ServiceSelection::new(request, reads)?;
         if selection.local_service().is_some() {
-            self.rights.require(Resource::Service, Level::Read, &service).map_err(denied)?;
+            self.identity.rights.require(Resource::Service, Level::Read, &service).map_err(denied)?;
         }
         Ok(selection)
     }
 
     fn into_authorization(self, reads: &Reads) -> Authorization {
-        Authorization { authority: reads.authority.clone(), token: self.token, rights: self.rights }
+        Authorization::new(&reads.authority, self.token, &self.identity)
     }
 }
 
@@ -186,13 +182,11 @@ impl Inner {
             scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
         };
         let sent = Credential::new(text(TOKEN).or_else(bearer).unwrap_or_default());
-        let has_sent_token = !sent.is_none();
         let token = sent.or(&self.reads.authority.own().default);
 
         let client = ConnectInfo::claimant(request.extensions());
         let identity = self.reads.authority.identify_for(&token, client).await.map_err(denied)?;
-        let has_own_token = has_sent_token && identity.accessor.is_some() && !identity.is_anonymous();
-        Ok(Caller { token, has_own_token, accessor: identity.accessor, rights: identity.rights.clone(), client })
+        Ok(Caller { client, token, identity })
     }
 
     fn refuse_other_datacenter(&self, requested: &str) -> Result<(), Status> {
@@ -218,7 +212,7 @@ impl Inner {
         caller: Caller,
     ) -> Result<Response<Events<S::Response>>, Status> {
         let watching = match feed.subject.topic() {
-            Topic::Service(name) => self.reads.usage.watch(name.as_str(), Interface::Grpc, caller.accessor),
+            Topic::Service(name) => self.reads.usage.watch(name.as_str(), Interface::Grpc, caller.identity.accessor),
             _ => Watching::default(),
         };
 
@@ -237,7 +231,7 @@ impl Inner {
         caller: Caller,
     ) -> Result<Response<Events<WatchServiceResponse>>, Status> {
         let service = self.consumed_service(&selection);
-        let watching = self.reads.usage.watch(&service, Interface::Grpc, caller.accessor);
+        let watching = self.reads.usage.watch(&service, Interface::Grpc, caller.identity.accessor);
         let stream_permits = self.stream_permits(caller.client, watching)?;
 
         let subscription = match (&selection.question.target, &selection.question.datacenter) {
@@ -357,7 +351,7 @@ impl Registry for RegistryService {
         let request = request.into_inner();
         inner.refuse_other_datacenter(&request.datacenter)?;
         self.key_guard.check_data(Data::ServiceNames)?;
-        let selection = NamesSelection { rights: caller.rights.clone() };
+        let selection = NamesSelection { rights: caller.identity.rights.clone() };
         inner.watch(selection, inner.names.get(&Key::default(), |_| NamesSubject), request.resume, caller)
     }
 
@@ -367,10 +361,10 @@ impl Registry for RegistryService {
         let request = request.into_inner();
         inner.refuse_other_datacenter(&request.datacenter)?;
         let key = name("node", &request.node)?;
-        caller.rights.require(Resource::Node, Level::Read, &request.node).map_err(denied)?;
+        caller.identity.rights.require(Resource::Node, Level::Read, &request.node).map_err(denied)?;
         self.key_guard.check_data(Data::Node(&request.node))?;
         self.key_guard.check_data(Data::Services)?;
-        let selection = NodeSelection { rights: caller.rights.clone() };
+        let selection = NodeSelection { rights: caller.identity.rights.clone() };
         inner.watch(selection, inner.nodes.get(&key, NodeSubject), request.resume, caller)
     }
 
@@ -382,7 +376,7 @@ impl Registry for RegistryService {
         let selection = caller.selection(request, &inner.reads)?;
         self.check_lookup(&selection)?;
 
-        inner.reads.usage.count(&inner.consumed_service(&selection), Interface::Grpc, caller.accessor);
+        inner.reads.usage.count(&inner.consumed_service(&selection), Interface::Grpc, caller.identity.accessor);
         match inner.resolve(&selection, &caller).await {
             Ok(known) => Ok(Response::new(inner.response(&selection, &known, limit))),
             Err(error) if selection.local_service().is_none() => Err(refusal_of(&error)
@@ -400,13 +394,14 @@ impl Registry for RegistryService {
         let WatchKeysRequest { subject, datacenter, resume } = request.into_inner();
         inner.refuse_other_datacenter(&datacenter)?;
         let subject = key_watch::subject(subject)?;
-        self.key_guard.check(&subject, caller.has_own_token)?;
-        subject.require_read(&inner.reads.authority, &caller.rights).map_err(denied)?;
-
-        let stream_permits = inner.stream_permits(caller.client, Watching::default())?;
-        let origin = lictor_reads::Caller { token: &caller.token, claimant: caller.client };
-        let subscription = inner.reads.subscribe_to_keys(subject, origin, &caller.rights);
+        let client = caller.client;
         let authorization = caller.into_authorization(&inner.reads);
+        self.key_guard.check(&subject, &authorization)?;
+        subject.require_read(&inner.reads.authority, &authorization.rights).map_err(denied)?;
+
+        let stream_permits = inner.stream_permits(client, Watching::default())?;
+        let origin = lictor_reads::Caller { token: &authorization.token, claimant: client };
+        let subscription = inner.reads.subscribe_to_keys(subject, origin, &authorization.rights);
         let watch = move |sender| KeyWatch::new(subscription, authorization, resume, sender).run();
         Ok(Response::new(spawn_stream(&inner.tasks, debug_span!("watch of keys"), stream_permits, watch)))
     }

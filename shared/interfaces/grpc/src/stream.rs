@@ -12,7 +12,7 @@ use std::{
 };
 
 use futures_util::Stream;
-use lictor_acl::{Authority, Credential, Rights};
+use lictor_acl::{AuthenticatedCaller, Authority, Credential, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_proto::v1;
 use lictor_reads::Reads;
@@ -95,9 +95,16 @@ pub struct Authorization {
     pub token: Credential,
     /// The permissions at the start of the watch.
     pub rights: Arc<Rights>,
+    /// What [`Authority::is_authenticated`] says about the token.
+    pub(crate) is_authenticated: bool,
 }
 
 impl Authorization {
+    pub(crate) fn new(authority: &Arc<Authority>, token: Credential, caller: &AuthenticatedCaller) -> Self {
+        let is_authenticated = authority.is_authenticated(&token, caller);
+        Self { authority: authority.clone(), token, rights: caller.rights.clone(), is_authenticated }
+    }
+
     /// Whether the token still has these permissions.
     pub(crate) fn is_current(&self) -> bool {
         self.authority.still_has(&self.token, &self.rights)

@@ -82,11 +82,21 @@ impl Sources {
         self.sources.iter().position(|source| Key::compare(&source.name, name).is_eq())
     }
 
+    /// Whether these sources keep all denials of `former`, and add no allowance.
+    pub(crate) fn restricts(&self, former: &Self) -> bool {
+        self.names(Action::Allow).is_subset(&former.names(Action::Allow))
+            && self.names(Action::Deny).is_superset(&former.names(Action::Deny))
+    }
+
+    fn names(&self, action: Action) -> HashSet<Key> {
+        self.sources.iter().filter(|source| source.action == action).map(|source| Key::new(&source.name)).collect()
+    }
+
     /// The stored form, with the wildcard last.
     ///
     /// # Errors
     /// There is no source, one occurs twice, or a name is invalid.
-    pub fn into_content(mut self) -> Result<SmolStr, DefinitionError> {
+    pub fn into_content(self) -> Result<SmolStr, DefinitionError> {
         if self.sources.is_empty() {
             return Err(DefinitionError::invalid("Sources is empty (give a source, or delete the entry)"));
         }
@@ -100,14 +110,40 @@ impl Sources {
             }
         }
 
+        Ok(self.stored())
+    }
+
+    /// As [`Self::into_content`], for sources that were stored before.
+    pub(crate) fn stored(mut self) -> SmolStr {
         self.sources.sort_by_key(|source| source.name == WILDCARD);
-        Ok(serde_json::to_string(&self).unwrap_or_default().into())
+        serde_json::to_string(&self).unwrap_or_default().into()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_more_denials_and_fewer_allowances_restrict() {
+        let sources = |allowed: &str, denied: &str| {
+            let source =
+                |name: &str, action| Source { name: name.into(), action, description: "".into(), legacy: None };
+            let allowances = allowed.split_whitespace().map(|name| source(name, Action::Allow));
+            let denials = denied.split_whitespace().map(|name| source(name, Action::Deny));
+            Sources { sources: allowances.chain(denials).collect(), meta: Meta::new() }
+        };
+        for (allowed, denied, restricts) in [
+            ("WEB", "cron mail", true),
+            ("", "cron web", true),
+            ("", "cron", true),
+            ("web mail", "cron", false),
+            ("web", "mail", false),
+            ("web cron", "", false),
+        ] {
+            assert_eq!(sources(allowed, denied).restricts(&sources("web", "cron")), restricts, "{allowed}; {denied}");
+        }
+    }
 
     #[test]
     fn the_content_keeps_its_recorded_form() {

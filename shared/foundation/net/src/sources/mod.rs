@@ -41,6 +41,12 @@ const fn v6(first: u16, bits: u8) -> Network {
     Network::new(IpAddr::V6(Ipv6Addr::new(first, 0, 0, 0, 0, 0, 0, 0)), bits)
 }
 
+/// Whether `http_config.allow_write_http_from` lets a client write, by HTTP or gRPC. `client` is `None` on a unix socket.
+pub fn may_write(allowed: &[Network], client: Option<IpAddr>) -> bool {
+    let has_client = |network: &Network| client.is_some_and(|client| network.contains(client.to_canonical()));
+    allowed.is_empty() || allowed.iter().any(has_client)
+}
+
 /// Whether the address is in [`LOOPBACK`] or [`PRIVATE`]. Every DNS query asks this, so it does not search the lists.
 #[inline]
 pub fn is_private(address: IpAddr) -> bool {

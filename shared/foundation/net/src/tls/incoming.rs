@@ -105,8 +105,8 @@ impl IncomingConnection {
                 State::Handshaking(accept, configs, timer) => match Pin::new(accept).poll(cx) {
                     Poll::Ready(Ok(stream)) => {
                         let chain = stream.get_ref().1.peer_certificates();
-                        let (peer, identity) = self.tls.peer(configs, self.port, chain);
-                        self.peer.set(peer, identity);
+                        let (peer, node) = self.tls.peer(configs, self.port, chain);
+                        self.peer.set(peer, node);
                         self.state = State::Secured(Box::new(stream));
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(Err(self.refuse(error))),

@@ -64,6 +64,7 @@ use self::{
     configs::{CertificateInUse, TlsConfigs},
     files::Stamp,
     names::Names,
+    peer::KnownNode,
 };
 pub use self::{
     files::TlsError,
@@ -376,8 +377,14 @@ impl Tls {
         self.configs.load().dns_quic.clone()
     }
 
-    /// The peer of a handshake that used `configs`, and on the servers' port its [identity](PeerCell::identity).
-    fn peer(&self, configs: &TlsConfigs, port: Port, chain: Option<&[CertificateDer<'_>]>) -> (Peer, Option<u64>) {
+    /// The peer of a handshake that used `configs`, and on the servers' port its [identity](PeerCell::identity) and name.
+    fn peer(
+        &self,
+        configs: &TlsConfigs,
+        port: Port,
+        chain: Option<&[CertificateDer<'_>]>,
+    ) -> (Peer, Option<KnownNode>) {
+        let node = |own, identity| Some(KnownNode { identity, name: self.names.node(own) });
         match chain.and_then(<[_]>::split_first) {
             None => (Peer::Anonymous, None),
             Some((own, _)) if port != Port::Rpc => (self.names.peer(own), None),
@@ -385,9 +392,9 @@ impl Tls {
             Some((own, others)) if configs.is_issued(own, others) => {
                 // A host can request any number of certificates, which all have its subject.
                 let subject = webpki::EndEntityCert::try_from(own).ok().map(|parsed| limits::digest(parsed.subject()));
-                (self.names.own_client(), subject)
+                (self.names.own_client(), node(own, subject))
             }
-            Some((own, _)) => (self.names.peer(own), Some(limits::digest(own.as_ref()))),
+            Some((own, _)) => (self.names.peer(own), node(own, Some(limits::digest(own.as_ref())))),
         }
     }
 

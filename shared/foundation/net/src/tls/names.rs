@@ -79,6 +79,15 @@ impl Names {
         }
     }
 
+    /// The first node that a verified certificate names; `NODE.DATACENTER` if it is in another datacenter.
+    pub(super) fn node(&self, certificate: &CertificateDer<'_>) -> Option<SmolStr> {
+        dns_names(certificate).iter().find_map(|name| match self.parse(name)? {
+            (Some(node), _, datacenter) if datacenter == self.datacenter => Some(node.into()),
+            (Some(node), _, datacenter) => Some(format!("{node}.{datacenter}").into()),
+            (None, ..) => None,
+        })
+    }
+
     /// Checks whether the server `requested` may have this verified certificate. Client certificates are always
     /// rejected. With `requires_name`, the certificate must have the requested name.
     ///

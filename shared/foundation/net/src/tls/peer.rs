@@ -47,9 +47,16 @@ impl Peer {
     }
 }
 
+/// What the certificate at the servers' port tells about a single node.
+#[derive(Debug)]
+pub(super) struct KnownNode {
+    pub identity: Option<u64>,
+    pub name: Option<SmolStr>,
+}
+
 /// Provides the peer of a connection after the handshake.
 #[derive(Clone, Debug, Default)]
-pub struct PeerCell(Arc<OnceLock<(Peer, Option<u64>)>>);
+pub struct PeerCell(Arc<OnceLock<(Peer, Option<KnownNode>)>>);
 
 impl PeerCell {
     /// The peer; [`Peer::Plain`] before the handshake.
@@ -59,12 +66,17 @@ impl PeerCell {
 
     /// Tells verified nodes with their own certificates apart, within this process.
     pub fn identity(&self) -> Option<u64> {
-        self.0.get()?.1
+        self.0.get()?.1.as_ref()?.identity
     }
 
-    pub(super) fn set(&self, peer: Peer, identity: Option<u64>) {
-        let identity = identity.filter(|_| peer.is_node());
+    /// The node that the certificate names; `NODE.DATACENTER` if it is in another datacenter.
+    pub fn node_name(&self) -> Option<&str> {
+        self.0.get()?.1.as_ref()?.name.as_deref()
+    }
+
+    pub(super) fn set(&self, peer: Peer, node: Option<KnownNode>) {
+        let node = node.filter(|_| peer.is_node());
         // Cannot fail: a connection has one handshake.
-        let _ = self.0.set((peer, identity));
+        let _ = self.0.set((peer, node));
     }
 }

@@ -64,6 +64,7 @@ limits! {
     ProxyConnections: "proxy_connections", "connections", OPEN_FILES;
     ProxyMemory: "proxy_memory", "bytes for open requests at the proxy", MEMORY;
     WatchedKeys: "watched_keys", "bytes for watched keys", FIXED;
+    MeshLeaves: "mesh_leaves", "leaves of the mesh", FIXED;
     Sources: "sources", "connections from other networks", "allowed_cidrs";
 }
 

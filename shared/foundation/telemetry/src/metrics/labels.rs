@@ -33,6 +33,8 @@ labels! {
     WakeUp of WAKE_UPS { Changed, Unchanged }
     /// Whether a collector has accepted a span.
     SpanExport of SPANS { Sent, Lost }
+    /// The kind of a certificate of the mesh that a server has signed.
+    MeshSignature of MESH_SIGNATURES { Leaf, Intermediate }
     /// The output that has lost a line.
     LogOutput of LOG_LOST { Stdout, File }
     /// Why syslog has not accepted a line.

@@ -154,6 +154,13 @@ pub static ISSUER_REQUESTS: Counter<2> = Counter::labelled(
     "outcome",
     OUTCOMES,
 );
+/// Certificates of the mesh that this server has signed.
+pub static MESH_SIGNATURES: Counter<2> = Counter::labelled(
+    "lictor_mesh_signatures_total",
+    "Certificates of the mesh that this server has signed by kind.",
+    "kind",
+    ["leaf", "intermediate"],
+);
 /// Time between the headers of an HTTP request and those of its response, without blocking requests.
 pub static HTTP_SECONDS: Histogram = Histogram::new(
     "lictor_http_answer_seconds",
@@ -462,6 +469,7 @@ pub fn read() -> Vec<Series> {
         GRPC_WATCHING_CLIENTS.read(),
         HTTP_DENIED.read(),
         ISSUER_REQUESTS.read(),
+        MESH_SIGNATURES.read(),
         SPANS.read(),
         LOG_LOST.read(),
         SYSLOG_LOST.read(),

@@ -1,6 +1,9 @@
-//! Blocked endpoints of HTTP, and other namespaces.
+//! The restrictions of HTTP, and other namespaces.
 
-use lictor_net::limits::Connections;
+use std::sync::Arc;
+
+use lictor_acl::{Credential, OwnTokens};
+use lictor_net::limits::{Claimant, Connections};
 use lictor_proto::{
     discovery::{
         Client, DeltaDiscoveryRequest, Struct, Value,
@@ -10,17 +13,22 @@ use lictor_proto::{
         ResolveRequest, WatchNodeRequest, WatchServiceRequest, WatchServicesRequest, registry_client::RegistryClient,
     },
 };
-use lictor_registry::model::Status;
+use lictor_registry::{
+    lineage::Position,
+    model::{ANONYMOUS, ANONYMOUS_SECRET, AccessToken, Index, Secret, Status},
+    state::{AccessRow, Change, Row},
+};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, transport::Channel};
+use uuid::Uuid;
 
 use super::{
     discovery::{CLUSTER, ENDPOINTS, Incremental, names, subscribe},
     port::guarded,
     test_registry::{World, register},
 };
-use crate::KeyGuard;
+use crate::{HttpReach, KeyGuard};
 
 async fn blocking(path: &str) -> (World, Channel) {
     let mut world = World::new();
@@ -83,5 +91,24 @@ async fn another_namespace_is_refused() {
         let mut proxy = proxy(channel.clone()).await;
         proxy.requests.send(DeltaDiscoveryRequest { node, ..subscribe(CLUSTER, &[]) }).await.unwrap();
         assert_eq!(proxy.answers.message().await.err().map(|error| error.code()), expected);
+    }
+}
+
+#[tokio::test]
+async fn only_a_token_of_its_own_gets_a_key_at_a_port_that_is_more_open_than_http() {
+    let mut world = World::denying();
+    let tokens = [(ANONYMOUS, ANONYMOUS_SECRET), (Uuid::from_u128(100), "default"), (Uuid::from_u128(101), "own")];
+    let row = |(accessor, secret)| AccessRow::Token(Arc::new(AccessToken::new(accessor, Secret::new(secret))));
+    let rows = tokens.map(row).map(Row::Access).into();
+    let mut state = world.writer.state().without_keys();
+    let touched = state.absorb(&Change { position: Position { epoch: None, index: Index(1) }, rows });
+    world.writer.publish(state, &touched);
+    world.reads.authority.set_own(OwnTokens { default: Credential::new("default"), ..OwnTokens::default() });
+
+    let guard = KeyGuard { http: HttpReach::None, ..KeyGuard::default() };
+    for (secret, gets_it) in [("", false), (ANONYMOUS_SECRET, false), ("default", false), ("own", true)] {
+        let caller = world.service.authorization(Credential::new(secret), Claimant::AGENT).await.unwrap();
+        assert_eq!(guard.check_leaf("db", &caller).is_ok(), gets_it, "{secret}");
+        assert!(KeyGuard::default().check_leaf("db", &caller).is_ok());
     }
 }

@@ -8,6 +8,7 @@ use lictor_base::{
     query::decode_path,
 };
 use lictor_config::http::Access;
+use lictor_net::sources::may_write;
 
 use crate::Failure;
 
@@ -20,12 +21,7 @@ pub fn check(access: &Access, method: &Method, path: &str, peer: Option<IpAddr>)
         return Err(Failure::Forbidden("Endpoint is blocked by agent configuration"));
     }
     let reads = matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
-    let is_allowed_network = || peer.is_some_and(|peer| access.write_from.iter().any(|network| network.contains(peer)));
-    if reads || access.write_from.is_empty() || is_allowed_network() {
-        Ok(())
-    } else {
-        Err(Failure::Forbidden("Access is restricted"))
-    }
+    if reads || may_write(&access.write_from, peer) { Ok(()) } else { Err(Failure::Forbidden("Access is restricted")) }
 }
 
 /// Handlers decode the path, so a percent-encoded spelling must be blocked too.

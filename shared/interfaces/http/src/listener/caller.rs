@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, Method, StatusCode, header, request::Parts};
-use lictor_acl::{AuthenticatedCaller, Authority, Credential};
+use lictor_acl::{Authority, Credential};
 use lictor_base::query::Query;
 use uuid::Uuid;
 
@@ -45,11 +45,6 @@ impl Caller {
         };
         text(TOKEN).filter(|token| !token.is_empty()).or_else(bearer).unwrap_or_default()
     }
-}
-
-/// Whether access control has recognized a token that the caller itself has sent.
-pub(crate) fn has_own_token(context: &Context, token: &Credential, caller: &AuthenticatedCaller) -> bool {
-    caller.accessor.is_some() && !caller.is_anonymous() && *token != context.authority.own().default
 }
 
 /// The data for the audit log, collected before the request is executed.

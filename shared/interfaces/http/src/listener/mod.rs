@@ -13,7 +13,7 @@
 
 pub mod access;
 mod body;
-pub mod caller;
+mod caller;
 pub mod connection_limits;
 pub mod cross_site;
 mod http2;

@@ -6,7 +6,7 @@ use lictor_acl::Denial;
 use lictor_base::query::Query;
 use lictor_net::{cross_site::FETCH_SITE, limits::Claimant};
 
-use super::caller::{Caller, has_own_token};
+use super::caller::Caller;
 use crate::{Context, Failure, Settings};
 
 const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
@@ -31,7 +31,7 @@ pub(super) async fn check(context: &Context, head: &Parts, claimant: Claimant) -
 
     let query = Query::parse(head.uri.query().unwrap_or_default());
     let token = Caller::new(&head.headers, &query, None, authority).token;
-    if authority.identify_for(&token, claimant).await.is_ok_and(|caller| has_own_token(context, &token, &caller)) {
+    if authority.identify_for(&token, claimant).await.is_ok_and(|caller| authority.is_authenticated(&token, &caller)) {
         return Ok(());
     }
 

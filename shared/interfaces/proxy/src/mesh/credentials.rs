@@ -1,12 +1,16 @@
 //! Follows the leaf of a service and the roots. Both stay in use while the agent cannot be asked, until the leaf ends.
+//!
+//! A distrust, or the agent's refusal of the leaf, ends *all* connections of the service. Verifying their certificates again would not
+//! do: a connection outlasts its leaves and even their root, and a later distrust must still end it.
 
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{future::pending, mem, sync::Arc, time::Duration};
 
 use lictor_base::{
     path_names::target_of,
     time::{Time, moment},
 };
 use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
 
 use super::{
     api::Reply,
@@ -58,10 +62,22 @@ async fn combine(
     mut roots: watch::Receiver<Option<Roots>>,
 ) {
     let reporter = service.reporter("no connection is possible");
+    let mut revocation = CancellationToken::new();
+    let mut former_roots = None;
     loop {
-        let built = match (&*leaf.borrow_and_update(), &*roots.borrow_and_update()) {
+        let leaf_now = leaf.borrow_and_update().clone();
+        let roots_now = roots.borrow_and_update().clone();
+        let is_refused = matches!(leaf_now, Some(None));
+        let is_distrust = roots_now.as_ref().zip(former_roots.as_ref()).is_some_and(|(new, old)| !new.continues(old));
+        if is_refused || is_distrust {
+            mem::take(&mut revocation).cancel();
+        }
+        former_roots.clone_from(&roots_now);
+
+        let built = match (&leaf_now, &roots_now) {
             (Some(Some(leaf)), Some(roots)) => {
-                Some(Tls::new(leaf, roots).map_err(|error| format!("its certificate or a root is invalid: {error}")))
+                let tls = Tls::new(leaf, roots, revocation.clone());
+                Some(tls.map_err(|error| format!("its certificate or a root is invalid: {error}")))
             }
             (Some(None), _) => Some(Err("its token may not get a certificate (it needs service:write)".into())),
             _ => None,

@@ -12,6 +12,13 @@ pub(super) struct Roots {
     pub roots: Vec<Root>,
 }
 
+impl Roots {
+    /// A rotation and the end of a retired root keep a root. A distrust and the restore of another mesh keep none.
+    pub fn continues(&self, former: &Self) -> bool {
+        self.roots.iter().any(|root| former.roots.contains(root))
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Root {

@@ -13,8 +13,13 @@ use lictor_net::limits::{Claimant, Exhausted, Lease};
 use lictor_registry::model::Key;
 use lictor_telemetry::log_interval::LogInterval;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
 
-use super::{service::Service, tls::HandshakeError, verifier::Identity};
+use super::{
+    service::Service,
+    tls::{HandshakeError, REVOKED},
+    verifier::Identity,
+};
 use crate::{BoxError, Socket, relay};
 
 /// Why a client is not connected to the application.
@@ -68,6 +73,13 @@ pub(super) struct Inbound {
     pub from: SocketAddr,
 }
 
+/// The client of a complete handshake.
+struct Client {
+    identity: Arc<Identity>,
+    /// That of the credentials which have verified it.
+    revocation: CancellationToken,
+}
+
 impl Inbound {
     /// `handshake` counts the connection until it is admitted.
     pub async fn serve(self, socket: Socket, handshake: Lease) {
@@ -81,19 +93,21 @@ impl Inbound {
         drop(socket);
 
         if let Err(refusal) = self.pass(stream, &client, handshake, deadline).await {
-            self.log(Some(&client), &refusal);
+            self.log(Some(&client.identity), &refusal);
         }
     }
 
-    async fn handshake(&self, socket: &Socket, deadline: Instant) -> Result<(relay::Side, Arc<Identity>), Refusal> {
+    async fn handshake(&self, socket: &Socket, deadline: Instant) -> Result<(relay::Side, Client), Refusal> {
         let tls = self.service.valid_tls().ok_or(Refusal::NoCertificate)?;
-        Ok(timeout_at(deadline, tls.accept(socket.clone())).await.map_err(|_| Refusal::SlowHandshake)??)
+        let accepted = timeout_at(deadline, tls.accept(socket.clone())).await;
+        let (stream, identity) = accepted.map_err(|_| Refusal::SlowHandshake)??;
+        Ok((stream, Client { identity, revocation: tls.revocation.clone() }))
     }
 
     async fn pass(
         &self,
         stream: relay::Side,
-        client: &Identity,
+        Client { identity: client, revocation }: &Client,
         handshake: Lease,
         deadline: Instant,
     ) -> Result<(), Refusal> {
@@ -111,14 +125,19 @@ impl Inbound {
             drop(relay::copy(stream, application).await);
             Ok(())
         };
-        tokio::select! {
+        let reason = tokio::select! {
             biased;
-            reason = admission.denial() => {
-                tracing::info!(service = service.name, client = client.uri, reason, "closing a connection that the mesh now denies");
-                Ok(())
-            }
-            result = relaying => result,
-        }
+            () = revocation.cancelled() => REVOKED.into(),
+            reason = admission.denial() => reason,
+            result = relaying => return result,
+        };
+        tracing::info!(
+            service = service.name,
+            client = client.uri,
+            reason,
+            "closing a connection that the mesh now denies"
+        );
+        Ok(())
     }
 
     async fn connect_application(&self) -> Result<relay::Side, Refusal> {

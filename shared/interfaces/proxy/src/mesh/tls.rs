@@ -22,6 +22,7 @@ use rustls::{
 };
 use tokio::io::BufReader;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_util::sync::CancellationToken;
 use webpki::KeyUsage;
 
 use super::{
@@ -34,6 +35,9 @@ use crate::{BoxError, Socket, relay::Side};
 const READ_BUFFER_BYTES: usize = 32 << 10;
 /// The sessions that a connector keeps: eight for each instance.
 const SESSIONS: usize = 8 * 128;
+
+/// Why a [revocation](Tls::revocation) closes a connection, for the log.
+pub(super) const REVOKED: &str = "its roots are no longer trusted, or the token may no longer get a certificate";
 
 /// Why a handshake has failed.
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +70,8 @@ pub(super) struct Tls {
     pub datacenter: String,
     /// The end of the leaf.
     pub valid_before: Time,
+    /// Cancelled when the connections that were made with these credentials must end.
+    pub revocation: CancellationToken,
     own: Arc<SingleCertAndKey>,
     clients: Arc<Verifier>,
     servers: Arc<Verifier>,
@@ -74,7 +80,7 @@ pub(super) struct Tls {
 }
 
 impl Tls {
-    pub fn new(leaf: &Leaf, roots: &Roots) -> Result<Self, BoxError> {
+    pub fn new(leaf: &Leaf, roots: &Roots, revocation: CancellationToken) -> Result<Self, BoxError> {
         let provider = lictor_net::tls::provider();
         let mut store = RootCertStore::empty();
         for root in &roots.roots {
@@ -99,6 +105,7 @@ impl Tls {
         Ok(Self {
             datacenter: uri.datacenter,
             valid_before: parse_moment(&leaf.valid_before).ok_or("ValidBefore is not a time")?,
+            revocation,
             own,
             clients,
             servers: verifier(KeyUsage::server_auth()),
@@ -137,7 +144,12 @@ impl Tls {
         let mut config = builder.with_client_cert_resolver(self.own.clone());
         config.enable_sni = false;
         config.resumption = Resumption::in_memory_sessions(SESSIONS);
-        Connector { config: Arc::new(config), verifier, hasher: RandomState::new() }
+        Connector {
+            config: Arc::new(config),
+            verifier,
+            hasher: RandomState::new(),
+            revocation: self.revocation.clone(),
+        }
     }
 }
 
@@ -146,6 +158,8 @@ pub(super) struct Connector {
     config: Arc<ClientConfig>,
     verifier: Arc<ServiceVerifier>,
     hasher: RandomState,
+    /// That of its [`Tls`].
+    pub revocation: CancellationToken,
 }
 
 impl Connector {

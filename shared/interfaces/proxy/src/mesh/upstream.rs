@@ -14,12 +14,13 @@ use tokio::{
     sync::watch,
     time::{Instant, timeout},
 };
+use tokio_util::sync::CancellationToken;
 
 use super::{
     api::{ApiError, Reply},
     documents::{Instance, QueryResult},
     service::Service,
-    tls::{Connector, Tls},
+    tls::{Connector, REVOKED, Tls},
 };
 use crate::{
     BoxError, Socket,
@@ -149,9 +150,18 @@ impl Upstream {
         self.metrics.requests.increment();
         // Boxed, because an open connection would keep the memory of this large future.
         match Box::pin(self.connect(connect_timeout)).await {
-            Ok((instance, _endpoint)) => {
+            Ok((instance, _endpoint, revocation)) => {
                 self.metrics.latency.observe(began.elapsed());
-                drop(relay::copy(client, instance).await);
+                tokio::select! {
+                    biased;
+                    () = revocation.cancelled() => tracing::info!(
+                        service = self.service.name,
+                        upstream = self.name.name,
+                        reason = REVOKED,
+                        "closing a connection that the mesh now denies"
+                    ),
+                    _ = relay::copy(client, instance) => {}
+                }
             }
             Err(failure) => {
                 self.metrics.count_error(ErrorSource::Proxy);
@@ -168,7 +178,7 @@ impl Upstream {
         }
     }
 
-    async fn connect(&self, limit: Duration) -> Result<(relay::Side, Arc<Endpoint>), Failure> {
+    async fn connect(&self, limit: Duration) -> Result<(relay::Side, Arc<Endpoint>, CancellationToken), Failure> {
         // A proxy that has just started gets both within a moment.
         let instances = first_value(&self.instances, limit).await.ok_or(Failure::Unknown)?;
         first_value(&self.service.tls, limit).await;
@@ -189,7 +199,7 @@ impl Upstream {
             let connector = self.connector(&instances.server)?;
             let too_slow = || "no connection in time (connect_timeout_ms)".into();
             match endpoint.attempt(limit, self.open(&endpoint, &connector), too_slow).await {
-                Ok(stream) => return Ok((stream, endpoint)),
+                Ok(stream) => return Ok((stream, endpoint, connector.revocation.clone())),
                 Err(error) => reasons.push(format!("{endpoint}: {error}")),
             }
             tried.push(endpoint);

@@ -9,7 +9,7 @@ use lictor_registry::{
         DefinitionError, Fields, Strictness,
         members::{self as table, Member, MemberType},
     },
-    model::{EntryId, EntryKind},
+    model::{ConfigEntry, EntryId, EntryKind},
 };
 use serde_json::{Map, Value};
 use smol_str::{SmolStr, ToSmolStr};
@@ -19,7 +19,9 @@ use crate::{Action, Source, Sources, WILDCARD, check_service_name};
 
 /// The size limit of an entry's content, in bytes. That is room for about 5,000 sources.
 pub const MAX_ENTRY_BYTES: usize = 256 << 10;
-/// The size limit of all entries of a kind, in bytes, because every sidecar has them.
+/// The size to which denials can grow a full entry, in bytes.
+const MAX_BYTES_WITH_DENIALS: usize = MAX_ENTRY_BYTES + (64 << 10);
+/// The size limit of all entries of a kind, in bytes, because every sidecar has them. Denials may exceed it.
 pub const MAX_KIND_BYTES: usize = 8 << 20;
 
 const SOURCE: &[Member] = &[
@@ -69,13 +71,22 @@ pub fn decode(value: &Value, strictness: Strictness) -> Result<NewEntry, Definit
 
     let id = EntryId::new(kind, &name);
     let content = content(kind, fields)?;
-    check_name_and_size(&id, &content)?;
+    check_name(&id)?;
+    check_size(&id, &content, MAX_ENTRY_BYTES)?;
     Ok(NewEntry { id, content })
 }
 
-/// Checks an entry in a command.
-pub fn check(id: &EntryId, stored: &str) -> Result<(), DefinitionError> {
-    check_name_and_size(id, stored)?;
+/// Checks an entry in a command, which replaces `former`.
+pub fn check(id: &EntryId, stored: &str, former: Option<&ConfigEntry>) -> Result<(), DefinitionError> {
+    check_name(id)?;
+    if let Err(too_large) = check_size(id, stored, MAX_ENTRY_BYTES) {
+        let grows = former.is_none_or(|former| stored.len() > former.content.len());
+        if grows && !only_denies(id, stored, former) {
+            return Err(too_large);
+        }
+        check_size(id, stored, MAX_BYTES_WITH_DENIALS)?;
+    }
+
     let invalid = |error: serde_json::Error| DefinitionError::invalid(error.to_string());
     if id.kind != EntryKind::ServiceIntentions {
         let members = serde_json::from_str(stored).map_err(invalid)?;
@@ -86,6 +97,12 @@ pub fn check(id: &EntryId, stored: &str) -> Result<(), DefinitionError> {
         return Err(DefinitionError::invalid("the entry has members that this server does not know (upgrade it)"));
     }
     Ok(())
+}
+
+/// Whether an entry allows no call that `former` does not allow, whatever the other entries have.
+pub fn only_denies(id: &EntryId, stored: &str, former: Option<&ConfigEntry>) -> bool {
+    id.kind == EntryKind::ServiceIntentions
+        && serde_json::from_str::<Sources>(stored).is_ok_and(|new| new.restricts(&former.map_or_default(Sources::of)))
 }
 
 /// Refuses the namespaces and partitions of Consul's enterprise edition, which would widen an intention here.
@@ -103,7 +120,7 @@ pub fn check_source_type(text: &str) -> Result<(), DefinitionError> {
     Err(DefinitionError::invalid(format!("the type of a source is {text:?} (give \"consul\")")))
 }
 
-fn check_name_and_size(id: &EntryId, content: &str) -> Result<(), DefinitionError> {
+fn check_name(id: &EntryId) -> Result<(), DefinitionError> {
     let name = id.name.as_str();
     match (id.kind, name) {
         (EntryKind::ServiceIntentions, WILDCARD) | (EntryKind::ProxyDefaults, "global") | (EntryKind::Mesh, "mesh") => {
@@ -114,11 +131,14 @@ fn check_name_and_size(id: &EntryId, content: &str) -> Result<(), DefinitionErro
         }
         (EntryKind::Mesh, _) => return Err(DefinitionError::invalid(format!("Name is {name:?} (give \"mesh\")"))),
     }
-    if content.len() > MAX_ENTRY_BYTES {
+    Ok(())
+}
+
+fn check_size(id: &EntryId, content: &str, limit: usize) -> Result<(), DefinitionError> {
+    if content.len() > limit {
+        let name = id.name.as_str();
         let bytes = content.len();
-        return Err(DefinitionError::invalid(format!(
-            "the entry {name:?} has {bytes} bytes (at most {MAX_ENTRY_BYTES})"
-        )));
+        return Err(DefinitionError::invalid(format!("the entry {name:?} has {bytes} bytes (at most {limit})")));
     }
     Ok(())
 }

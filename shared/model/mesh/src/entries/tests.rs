@@ -35,7 +35,7 @@ fn an_entry_is_stored_in_one_spelling_without_empty_members() {
     ] {
         let decoded = decode(&entry, Strictness::Body).unwrap();
         assert_eq!(serde_json::from_str::<Value>(&decoded.content).unwrap(), content);
-        assert_eq!(check(&decoded.id, &decoded.content), Ok(()));
+        assert_eq!(check(&decoded.id, &decoded.content, None), Ok(()));
     }
 }
 
@@ -76,7 +76,7 @@ fn a_server_refuses_content_that_it_would_not_have_written() {
         (EntryKind::ServiceDefaults, r#"{"MutualTLSMode":"permissive"}"#),
         (EntryKind::ServiceDefaults, "null"),
     ] {
-        assert!(check(&EntryId::new(kind, "db"), content).is_err(), "{content}");
+        assert!(check(&EntryId::new(kind, "db"), content, None).is_err(), "{content}");
     }
 }
 
@@ -115,7 +115,7 @@ proptest! {
             members.insert("Name".into(), if kind == EntryKind::Mesh { "mesh" } else { "global" }.into());
         }
         if let Ok(decoded) = decode(&entry, Strictness::Body) {
-            prop_assert_eq!(check(&decoded.id, &decoded.content), Ok(()));
+            prop_assert_eq!(check(&decoded.id, &decoded.content, None), Ok(()));
         }
     }
 }

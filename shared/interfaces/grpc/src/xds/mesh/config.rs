@@ -9,7 +9,7 @@ use lictor_local_mesh::{
 use lictor_mesh::{Callers, ServiceUri};
 use lictor_proto::discovery::Any;
 use lictor_reads::Known;
-use lictor_registry::model::MeshCa;
+use lictor_registry::model::{Key, MeshCa};
 use prost::Message;
 
 use super::{clusters, listeners, tls};
@@ -73,21 +73,28 @@ pub(super) struct Config {
     /// The last result for each upstream.
     instances: BTreeMap<UpstreamName, Known>,
     /// The service whose leaf is among the secrets.
-    identity: Option<String>,
+    identity: Option<Key>,
     /// A kind is missing while not even its names are known.
     resources: BTreeMap<ResourceType, Resources>,
 }
 
 impl Config {
-    pub fn resources(&self, kind: ResourceType) -> Option<&Resources> {
-        // Without its leaf, a new Envoy would open a port that passes its check and serves nobody.
-        let has_leaf = self.setup.as_ref().is_none_or(|setup| self.identity.as_ref() == Some(&setup.service));
+    /// `is_running`: the client has ports, and so a leaf.
+    pub fn resources(&self, kind: ResourceType, is_running: bool) -> Option<&Resources> {
+        let has_leaf = match (&self.setup, &self.identity) {
+            (None, _) => true,
+            (Some(setup), Some(identity)) => *identity == Key::new(&setup.service),
+            // A new Envoy would open a port that passes its check and serves nobody. A running one must learn of denials and of a
+            // distrust, also while no leaf can be signed.
+            (Some(_), None) => is_running,
+        };
         self.resources.get(&kind).filter(|_| has_leaf)
     }
 
     pub fn set_up(&mut self, setup: Setup) {
         self.instances.retain(|name, _| setup.upstreams().any(|port| port.name == *name));
         self.put(ResourceType::Secret, tls::ROOTS, Some(&tls::roots(&setup.ca)));
+        self.resources.entry(ResourceType::Secret).or_default().entry(tls::LEAF.to_owned()).or_default();
         for kind in [ResourceType::Cluster, ResourceType::Endpoints, ResourceType::Listener] {
             self.resources.insert(kind, Resources::new());
         }
@@ -113,7 +120,7 @@ impl Config {
     }
 
     pub fn set_leaf(&mut self, leaf: &Leaf) {
-        self.identity = Some(leaf.service.to_string());
+        self.identity = Some(Key::new(&leaf.service));
         self.put(ResourceType::Secret, tls::LEAF, Some(&tls::leaf(leaf)));
     }
 

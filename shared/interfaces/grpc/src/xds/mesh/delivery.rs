@@ -62,9 +62,10 @@ impl Delivery {
     pub fn updates(&mut self, config: &Config, is_incremental: bool, index: u64) -> Vec<Update> {
         // A cluster is removed after the listeners that lead to it.
         let steps = KINDS.into_iter().map(|kind| (kind, kind != ResourceType::Cluster));
+        let is_running = self.listeners().next().is_some();
         let mut updates = Vec::new();
         for (kind, removes) in steps.chain([(ResourceType::Cluster, true)]) {
-            let Some(resources) = config.resources(kind) else { continue };
+            let Some(resources) = config.resources(kind, is_running) else { continue };
             let Some((changed, removed)) = self.compare(kind, resources, is_incremental, removes) else { continue };
             if kind != ResourceType::Listener || !is_incremental || changed.is_empty() {
                 updates.push(self.response(kind, index, changed, removed));

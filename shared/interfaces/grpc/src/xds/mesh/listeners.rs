@@ -29,6 +29,7 @@ pub(super) fn public(at: &Listen, port: &PublicPort, setup: &Setup) -> Listener 
     filters.push(tcp_proxy(PUBLIC.to_owned(), APPLICATION.to_owned(), 1));
 
     let chain = FilterChain {
+        name: chain_name(setup),
         filters,
         transport_socket: Some(tls::server()),
         transport_socket_connect_timeout: Some(time(port.handshake_timeout)),
@@ -45,7 +46,14 @@ pub(super) fn upstream(at: &Listen, name: &UpstreamName, setup: &Setup) -> Liste
 
     let kind = if name.is_query { "prepared_query:" } else { "" };
     let place = if name.datacenter.is_empty() { String::new() } else { format!("?dc={}", name.datacenter) };
-    listener(&format!("{kind}{}{place}", name.name), at, FilterChain { filters, ..FilterChain::default() })
+    let chain = FilterChain { name: chain_name(setup), filters, ..FilterChain::default() };
+    listener(&format!("{kind}{}{place}", name.name), at, chain)
+}
+
+/// It changes with each distrust, and never otherwise. Envoy then drains the connections of the former chain, whose peers it has
+/// verified with the former roots.
+fn chain_name(setup: &Setup) -> String {
+    setup.ca.distrusted.last().map_or_default(|key| format!("after-distrust-{key}"))
 }
 
 /// Answers 404 for every other path.

@@ -5,7 +5,7 @@
 //! it, so an agent that restarts cuts no connection.
 //!
 //! `listeners`, `clusters`, `tls` and `rbac` make the messages, and `inputs` follows what needs a wait. The leaf and the roots are secrets
-//! of their own, because Envoy ends the connections of a listener that changes.
+//! of their own, because Envoy ends the connections of a listener that changes. Only a distrust changes the listeners, for that purpose.
 
 mod clusters;
 mod config;
@@ -188,7 +188,10 @@ impl<V: Variant> Session<V> {
             return Err(Status::permission_denied(reason.to_string()));
         }
         if !authorization.is_current() {
+            let was_authenticated = authorization.is_authenticated;
             *authorization = service.registry.authorization(authorization.token.clone(), *claimant).await?;
+            // Under the `down_policy` `allow`, no token is verified any more.
+            authorization.is_authenticated |= was_authenticated;
             self.inputs = Inputs::default();
             self.basis = None;
         }
@@ -197,8 +200,7 @@ impl<V: Variant> Session<V> {
         let name = &registration.proxy.destination_service_name;
         let allowed = authorization.rights.require(Resource::Service, Level::Write, name);
         allowed.map_err(|denial| Status::permission_denied(denial.to_string()))?;
-        let has_token = self.reads.authority.is_enabled() && !authorization.token.is_none();
-        service.registry.key_guard().check_leaf(name, has_token)
+        service.registry.key_guard().check_leaf(name, authorization)
     }
 
     fn update_setup(&mut self) {

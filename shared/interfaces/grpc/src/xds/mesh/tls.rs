@@ -41,6 +41,9 @@ pub(super) fn server() -> TransportSocket {
     let context = DownstreamTlsContext {
         common_tls_context: Some(common(Vec::new())),
         require_client_certificate: Some(BoolValue { value: true }),
+        // Envoy does not verify the certificate of a resumed session again.
+        disable_stateless_session_resumption: true,
+        disable_stateful_session_resumption: true,
     };
     socket("DownstreamTlsContext", &context)
 }

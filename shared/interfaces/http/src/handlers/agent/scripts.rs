@@ -7,7 +7,6 @@ use lictor_sys::interfaces::has_address;
 
 use crate::{
     Context, Failure,
-    listener::caller::has_own_token,
     route::{Origin, Request},
 };
 
@@ -34,8 +33,9 @@ pub(super) fn authorize(context: &Context, request: &Request, checks: &[&CheckDe
     let has_script = checks.iter().any(|check| !check.script_args.is_empty());
     // Such a check could register a script, from this host.
     let sends_put = checks.iter().any(|check| !check.http.is_empty() && check.method.eq_ignore_ascii_case("PUT"));
+    let authority = &context.authority;
     let is_known =
-        || !context.authority.settings().allows_by_default && has_own_token(context, &request.token, &request.caller);
+        || !authority.settings().allows_by_default && authority.is_authenticated(&request.token, &request.caller);
     if !(has_script || sends_put) || is_known() {
         return Ok(());
     }

@@ -152,7 +152,7 @@ async fn edit(
         let mut content = None;
         if !sources.sources.is_empty() {
             let new = sources.into_content().map_err(invalid)?;
-            entries::check(id, &new).map_err(invalid)?;
+            entries::check(id, &new, old.as_deref()).map_err(invalid)?;
             content = Some(new);
         }
 

@@ -74,3 +74,26 @@ async fn the_public_port_closes_with_its_leaf_and_open_connections_stay() {
     until(async || pair.call().await.is_some()).await;
     assert!(!pair.db.has_problem(ProblemKind::Certificate));
 }
+
+#[tokio::test]
+async fn at_either_end_only_a_distrust_closes_open_connections() {
+    for is_caller in [false, true] {
+        let pair = Pair::start().await;
+        let host = if is_caller { &pair.web } else { &pair.db };
+        let mut open = pair.call().await.unwrap();
+
+        let successor = Authority::new().roots();
+        let mut rotated = pair.authority.roots();
+        rotated["Roots"].as_array_mut().unwrap().push(successor["Roots"][0].clone());
+        host.change(ROOTS, rotated).await;
+        assert_open(&mut open).await;
+
+        // The root of this connection retires.
+        host.change(ROOTS, successor).await;
+        until(async || pair.call().await.is_none()).await;
+        assert_open(&mut open).await;
+
+        host.agent.set(ROOTS, Authority::new().roots());
+        assert_reset(open).await;
+    }
+}
