@@ -20,7 +20,7 @@ const CODE_KEY: &str = "lictor-error-code";
 /// Encodes an error for which the reply has no variant.
 pub fn to_status(error: &AskError) -> Status {
     let code = match error {
-        AskError::Unsent(_) => Code::ResourceExhausted,
+        AskError::Unsent(_) | AskError::Behind => Code::ResourceExhausted,
         AskError::Denied(..) => Code::PermissionDenied,
         AskError::Rejected(_) | AskError::Harmful(_) | AskError::Shed => Code::FailedPrecondition,
         AskError::NotLeader { .. } | AskError::Unknown(_) => Code::Unavailable,
@@ -38,6 +38,7 @@ impl From<AskError> for Outcome {
                 Self::NotLeader(internal::NotLeader { leader: leader.unwrap_or_default() })
             }
             AskError::Unsent(reason) => Self::Unsent(internal::Unsent { reason }),
+            AskError::Behind => Self::Unsent(internal::Unsent { reason: error.to_string() }),
             AskError::Unknown(reason) => Self::Unknown(internal::Unknown { reason }),
             AskError::Denied(_, reason) => Self::Denied(internal::Denied { reason, code }),
             AskError::Rejected(_) | AskError::Harmful(_) | AskError::Shed => Self::Rejected(error.into()),
@@ -56,6 +57,7 @@ fn code_of(error: &AskError) -> ErrorCode {
         AskError::Denied(DenialCause::UnknownToken, _) => ErrorCode::UnknownToken,
         AskError::Denied(DenialCause::HostEnded, _) => ErrorCode::HostEnded,
         AskError::Shed => ErrorCode::Shed,
+        AskError::Behind => ErrorCode::Behind,
         AskError::Harmful(_) => ErrorCode::Harmful,
         _ => ErrorCode::Other,
     }
@@ -133,6 +135,7 @@ pub(crate) fn from_status(status: Status) -> AskError {
     let error_code = number.and_then(|number| ErrorCode::try_from(number).ok()).unwrap_or_default();
     match status.code() {
         // The statuses that a server returns before it executes anything.
+        Code::ResourceExhausted if error_code == ErrorCode::Behind => AskError::Behind,
         Code::ResourceExhausted | Code::Unimplemented | OTHER_CLUSTER => AskError::Unsent(reason),
         Code::InvalidArgument | Code::FailedPrecondition => decode_rejection(error_code, reason),
         Code::PermissionDenied => decode_denial(error_code, reason),
@@ -145,6 +148,13 @@ mod tests {
     use lictor_base::error_phrases::{ACL_NOT_FOUND, SHED};
 
     use super::*;
+
+    #[test]
+    fn an_older_server_differs_from_a_busy_one() {
+        for error in [AskError::Behind, AskError::Unsent("busy".into())] {
+            assert_eq!(from_status(to_status(&error)), error);
+        }
+    }
 
     #[test]
     fn the_code_decides_whatever_the_reason_says() {

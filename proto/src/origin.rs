@@ -57,7 +57,7 @@ pub struct Origin {
 
 impl Origin {
     fn describe(&self, headers: &mut HeaderMap) {
-        let position = self.view.as_ref().map(|view| view.load().position());
+        let position = self.view.as_ref().map(|view| view.position());
         let position = position.map(|Position { epoch, index }| (POSITION, format!("{}-{index}", encode_epoch(epoch))));
         for (name, text) in self.cluster.get().map(|id| (CLUSTER, id.to_string())).into_iter().chain(position) {
             // Digits, letters and hyphens are valid.
@@ -83,7 +83,7 @@ pub(crate) struct OriginChannel<S> {
 impl<S> OriginChannel<S> {
     /// The epoch of the position that the next request has.
     pub fn epoch(&self) -> Option<EpochId> {
-        self.origin.as_ref()?.view.as_ref()?.load().position().epoch
+        self.origin.as_ref()?.view.as_ref()?.position().epoch
     }
 }
 

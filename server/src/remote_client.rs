@@ -78,6 +78,7 @@ impl RemoteServers for RemoteDatacenterClient {
                 | AskError::Rejected(_)
                 | AskError::Harmful(_)
                 | AskError::Denied(..)
+                | AskError::Behind
                 | AskError::Shed,
             ) => true,
             Err(AskError::Unsent(_) | AskError::Unknown(_)) => false,

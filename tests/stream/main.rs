@@ -9,6 +9,7 @@ mod ages;
 mod copies;
 mod interleavings;
 mod key_writes;
+mod positions;
 mod registry;
 mod resumption;
 mod stopping;

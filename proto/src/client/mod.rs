@@ -20,10 +20,10 @@ mod writes;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::Stream;
-use lictor_acl::Credential;
+use lictor_acl::{Credential, SeenPosition};
 use lictor_backend::{forward::AskError, handshake_backoff::HandshakeBackoff, write_batches::WriteBatches};
 use lictor_net::tls::Tls;
-use lictor_registry::model::NodeName;
+use lictor_registry::model::{Key, NodeName};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Streaming, transport::Channel};
@@ -65,6 +65,8 @@ pub const TOKEN: &str = "x-consul-token";
 pub const NODE: &str = "x-lictor-node";
 /// The metadata key that a forced restore has, with any value.
 pub const FORCED: &str = "x-lictor-forced";
+/// Likewise, for a restore that undoes revocations.
+pub const UNDO_REVOCATIONS: &str = "x-lictor-undo-revocations";
 
 /// Returns the node's own token.
 type TokenProvider = Arc<dyn Fn() -> Credential + Send + Sync>;
@@ -76,6 +78,8 @@ pub struct Client {
     /// The name of this node, and its token.
     own: Option<(NodeName, TokenProvider)>,
     origin: Option<Origin>,
+    /// By datacenter. Only a response adds one.
+    seen: Mutex<BTreeMap<Key, SeenPosition>>,
     wants_relay: bool,
     sparse_view: Option<SparseView>,
     backoff: Option<Arc<HandshakeBackoff>>,

@@ -11,19 +11,21 @@ use std::{
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, future::BoxFuture, ready};
 use lictor_acl::Credential;
 use lictor_backend::{
-    Archive, BackendError, ByteStream, Fetch, Fetched, PreviousArchive, Request, Response, Restored, SaveOptions,
-    ServersChange, ServersReport, backups::BackupList, forward::AskError,
+    Archive, BackendError, ByteStream, Fetch, Fetched, PreviousArchive, Request, Response, RestoreOptions, Restored,
+    SaveOptions, ServersChange, ServersReport, backups::BackupList, forward::AskError,
 };
 use lictor_registry::{
     command::{Command, Written},
-    model::Index,
+    model::{Index, Key},
     view::Contact,
 };
 use parking_lot::Mutex;
 use tonic::metadata::MetadataValue;
 use uuid::Uuid;
 
-use super::{Client, FETCHES_PER_CONNECTION, FORCED, SparseView, fetch, registry, request_with_token};
+use super::{
+    Client, FETCHES_PER_CONNECTION, FORCED, SparseView, UNDO_REVOCATIONS, fetch, registry, request_with_token,
+};
 use crate::{
     encode_command,
     errors::{from_status, missing, unreadable},
@@ -55,8 +57,8 @@ impl Client {
             Request::Fetch(fetch) => self.fetch(server, fetch).map_ok(Response::Fetched).boxed(),
             Request::Renew(session) => self.renew(server, *session, by).map_ok(Response::Renewed).boxed(),
             Request::SaveArchive(options) => self.save_archive(server, *options, by).map_ok(Response::Archive).boxed(),
-            Request::RestoreArchive { pieces, is_forced } => {
-                self.restore_archive(server, mem::take(pieces), *is_forced, by).map_ok(Response::Restored).boxed()
+            Request::RestoreArchive { pieces, options } => {
+                self.restore_archive(server, mem::take(pieces), *options, by).map_ok(Response::Restored).boxed()
             }
             Request::ListBackups { .. } => self.list_backups(server, by).map_ok(Response::Backups).boxed(),
             Request::ChangeServers(change) => self.change_servers(server, change, by).map_ok(Response::Changed).boxed(),
@@ -98,17 +100,25 @@ impl Client {
     /// Lets `server` answer a request to the HTTP API. Dropping the future or the answer cancels the request.
     ///
     /// # Errors
-    /// [`AskError`]. `Unsent` if the server is not ready.
+    /// [`AskError`]. `Unsent` if the server is not ready. `Behind` if it lacks a change of this node's view, or a change of
+    /// access control that an earlier response has included.
     pub async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
         let connection = self.connection_with_fewer(FETCHES_PER_CONNECTION, server)?;
         let users = connection.users.clone();
         let awaited_write = self.sparse_view.as_ref().and_then(|view| view.awaited_by(fetch));
-        let request = FetchRequest { awaited_write, ..fetch.into() };
+        let datacenter = Key::new(if fetch.datacenter.is_empty() { &self.datacenter } else { &fetch.datacenter });
+        let seen = self.seen.lock().get(&datacenter).copied().unwrap_or_default();
+        let request = FetchRequest { awaited_write, seen: Some(seen.at_least(fetch.seen).into()), ..fetch.into() };
+
         let reply = registry(connection.channel.clone()).fetch(request).await.map_err(from_status)?;
         let replies = reply.into_inner().inspect(move |_| {
             let _until_the_end = &users;
         });
-        fetch::answer(replies).await
+        let fetched = fetch::answer(replies).await?;
+        if fetched.position.is_some() {
+            self.seen.lock().entry(datacenter).or_default().advance(seen, fetched.position);
+        }
+        Ok(fetched)
     }
 
     /// Renews a session at `server`. Returns whether it exists.
@@ -157,14 +167,16 @@ impl Client {
         &self,
         server: &str,
         pieces: ByteStream,
-        is_forced: bool,
+        options: RestoreOptions,
         by: &Credential,
     ) -> Result<Restored, AskError> {
         let upload_error = UploadError::default();
         let pieces = UploadChunks { pieces, upload_error: upload_error.clone() };
         let mut request = request_with_token(pieces, by);
-        if is_forced {
-            request.metadata_mut().insert(FORCED, MetadataValue::from_static("1"));
+        for (key, is_set) in [(FORCED, options.is_forced), (UNDO_REVOCATIONS, options.undoes_revocations)] {
+            if is_set {
+                request.metadata_mut().insert(key, MetadataValue::from_static("1"));
+            }
         }
         let reply = self.registry(server)?.restore_archive(request).await.map_err(from_status)?;
 

@@ -28,6 +28,8 @@ impl From<&Fetch> for FetchRequest {
             sender: fetch.sender.as_ref().map(Into::into),
             claimant: fetch.claimant.number(),
             awaited_write: None,
+            seen: Some(fetch.seen.into()),
+            seen_of_primary: Some(fetch.seen_of_primary.into()),
         }
     }
 }
@@ -47,6 +49,8 @@ impl From<FetchRequest> for Fetch {
             crossed: request.crossed,
             sender: request.sender.map(Into::into),
             claimant: Claimant::AGENT,
+            seen: request.seen.map_or_default(Into::into),
+            seen_of_primary: request.seen_of_primary.map_or_default(Into::into),
         }
     }
 }
@@ -63,6 +67,8 @@ impl From<Fetched> for FetchReply {
             headers: fetched.headers.iter().map(header).collect(),
             body_bytes: fetched.body.len() as u64 + fetched.rest_bytes,
             body: fetched.body,
+            position: fetched.position.map(Into::into),
+            primary_position: fetched.primary_position.map(Into::into),
         }
     }
 }
@@ -81,6 +87,8 @@ impl From<FetchReply> for Fetched {
             body: reply.body,
             rest: None,
             rest_bytes: 0,
+            position: reply.position.map(Into::into),
+            primary_position: reply.primary_position.map(Into::into),
         }
     }
 }

@@ -1445,6 +1445,9 @@ pub struct MeshCa {
     /// Absent below level 6.
     #[prost(message, optional, tag = "16")]
     pub bootstrapped: ::core::option::Option<BootstrappedEntries>,
+    /// SHA-256 digests of public keys in hex, oldest first. Empty below level 6.
+    #[prost(string, repeated, tag = "17")]
+    pub distrusted: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The entries of `config_entries.bootstrap` that have existed, with names in lower case.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1905,6 +1908,9 @@ pub struct RestoreCommit {
     /// The index of the state when it was saved.
     #[prost(uint64, tag = "2")]
     pub saved_index: u64,
+    /// The index up to which the parts keep the revocations. The command keeps the later ones. 0 below level 6.
+    #[prost(uint64, tag = "3")]
+    pub compared_index: u64,
 }
 /// Cancels the restore.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2215,6 +2221,9 @@ pub struct Record {
     /// Likewise.
     #[prost(message, optional, tag = "48")]
     pub host: ::core::option::Option<Host>,
+    /// Likewise.
+    #[prost(message, optional, tag = "51")]
+    pub revocation: ::core::option::Option<Revocation>,
     #[prost(
         oneof = "record::Record",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 40, 41, 42, 43, 44, 45, 46, 47, 50, 49"
@@ -2287,6 +2296,21 @@ pub mod record {
         #[prost(message, tag = "49")]
         Mesh(super::MeshRow),
     }
+}
+/// A deleted token, or an intention that was deleted or set to deny. Without either, it stands for the forgotten revocations.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Revocation {
+    #[prost(message, optional, tag = "1")]
+    pub at: ::core::option::Option<Mark>,
+    /// The digest of the token's secret, 32 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub token: ::prost::bytes::Bytes,
+    #[prost(string, tag = "3")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub destination: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub is_denial: bool,
 }
 /// The last write of a writer (see WriteId).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2848,6 +2872,12 @@ pub struct FetchRequest {
     /// A write of the sending node that even a stale response must show.
     #[prost(message, optional, tag = "10")]
     pub awaited_write: ::core::option::Option<AwaitedWrite>,
+    /// A position that the answering server must have, unless its leader confirms its state.
+    #[prost(message, optional, tag = "11")]
+    pub seen: ::core::option::Option<Position>,
+    /// In a request for tokens: the same for the primary datacenter, from which the server has them.
+    #[prost(message, optional, tag = "12")]
+    pub seen_of_primary: ::core::option::Option<Position>,
 }
 /// A write that a server may not have applied yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2870,6 +2900,12 @@ pub struct FetchReply {
     /// The length of the whole body.
     #[prost(uint64, tag = "4")]
     pub body_bytes: u64,
+    /// The last change of access control at the answering server. Later requests name it in `seen`.
+    #[prost(message, optional, tag = "5")]
+    pub position: ::core::option::Option<Position>,
+    /// The same for `seen_of_primary`.
+    #[prost(message, optional, tag = "6")]
+    pub primary_position: ::core::option::Option<Position>,
 }
 /// A header of an HTTP response.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3356,6 +3392,7 @@ pub enum ErrorCode {
     Shed = 3,
     HostEnded = 4,
     Harmful = 5,
+    Behind = 6,
 }
 impl ErrorCode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3370,6 +3407,7 @@ impl ErrorCode {
             Self::Shed => "ERROR_CODE_SHED",
             Self::HostEnded => "ERROR_CODE_HOST_ENDED",
             Self::Harmful => "ERROR_CODE_HARMFUL",
+            Self::Behind => "ERROR_CODE_BEHIND",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3381,6 +3419,7 @@ impl ErrorCode {
             "ERROR_CODE_SHED" => Some(Self::Shed),
             "ERROR_CODE_HOST_ENDED" => Some(Self::HostEnded),
             "ERROR_CODE_HARMFUL" => Some(Self::Harmful),
+            "ERROR_CODE_BEHIND" => Some(Self::Behind),
             _ => None,
         }
     }

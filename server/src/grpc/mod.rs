@@ -10,7 +10,7 @@
 //!   and nodes, made of `encoded_parts`. `resumption` decides where they begin. `watchers` tracks which nodes hold one, and `pacer` spaces new ones.
 //! - [`listen`] opens the port for this service and Raft's, and [`serve`] serves it; `direct` separates Raft's
 //!   connections. With TLS, `peer_authorization` restricts which methods a connection may call, and `memory` how much it may hold. `access` checks
-//!   permissions, and `same_lineage` the caller's cluster. `renaming` moves the rows of a renamed host before its stream begins.
+//!   permissions, `same_lineage` the caller's cluster, and `positions` that this server is not behind the caller. `renaming` moves the rows of a renamed host before its stream begins.
 
 mod access;
 mod direct;
@@ -22,6 +22,7 @@ mod memory;
 mod operator;
 mod pacer;
 mod peer_authorization;
+mod positions;
 mod renaming;
 mod requests;
 mod resumption;
@@ -294,7 +295,12 @@ impl Registry for RegistryService {
 
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchStream>, Status> {
         self.inner.await_write(request.get_ref().awaited_write).await;
+        let is_from_state = self.inner.answers_from_state(request.get_ref());
+        if is_from_state {
+            self.inner.reach_caller(&request).await.map_err(|error| to_status(&error))?;
+        }
 
+        let request = fetch::with_verified_sender(request);
         // The HTTP interface counts the request, for the client behind the calling node.
         Meter::of(request.extensions()).release();
         let claimant = ConnectInfo::claimant(request.extensions()).behind(request.get_ref().claimant);
@@ -313,6 +319,9 @@ impl Registry for RegistryService {
         }
         if has_crossed {
             name_cluster(&mut fetched, self.inner.cluster.get());
+        }
+        if is_from_state {
+            fetched.position = Some(self.inner.access_position());
         }
         Ok(Response::new(FetchStream::new(fetched)))
     }

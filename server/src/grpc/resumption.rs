@@ -39,13 +39,11 @@ impl Inner {
         let index = Index(request.position.map_or(request.resume_index, |position| position.index));
         let resumption = match self.resumption(request, index) {
             Some(resumption) => resumption,
+            None if self.catch_up().await => self.resumption(request, index).unwrap_or(Resumption::Diverged),
             None => {
-                let behind =
-                    || Status::unavailable("this server cannot compare the watcher's state: it lags, or has no leader");
-                timeout(CATCH_UP_LIMIT, self.catch_up(request, index))
-                    .await
-                    .map_err(|_| behind())?
-                    .ok_or_else(behind)?
+                return Err(Status::unavailable(
+                    "this server cannot compare the watcher's state: it lags, or has no leader",
+                ));
             }
         };
         Ok(StreamStart { resumption, floor: if resumption == Resumption::Diverged { Index(0) } else { index } })
@@ -75,10 +73,13 @@ impl Inner {
         }
     }
 
-    /// Compares again when this server has everything that its leader has committed. `None` without a leader.
-    async fn catch_up(&self, request: &WatchRequest, index: Index) -> Option<Resumption> {
-        let committed = self.backend.barrier().await.ok()?;
-        self.reader.reach(committed).await;
-        Some(self.resumption(request, index).unwrap_or(Resumption::Diverged))
+    /// Waits until this server has everything that its leader has committed. Returns false without a leader, or if it lags.
+    pub(super) async fn catch_up(&self) -> bool {
+        let caught_up = async {
+            let Ok(committed) = self.backend.barrier().await else { return false };
+            self.reader.reach(committed).await;
+            true
+        };
+        timeout(CATCH_UP_LIMIT, caught_up).await.unwrap_or(false)
     }
 }

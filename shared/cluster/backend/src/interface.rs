@@ -43,6 +43,12 @@ pub enum BackendError {
     /// No server could be reached.
     #[error("{NO_SERVERS}")]
     NoServers,
+    /// The servers that can be reached lack changes that this node has seen.
+    #[error(
+        "{NO_LEADER}, and the servers that respond lack changes that this agent has seen: start the other servers, or \
+         send the request to a server to read its older state"
+    )]
+    OlderServers,
     /// The request was sent, but no response arrived in time. A write may or may not have been applied.
     #[error("rpc error: no answer within {0:?}; the write may or may not have happened")]
     TimedOut(Duration),

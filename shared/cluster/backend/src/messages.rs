@@ -15,6 +15,7 @@ use lictor_base::time::Time;
 use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
     level::{ClusterLevel, LevelRise},
+    lineage::Position,
     model::{Index, NodeName, timeline::Sender},
     view::Contact,
 };
@@ -85,6 +86,10 @@ pub struct Fetch {
     pub sender: Option<Sender>,
     /// The party against whose share the request counts, at every node on its way.
     pub claimant: Claimant,
+    /// A position of `datacenter` that the response must include. Each node on the way raises it to what it has seen.
+    pub seen: Position,
+    /// In a request for tokens: the same for the primary datacenter, from which the server has them.
+    pub seen_of_primary: Position,
 }
 
 impl Fetch {
@@ -118,6 +123,10 @@ pub struct Fetched {
     pub rest: Option<ByteStream>,
     /// The length of `rest` in bytes.
     pub rest_bytes: u64,
+    /// The last change of access control at the server that has answered. Later requests name it in [`Fetch::seen`].
+    pub position: Option<Position>,
+    /// The same for [`Fetch::seen_of_primary`].
+    pub primary_position: Option<Position>,
 }
 
 impl Fetched {
@@ -193,6 +202,15 @@ impl fmt::Debug for Archive {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Archive").field("index", &self.index).finish_non_exhaustive()
     }
+}
+
+/// How to restore an archive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestoreOptions {
+    /// Whether the leader accepts a file that seems to be the wrong one.
+    pub is_forced: bool,
+    /// Whether the tokens and calls that were revoked since the archive work again.
+    pub undoes_revocations: bool,
 }
 
 /// The result of a restore.

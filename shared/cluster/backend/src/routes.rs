@@ -21,6 +21,8 @@ pub struct Route {
     pub time: Time,
     /// Whether its data can change without a row in a view. A stale read then waits for its node's last write.
     pub is_beyond_view: bool,
+    /// Whether a server answers although it is behind the caller. The response has no rows of the registry.
+    pub allows_older_server: bool,
     /// Whether an overloaded server still answers its reads.
     pub is_vital: bool,
     /// Whether a server may replace a host's token for DNS by its own. Other routes could return that token's secret.
@@ -65,6 +67,7 @@ const LOCAL: Route = Route {
     relay: Relay::None,
     time: Time::Usual,
     is_beyond_view: false,
+    allows_older_server: false,
     is_vital: false,
     is_lookup: false,
     has_addresses: false,
@@ -83,6 +86,7 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/health/", ..CATALOG },
     Route { prefix: "/v1/catalog/service/", subject: Some(Resource::Service), ..CATALOG },
     Route { prefix: "/v1/catalog/node/", subject: Some(Resource::Node), ..CATALOG },
+    Route { prefix: "/v1/catalog/datacenters", allows_older_server: true, ..CATALOG },
     Route { prefix: "/v1/catalog/", ..CATALOG },
     Route { prefix: "/v1/query/", subject: Some(Resource::Query), relay: Relay::All, ..CATALOG },
     Route { prefix: "/v1/query", ..REGISTRY },
@@ -93,8 +97,14 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/session/renew/", within_datacenter: &["PUT"], ..KEYS },
     Route { prefix: "/v1/session/", ..KEYS },
     Route { prefix: "/v1/acl/", within_datacenter: ANY, ..OPERATOR },
-    Route { prefix: "/v1/status/cluster", within_datacenter: GET, is_lookup: true, ..OPERATOR },
-    Route { prefix: "/v1/status/", ..OPERATOR },
+    Route {
+        prefix: "/v1/status/cluster",
+        within_datacenter: GET,
+        is_lookup: true,
+        allows_older_server: true,
+        ..OPERATOR
+    },
+    Route { prefix: "/v1/status/", allows_older_server: true, ..OPERATOR },
     Route { prefix: "/v1/operator/keyring", within_datacenter: ANY, ..OPERATOR },
     Route { prefix: "/v1/operator/rotate-secret", within_datacenter: &["POST"], ..OPERATOR },
     Route { prefix: "/v1/operator/usage", within_datacenter: GET, ..OPERATOR },
@@ -104,7 +114,7 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/config", crosses_datacenters: true, ..LOCAL },
     Route { prefix: "/v1/snapshot", crosses_datacenters: true, time: Time::Snapshot, ..LOCAL },
     Route { prefix: "/v1/event/fire/", crosses_datacenters: true, ..LOCAL },
-    Route { prefix: "/v1/coordinate/datacenters", within_datacenter: GET, ..LOCAL },
+    Route { prefix: "/v1/coordinate/datacenters", within_datacenter: GET, allows_older_server: true, ..LOCAL },
     Route { prefix: "/v1/coordinate/", ..REGISTRY },
     Route { prefix: "/v1/internal/ui/", ..REGISTRY },
     Route { prefix: "/v1/lictor/agentless/", within_datacenter: &[], ..REGISTRY },

@@ -3,9 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use lictor_acl::{Credential, TokenRows, TokenSource, TokenSourceError};
+use lictor_acl::{AccessPositions, Credential, TokenAnswer, TokenSource, TokenSourceError};
 use lictor_net::limits::Claimant;
-use lictor_registry::view::{Contact, Reader};
+use lictor_registry::{
+    lineage::Position,
+    view::{Contact, Reader},
+};
 use tokio::time::timeout;
 
 use crate::{Backend, BackendError, Fetch};
@@ -55,8 +58,9 @@ impl TokenSource for ServerTokens {
         &self,
         datacenter: &str,
         secrets: &[Credential],
+        primary: Position,
         claimant: Claimant,
-    ) -> Result<Vec<Option<TokenRows>>, TokenSourceError> {
+    ) -> Result<TokenAnswer, TokenSourceError> {
         let texts: Vec<&str> = secrets.iter().map(Credential::expose).collect();
         let body = serde_json::Value::from(texts).to_string();
         // A server may have to ask the primary datacenter in turn.
@@ -71,24 +75,32 @@ impl TokenSource for ServerTokens {
             claimant,
             ..Fetch::default()
         };
+        let fetch = match datacenter.is_empty() {
+            true => Fetch { seen_of_primary: primary, ..fetch },
+            false => Fetch { seen: primary, ..fetch },
+        };
 
         let answered = async {
             let fetched = self.backend.fetch(fetch).await?;
-            Ok((fetched.status, fetched.whole(RESPONSE_BYTES).await?))
+            let positions = match datacenter.is_empty() {
+                true => AccessPositions { local: fetched.position, primary: fetched.primary_position },
+                false => AccessPositions { local: None, primary: fetched.position },
+            };
+            Ok((fetched.status, positions, fetched.whole(RESPONSE_BYTES).await?))
         };
         let answered: Result<_, BackendError> = timeout(limit, answered).await.unwrap_or(Err(BackendError::NoServers));
 
         match answered.map_err(|error| TokenSourceError::Failed(error.to_string()))? {
-            (200, body) => {
-                let found: Vec<_> = serde_json::from_slice(&body)
+            (200, positions, body) => {
+                let rows: Vec<_> = serde_json::from_slice(&body)
                     .map_err(|error| TokenSourceError::InvalidResponse(error.to_string()))?;
-                if found.len() == secrets.len() {
-                    Ok(found)
+                if rows.len() == secrets.len() {
+                    Ok(TokenAnswer { rows, positions })
                 } else {
                     Err(TokenSourceError::InvalidResponse("wrong length".into()))
                 }
             }
-            (_, body) => Err(TokenSourceError::Failed(String::from_utf8_lossy(&body).into_owned())),
+            (_, _, body) => Err(TokenSourceError::Failed(String::from_utf8_lossy(&body).into_owned())),
         }
     }
 }

@@ -155,7 +155,7 @@ impl Answer {
             Content::Stream(pieces) => {
                 let rest_bytes = headers.remove(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
                 let rest = pieces.map(|piece| piece.map_err(|error| BackendError::Failed(error.to_string())));
-                Fetched { status, headers, body: Bytes::new(), rest: Some(ByteStream::new(rest)), rest_bytes }
+                Fetched { status, headers, rest: Some(ByteStream::new(rest)), rest_bytes, ..Fetched::default() }
             }
         })
     }

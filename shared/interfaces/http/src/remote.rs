@@ -273,8 +273,8 @@ impl FetchHandler for HttpInterface {
             return silent_agents::answer(context, &fetch).await.unwrap_or_else(Answer::from).into_fetched();
         }
         if is_local && context.is_server() && fetch.path_and_query == tokens::PATH {
-            let answer = foreign_tokens::answer(context, &fetch).await;
-            return answer.unwrap_or_else(Answer::from).into_fetched();
+            let fetched = foreign_tokens::answer(context, &fetch).await;
+            return fetched.unwrap_or_else(|failure| Answer::from(failure).into_fetched());
         }
         if fetch.datacenter.is_empty() && context.is_server() && fetch.path_and_query.starts_with(KEY_CHANGES_PATH) {
             return kv::answer_changes(context, &fetch).await.into_fetched();

@@ -42,8 +42,8 @@ pub use self::{
     membership::Membership,
     permissions::Rights,
     resolver::{
-        AuthenticatedCaller, Authority, OwnTokens, Replication, TOKENS_AT_ONCE, TokenRows, TokenSource,
-        TokenSourceError, new_servers_secret,
+        AccessPositions, AuthenticatedCaller, Authority, OwnTokens, Replication, SeenPosition, TOKENS_AT_ONCE,
+        TokenAnswer, TokenRows, TokenSource, TokenSourceError, new_servers_secret, rules_of,
     },
     rules::{Flaw, FlawKind, Level, Resource, Rules, RulesError, flaws},
     settings::{DownPolicy, ServerSettings, Settings},

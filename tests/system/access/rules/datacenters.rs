@@ -8,7 +8,7 @@ const READS: &str = r#"service_prefix "" { policy = "read" } node_prefix "" { po
 const NODES: &str = "/v1/catalog/nodes";
 
 /// A server of `dc2`, whose primary datacenter is that of `primary`.
-fn secondary(primary: &Agent) -> Agent {
+pub(super) fn secondary(primary: &Agent) -> Agent {
     let join = format!("-retry-join-wan={}", primary.address(primary.ports.serf_wan));
     unstarted_server("secondary")
         .argument("-datacenter=dc2")

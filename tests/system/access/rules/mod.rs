@@ -5,6 +5,7 @@ mod datacenters;
 mod history;
 mod holdings;
 mod nodes;
+mod older_servers;
 mod random_reads;
 mod sidecars;
 mod upgrade;

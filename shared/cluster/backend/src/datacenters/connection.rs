@@ -57,6 +57,8 @@ pub(super) enum NoResponse {
 enum RequestError {
     /// The request was not delivered.
     Unsent(String),
+    /// The server has refused it, because its state is older than earlier responses.
+    Behind,
     /// The request may have been delivered.
     Unknown(String),
     /// The server does not answer probes either. Contains the servers that do.
@@ -100,9 +102,16 @@ impl DatacenterConnection {
         let mut turn = Some(turn);
         let mut remaining = servers.to_vec();
         let mut reason = String::new();
+        let mut has_older_server = false;
         loop {
             let preferred = self.preferred().clone();
             let position = remaining.iter().position(|server| Some(server) == preferred.as_ref()).unwrap_or(0);
+            if remaining.is_empty() && has_older_server {
+                // The datacenter is reachable, so the breaker stays closed for requests that it can answer.
+                let reason =
+                    "it has no leader, and its servers may lack changes of access control: start the others".into();
+                return Ok(Err(BackendError::DatacenterUnavailable { datacenter: self.datacenter.clone(), reason }));
+            }
             if remaining.is_empty() {
                 return Err(NoResponse::Unreachable(reason));
             }
@@ -119,10 +128,14 @@ impl DatacenterConnection {
 
             // The next request should start with another server.
             self.preferred().take_if(|preferred| *preferred == server);
-            let may_have_arrived = !matches!(unanswered, RequestError::Unsent(_));
+            let may_have_arrived = !matches!(unanswered, RequestError::Unsent(_) | RequestError::Behind);
             let all_unreachable = matches!(&unanswered, RequestError::Silent(reachable) if reachable.is_empty());
             reason = match unanswered {
                 RequestError::Unsent(reason) | RequestError::Unknown(reason) => format!("{server}: {reason}"),
+                RequestError::Behind => {
+                    has_older_server = true;
+                    format!("{server}: {}", AskError::Behind)
+                }
                 RequestError::Silent(reachable) => {
                     remaining.retain(|server| reachable.contains(server));
                     format!("{server} does not respond")
@@ -174,6 +187,7 @@ impl DatacenterConnection {
             Err(AskError::Harmful(reason)) => Ok(Err(BackendError::Harmful(reason))),
             Err(AskError::Denied(_, reason)) => Ok(Err(BackendError::Denied(reason))),
             Err(AskError::Unsent(reason)) => Err(RequestError::Unsent(reason)),
+            Err(AskError::Behind) => Err(RequestError::Behind),
             Err(AskError::NotLeader { .. }) => Err(RequestError::Unsent("not the leader".into())),
             Err(AskError::Unknown(reason)) => Err(RequestError::Unknown(reason)),
         }

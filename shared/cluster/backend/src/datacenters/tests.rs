@@ -19,6 +19,8 @@ enum ServerBehavior {
     /// Never responds.
     Silent,
     Refuses,
+    /// Refuses requests because of its older state, and answers probes.
+    Behind,
     /// Receives the request, and then the connection breaks.
     Breaks,
 }
@@ -68,6 +70,7 @@ impl RemoteServers for World {
             ServerBehavior::Busy => sleep(Duration::from_secs(30)).await,
             ServerBehavior::Silent => std::future::pending().await,
             ServerBehavior::Refuses => return Err(AskError::Unsent("connection refused".into())),
+            ServerBehavior::Behind => return Err(AskError::Behind),
             ServerBehavior::Breaks => return Err(AskError::Unknown("connection reset".into())),
         }
         Ok(Fetched { status: 200, body: server.to_owned().into(), ..Fetched::default() })
@@ -81,7 +84,7 @@ impl RemoteServers for World {
                 sleep(Duration::from_secs(2)).await;
                 true
             }
-            manner => matches!(manner, ServerBehavior::Answers | ServerBehavior::Slow(_)),
+            manner => matches!(manner, ServerBehavior::Answers | ServerBehavior::Behind | ServerBehavior::Slow(_)),
         }
     }
 }
@@ -126,6 +129,17 @@ async fn another_server_answers_if_one_fails() {
     let long = Duration::from_secs(30);
     let datacenters = World::default().datacenters(&[(1, Slow(long))]);
     assert_eq!(timed(&datacenters, read()).await, (Ok("10.0.0.1:1".into()), long), "one that lives is waited for");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_is_behind_does_not_open_the_breaker() {
+    let world = World::default();
+    let datacenters = world.datacenters(&[(1, ServerBehavior::Behind), (2, ServerBehavior::Refuses)]);
+    for _ in 0..20 {
+        assert!(is_unavailable(&timed(&datacenters, read()).await.0));
+    }
+    world.set(2, ServerBehavior::Answers);
+    assert_eq!(timed(&datacenters, Fetch { once: true, ..read() }).await.0.as_deref(), Ok("10.0.0.1:2"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -119,7 +119,7 @@ impl<S: Servers> Route<S> {
         let is_restore = matches!(request, Request::RestoreArchive { .. });
         let sent = timeout(limit, self.servers.send_to(&leader, request, by)).await;
         sent.map_err(|_| BackendError::TimedOut(limit))?.map_err(|error| match error {
-            AskError::NotLeader { .. } => BackendError::NoLeader,
+            AskError::NotLeader { .. } | AskError::Behind => BackendError::NoLeader,
             AskError::Rejected(reason) => BackendError::Refused(reason),
             AskError::Denied(_, reason) => BackendError::Denied(reason),
             AskError::Harmful(reason) => BackendError::Harmful(reason),

@@ -7,6 +7,8 @@
 //! timeout applies, not that of a write. A request that must be executed at
 //! most once is retried only if it certainly did not arrive.
 //!
+//! Each request names what this node has seen, and a server with an older state refuses it. The next server is then tried.
+//!
 //! Requests for another datacenter are sent to any server, which forwards them. Callers limit their requests by the memory
 //! that these hold.
 
@@ -83,13 +85,24 @@ impl<S: Servers> Route<S> {
             }
 
             let retry_immediately = self.record_failure(&mut tried, server, error);
-            if self.all_unreachable(&tried) {
-                return Err(BackendError::NoServers);
+            // Followers may lack the last entries of a failed leader until they have elected the next one.
+            let awaits_election =
+                tried.has_older_server && !any_server && self.servers.contact().silence < self.timeouts.hold;
+            if self.all_unreachable(&tried) && !awaits_election {
+                return Err(self.fetch_error(&tried, any_server));
             }
-            if !retry_immediately {
-                self.pause(&mut tried, hold_end.min(deadline)).await.ok_or_else(|| self.unavailable_error(&tried))?;
+            if !retry_immediately && self.pause(&mut tried, hold_end.min(deadline)).await.is_none() {
+                return Err(self.fetch_error(&tried, any_server));
             }
             tried.retry_unreachable();
+        }
+    }
+
+    fn fetch_error(&self, tried: &FailedAttempts, any_server: bool) -> BackendError {
+        match (tried.has_older_server, any_server) {
+            (true, true) => BackendError::OlderServers,
+            (true, false) => BackendError::NoLeader,
+            (false, _) => self.unavailable_error(tried),
         }
     }
 }

@@ -89,6 +89,9 @@ pub enum AskError {
     /// The server did not receive the request, or was too busy to accept it.
     #[error("{0}")]
     Unsent(String),
+    /// The server lacks changes that the caller has seen, and has executed nothing.
+    #[error("the server lacks changes that this node has seen, and it lags or has no leader")]
+    Behind,
     /// The outcome is unknown.
     #[error("{0}")]
     Unknown(String),

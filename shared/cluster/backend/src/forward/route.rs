@@ -42,10 +42,12 @@ pub(super) struct FailedAttempts {
     failed: Option<String>,
     /// Whether that server was tried because of a `NotLeader` hint.
     by_hint: bool,
-    /// Unreachable servers, which are tried after all others.
+    /// Unreachable servers and those that are behind, which are tried after all others.
     unreachable: Vec<String>,
     /// When the first of them was added.
     unreachable_since: Option<Instant>,
+    /// Whether a server was behind this node.
+    pub(super) has_older_server: bool,
     pauses: u32,
 }
 
@@ -181,7 +183,8 @@ impl<S: Servers> Route<S> {
     /// Records that `server` failed. Returns whether to try another one without a pause.
     pub(super) fn record_failure(&self, tried: &mut FailedAttempts, server: String, error: AskError) -> bool {
         debug!(server, %error, "request to server failed");
-        let unsent = matches!(error, AskError::Unsent(_));
+        let unsent = matches!(error, AskError::Unsent(_) | AskError::Behind);
+        tried.has_older_server |= error == AskError::Behind;
         let hint = match error {
             AskError::NotLeader { leader } if !tried.by_hint => leader,
             _ => None,

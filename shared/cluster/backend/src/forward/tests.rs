@@ -10,7 +10,7 @@ use lictor_registry::{
 use tokio::time::Instant;
 
 use super::*;
-use crate::{ByteStream, Fetch, Fetched, Restored, ServersChange};
+use crate::{ByteStream, Fetch, Fetched, RestoreOptions, Restored, ServersChange};
 
 const SHORT: Timeouts = Timeouts { hold: Duration::from_secs(3), response: Duration::from_secs(20) };
 
@@ -245,6 +245,23 @@ async fn stale_reads_go_to_the_followed_server() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_server_that_is_behind_is_passed_over() {
+    let behind = || Err(AskError::Behind);
+    let long_ago = Duration::from_mins(1);
+    for (case, any_server, leaderless_for, second, expected) in [
+        ("another one is current", true, long_ago, Ok(1), Ok(())),
+        ("a stale read does not wait", true, Duration::ZERO, unsent(), Err(BackendError::OlderServers)),
+        ("other requests wait for an election", false, Duration::ZERO, behind(), Ok(())),
+        ("but not in an outage", false, long_ago, behind(), Err(BackendError::NoLeader)),
+    ] {
+        let servers = scripted(None, &["a", "b"], vec![behind(), second, Ok(1)]);
+        let forward = forward_to(Scripted { leaderless_for, ..servers });
+        let fetch = Fetch { any_server, once: !any_server, limit: Duration::from_secs(5), ..Fetch::default() };
+        assert_eq!(forward.fetch(fetch).await.map(drop), expected, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_blocking_stale_read_moves_with_the_stream() {
     let forward =
         forward_to(Scripted { frozen: vec!["b".into()], ..scripted(Some("a"), &["a", "b", "c"], vec![Ok(1)]) });
@@ -286,9 +303,12 @@ async fn change_of_servers_and_restore_are_sent_once_to_the_confirmed_leader() {
     assert_eq!(forward.change_servers(change(), &by).await, Err(BackendError::Failed("reset".into())));
     assert_eq!(asked(&forward), ["a", "b", "b"]);
     let unknown = BackendError::Refused("the restore may or may not happen: reset".into());
-    assert_eq!(forward.restore_archive(ByteStream::default(), false, &by).await, Err(unknown));
+    assert_eq!(forward.restore_archive(ByteStream::default(), RestoreOptions::default(), &by).await, Err(unknown));
     assert_eq!(
-        forward.restore_archive(ByteStream::default(), false, &by).await.map(|restored| restored.index),
+        forward
+            .restore_archive(ByteStream::default(), RestoreOptions::default(), &by)
+            .await
+            .map(|restored| restored.index),
         Ok(Index(7))
     );
     assert_eq!(asked(&forward), ["b"; 4]);

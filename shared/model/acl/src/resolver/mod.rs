@@ -6,19 +6,25 @@
 //!
 //! A token that the view lacks may exist nevertheless: the view may lag, be empty or withheld, or belong to a secondary
 //! datacenter. [`Authority::identify_locally`] uses only local data. [`Authority::identify`] also asks other nodes
-//! (`remote_tokens`), and distinguishes "no such token" from "cannot be checked".
+//! (`remote_tokens`, `lookups`), and distinguishes "no such token" from "cannot be checked".
 //!
 //! A sidecar that has had no contact with a leader for longer than [`Settings::policy_ttl`] applies the `down_policy`. One whose host has
 //! [ended](Membership::Ended) checks no token at all, and so answers no lookup.
 
 mod caller_cache;
+mod lookups;
 mod remote_tokens;
+mod rotations;
+mod seen_position;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use lictor_base::time::Time;
+use lictor_base::{ticks::next_tick, time::Time};
 use lictor_net::limits::Claimant;
 use lictor_registry::{
     command::{Command, Premise},
@@ -30,15 +36,23 @@ use parking_lot::Mutex;
 use smol_str::SmolStr;
 use uuid::Uuid;
 
-pub use self::remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource, TokenSourceError};
 use self::{
     caller_cache::{CacheVersion, CallerCache},
+    lookups::SeenPositions,
     remote_tokens::RemoteTokens,
+};
+pub use self::{
+    lookups::{AccessPositions, TokenAnswer},
+    remote_tokens::{TOKENS_AT_ONCE, TokenRows, TokenSource, TokenSourceError},
+    seen_position::SeenPosition,
 };
 use super::{
     Credential, Denial, DownPolicy, Level, Membership, Resource, Rights, Rules, ServerSettings, Settings, identity,
     template,
 };
+
+/// How often the silence of the servers is compared with `policy_ttl`.
+const OUTAGE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The length of the secret that servers share, in bytes: two UUIDs.
 const SERVERS_SECRET_BYTES: usize = 72;
@@ -129,6 +143,7 @@ pub struct Authority {
     /// By datacenter and secret.
     other_datacenter_cache: CallerCache,
     remote: RemoteTokens,
+    seen: Mutex<SeenPositions>,
     replication: Mutex<Replication>,
     /// The caller if access control is disabled.
     all: Arc<AuthenticatedCaller>,
@@ -160,6 +175,7 @@ impl Authority {
             reader,
             source: OnceLock::new(),
             remote: RemoteTokens::default(),
+            seen: Mutex::default(),
             cache: CallerCache::default(),
             other_datacenter_cache: CallerCache::default(),
             replication: Mutex::default(),
@@ -252,6 +268,26 @@ impl Authority {
         self.settings().enabled
     }
 
+    /// Whether access control has verified a token that the caller itself has shown. Every interface asks this before it lets a token
+    /// replace another protection. The anonymous token and this node's default token do not count: they need no secret.
+    pub fn is_authenticated(&self, credential: &Credential, caller: &AuthenticatedCaller) -> bool {
+        caller.accessor.is_some() && !caller.is_anonymous() && *credential != self.own.load().default
+    }
+
+    /// Wakes the subscribers of [`Authority::changes`] when the `down_policy` begins or ends to apply, which no message announces.
+    pub async fn announce_outages(&self) {
+        let mut applied = false;
+        loop {
+            next_tick(OUTAGE_INTERVAL).await;
+            let settings = self.settings();
+            let applies =
+                matches!(settings.down_policy, DownPolicy::Allow | DownPolicy::Deny) && self.is_down(&settings);
+            if std::mem::replace(&mut applied, applies) != applies {
+                self.wake_all();
+            }
+        }
+    }
+
     /// A caller without any permissions.
     pub fn denied_caller(&self) -> Arc<AuthenticatedCaller> {
         self.none.clone()
@@ -298,7 +334,7 @@ impl Authority {
         }
 
         if self.reader.is_withheld() {
-            return self.remote.identify_locally(credential, &settings);
+            return self.remote.identify_locally(credential, &settings, Index(0));
         }
         let state = self.reader.load();
         let version =
@@ -312,7 +348,7 @@ impl Authority {
                 self.remote.forget(credential);
                 self.cache.put(credential.expose(), version, token, &state, &settings.datacenter)
             }
-            None => self.remote.identify_locally(credential, &settings).or_else(|| {
+            None => self.remote.identify_locally(credential, &settings, state.index()).or_else(|| {
                 // The anonymous token has not been created yet. With an empty view, its permissions beyond the default
                 // are unknown.
                 let is_known = state.index() > Index(0) || settings.allows_by_default || self.source.get().is_none();
@@ -464,7 +500,7 @@ fn anonymous(settings: &Settings) -> Arc<AuthenticatedCaller> {
 }
 
 /// The rules of all grants that apply in this datacenter.
-fn rules_of(state: &State, grants: &Grants, datacenter: &str) -> Vec<Rules> {
+pub fn rules_of(state: &State, grants: &Grants, datacenter: &str) -> Vec<Rules> {
     let applies_here = |datacenters: &[SmolStr]| {
         datacenters.is_empty() || datacenters.iter().any(|name| name.eq_ignore_ascii_case(datacenter))
     };

@@ -3,7 +3,7 @@
 //!
 //! The answer is cached, and requested again every [`REFRESH`] while the token is in use. If that fails, the last
 //! answer stays valid, unless `down_policy` is `deny`. That a token does not exist is not cached: it may be created at
-//! any moment.
+//! any moment. Instead, `lookups` takes no later answer from an older state.
 
 use std::{
     collections::HashMap,
@@ -18,6 +18,7 @@ use async_trait::async_trait;
 use lictor_base::{ticks::next_tick, time::Time};
 use lictor_net::limits::{Claimant, Duty};
 use lictor_registry::{
+    lineage::Position,
     model::{ANONYMOUS, AccessToken, Index, Secret},
     state::{AccessRow, Loader, Record, State},
     view::Contact,
@@ -27,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use tokio::time::{Instant, timeout};
 
-use super::{AuthenticatedCaller, Authority, own_token, rules_of, token_of};
+use super::{AccessPositions, AuthenticatedCaller, Authority, TokenAnswer, own_token, rules_of, token_of};
 use crate::{Credential, Denial, DownPolicy, Membership, Rights, Settings};
 
 /// The most tokens in one request.
@@ -50,6 +51,8 @@ pub enum TokenSourceError {
     AgentRejected,
     #[error("invalid response: {0}")]
     InvalidResponse(String),
+    #[error("access control has changed during each request: try again")]
+    Overtaken,
     /// The message of the connection or of the server.
     #[error("{0}")]
     Failed(String),
@@ -64,14 +67,15 @@ pub trait TokenSource: Send + Sync {
     /// Waits until the view has everything that the leader has committed.
     async fn catch_up(&self) -> Result<(), TokenSourceError>;
 
-    /// Asks a server of `datacenter` for at most [`TOKENS_AT_ONCE`] tokens; empty means the own one. Returns the
-    /// answers of [`Authority::rows_for`] in the same order.
+    /// Asks a server of `datacenter` for at most [`TOKENS_AT_ONCE`] tokens; empty means the own one. The answer
+    /// must include the position `primary` of the primary datacenter.
     async fn look_up(
         &self,
         datacenter: &str,
         secrets: &[Credential],
+        primary: Position,
         claimant: Claimant,
-    ) -> Result<Vec<Option<TokenRows>>, TokenSourceError>;
+    ) -> Result<TokenAnswer, TokenSourceError>;
 }
 
 /// A token without its secret, followed by its roles and policies.
@@ -79,7 +83,7 @@ pub trait TokenSource: Send + Sync {
 pub struct TokenRows(Arc<[AccessRow]>);
 
 impl TokenRows {
-    fn of(token: &AccessToken, state: &State) -> Self {
+    pub(super) fn of(token: &AccessToken, state: &State) -> Self {
         let roles: Vec<_> = token.grants.roles.iter().filter_map(|id| state.access_role(*id)).collect();
         let grants = roles.iter().map(|role| &role.grants).chain([&token.grants]);
         let policies = grants.flat_map(|grants| &grants.policies).filter_map(|id| state.access_policy(*id));
@@ -125,16 +129,42 @@ struct RemoteToken {
     allows_by_default: bool,
     /// When a server last returned these rows.
     confirmed: Instant,
+    /// The positions of that answer.
+    positions: AccessPositions,
+    /// The mesh's root that signed before the primary datacenter last confirmed it (`rotations`).
+    root_id: Option<SmolStr>,
     /// Whether it was used since the last sweep, which then updates `last_used`.
     is_used: AtomicBool,
     last_used: Instant,
 }
 
+impl RemoteToken {
+    /// Whether a view with this index would have the token, if it still existed.
+    fn is_due_in_view(&self, view: Index, settings: &Settings) -> bool {
+        let Some(token) = self.rows.token() else { return false };
+        if token.accessor == ANONYMOUS || (settings.has_other_primary() && !token.is_local) {
+            return false;
+        }
+        // COMPAT(0.5.0): delete the use of `create_index`. Its servers name no position, and answer however old they are.
+        let existed_at = self.positions.local.map_or(token.create_index, |position| position.index);
+        view > Index(0) && view >= existed_at
+    }
+}
+
 impl RemoteTokens {
-    pub fn identify_locally(&self, credential: &Credential, settings: &Settings) -> Option<Arc<AuthenticatedCaller>> {
+    /// The caller of a token that the view lacks. `view` is the index of that view, or 0 if it is withheld.
+    pub fn identify_locally(
+        &self,
+        credential: &Credential,
+        settings: &Settings,
+        view: Index,
+    ) -> Option<Arc<AuthenticatedCaller>> {
         let tokens = self.tokens.read();
         let cached =
             tokens.get(credential.expose()).filter(|cached| cached.allows_by_default == settings.allows_by_default)?;
+        if cached.is_due_in_view(view, settings) {
+            return None;
+        }
         let is_denied =
             settings.down_policy == DownPolicy::Deny && cached.confirmed.elapsed() > settings.policy_ttl + REFRESH;
         cached.is_used.store(true, Relaxed);
@@ -145,6 +175,23 @@ impl RemoteTokens {
         self.tokens.read().get(credential.expose()).map(|cached| cached.rows.clone())
     }
 
+    pub fn positions(&self, credential: &Credential) -> AccessPositions {
+        self.tokens.read().get(credential.expose()).map_or_default(|cached| cached.positions)
+    }
+
+    pub fn root_id(&self, credential: &Credential) -> Option<SmolStr> {
+        self.tokens.read().get(credential.expose())?.root_id.clone()
+    }
+
+    pub fn set_root_id(&self, secrets: &[Credential], root_id: Option<&SmolStr>) {
+        let mut tokens = self.tokens.write();
+        for secret in secrets {
+            if let Some(cached) = tokens.get_mut(secret.expose()) {
+                cached.root_id = root_id.cloned();
+            }
+        }
+    }
+
     /// Returns whether the token was cached.
     pub fn forget(&self, credential: &Credential) -> bool {
         let is_cached = self.tokens.read().contains_key(credential.expose());
@@ -152,7 +199,13 @@ impl RemoteTokens {
     }
 
     /// Caches an answer. Returns whether it changes a cached one.
-    fn put(&self, credential: &Credential, rows: Option<TokenRows>, settings: &Settings) -> bool {
+    fn put(
+        &self,
+        credential: &Credential,
+        rows: Option<TokenRows>,
+        positions: AccessPositions,
+        settings: &Settings,
+    ) -> bool {
         let Some(rows) = rows else { return self.forget(credential) };
         let now = Instant::now();
         let allows_by_default = settings.allows_by_default;
@@ -163,6 +216,7 @@ impl RemoteTokens {
             former.filter(|cached| cached.rows == rows && cached.allows_by_default == allows_by_default)
         {
             cached.confirmed = now;
+            cached.positions = positions;
             return false;
         }
 
@@ -173,14 +227,22 @@ impl RemoteTokens {
         {
             tokens.remove(&oldest);
         }
-        let cached =
-            RemoteToken { rows, caller, allows_by_default, confirmed: now, is_used: AtomicBool::new(true), last_used };
+        let cached = RemoteToken {
+            rows,
+            caller,
+            allows_by_default,
+            confirmed: now,
+            positions,
+            root_id: None,
+            is_used: AtomicBool::new(true),
+            last_used,
+        };
         tokens.insert(credential.expose().into(), cached).is_some()
     }
 
-    /// Forgets the unused tokens, and returns the others. A request or a stream that holds a token's permissions uses
-    /// it.
-    fn sweep(&self) -> Vec<Credential> {
+    /// Forgets the unused tokens, and returns the others: the local ones, and the global ones. A request or a stream that
+    /// holds a token's permissions uses it.
+    fn sweep(&self) -> (Vec<Credential>, Vec<Credential>) {
         let now = Instant::now();
         let mut tokens = self.tokens.write();
         tokens.retain(|_, cached| {
@@ -190,17 +252,18 @@ impl RemoteTokens {
             }
             cached.confirmed.saturating_duration_since(cached.last_used) < UNUSED_LIMIT
         });
-        tokens.keys().map(|secret| Credential::new(secret)).collect()
+        let secrets = tokens.keys().map(|secret| Credential::new(secret));
+        secrets.partition(|secret| tokens[secret.expose()].rows.is_local())
     }
 }
 
 /// The datacenter that this node asks; empty: its own. `None` at a server that has all tokens.
-fn upstream(settings: &Settings) -> Option<&str> {
+pub(super) fn upstream(settings: &Settings) -> Option<&str> {
     if settings.is_sidecar { Some("") } else { settings.has_other_primary().then_some(&settings.primary_datacenter) }
 }
 
 /// Whether this is the primary datacenter, or has received its global tokens and so does not need it.
-fn has_global_tokens(state: &State, settings: &Settings) -> bool {
+pub(super) fn has_global_tokens(state: &State, settings: &Settings) -> bool {
     if !settings.has_other_primary() {
         return true;
     }
@@ -242,10 +305,11 @@ impl Authority {
 
         // Otherwise ask the servers or the primary datacenter.
         let found = match (upstream(&settings), &caught_up) {
-            (Some(datacenter), _) => source.look_up(datacenter, std::slice::from_ref(credential), claimant).await,
-            (None, caught_up) => caught_up.clone().map(|()| Vec::new()),
+            (Some(_), _) => self.look_up(std::slice::from_ref(credential), Position::default(), claimant).await,
+            (None, caught_up) => caught_up.clone().map(|()| TokenAnswer::default()),
         };
-        let rows = match (found.map(|mut found| found.pop().flatten()), caught_up) {
+        let positions = found.as_ref().map_or_default(|found| found.positions);
+        let rows = match (found.map(|mut found| found.rows.pop().flatten()), caught_up) {
             (Ok(Some(rows)), _) => Some(rows),
             (Ok(None), _) if credential.is_none() => fallback.or_else(|| Some(without_grants())),
             // This datacenter's anonymous token stands in, unless that would hide everything.
@@ -257,7 +321,7 @@ impl Authority {
             (Err(reason), _) => return Err(Denial::Unknown(reason.to_string())),
         };
 
-        self.remote.put(credential, rows, &settings);
+        self.remote.put(credential, rows, positions, &settings);
         self.identify_locally(credential).ok_or(Denial::NotFound)
     }
 
@@ -314,7 +378,9 @@ impl Authority {
         let for_cache = async {
             loop {
                 next_tick(REFRESH).await;
-                for secrets in self.remote.sweep().chunks(TOKENS_AT_ONCE) {
+                // Separately, because the request for global tokens may fail without the primary datacenter.
+                let (local, global) = self.remote.sweep();
+                for secrets in local.chunks(TOKENS_AT_ONCE).chain(global.chunks(TOKENS_AT_ONCE)) {
                     self.refresh(secrets).await;
                 }
             }
@@ -323,18 +389,35 @@ impl Authority {
     }
 
     async fn refresh(&self, secrets: &[Credential]) {
-        let settings = Arc::clone(&self.settings());
-        let Some((source, datacenter)) = self.source.get().zip(upstream(&settings)) else { return };
-        let has_changed = match source.look_up(datacenter, secrets, Claimant::AGENT.on(Duty::Tokens)).await {
-            Ok(found) => {
-                let changes = secrets.iter().zip(found).filter(|(secret, rows)| rows.is_some() || !secret.is_none());
-                changes.filter(|(secret, rows)| self.remote.put(secret, rows.clone(), &settings)).count() > 0
+        let claimant = Claimant::AGENT.on(Duty::Tokens);
+        match self.update(secrets, Position::default(), claimant).await {
+            Ok(()) => self.confirm_for_new_root(secrets, claimant).await,
+            Err(_) if self.settings().down_policy == DownPolicy::Deny => self.wake_all(),
+            Err(_) => {}
+        }
+    }
+
+    /// Asks for these tokens, and updates those that are cached. `wanted` is as in [`Self::look_up`].
+    pub(super) async fn update(
+        &self,
+        secrets: &[Credential],
+        wanted: Position,
+        claimant: Claimant,
+    ) -> Result<(), TokenSourceError> {
+        let TokenAnswer { rows, positions } = self.look_up(secrets, wanted, claimant).await?;
+        let settings = self.settings();
+        let mut has_changed = false;
+        for (secret, rows) in secrets.iter().zip(rows) {
+            // The view may have taken the token over in the meantime, and then have lost it.
+            let is_cached = self.remote.rows(secret).is_some();
+            if is_cached && (rows.is_some() || !secret.is_none()) {
+                has_changed |= self.remote.put(secret, rows, positions, &settings);
             }
-            Err(_) => settings.down_policy == DownPolicy::Deny,
-        };
+        }
         if has_changed {
             self.wake_all();
         }
+        Ok(())
     }
 }
 
@@ -375,8 +458,9 @@ mod tests {
             &self,
             _: &str,
             _: &[Credential],
+            _: Position,
             _: Claimant,
-        ) -> Result<Vec<Option<TokenRows>>, TokenSourceError> {
+        ) -> Result<TokenAnswer, TokenSourceError> {
             Err(TokenSourceError::Failed("a leader asks nobody".into()))
         }
     }
