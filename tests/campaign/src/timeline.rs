@@ -116,6 +116,8 @@ pub struct Rollback {
     /// The writes of this time may be lost.
     pub discarded: Span,
     pub operation: Span,
+    /// The servers have restored a snapshot over their state, which keeps its revocations.
+    pub is_restore: bool,
 }
 
 #[derive(Clone, Debug, Default)]

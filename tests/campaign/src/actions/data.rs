@@ -10,7 +10,7 @@ use super::{Outcome, Performed, disks, heal, settle};
 use crate::{
     installation::{Installation, LIMIT, Node},
     oracles::{Oracle, Violation, health, leader},
-    schedule::Feature,
+    schedule::{Action, Feature},
     timeline::{Rollback, Span, Time, Trouble, now},
 };
 
@@ -71,7 +71,9 @@ fn discard_writes(
     for affected in installation.datacenters().filter(|&other| concerns_all || other == datacenter) {
         timeline.record(Trouble::Procedure(affected), start);
     }
-    timeline.rollbacks.push(Rollback { datacenter, discarded: Span::since(from), operation: Span::since(start) });
+    let is_restore = timeline.actions.last() == Some(&Action::Restore);
+    let (discarded, operation) = (Span::since(from), Span::since(start));
+    timeline.rollbacks.push(Rollback { datacenter, discarded, operation, is_restore });
     Ok(Outcome::Done)
 }
 

@@ -60,6 +60,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::Heal | Action::Calm => heal(installation, |_| true).map(|()| Outcome::Done),
         Action::Kill => processes::kill(installation, step),
         Action::PowerOn => processes::power_on(installation, step),
+        Action::Reboot => processes::reboot(installation, step),
         Action::ShutDown => hosts::shut_down(installation, step),
         Action::DaysLater => hosts::days_later(installation, step),
         Action::AddHost => hosts::add(installation, datacenter),

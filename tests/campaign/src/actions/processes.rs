@@ -40,6 +40,14 @@ pub fn power_on(installation: &mut Installation, step: Step) -> Performed {
     Ok(if targets.is_empty() { Outcome::Skipped("the target is not off") } else { Outcome::Done })
 }
 
+pub fn reboot(installation: &mut Installation, step: Step) -> Performed {
+    let mut targets = installation.resolve(step.datacenter, step.target);
+    targets.retain(|&at| matches!(installation.nodes[at].fault, None | Some(Fault::FullDisk)));
+    installation.kill(&targets);
+    targets.iter().try_for_each(|&at| installation.start(at))?;
+    Ok(if targets.is_empty() { Outcome::Skipped("the target has another fault") } else { Outcome::Done })
+}
+
 pub fn kill_and_start(installation: &mut Installation, at: usize) -> Result<(), String> {
     installation.kill(&[at]);
     installation.start(at)

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use rand::{RngExt, seq::IndexedRandom};
+use rand::RngExt;
 use serde_json::{Value, json};
 
 use super::{
@@ -24,11 +24,10 @@ use super::{
 use crate::{
     installation::{Installation, Node, tokens},
     oracles::{Oracle, Violation},
-    schedule::Action,
     timeline::{Span, Timeline, Trouble, clock, now},
 };
 
-const GUARDED: &str = "guarded";
+pub const GUARDED: &str = "guarded";
 /// The two callers, each with the port of its upstream.
 const ADMITTED: (&str, u16) = ("admitted", 8591);
 const BARRED: (&str, u16) = ("barred", 8592);
@@ -38,16 +37,14 @@ pub const SERVICES: [&str; 3] = [GUARDED, ADMITTED.0, BARRED.0];
 pub const INTENTIONS: [(&str, &str); 2] = [(BARRED.0, "deny"), ("*", "allow")];
 
 const FIRST_PUBLIC_PORT: u16 = 8595;
-const AUTHORIZE: &str = "/v1/agent/connect/authorize";
-const DENY: &str = r#"{"Action": "deny"}"#;
+pub const AUTHORIZE: &str = "/v1/agent/connect/authorize";
+pub const DENY: &str = r#"{"Action": "deny"}"#;
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// All denials are in one entry, which every write sends to all agents.
 const MAX_DENIALS_OF_PERIOD: usize = 40;
 
 pub struct Mesh {
     application_port: u16,
-    /// The sources whose denial every agent had in a calm period.
-    settled: Mutex<Vec<String>>,
     /// The agents with an open call.
     calling: Arc<Mutex<BTreeSet<usize>>>,
     records: Arc<Mutex<Records>>,
@@ -59,21 +56,19 @@ struct Records {
     denied: Vec<String>,
     /// What nothing excuses.
     breaches: Vec<String>,
-    /// Allowances of a settled source. Only a return to older data excuses them.
-    relapses: Vec<String>,
     /// The agent, the time and the failure of each allowed call.
     calls: Vec<(usize, Span, Option<String>)>,
     questions: usize,
 }
 
-pub fn intention_path(source: &str) -> String {
-    format!("/v1/connect/intentions/exact?source={source}&destination={GUARDED}")
+pub fn intention_path(source: &str, destination: &str) -> String {
+    format!("/v1/connect/intentions/exact?source={source}&destination={destination}")
 }
 
 /// `authorize` ignores the trust domain.
-fn question(source: &str) -> String {
+pub fn question(source: &str, destination: &str) -> String {
     let uri = format!("spiffe://11111111-2222-4333-8444-555555555555.consul/ns/default/dc/dc1/svc/{source}");
-    json!({"Target": GUARDED, "ClientCertURI": uri}).to_string()
+    json!({"Target": destination, "ClientCertURI": uri}).to_string()
 }
 
 impl Mesh {
@@ -88,7 +83,7 @@ impl Mesh {
                 thread::spawn(move || serve(&stream, &records));
             }
         });
-        Self { application_port, settled: Mutex::default(), calling: Arc::default(), records }
+        Self { application_port, calling: Arc::default(), records }
     }
 
     /// Registers the services that the sidecar lacks, as applications do on a new host. An emptied one may have taken them from the
@@ -115,16 +110,14 @@ impl Mesh {
     }
 
     fn ask(&self, caller: &mut Caller) {
-        let settled = locked(&self.settled).choose(&mut caller.random).cloned();
-        let source = settled.filter(|_| caller.random.random_bool(0.5)).unwrap_or_else(|| BARRED.0.into());
-        let reply = caller.send(Some(tokens::WRITER), "POST", AUTHORIZE, &question(&source));
+        let (source, _) = BARRED;
+        let reply = caller.send(Some(tokens::WRITER), "POST", AUTHORIZE, &question(source, GUARDED));
 
         let mut records = locked(&self.records);
         records.questions += 1;
         if reply.json().is_some_and(|answer| answer["Authorized"] != false) {
             let name = caller.shared.timeline().members[caller.agent].name.clone();
-            let fault = format!("{name} at {} lets {source} in: {}", reply.span, reply.describe());
-            if source == BARRED.0 { &mut records.breaches } else { &mut records.relapses }.push(fault);
+            records.breaches.push(format!("{name} at {} lets {source} in: {}", reply.span, reply.describe()));
         }
     }
 
@@ -180,19 +173,11 @@ fn call(agent: Ipv4Addr, (source, port): (&str, u16)) -> io::Result<()> {
 }
 
 fn decides(agent: &Node, source: &str, expected: bool) -> Result<(), String> {
-    let answer = agent.http().require("POST", AUTHORIZE, question(source).as_bytes())?;
+    let answer = agent.http().require("POST", AUTHORIZE, question(source, GUARDED).as_bytes())?;
     match serde_json::from_slice::<Value>(&answer.body) {
         Ok(body) if body["Authorized"] == expected => Ok(()),
         _ => Err(format!("{source} gets {}", answer.text())),
     }
-}
-
-/// Whether no agent may have returned to data from before the last calm period.
-fn has_kept_data(installation: &Installation, timeline: &Timeline) -> bool {
-    let is_replaced = timeline.during(Span::ALWAYS).any(|(trouble, _)| matches!(trouble, Trouble::Replaced(_)));
-    // A sidecar cannot store a denial on a full disk.
-    let may_be_full = installation.schedule.steps.iter().any(|step| step.action == Action::FillDisk);
-    timeline.rollbacks.is_empty() && !is_replaced && !may_be_full
 }
 
 /// Whether only servers have been down since the last calm period.
@@ -215,7 +200,7 @@ impl Workload for Mesh {
             return;
         }
         let source = format!("denied-{}", caller.unique());
-        let path = intention_path(&source);
+        let path = intention_path(&source, GUARDED);
         // A further datacenter forwards the write to the first, so its own majority promises nothing.
         let reply = match caller.datacenter {
             0 => caller.demand("PUT", &path, DENY, &[200]),
@@ -261,16 +246,8 @@ impl Workload for Mesh {
     }
 
     fn judge(&self, installation: &Installation, timeline: &Timeline) -> Result<usize, Violation> {
-        let Records { denied, breaches, relapses, mut calls, questions } = taken(&self.records);
-        let mut settled = locked(&self.settled);
-        if timeline.rollbacks.is_empty() {
-            settled.extend(denied);
-        } else {
-            settled.clear();
-        }
-
-        let relapse = relapses.first().filter(|_| has_kept_data(installation, timeline));
-        if let Some(fault) = breaches.first().or(relapse) {
+        let Records { breaches, mut calls, questions, .. } = taken(&self.records);
+        if let Some(fault) = breaches.first() {
             return Err(Oracle::Mesh.violated(fault));
         }
         calls.retain(|(_, span, _)| span.from >= installation.calm_since && is_promised(timeline, *span));

@@ -20,6 +20,7 @@ pub mod mesh;
 mod mirrored;
 mod observers;
 mod registrations;
+pub mod revocations;
 mod secrecy;
 mod transactions;
 
@@ -93,6 +94,8 @@ pub enum Kind {
     KeyWatches,
     /// Denials, `authorize` and leaves at every agent, and calls with the sidecars as proxies (needs mesh)
     Mesh,
+    /// Deletions of tokens and intentions, denials, and their use at every agent (needs access-control or mesh)
+    Revocations,
 }
 
 impl Kind {
@@ -101,11 +104,12 @@ impl Kind {
             Self::Secrecy => schedule.has(Feature::AccessControl),
             Self::Mirrored => schedule.has(Feature::Mirror),
             Self::Mesh => schedule.has(Feature::Mesh),
+            Self::Revocations => schedule.has(Feature::AccessControl) || schedule.has(Feature::Mesh),
             _ => true,
         }
     }
 
-    fn workload(self) -> Box<dyn Workload> {
+    fn workload(self, schedule: &Schedule) -> Box<dyn Workload> {
         match self {
             Self::Keys => Box::<keys::Keys>::default(),
             Self::Transactions => Box::<transactions::Transactions>::default(),
@@ -127,6 +131,7 @@ impl Kind {
             Self::Ages => Box::<ages::Ages>::default(),
             Self::KeyWatches => Box::<key_watches::KeyWatches>::default(),
             Self::Mesh => Box::new(mesh::Mesh::start()),
+            Self::Revocations => Box::new(revocations::Revocations::new(schedule)),
         }
     }
 }
@@ -185,7 +190,7 @@ impl Shared {
         let writes = if schedule.has(Feature::BusyClients) { BUSY_WRITES_PER_SECOND } else { WRITES_PER_SECOND };
         Self {
             timeline: Mutex::new(Timeline::new(schedule.depends_on_primary())),
-            workloads: schedule.clients.iter().map(|kind| (*kind, kind.workload())).collect(),
+            workloads: schedule.clients.iter().map(|kind| (*kind, kind.workload(schedule))).collect(),
             demands: Demands::default(),
             seed: schedule.seed,
             datacenters: schedule.datacenters.len(),

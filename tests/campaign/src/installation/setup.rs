@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use super::{Installation, datacenter_name, mirror::Mirror, tokens};
 use crate::{
-    clients::{Shared, mesh},
+    clients::{Kind, Shared, mesh, revocations},
     oracles::Violation,
     programs::Programs,
     schedule::{Action, Feature, Schedule},
@@ -93,8 +93,11 @@ impl Installation {
         self.datacenters().try_for_each(|datacenter| self.create_data(datacenter))?;
         if self.schedule.has(Feature::Mesh) {
             for (source, action) in mesh::INTENTIONS {
-                self.put(0, &mesh::intention_path(source), &json!({"Action": action}))?;
+                self.put(0, &mesh::intention_path(source, mesh::GUARDED), &json!({"Action": action}))?;
             }
+        }
+        if self.schedule.clients.contains(&Kind::Revocations) {
+            revocations::supply(&self.schedule).iter().try_for_each(|(path, body)| self.put(0, path, body))?;
         }
         if self.schedule.has(Feature::Mirror) {
             self.mirror = Some(Mirror::start(self)?);

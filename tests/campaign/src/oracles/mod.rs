@@ -26,6 +26,7 @@ pub enum Oracle {
     Linearizability,
     Locks,
     Secrecy,
+    Revocations,
     Agreement,
     Availability,
     Lookups,

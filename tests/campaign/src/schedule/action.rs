@@ -16,6 +16,8 @@ pub enum Action {
     Kill,
     /// Start the target if it was killed. Seeds use it for a power loss, after which only some agents return
     PowerOn,
+    /// SIGKILL and start, also with a full disk
+    Reboot,
     /// SIGTERM to a sidecar, which stays off while a deployment may write its node (needs init-files)
     ShutDown,
     /// SIGSTOP

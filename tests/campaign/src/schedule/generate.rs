@@ -18,6 +18,8 @@ const ROUNDS: usize = 2;
 const STEPS: std::ops::RangeInclusive<usize> = 3..=7;
 /// Number of different actions in a schedule.
 const ACTIONS: usize = 7;
+/// Time for the clients to revoke some rights, and to try them at every agent.
+const REVOKING: Duration = Duration::from_secs(3);
 /// Schedules with the files of `lictor init` have some of these in addition.
 const LIFECYCLE: [Action; 11] = [
     Action::ShutDown,
@@ -83,7 +85,30 @@ impl Schedule {
         if loses_power {
             schedule.add_power_loss(random);
         }
+        if schedule.clients.contains(&Kind::Revocations) && random.random_bool(0.5) {
+            schedule.add_return_of_old_data(random);
+        }
         schedule
+    }
+
+    /// Adds a round in which a server and a sidecar's disk miss revocations, and only they return. A restore follows.
+    fn add_return_of_old_data(&mut self, random: &mut SmallRng) {
+        let datacenter = random.random_range(0..self.datacenters.len());
+        let old_server = Target::Server(random.random_range(0..self.datacenters[datacenter].servers));
+        let sidecar = Target::Sidecar(random.random_range(0..2));
+        let mut steps = vec![(Action::FillDisk, sidecar)];
+        if self.datacenters[datacenter].servers > 1 {
+            steps.push((Action::Kill, old_server));
+        }
+        steps.push((Action::Kill, Target::Servers));
+
+        let mut returns = [(Action::PowerOn, old_server), (Action::Reboot, sidecar)];
+        returns.shuffle(random);
+        for (action, target) in steps.into_iter().chain(returns).chain([(Action::Restore, Target::Leader)]) {
+            let pause = REVOKING + pause(random, false);
+            self.steps.push(Step { action, datacenter, target, pause });
+        }
+        self.steps.push(Step::of(Action::Calm));
     }
 
     /// Adds a round in which all agents of a datacenter die in any order, and any subset returns long before the rest.
