@@ -29,7 +29,7 @@ use crate::{
     last_seen,
     leader::{
         Duties, drains, hanging_disk, leaving, reachability,
-        replication::Replicator,
+        replication::{Replicator, RoundRequests},
         sessions::{self, SessionTimers},
         timeline,
         upgrade::Upgrades,
@@ -195,8 +195,21 @@ impl Role for ServerRole {
         state_age::start(config.data_dir.clone(), &reader.base(), raft.clone(), &tasks);
         tasks.spawn_loop("the check of the disk", disk_symptom::report(raft.clone(), notices.clone()));
 
-        let server =
-            ServerContext { config, address, cluster, pool, raft, reader, tls, trust, authority, notices, tasks };
+        let replication = RoundRequests::default();
+        let server = ServerContext {
+            config,
+            address,
+            cluster,
+            pool,
+            raft,
+            reader,
+            tls,
+            trust,
+            authority,
+            replication,
+            notices,
+            tasks,
+        };
         self.running = Some(Running {
             raft: server.raft.clone(),
             node_id,
@@ -280,6 +293,7 @@ struct ServerContext {
     tls: Arc<Tls>,
     trust: Arc<Trust>,
     authority: Arc<Authority>,
+    replication: RoundRequests,
     notices: Notices,
     tasks: Tasks,
 }
@@ -369,6 +383,7 @@ impl ServerContext {
             reader: reader.clone(),
             authority: self.authority.clone(),
             tokens: config.acl.replicates_tokens,
+            requests: self.replication.clone(),
             notices: self.notices.clone(),
         };
         replicator.start(tasks);
@@ -410,6 +425,7 @@ impl ServerContext {
             autopilot: config.autopilot.clone(),
             issues_certificates,
             mesh: config.mesh.switch.clone(),
+            replication: self.replication,
             backend,
             notices,
             tasks,

@@ -19,7 +19,7 @@ pub fn explain(error: ClientError) -> anyhow::Error {
     if is_off(&error) { anyhow!(SWITCH) } else { error.into() }
 }
 
-fn is_off(error: &ClientError) -> bool {
+pub fn is_off(error: &ClientError) -> bool {
     matches!(error, ClientError::Status { status, reason, .. } if status.is_server_error() && MESH_OFF.is_in(reason))
 }
 

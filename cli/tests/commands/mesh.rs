@@ -100,13 +100,41 @@ fn entries_and_the_authority_are_read_and_changed() {
         ),
         ("connect ca rotate", rotated, "POST /v1/connect/ca/rotate", "The new root is ab:cd\nThe former root stays"),
         ("connect ca rotate -distrust=false", rotated, "POST /v1/connect/ca/rotate", "The new root is ab:cd\n"),
-        ("connect ca rotate -distrust", rotated, "POST /v1/connect/ca/rotate?distrust=", "The new root is ab:cd\n"),
     ] {
         let agent = MockAgent::new(&[("", answer)]);
         let printed = agent.invoke(line);
         assert!(printed.code == 0 && printed.out.starts_with(out) && printed.err.is_empty(), "{line}: {printed:?}");
         assert_eq!(requests(&agent), [request], "{line}");
     }
+}
+
+#[test]
+fn a_distrust_says_only_what_the_datacenters_have_confirmed() {
+    let roots = |domain, id| reply("200 OK", &format!(r#"{{"TrustDomain": "{domain}", "Roots": [{{"ID": "{id}"}}]}}"#));
+    let failure = |reason| reply("500 Internal Server Error", reason);
+    for (answers, code, line) in [
+        (vec![roots("own", "old"), roots("own", "new")], 0, "dc2 has dropped the former roots"),
+        (vec![failure(OFF)], 0, "dc2 has no mesh"),
+        (vec![roots("other", "old")], 0, "dc2 keeps the roots of another mesh, other"),
+        (vec![roots("own", "old")], 2, "NOT CONFIRMED by dc2: it lacks the new root"),
+        (vec![failure("No path to datacenter")], 2, "NOT CONFIRMED by dc2: Unexpected response code: 500 (No path"),
+    ] {
+        let mut of_dc2 = answers.into_iter().cycle();
+        let agent = MockAgent::answering(move |request| match request.trim_end() {
+            "POST /v1/connect/ca/rotate?distrust=" => reply("200 OK", r#"{"ActiveRootID": "new"}"#),
+            "GET /v1/catalog/datacenters" => reply("200 OK", r#"["dc1", "dc2"]"#),
+            "GET /v1/connect/ca/roots?dc=dc2" => of_dc2.next().unwrap(),
+            _ => roots("own", "new"),
+        });
+        let printed =
+            agent.invoke(&format!("connect ca rotate -distrust -wait={}", if code == 0 { "1m" } else { "2s" }));
+        assert!(printed.code == code && printed.out.contains(line), "{printed:?}");
+        assert!(printed.out.contains("dc1 has dropped the former roots"), "{printed:?}");
+        assert_eq!(printed.out.contains("no longer trusted"), code == 0, "{printed:?}");
+    }
+
+    let agent = MockAgent::new(&[]);
+    assert!(agent.invoke("connect ca rotate -distrust -wait=soon").err.contains("-wait") && agent.asked().is_empty());
 }
 
 #[test]

@@ -116,6 +116,7 @@ impl From<&MeshCa> for internal::MeshCa {
             longer_leaves_end_ms: ca.longer_leaves_end.0,
             active: Some((&ca.active).into()),
             retired: ca.retired.iter().map(retired).collect(),
+            distrusted: ca.distrusted.iter().map(ToString::to_string).collect(),
             leaf_life_ns: nanoseconds(ca.lives.leaf),
             intermediate_life_ns: nanoseconds(ca.lives.intermediate),
             root_life_ns: nanoseconds(ca.lives.root),
@@ -144,6 +145,7 @@ impl TryFrom<internal::MeshCa> for MeshCa {
             longer_leaves_end: Time(ca.longer_leaves_end_ms),
             active: required(ca.active, "MeshCa.active")?.into(),
             retired: ca.retired.into_iter().map(retired).collect::<Result<_, DecodeError>>()?,
+            distrusted: ca.distrusted.into_iter().map(Into::into).collect(),
             lives: Lives {
                 leaf: Duration::from_nanos(ca.leaf_life_ns),
                 intermediate: Duration::from_nanos(ca.intermediate_life_ns),

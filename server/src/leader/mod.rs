@@ -150,6 +150,7 @@ pub struct Duties {
     pub issues_certificates: bool,
     /// `None` without the setting `mesh.enabled`.
     pub mesh: Option<MeshSwitch>,
+    pub replication: replication::RoundRequests,
     /// Forwards requests to the primary datacenter.
     pub backend: Arc<dyn Backend>,
     pub notices: Notices,

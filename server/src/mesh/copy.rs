@@ -14,13 +14,14 @@ use lictor_mesh::{
 };
 use lictor_registry::{
     command::MeshCommand,
+    level::Feature,
     model::{CaKey, ConfigEntry, DefaultPolicy, EntryId, EntryKind, Index, MeshCa},
     state::{MeshRow, State},
 };
 use rcgen::PublicKeyData;
 use smol_str::SmolStr;
 
-use super::key::SigningKey;
+use super::{distrust, key::SigningKey};
 use crate::raft::MAX_PROPOSAL_BYTES;
 
 /// The bytes that a row counts in addition to its name and content.
@@ -62,6 +63,19 @@ impl<'a> Round<'a> {
         }
     }
 
+    /// The root of the response's intermediate, if this datacenter does not sign for that root yet.
+    pub fn new_signing_root<'c>(&self, copy: &'c MeshCopy) -> Option<&'c SmolStr> {
+        let root_id = &copy.intermediate.as_ref()?.root_id;
+        let present = self.state.mesh_key().and(self.state.mesh_ca()).and_then(|ca| ca.signing_root_id());
+        (present != Some(root_id)).then_some(root_id)
+    }
+
+    /// The newest root of the response whose key this datacenter has distrusted.
+    pub fn distrusted_root<'c>(&self, copy: &'c MeshCopy) -> Option<&'c SmolStr> {
+        let present = self.state.mesh_ca()?;
+        copy.ca.roots().filter(|root| distrust::has_root(present, root)).last().map(|root| &root.id)
+    }
+
     /// The commands for a response, in order.
     pub fn commands(&self, copy: &MeshCopy) -> Result<Vec<MeshCommand>, OtherMesh> {
         let present = self.state.mesh_ca();
@@ -93,7 +107,12 @@ impl<'a> Round<'a> {
         let own_policy = self.switch.map(|switch| switch.default_policy);
         let own_policy = own_policy.or(present.as_ref().map(|present| present.default_policy));
         let present = present.unwrap_or_default();
-        MeshCa {
+        // A primary that was rebuilt from an earlier snapshot does not know what has been distrusted since.
+        if distrust::has_root(&present, &copy.ca.active) {
+            return present;
+        }
+
+        let mut ca = MeshCa {
             primary: self.primary.into(),
             intermediate: copy.intermediate.clone().or(present.intermediate),
             default_policy: default_policy(own_policy, copy.ca.default_policy),
@@ -101,7 +120,13 @@ impl<'a> Round<'a> {
             create_index: present.create_index,
             modify_index: present.modify_index,
             ..copy.ca.clone()
+        };
+        ca.inherit_distrusted(&present.distrusted);
+        distrust::drop_retired_roots(&mut ca);
+        if !self.state.level().has(Feature::DistrustedKeys) {
+            ca.distrusted.clear();
         }
+        ca
     }
 }
 

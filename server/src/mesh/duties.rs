@@ -6,7 +6,7 @@ use lictor_doctor::{Symptom, SymptomKind};
 use lictor_mesh::ca::CaError;
 use lictor_registry::{command::MeshCommand, model::MeshCa, state::State};
 
-use super::{active_key, bootstrap, copy, roots};
+use super::{active_key, bootstrap, copy, distrust, roots};
 
 /// The commands that a state needs, in order. `switch` is `None` at a server without the setting, and `primary` is empty in the primary
 /// datacenter.
@@ -34,9 +34,10 @@ pub fn commands(
 
     ca.default_policy = switch.map_or(ca.default_policy, |switch| switch.default_policy);
     ca.intermediate = None;
+    distrust::drop_retired_roots(&mut ca);
     // A datacenter that has become the primary one has no key of a root either.
     if present.is_copy() || active_key(state).is_none() {
-        return Ok(vec![roots::after_restore(&ca, switch.map(|switch| &switch.ca), now)?]);
+        return Ok(vec![roots::after_restore(&ca, switch.map(|switch| &switch.ca), state.level(), now)?]);
     }
     ca.retired.retain(|(_, until)| now < *until);
 
@@ -70,6 +71,15 @@ pub fn symptom(state: &State, now: Time) -> Option<Symptom> {
         _ => return None,
     };
     Some(symptom.with(moment(root.not_after)))
+}
+
+/// Finds a distrusted key in this server's files. A rebuilt cluster would not know that, and begin its mesh with it.
+pub fn distrusted_key_symptom(state: &State, switch: Option<&MeshSwitch>) -> Option<Symptom> {
+    let ca = state.mesh_ca().filter(|ca| !ca.distrusted.is_empty())?;
+    let key = roots::given_key(&switch?.ca).ok()??;
+    let summary = "The setting connect.ca_config.private_key has the key of a distrusted root";
+    let remedy = "Remove it from the files of all servers, and restart them. A rebuilt cluster would trust it again";
+    distrust::has_key(ca, &key).then(|| Symptom::warning(SymptomKind::Mesh, summary, remedy))
 }
 
 /// Finds the intentions of an archive of Consul that was restored before the mesh was on.

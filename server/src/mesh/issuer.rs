@@ -40,8 +40,13 @@ pub(super) fn sign(
 
 /// Whether a certificate in PEM is that of this key.
 pub(super) fn has_key(certificate: &str, key: &SigningKey) -> bool {
-    let Ok((_, pem)) = parse_x509_pem(certificate.as_bytes()) else { return false };
-    pem.parse_x509().is_ok_and(|parsed| *parsed.public_key().subject_public_key.data == *key.der_bytes())
+    public_key(certificate).is_some_and(|public| public == key.der_bytes())
+}
+
+/// The key of a certificate in PEM, in the form of [`PublicKeyData::der_bytes`].
+pub(super) fn public_key(certificate: &str) -> Option<Vec<u8>> {
+    let (_, pem) = parse_x509_pem(certificate.as_bytes()).ok()?;
+    Some(pem.parse_x509().ok()?.public_key().subject_public_key.data.to_vec())
 }
 
 pub(super) fn to_pem(certificate: &[u8]) -> String {

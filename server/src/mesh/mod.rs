@@ -1,7 +1,7 @@
 //! The servers' part of the service mesh. Every server has the CA's key in its state, so each can sign.
 //!
 //! - `key` reads and makes keys, and `certificates` makes roots, intermediates and leaves, which `issuer` signs.
-//! - `roots` turns settings and rotations into commands.
+//! - `roots` turns settings and rotations into commands, and `distrust` keeps the keys of distrusted roots out.
 //! - `duties` has what the leader does by itself: the first root, a root after a restore, and the end of retired ones.
 //! - `bootstrap` decides which entries of the servers' files the leader writes.
 //! - `screening` validates commands before the log.
@@ -10,6 +10,7 @@
 pub mod bootstrap;
 mod certificates;
 pub mod copy;
+pub mod distrust;
 pub mod duties;
 mod issuer;
 mod key;
@@ -41,7 +42,14 @@ impl CertificateAuthority for BuiltInCa {
     }
 
     fn change(&self, state: &State, settings: &CaSettings, rotation: Option<Rotation>) -> Result<MeshCommand, CaError> {
-        roots::change(original_ca_of(state)?, active_key(state).as_ref(), settings, rotation, Time::now())
+        roots::change(
+            original_ca_of(state)?,
+            active_key(state).as_ref(),
+            settings,
+            rotation,
+            state.level(),
+            Time::now(),
+        )
     }
 }
 
@@ -68,6 +76,8 @@ fn required_key(state: &State) -> Result<SigningKey, CaError> {
     }
 }
 
+/// A restored snapshot may reveal that the present key is distrusted.
 fn active_key(state: &State) -> Option<SigningKey> {
-    SigningKey::parse(&state.mesh_key()?.key).ok()
+    let key = SigningKey::parse(&state.mesh_key()?.key).ok()?;
+    (!distrust::has_key(state.mesh_ca()?, &key)).then_some(key)
 }

@@ -6,11 +6,12 @@ use lictor_base::time::Time;
 use lictor_mesh::ca::{CaError, CaSettings, Rotation};
 use lictor_registry::{
     command::MeshCommand,
+    level::{ClusterLevel, Feature},
     model::{CaKey, DefaultPolicy, EntryKind, Key, Lives, MeshCa},
 };
 use uuid::Uuid;
 
-use super::{certificates, issuer, key::SigningKey};
+use super::{certificates, distrust, issuer, key::SigningKey};
 
 /// Every peer loads all roots.
 const MAX_RETIRED_ROOTS: usize = 64;
@@ -42,6 +43,7 @@ pub(super) fn change(
     active_key: Option<&SigningKey>,
     settings: &CaSettings,
     rotation: Option<Rotation>,
+    level: ClusterLevel,
     now: Time,
 ) -> Result<MeshCommand, CaError> {
     if let Some(id) = settings.id.filter(|id| *id != present.id) {
@@ -55,7 +57,15 @@ pub(super) fn change(
         ca.provider_state.clone_from(&settings.test_state);
     }
 
-    let new_key = given_key(settings)?.filter(|given| active_key.is_none_or(|active| !given.is_same_as(active)));
+    if rotation == Some(Rotation::Distrust) && level.has(Feature::DistrustedKeys) {
+        distrust::remember_roots(&mut ca);
+    }
+    let given = given_key(settings)?;
+    if given.as_ref().is_some_and(|given| distrust::has_key(&ca, given)) {
+        return Err(CaError::Invalid("the private key is that of a distrusted root (give a new key, or none)".into()));
+    }
+
+    let new_key = given.filter(|given| active_key.is_none_or(|active| !given.is_same_as(active)));
     let key = match (new_key, rotation) {
         (None, None) => return Ok(command(ca, None)),
         // The key of a restored root.
@@ -85,11 +95,19 @@ pub(super) fn change(
 }
 
 /// Gives a restored mesh a key: that of the servers' files if it belongs to the active root, or else a new root.
-pub(super) fn after_restore(ca: &MeshCa, of_files: Option<&CaSettings>, now: Time) -> Result<MeshCommand, CaError> {
+pub(super) fn after_restore(
+    ca: &MeshCa,
+    of_files: Option<&CaSettings>,
+    level: ClusterLevel,
+    now: Time,
+) -> Result<MeshCommand, CaError> {
+    if distrust::has_root(ca, &ca.active) {
+        return change(ca, None, &CaSettings::default(), Some(Rotation::Distrust), level, now);
+    }
     let given = of_files.and_then(|settings| given_key(settings).ok().flatten());
     match given.filter(|key| issuer::has_key(&ca.active.certificate, key)) {
         Some(key) => Ok(command(ca.clone(), Some(&key))),
-        None => change(ca, None, &CaSettings::default(), Some(Rotation::Gradual), now),
+        None => change(ca, None, &CaSettings::default(), Some(Rotation::Gradual), level, now),
     }
 }
 

@@ -59,8 +59,22 @@ impl Cluster {
     /// # Panics
     /// As [`Cluster::init`] and [`Cluster::files`].
     pub fn add_datacenter(&self, name: &str, servers: usize, sidecars: usize) -> Self {
+        self.add_datacenter_with(name, servers, sidecars, |agent| agent)
+    }
+
+    /// Like [`Cluster::add_datacenter`], with `configure` applied to every agent before its start.
+    ///
+    /// # Panics
+    /// As [`Cluster::add_datacenter`].
+    pub fn add_datacenter_with(
+        &self,
+        name: &str,
+        servers: usize,
+        sidecars: usize,
+        configure: impl Fn(Agent) -> Agent,
+    ) -> Self {
         let flags = [format!("-datacenter={name}"), format!("-primary={}", self.files().directory().display())];
-        Self::of_files(InitFiles::write(&binary::path("lictor"), servers, &flags), sidecars, |agent| agent)
+        Self::of_files(InitFiles::write(&binary::path("lictor"), servers, &flags), sidecars, configure)
     }
 
     /// Starts a further server with `lictor init -add-server`, and waits until the cluster has settled.

@@ -8,7 +8,7 @@ use super::{
     *,
 };
 
-fn two_datacenters() -> (Cluster, Cluster) {
+pub(super) fn two_datacenters() -> (Cluster, Cluster) {
     let first = cluster(1, 0);
     let second = first.add_datacenter("dc2", 1, 1);
     wait_for_same_root(&first, &second);
@@ -19,7 +19,7 @@ fn two_datacenters() -> (Cluster, Cluster) {
     (first, second)
 }
 
-fn wait_for_same_root(first: &Cluster, second: &Cluster) {
+pub(super) fn wait_for_same_root(first: &Cluster, second: &Cluster) {
     let root = wait_for_root(first);
     for agent in second.agents() {
         wait::until("dc2 has the root", LIMIT, || wait::ensure(active_root(agent)? == root, String::new));

@@ -1,14 +1,16 @@
 //! `lictor connect ca`: reads and changes the configuration of the mesh's certificate authority, and rotates its root.
 
+mod confirmation;
+
 use std::{io, process::ExitCode};
 
-use anyhow::Context;
+use anyhow::{Context, anyhow};
 use clap::{Args, Subcommand};
 use lictor_api_client::{
     query::Query,
     target::{self, HttpFlags},
 };
-use lictor_base::hcl;
+use lictor_base::{duration, hcl};
 use lictor_registry::fields::fold;
 use lictor_terminal::{format, text};
 use serde::Deserialize;
@@ -36,7 +38,9 @@ Examples:
   Replace the root. Calls go on, because the former root stays trusted for two lives of a certificate:
     lictor connect ca rotate
   End all certificates, after a key was stolen:
-    lictor connect ca rotate -distrust";
+    lictor connect ca rotate -distrust
+
+With -distrust, the exit code is 2 if a datacenter has not confirmed that it has dropped the former roots.";
 
 /// What to do with the certificate authority.
 #[derive(Debug, Subcommand)]
@@ -71,6 +75,9 @@ pub struct RotateFlags {
     /// Stop trusting the former roots at once; calls fail until both ends have new certificates
     #[arg(long)]
     distrust: bool,
+    /// How long -distrust waits for all datacenters to confirm
+    #[arg(long, value_name = "TIME", default_value = "10s")]
+    wait: String,
     #[command(flatten)]
     http: HttpFlags,
 }
@@ -85,7 +92,7 @@ pub async fn run(command: CaCommand, out: &mut impl io::Write) -> anyhow::Result
     match command {
         CaCommand::GetConfig(http) => get(&http, out).await?,
         CaCommand::SetConfig(flags) => set(&flags, out).await?,
-        CaCommand::Rotate(flags) => rotate(&flags, out).await?,
+        CaCommand::Rotate(flags) => return rotate(&flags, out).await,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -111,7 +118,8 @@ async fn set(flags: &SetFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
     Ok(writeln!(out, "Configuration updated!")?)
 }
 
-async fn rotate(flags: &RotateFlags, out: &mut impl io::Write) -> anyhow::Result<()> {
+async fn rotate(flags: &RotateFlags, out: &mut impl io::Write) -> anyhow::Result<ExitCode> {
+    let wait = duration::parse(&flags.wait).map_err(|problem| anyhow!("-wait: {}", problem.explain_for_flag()))?;
     let agent = target::agent(&flags.http)?;
     let query =
         Query::new("/v1/connect/ca/rotate").maybe("distrust", flags.distrust.then_some("")).in_datacenter(&flags.http);
@@ -120,9 +128,8 @@ async fn rotate(flags: &RotateFlags, out: &mut impl io::Write) -> anyhow::Result
 
     writeln!(out, "The new root is {}", text::field(&active_root))?;
     if flags.distrust {
-        writeln!(out, "The former roots are no longer trusted. Calls fail until both ends have new certificates.")?;
-    } else {
-        writeln!(out, "The former root stays trusted while the services get new certificates.")?;
+        return confirmation::wait(&agent, &flags.http, &active_root, wait, out).await;
     }
-    Ok(())
+    writeln!(out, "The former root stays trusted while the services get new certificates.")?;
+    Ok(ExitCode::SUCCESS)
 }

@@ -42,6 +42,7 @@ fn ca() -> impl Strategy<Value = MeshCa> {
             origin: active.name.clone(),
             longer_leaves_end: active.not_after,
             primary: active.key_type.clone(),
+            distrusted: provider_state.values().cloned().collect(),
             bootstrapped: default_policy
                 .allows
                 .then(|| provider_state.keys().map(|name| EntryId::new(EntryKind::Mesh, name).key()).collect()),

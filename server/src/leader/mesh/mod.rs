@@ -53,7 +53,12 @@ impl Duties {
             progress.copier.get_or_insert_with(|| self.start_copier());
         }
         let of_copier = progress.copier.as_ref().and_then(|copier| copier.symptom.borrow().clone());
-        let symptoms = [duties::symptom(&state, Time::now()), duties::unadopted_symptom(&state), of_copier];
+        let symptoms = [
+            duties::symptom(&state, Time::now()),
+            duties::distrusted_key_symptom(&state, switch),
+            duties::unadopted_symptom(&state),
+            of_copier,
+        ];
         self.notices.set(SymptomKind::Mesh, symptoms.into_iter().flatten());
 
         let commands = match duties::commands(&state, switch, primary, Time::now()) {
@@ -87,6 +92,7 @@ impl Duties {
             authority: self.authority.clone(),
             setup_token: self.acl.replication_setup.clone(),
             switch: self.mesh.clone(),
+            replication: self.replication.clone(),
             symptom: sender,
         };
         let stop = self.tasks.stopping().child_token();

@@ -6,10 +6,11 @@
 //! known to be unchanged (`memory`). The replication `token` needs `acl:read`, and `acl:write` to copy tokens, because
 //! their secrets are read.
 //!
-//! The leader reports the progress at `GET /v1/acl/replication`.
+//! The leader reports the progress at `GET /v1/acl/replication`. The copy of the mesh waits for a round (`requests`).
 
 mod memory;
 mod primary;
+mod requests;
 mod round;
 mod rows;
 mod token;
@@ -22,6 +23,7 @@ use lictor_base::{tasks::Tasks, time::Time};
 use lictor_doctor::{NOT_REPLICATED, Notices, Symptom, SymptomKind};
 use lictor_registry::{model::Index, view::Reader};
 
+pub use self::requests::{RoundRequests, Ticket};
 use self::{
     memory::CopiedVersions,
     primary::Primary,
@@ -49,6 +51,7 @@ pub struct Replicator {
     pub tokens: bool,
     /// Reports lasting failures to `doctor`.
     pub notices: Notices,
+    pub requests: RoundRequests,
 }
 
 impl Replicator {
@@ -56,7 +59,7 @@ impl Replicator {
     pub fn start(self, tasks: &Tasks) {
         let settings = self.authority.settings();
         if !settings.enabled || !settings.has_other_primary() {
-            return;
+            return self.requests.serve_all();
         }
         tasks.spawn_loop("ACL replication", self.run());
     }
@@ -89,12 +92,17 @@ impl Replicator {
         let mut memory = CopiedVersions::default();
         let mut logged = None;
         loop {
+            let ticket = self.requests.last();
             let restored = self.reader.base().restored();
             let configured = self.authority.own().replication.clone();
             let (outcome, token) = match self.obtain_token(configured.clone()).await {
                 Ok(token) => (Round::run(self, &token, &mut memory, report).await, token),
                 Err(error) => (RoundOutcome::from(error), Credential::none()),
             };
+            // A restore during the round may have replaced what it has written.
+            if outcome.problem.is_none() && self.reader.base().restored() == restored {
+                self.requests.serve(ticket);
+            }
             let limit = if outcome.problem.is_some() { PAUSE } else { WAIT };
 
             let lasting = self.publish(report, &token, outcome.problem);
@@ -107,6 +115,7 @@ impl Replicator {
             tokio::select! {
                 () = self.wait_for_primary(&token, outcome.index, limit) => {}
                 () = self.next_token(&configured) => {}
+                () = self.requests.next_after(ticket) => {}
                 // A restore may bring back rows that the primary has deleted.
                 () = next_restore(&self.reader, restored) => {}
             }

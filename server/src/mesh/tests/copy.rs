@@ -23,7 +23,7 @@ impl Cluster {
     }
 
     /// Returns the number of commands.
-    fn follow(&mut self, primary: &Self, now: Time) -> usize {
+    pub(super) fn follow(&mut self, primary: &Self, now: Time) -> usize {
         let commands = self.commands_from(primary, now).unwrap();
         commands.iter().for_each(|command| self.apply(&Command::Mesh(command.clone())));
         commands.len()

@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod copy;
+mod distrust;
 
 use std::time::Duration;
 
@@ -61,10 +62,11 @@ impl Cluster {
 
     fn restore(&mut self, archive: &StateWithKeys) {
         let id = Uuid::nil();
+        let records = super::distrust::screen_records(archive.saved_records().collect(), &self.state, &mut Vec::new());
         for step in [
             RestoreCommand::Begin(id),
-            RestoreCommand::Records { id, number: 0, records: archive.saved_records().collect() },
-            RestoreCommand::Commit { id, parts: 1, saved: archive.index() },
+            RestoreCommand::Records { id, number: 0, records },
+            RestoreCommand::Commit { id, parts: 1, saved: archive.index(), compared: None },
         ] {
             self.apply(&Command::Restore(step));
         }

@@ -16,7 +16,7 @@ use lictor_registry::{
 };
 use tokio::time::timeout;
 
-use crate::{LeafError, Signer};
+use crate::{LeafError, Signer, signatures::Requester};
 
 /// The path of the call between datacenters. It is not a public endpoint.
 pub const COPY_PATH: &str = "/internal/mesh/copy";
@@ -49,8 +49,9 @@ impl Signer {
 
         // The state of a server without a quorum could bring back an allowance or a root.
         reads.require(Mode::Consistent).await.map_err(LeafError::unavailable)?;
-        authorize().await?;
         let state = reads.reader.base();
+        // After the state is chosen, so that this decision knows all revocations before its root.
+        authorize().await?;
         let index = state.index_of(&Topic::Mesh);
         let ca = match state.mesh_ca() {
             None => return Err(LeafError::unavailable("it has no mesh (give its servers mesh { enabled = true })")),
@@ -65,6 +66,11 @@ impl Signer {
         let mut intermediate = None;
         if request.root_id != ca.active.id {
             intermediate = authority.sign_intermediate(&state, &request.datacenter, &request.public_key).ok();
+        }
+        if let Some(signed) = &intermediate {
+            let requester =
+                Requester { accessor: reads.authority.accessor(&fetch.token), agent: fetch.sender.as_ref() };
+            requester.record_intermediate(&request.datacenter, signed);
         }
         let entries = state.all_config_entries().cloned().collect();
         Ok(COPY.encode_response(&Some(MeshCopy { index, ca, entries, intermediate })))

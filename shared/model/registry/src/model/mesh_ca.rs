@@ -9,6 +9,9 @@ use uuid::Uuid;
 
 use super::{EntryKind, Index, Key, Meta, Secret};
 
+/// The most distrusted keys that a mesh remembers. A distrust must never fail, so the oldest make room.
+const MAX_DISTRUSTED_KEYS: usize = 1024;
+
 /// What all hosts need in order to decide alike. It has no secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MeshCa {
@@ -24,6 +27,10 @@ pub struct MeshCa {
     pub intermediate: Option<Intermediate>,
     /// Former roots that are still trusted, each with the end of that.
     pub retired: Vec<(Root, Time)>,
+    /// The public keys that no root may have again, oldest first, as SHA-256 digests in hex. Empty until the cluster has
+    /// [`Feature::DistrustedKeys`](crate::level::Feature::DistrustedKeys).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub distrusted: Vec<SmolStr>,
     pub lives: Lives,
     /// The latest end of a leaf that was signed with a longer life than the present one.
     pub longer_leaves_end: Time,
@@ -56,6 +63,23 @@ impl MeshCa {
     /// The ID of the certificate that signs leaves in this datacenter.
     pub fn signer_id(&self) -> Option<&SmolStr> {
         if self.is_copy() { self.intermediate.as_ref().map(|own| &own.id) } else { Some(&self.active.id) }
+    }
+
+    /// The root of the leaves that this datacenter signs. A further one has none between a distrust and its next intermediate.
+    pub fn signing_root_id(&self) -> Option<&SmolStr> {
+        if !self.is_copy() {
+            return Some(&self.active.id);
+        }
+        let root_id = &self.intermediate.as_ref()?.root_id;
+        self.roots().any(|root| root.id == *root_id).then_some(root_id)
+    }
+
+    /// Adds the keys that another state has distrusted. They count as older than the own ones.
+    pub fn inherit_distrusted(&mut self, other: &[SmolStr]) {
+        let own: BTreeSet<_> = self.distrusted.iter().collect();
+        let lacking: Vec<_> = other.iter().filter(|key| !own.contains(key)).cloned().collect();
+        self.distrusted.splice(..0, lacking);
+        self.distrusted.drain(..self.distrusted.len().saturating_sub(MAX_DISTRUSTED_KEYS));
     }
 
     /// The latest end of a leaf that was signed until `now`.

@@ -45,6 +45,7 @@ impl MeshTables {
         let archived_ids =
             self.ca.as_ref().and_then(|archived| archived.bootstrapped.as_ref().or(present_ca.bootstrapped.as_ref()));
         let archived_ids = archived_ids.cloned();
+        let archived_keys = self.ca.as_ref().map_or_default(|archived| archived.distrusted.clone());
         match &mut self.ca {
             // The leaves of that other mesh stay valid. The rest belongs to the settings of these servers.
             Some(archived) if !archived.continues(present_ca) => {
@@ -59,6 +60,12 @@ impl MeshTables {
                 self.ca = Some(present_ca.clone());
                 self.key.clone_from(&present.key);
             }
+        }
+
+        // A key stays distrusted, whichever state has distrusted it.
+        if let Some(ca) = self.ca.as_mut().map(Arc::make_mut) {
+            ca.distrusted.clone_from(&present_ca.distrusted);
+            ca.inherit_distrusted(&archived_keys);
         }
 
         // An entry of the servers' files stays deleted, whichever state has deleted it. One that the archive never had is written again.
@@ -163,6 +170,7 @@ impl State {
                 modify_index: self.index,
             })),
         };
+        self.note_intentions(id, content.map(SmolStr::as_str), changes);
         self.change(Row::Mesh(row), changes);
         Outcome::Done
     }
