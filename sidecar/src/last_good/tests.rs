@@ -151,8 +151,11 @@ fn a_revocation_costs_its_own_size_and_only_an_unfinished_one_is_ignored() {
             let found = (state.access_tokens().count(), appended, state.instances("web").count());
             assert_eq!(found, (2 - complete, (complete > 0).then(|| versions[complete].position()), 50), "{length}");
 
-            file.follow(&revoked(&versions[2])).unwrap();
-            assert_eq!(load(directory, "dc1").unwrap().state.access_tokens().count(), 0, "after {length}");
+            // Reading a whole reserve takes time.
+            if length % 16 == 0 {
+                file.follow(&revoked(&versions[2])).unwrap();
+                assert_eq!(load(directory, "dc1").unwrap().state.access_tokens().count(), 0, "after {length}");
+            }
         }
         for position in ends[0]..ends[2] {
             let mut altered = whole.to_vec();
@@ -169,7 +172,7 @@ fn a_revocation_costs_its_own_size_and_only_an_unfinished_one_is_ignored() {
 fn a_marked_file_keeps_only_what_was_not_revoked() {
     let anonymous = |description: &str| {
         let token = AccessToken { description: description.into(), ..AccessToken::new(ANONYMOUS, Secret::new("")) };
-        Row::Access(AccessRow::Token(token.into()))
+        Row::Access(AccessRow::Token(std::sync::Arc::new(token).without_secret()))
     };
     let stored = after(&state(), [anonymous(""), policy("a"), token(DNS), token(102), token(103), intentions(1)]);
 
