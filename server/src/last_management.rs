@@ -58,7 +58,7 @@ pub fn check(
     }
 }
 
-fn find_manager(authority: &Authority, state: &State, caller: Uuid) -> Option<Uuid> {
+pub fn find_manager(authority: &Authority, state: &State, caller: Uuid) -> Option<Uuid> {
     let may_write = |accessor| {
         authority.rights_in(state, accessor).is_some_and(|rights| rights.allow(Resource::Acl, Level::Write, ""))
     };
@@ -69,11 +69,11 @@ fn find_manager(authority: &Authority, state: &State, caller: Uuid) -> Option<Uu
     candidates.map(|token| token.accessor).find(|accessor| may_write(*accessor))
 }
 
-fn lasts(token: &AccessToken) -> bool {
+pub fn lasts(token: &AccessToken) -> bool {
     token.expires.is_none() && token.auth_method.is_empty()
 }
 
-fn has_management_policy(state: &State, grants: &Grants) -> bool {
+pub fn has_management_policy(state: &State, grants: &Grants) -> bool {
     let mut roles = grants.roles.iter().filter_map(|id| state.access_role(*id));
     grants.policies.contains(&MANAGEMENT_POLICY) || roles.any(|role| role.grants.policies.contains(&MANAGEMENT_POLICY))
 }

@@ -89,6 +89,7 @@ impl From<&Record> for internal::Record {
     fn from(record: &Record) -> Self {
         let mut lineage = None;
         let mut host = None;
+        let mut revocation = None;
         let record = match record {
             Record::Lineage(content) => {
                 lineage = Some(content.into());
@@ -139,6 +140,10 @@ impl From<&Record> for internal::Record {
                 host = Some((&**content).into());
                 record::Record::ServiceIndex(internal::ServiceIndex::default())
             }
+            Record::Revocation(content) => {
+                revocation = Some((&**content).into());
+                record::Record::ServiceIndex(internal::ServiceIndex::default())
+            }
             Record::Drain(drain) => record::Record::Drain((&**drain).into()),
             Record::Series(check, series, end) => record::Record::Series(internal::OpenSeries {
                 check: check.to_string(),
@@ -146,7 +151,7 @@ impl From<&Record> for internal::Record {
                 end_ms: end.0,
             }),
         };
-        Self { record: Some(record), history: lineage, host }
+        Self { record: Some(record), history: lineage, host, revocation }
     }
 }
 
@@ -159,6 +164,9 @@ impl TryFrom<internal::Record> for Record {
         }
         if let Some(host) = record.host {
             return Ok(Self::Host(Arc::new(host.try_into()?)));
+        }
+        if let Some(revocation) = record.revocation {
+            return Ok(Self::Revocation(Arc::new(revocation.try_into()?)));
         }
         Ok(match required(record.record, "Record.record")? {
             record::Record::Node(record) => {

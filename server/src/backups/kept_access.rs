@@ -1,4 +1,4 @@
-//! The policies and tokens that a server's settings keep through a restore.
+//! The policies and tokens that a server's settings keep through a restore, and the replicas of a secondary datacenter.
 //!
 //! A program that belongs to the installation, such as the sync of Kubernetes, has the token of today. An archive may be older than that token.
 
@@ -9,7 +9,7 @@ use std::{
 
 use lictor_config::Acl;
 use lictor_registry::{
-    model::{ANONYMOUS, AccessToken, Grants, Policy, SecretDigest},
+    model::{ANONYMOUS, AccessToken, MANAGEMENT_POLICY, Policy, SecretDigest},
     state::{AccessRow, Record, State},
 };
 use smol_str::SmolStr;
@@ -42,16 +42,14 @@ impl KeptAccess {
 
     /// A policy that `present` lacks comes from the archive, with its tokens.
     pub(super) fn policies(&self, present: &State, archived: &State) -> KeptPolicies {
-        let mut kept = KeptPolicies::default();
+        let mut kept = KeptPolicies { replicas: self.replicas(present), ..KeptPolicies::default() };
+        let archived = if kept.replicas.is_empty() { archived } else { present };
         // A policy takes the ID of its archived namesake, to which the archive's tokens and roles refer.
         let mut new_ids = HashMap::new();
         for policy in self.policy_names.iter().filter_map(|name| present.access_policy_named(name)) {
             let id = archived.access_policy_named(&policy.name).map_or(policy.id, |namesake| namesake.id);
             new_ids.insert(policy.id, id);
             kept.policies.insert(id, Policy { id, ..Policy::clone(policy) });
-            if id == policy.id {
-                kept.continued.insert(id);
-            }
         }
 
         for token in present.access_tokens().filter(|token| !present.is_membership(token.accessor)) {
@@ -64,14 +62,30 @@ impl KeptAccess {
         }
         kept
     }
+
+    /// Only the primary datacenter changes these rows. Those of an archive would grant too much until it is reached.
+    fn replicas(&self, present: &State) -> Vec<AccessRow> {
+        let policies = present.access_policies().cloned().map(AccessRow::Policy);
+        let roles = present.access_roles().cloned().map(AccessRow::Role);
+        let tokens = present.access_tokens().filter(|token| !token.is_local).cloned().map(AccessRow::Token);
+        let rows: Vec<_> = policies.chain(roles).chain(tokens).collect();
+
+        let is_built_in = |row: &AccessRow| match row {
+            AccessRow::Policy(policy) => policy.id == MANAGEMENT_POLICY,
+            AccessRow::Token(token) => token.accessor == ANONYMOUS,
+            _ => false,
+        };
+        let has_replicated = self.is_replicated && !rows.iter().all(is_built_in);
+        if has_replicated { rows } else { Vec::new() }
+    }
 }
 
 /// Present policies, and the tokens that have one of them, as they are after the restore.
 #[derive(Default)]
 pub(super) struct KeptPolicies {
     policies: BTreeMap<Uuid, Policy>,
-    /// The policies that have existed since the archive was saved.
-    continued: HashSet<Uuid>,
+    /// Empty in the primary datacenter, and before the first replication.
+    replicas: Vec<AccessRow>,
     tokens: BTreeMap<Uuid, AccessToken>,
     secrets: HashSet<SecretDigest>,
 }
@@ -79,12 +93,13 @@ pub(super) struct KeptPolicies {
 impl KeptPolicies {
     /// Whether the restore leaves out this row of the archive.
     pub fn replaces(&self, row: &AccessRow) -> bool {
+        let has_replicas = !self.replicas.is_empty();
         match row {
-            AccessRow::Policy(policy) => self.policies.contains_key(&policy.id),
+            AccessRow::Policy(policy) => has_replicas || self.policies.contains_key(&policy.id),
+            AccessRow::Role(_) => has_replicas,
+            AccessRow::Token(token) if has_replicas && !token.is_local => true,
             AccessRow::Token(token) => {
-                self.tokens.contains_key(&token.accessor)
-                    || self.secrets.contains(&token.secret.digest())
-                    || self.is_predecessor(token)
+                self.tokens.contains_key(&token.accessor) || self.secrets.contains(&token.secret.digest())
             }
             _ => false,
         }
@@ -93,14 +108,6 @@ impl KeptPolicies {
     pub fn records(self) -> impl Iterator<Item = Record> {
         let policies = self.policies.into_values().map(Arc::new).map(AccessRow::Policy);
         let tokens = self.tokens.into_values().map(Arc::new).map(AccessRow::Token);
-        policies.chain(tokens).map(Record::Access)
-    }
-
-    /// Whether the token has nothing but continued policies. Unless it is kept, it was deleted on purpose.
-    fn is_predecessor(&self, token: &AccessToken) -> bool {
-        let policies = &token.grants.policies;
-        let has_only_policies = token.grants == Grants { policies: policies.clone(), ..Grants::default() };
-        let has_only_continued = !policies.is_empty() && policies.iter().all(|id| self.continued.contains(id));
-        token.accessor != ANONYMOUS && has_only_policies && has_only_continued
+        self.replicas.into_iter().chain(policies).chain(tokens).map(Record::Access)
     }
 }

@@ -1,5 +1,6 @@
 //! Saves the registry as an archive (`save`), and restores it from one (`restore`). Before a restore, `refusals` looks for
-//! signs of a wrong archive, `warnings` for what the operator must do afterwards, and `previous` keeps the current state. The leader
+//! signs of a wrong archive, `warnings` for what the operator must do afterwards, and `previous` keeps the current state.
+//! `revocations` outlast it, and `regrants` names what it allows again. The leader
 //! also saves archives at regular times (`scheduled`), in a directory or a `bucket`. They have fixed `names`, and `listing` finds them.
 
 pub mod bucket;
@@ -10,8 +11,10 @@ pub mod listing;
 mod names;
 mod previous;
 mod refusals;
+mod regrants;
 mod removals;
 mod restore;
+mod revocations;
 mod save;
 pub mod scheduled;
 mod warnings;

@@ -77,7 +77,7 @@ pub fn other_datacenter(manifest: &Manifest, ours: &str) -> Option<WrongArchive>
     Some(WrongArchive::Datacenter { theirs: beginning(origin, MAX_NAME_CHARACTERS).to_string(), ours: ours.into() })
 }
 
-fn other_cluster(manifest: &Manifest, ours: &Manifest) -> Option<WrongArchive> {
+pub fn other_cluster(manifest: &Manifest, ours: &Manifest) -> Option<WrongArchive> {
     if is_expected(manifest, ours) {
         return None;
     }
@@ -117,6 +117,7 @@ impl Registry<'_> {
             | Record::Check(_)
             | Record::Coordinate(_)
             | Record::Host(_)
+            | Record::Revocation(_)
             | Record::Autopilot(_)
             | Record::KeyGone(..)
             | Record::ServiceIndex(..)

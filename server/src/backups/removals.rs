@@ -1,16 +1,14 @@
-//! Names what a restore removes and no agent brings back: drains, instances without an agent, and the denials of the mesh.
+//! Names what a restore removes and no agent brings back: drains, and instances without an agent.
 
 use std::collections::{HashMap, HashSet};
 
 use lictor_base::time::Time;
-use lictor_mesh::{Action, Intention, intentions};
 use lictor_registry::{
-    model::{Drain, EntryKind, Key, Node, SERF_HEALTH, Selector, Service},
-    state::{MeshRow, Record, State},
+    model::{Drain, Key, Node, SERF_HEALTH, Selector, Service},
+    state::{Record, State},
 };
 
-/// The most bytes of names in a warning. It has to fit into an HTTP header.
-const MAX_LIST_BYTES: usize = 4096;
+use super::warnings::listing;
 
 /// The drains and instances of an archive, by [`Selector::key`].
 #[derive(Default)]
@@ -18,8 +16,6 @@ pub struct ArchivedRows {
     /// The weight and the end of each drain.
     drains: HashMap<(Key, Key, Key), (Option<u32>, Time)>,
     instances: HashSet<(Key, Key, Key)>,
-    /// By source and destination.
-    denials: HashSet<(Key, Key)>,
 }
 
 impl ArchivedRows {
@@ -27,9 +23,6 @@ impl ArchivedRows {
         match record {
             Record::Drain(drain) => _ = self.drains.insert(drain.selector.key(), (drain.weight, drain.until)),
             Record::Service(service) => _ = self.instances.insert(selector(service).key()),
-            Record::Mesh(MeshRow::Entry(entry)) if entry.id.kind == EntryKind::ServiceIntentions => {
-                self.denials.extend(Intention::all_of(entry).filter_map(|intention| denial(&intention)));
-            }
             _ => {}
         }
     }
@@ -52,24 +45,9 @@ impl ArchivedRows {
             }
         }
 
-        let mut denials = Vec::new();
-        // A further datacenter has those of the primary one, before and after.
-        for intention in intentions(present).into_iter().filter(|_| !present.replicates_mesh()) {
-            if denial(&intention).is_some_and(|pair| !self.denials.contains(&pair)) {
-                let intention = format!("{} => {}", intention.source.name, intention.destination());
-                tracing::warn!(%intention, "restore removes a denial of the mesh");
-                denials.push(intention);
-            }
-        }
-
         let warnings = [
-            warning(
-                "denials of the mesh",
-                &denials,
-                "Repeat `lictor intention create -deny` for those that you still need",
-            ),
-            warning("drains", &drains, "Repeat `lictor drain` for those that you still need"),
-            warning("agentless instances", &instances, "Register them again"),
+            listing("the restore removes these drains", &drains, "Repeat `lictor drain` for those that you still need"),
+            listing("the restore removes these agentless instances", &instances, "Register them again"),
         ];
         warnings.into_iter().flatten().collect()
     }
@@ -81,36 +59,12 @@ impl ArchivedRows {
     }
 }
 
-fn denial(intention: &Intention) -> Option<(Key, Key)> {
-    (intention.source.action == Action::Deny)
-        .then(|| (Key::new(&intention.source.name), Key::new(intention.destination())))
-}
-
 fn selector(service: &Service) -> Selector {
     Selector { service: service.name.clone(), node: service.node.clone(), id: service.id.clone() }
 }
 
 fn is_agentless(node: &Node, state: &State) -> bool {
     node.is_external() && state.node_check(&node.name, SERF_HEALTH).is_none()
-}
-
-fn warning(kind: &str, names: &[String], advice: &str) -> Option<String> {
-    if names.is_empty() {
-        return None;
-    }
-
-    let mut list = String::new();
-    for (number, name) in names.iter().enumerate() {
-        if number > 0 {
-            list.push_str(", ");
-        }
-        if list.len() + name.len() > MAX_LIST_BYTES {
-            list = format!("{list}and {} more in the leader's log", names.len() - number);
-            break;
-        }
-        list.push_str(name);
-    }
-    Some(format!("the restore removes these {kind}: {list}. {advice}"))
 }
 
 #[cfg(test)]
@@ -125,11 +79,5 @@ mod tests {
         for (weight, until, expected) in [(None, 5, true), (None, 6, false), (Some(1), 5, false)] {
             assert_eq!(archived.continues(&drain(weight, until)), expected, "{weight:?} {until}");
         }
-    }
-
-    #[test]
-    fn a_long_list_refers_to_the_log() {
-        let text = warning("drains", &vec!["x".repeat(1000); 10], "").unwrap();
-        assert!(text.contains("x, and 6 more in the leader's log"), "{text}");
     }
 }

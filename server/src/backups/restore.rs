@@ -14,6 +14,7 @@ use std::{
 };
 
 use futures_util::StreamExt;
+use lictor_acl::{Authority, Credential, Level, Resource};
 use lictor_archive::{
     ArchiveError, Manifest, UnusedRecords,
     consul::{
@@ -22,22 +23,29 @@ use lictor_archive::{
     },
     read,
 };
-use lictor_backend::{ByteStream, PreviousArchive, Restored, forward::AskError};
+use lictor_backend::{ByteStream, PreviousArchive, RestoreOptions, Restored, forward::AskError};
 use lictor_registry::{
-    command::{Command, Outcome, RestoreCommand},
-    model::{Index, timeline::Author},
-    state::{AccessRow, Record, State},
+    command::{Command, Outcome, Refusal, RestoreCommand, Written},
+    level::Feature,
+    model::{
+        Index,
+        timeline::{Author, Cause},
+    },
+    state::{Record, State, StateWithKeys},
 };
 use lictor_sys::durable_files;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::{
-    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts, refusals, save_failed,
+    ArchiveService, PIECE_LIMIT, READ_AHEAD, blocking, hosts, refusals,
+    regrants::Regrants,
+    revocations::Comparison,
+    save_failed,
     warnings::{self, ArchiveSummary},
 };
 use crate::{
-    mesh::{copy::batches, duties},
+    mesh::{distrust, duties},
     raft::fail_point::FailPoint,
 };
 
@@ -45,20 +53,44 @@ use crate::{
 const MAX_ARCHIVE_BYTES: u64 = 8 << 30;
 /// Size of the records at which a part is complete, in bytes: well below the limit of a log entry.
 const PART_BYTES: usize = 512 << 10;
-/// The number of carried-over tokens in a part.
-const PART_TOKENS: usize = 1024;
+/// How often the leader compares the staged archive with a state in which intentions keep changing.
+const MAX_COMPARISONS: usize = 10;
+
+/// A restore between its first and its last step.
+struct Staging {
+    id: Uuid,
+    parts: u32,
+    comparison: Comparison,
+    /// About the roots of the mesh that were left out.
+    warnings: Vec<String>,
+}
+
+/// A restore that has taken effect.
+struct Committed {
+    index: Index,
+    /// The state with which the archive was last compared.
+    before: Arc<StateWithKeys>,
+    comparison: Comparison,
+    warnings: Vec<String>,
+}
 
 impl ArchiveService {
-    /// Replaces the registry by an archive. Unless it `is_forced`, one that seems to be the wrong one replaces no data.
+    /// Replaces the registry by an archive. Unless it is forced, one that seems to be the wrong one replaces no data.
     ///
     /// # Errors
     /// [`AskError`]; only `Unknown` leaves the outcome open.
-    pub async fn restore(&self, pieces: ByteStream, is_forced: bool, author: Author) -> Result<Restored, AskError> {
+    pub async fn restore(
+        &self,
+        pieces: ByteStream,
+        options: RestoreOptions,
+        authority: &Arc<Authority>,
+        by: &Credential,
+    ) -> Result<Restored, AskError> {
         let busy = |_| AskError::Rejected("another restore is in progress; try again later".into());
         let _one_at_a_time = self.restores.try_acquire().map_err(busy)?;
 
         // Refuse early, before a client uploads gigabytes to a server that cannot restore them.
-        self.consensus.read_index().await?;
+        let began = self.consensus.read_index().await?;
         let file = self.receive(pieces).await?;
         let has_mesh = duties::is_on(&self.reader.base(), self.has_mesh_switch);
         let VerifiedArchive { file, manifest, unused, summary } = blocking(move || verify(file, has_mesh)).await?;
@@ -72,7 +104,7 @@ impl ArchiveService {
                 "the snapshot has a service mesh, and nothing was changed: {remedy}"
             )));
         }
-        if !is_forced {
+        if !options.is_forced {
             self.refuse_wrong_archive(&manifest, &summary)?;
         }
         let previous = self.keep_current_state().await?;
@@ -80,16 +112,19 @@ impl ArchiveService {
         let mut warnings = self.log_warnings(&manifest, &summary, location.as_ref());
         let archived_only = hosts::archived_only(&summary.tokens, &self.reader.base());
 
-        let replaced = self.replace(file, &manifest, summary, author).await;
+        let is_own = refusals::other_cluster(&manifest, &self.manifest()).is_none();
+        let comparison = Comparison::new(&manifest, is_own, options.undoes_revocations.then_some(began));
+        let replaced = self.replace(file, &manifest, summary, comparison, authority, by).await;
         if let Some(path) = previous {
             self.prune_previous(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
         }
-        let index = replaced.map_err(|error| match (error, &location) {
+        let committed = replaced.map_err(|error| match (error, &location) {
             (AskError::Unknown(reason), Some(location)) => {
                 AskError::Unknown(format!("{reason}; the previous state is saved in {location}"))
             }
             (error, _) => error,
         })?;
+        let index = committed.index;
         tracing::info!(snapshot = %manifest.id, index = index.0, "snapshot restored");
 
         if !unused.is_empty() {
@@ -103,7 +138,22 @@ impl ArchiveService {
             tracing::warn!(snapshot = %manifest.id, %reason, "restore has admitted hosts");
             warnings.push(reason);
         }
+        warnings.extend_from_slice(&committed.warnings);
+        warnings.extend(self.report_access(committed, authority).await);
         Ok(Restored { index, warnings, previous: location })
+    }
+
+    /// Logs what has stayed revoked and what is allowed again, and returns the warnings.
+    async fn report_access(&self, committed: Committed, authority: &Authority) -> Vec<String> {
+        let Committed { before, comparison, .. } = committed;
+        let restored = self.reader.base();
+        let settings = authority.settings().clone();
+        let report = move || {
+            let mut warnings = comparison.report(&before, &restored);
+            warnings.extend(Regrants { before: &before, restored: &restored, settings: &settings }.report());
+            warnings
+        };
+        tokio::task::spawn_blocking(report).await.unwrap_or_default()
     }
 
     fn refuse_wrong_archive(&self, manifest: &Manifest, summary: &ArchiveSummary) -> Result<(), AskError> {
@@ -194,46 +244,25 @@ impl ArchiveService {
         drop(tokio::task::spawn_blocking(prune_previous).await);
     }
 
-    /// Sends a verified archive through the log. Returns the registry's new index.
+    /// Sends a verified archive through the log.
     async fn replace(
         &self,
         file: File,
         manifest: &Manifest,
-        mut summary: ArchiveSummary,
-        author: Author,
-    ) -> Result<Index, AskError> {
+        summary: ArchiveSummary,
+        comparison: Comparison,
+        authority: &Arc<Authority>,
+        by: &Credential,
+    ) -> Result<Committed, AskError> {
         let (sender, parts) = mpsc::channel(READ_AHEAD);
-        let present = manifest.is_consul().then(|| self.reader.base());
-        let digests: Vec<_> = summary.tokens.iter().map(|token| token.secret.digest()).collect();
-        let mut carried_over = self.kept_access.initial_tokens.to_carry_over(manifest, &digests, &self.reader.base());
-        let kept_access = self.kept_access.clone();
-        let reader = self.reader.clone();
-        let reading = tokio::task::spawn_blocking(move || {
-            let mesh = summary.consul_mesh.take();
-            let archived = summary.memberships();
-            let kept = kept_access.policies(&reader.base(), &archived);
-            let is_withheld = |record: &Record| match record {
-                Record::Access(AccessRow::Token(token)) if archived.is_membership(token.accessor) => true,
-                Record::Access(row) => kept.replaces(row),
-                record => mesh.is_some() && consul::mesh::replaces(record),
-            };
-            read_parts(file, is_withheld, present.as_deref(), &sender);
-
-            let Imported { rows, key, .. } = mesh.unwrap_or_default();
-            for part in batches(rows, PART_BYTES) {
-                drop(sender.blocking_send(Ok(part.into_iter().map(Record::Mesh).collect())));
-            }
-            carried_over.extend(key);
-            carried_over.extend(kept.records());
-            // Last, because hosts join while a large archive is restored.
-            carried_over.extend(reader.base_with_keys().restored_memberships(&archived));
-            for part in carried_over.chunks(PART_TOKENS) {
-                drop(sender.blocking_send(Ok(part.into())));
-            }
-        });
+        let reading = tokio::task::spawn_blocking(self.reading(file, manifest, summary, sender));
 
         let id = Uuid::new_v4();
-        let restored = self.propose_all(id, parts, Index(manifest.index), author).await;
+        let mut staging = Staging { id, parts: 0, comparison, warnings: Vec::new() };
+        let restored = match self.propose_all(&mut staging, parts).await {
+            Ok(()) => self.commit(staging, Index(manifest.index), authority, by).await,
+            Err(error) => Err(error),
+        };
         if let Err(error) = &restored
             && !matches!(error, AskError::Unknown(_))
         {
@@ -244,32 +273,98 @@ impl ArchiveService {
         restored
     }
 
-    async fn propose_all(
+    /// Returns the blocking work that sends the parts: those of the archive, and then the present rows that stay.
+    fn reading(
         &self,
-        id: Uuid,
-        mut parts: mpsc::Receiver<Result<Arc<[Record]>, ArchiveError>>,
-        saved: Index,
-        author: Author,
-    ) -> Result<Index, AskError> {
-        self.step(Command::Restore(RestoreCommand::Begin(id))).await?;
-        let mut number = 0;
-        while let Some(records) = parts.recv().await {
-            let records = records.map_err(|error| refused(&error))?;
-            self.step(Command::Restore(RestoreCommand::Records { id, number, records })).await.map_err(unchanged)?;
-            FailPoint::RestoreStaged.pass();
-            number += 1;
+        file: File,
+        manifest: &Manifest,
+        mut summary: ArchiveSummary,
+        sender: mpsc::Sender<Result<Arc<[Record]>, ArchiveError>>,
+    ) -> impl FnOnce() + use<> {
+        let present = self.reader.base();
+        let is_consul = manifest.is_consul();
+        let digests: Vec<_> = summary.tokens.iter().map(|token| token.secret.digest()).collect();
+        let mut carried_over = self.kept_access.initial_tokens.to_carry_over(manifest, &digests, &present);
+        let kept_access = self.kept_access.clone();
+        move || {
+            let mesh = summary.consul_mesh.take();
+            let kept = kept_access.policies(&present, &summary.policies());
+            let is_withheld = |record: &Record| match record {
+                Record::Access(row) => kept.replaces(row),
+                Record::Revocation(_) => !present.level().has(Feature::Revocations),
+                record => mesh.is_some() && consul::mesh::replaces(record),
+            };
+            read_parts(file, is_withheld, is_consul.then_some(&*present), &sender);
+
+            let Imported { rows, key, .. } = mesh.unwrap_or_default();
+            carried_over.extend(key);
+            carried_over.extend(kept.records());
+            for part in in_parts(rows.into_iter().map(Record::Mesh).chain(carried_over)) {
+                drop(sender.blocking_send(Ok(part)));
+            }
         }
-        let index = self.step(Command::Restore(RestoreCommand::Commit { id, parts: number, saved }).by(author)).await?;
-        FailPoint::RestoreCommitted.pass();
-        Ok(index)
     }
 
-    async fn step(&self, step: Command) -> Result<Index, AskError> {
-        let written = self.consensus.propose(step).await?;
-        match written.outcome {
-            Outcome::Refused(refusal) => Err(AskError::Rejected(format!("{refusal}; nothing was changed"))),
-            _ => Ok(written.index),
+    async fn propose_all(
+        &self,
+        staging: &mut Staging,
+        mut parts: mpsc::Receiver<Result<Arc<[Record]>, ArchiveError>>,
+    ) -> Result<(), AskError> {
+        accepted(self.consensus.propose(Command::Restore(RestoreCommand::Begin(staging.id))).await?)?;
+        while let Some(records) = parts.recv().await {
+            let records = records.map_err(|error| refused(&error))?;
+            let records = distrust::screen_records(records, &self.reader.base(), &mut staging.warnings);
+            self.stage(staging, records).await?;
         }
+        Ok(())
+    }
+
+    async fn stage(&self, staging: &mut Staging, records: Arc<[Record]>) -> Result<(), AskError> {
+        records.iter().for_each(|record| staging.comparison.add(record));
+        let step = RestoreCommand::Records { id: staging.id, number: staging.parts, records };
+        self.consensus.propose(Command::Restore(step)).await.and_then(accepted).map_err(unchanged)?;
+        FailPoint::RestoreStaged.pass();
+        staging.parts += 1;
+        Ok(())
+    }
+
+    /// Stages what keeps the revocations, and proposes the last step. That is refused if it would miss one that came in between.
+    async fn commit(
+        &self,
+        mut staging: Staging,
+        saved: Index,
+        authority: &Arc<Authority>,
+        by: &Credential,
+    ) -> Result<Committed, AskError> {
+        for _ in 0..MAX_COMPARISONS {
+            let before = self.reader.base_with_keys();
+            // The caller's own token may have been revoked during the upload.
+            authority.require(by, Resource::Acl, Level::Write, "").await?;
+            let caller = authority.accessor(by);
+
+            let present = before.clone();
+            let authority = authority.clone();
+            let corrections;
+            (corrections, staging) =
+                blocking(move || Ok((staging.comparison.correct(&present, &authority, caller)?, staging))).await?;
+            for part in in_parts(corrections.records.into_iter()) {
+                self.stage(&mut staging, part).await?;
+            }
+
+            let compared = before.level().has(Feature::Revocations).then(|| before.index());
+            let step = RestoreCommand::Commit { id: staging.id, parts: staging.parts, saved, compared };
+            let author = Author { token: caller, ..Cause::Request.into() };
+            let written =
+                self.consensus.propose(Command::Restore(step).by(author).assuming(corrections.premises)).await?;
+            if written.outcome != Outcome::Refused(Refusal::FalsePremise) {
+                let index = accepted(written)?;
+                FailPoint::RestoreCommitted.pass();
+                return Ok(Committed { index, before, comparison: staging.comparison, warnings: staging.warnings });
+            }
+        }
+        Err(AskError::Rejected(
+            "intentions or management tokens keep changing, and nothing was changed: try again".into(),
+        ))
     }
 
     /// Receives the complete archive into an unnamed file, which disappears when it is closed.
@@ -294,6 +389,30 @@ impl ArchiveService {
             file = blocking(move || file.write_all(&piece).map(|()| file).map_err(failed)).await?;
         }
     }
+}
+
+fn accepted(written: Written) -> Result<Index, AskError> {
+    match written.outcome {
+        Outcome::Refused(refusal) => Err(AskError::Rejected(format!("{refusal}; nothing was changed"))),
+        _ => Ok(written.index),
+    }
+}
+
+/// Divides rows that do not come from the archive's file into parts.
+fn in_parts(records: impl Iterator<Item = Record>) -> Vec<Arc<[Record]>> {
+    let mut parts = Vec::new();
+    let mut part = Vec::new();
+    let mut part_bytes = 0;
+    for record in records {
+        part_bytes += lictor_proto::encode_record(&record).len();
+        part.push(record);
+        if part_bytes >= PART_BYTES {
+            parts.push(std::mem::take(&mut part).into());
+            part_bytes = 0;
+        }
+    }
+    parts.extend((!part.is_empty()).then(|| part.into()));
+    parts
 }
 
 /// A failure before the last step: the proposed records have no effect.
@@ -335,7 +454,7 @@ fn verify(mut file: File, has_mesh: bool) -> Result<VerifiedArchive, AskError> {
     });
     let manifest = checked.map_err(|error| refused(&error))?;
     if has_mesh && manifest.is_consul() {
-        summary.add_consul_mesh(import.finish().map_err(|error| refused(&error))?);
+        summary.consul_mesh = Some(import.finish().map_err(|error| refused(&error))?);
         unused = unused.beside_a_mesh();
     }
     rewind(&mut file)?;

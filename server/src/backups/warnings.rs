@@ -14,7 +14,7 @@ use lictor_backend::PreviousArchive;
 use lictor_base::{consul_version, text::beginning};
 use lictor_registry::{
     model::{ANONYMOUS, AccessToken, Index, Key, SERVER_SERVICE, Service},
-    state::{AccessRow, Loader, Record, State},
+    state::{AccessRow, Loader, Record, Revoked, State, StateWithKeys, describes_membership},
 };
 use smol_str::SmolStr;
 
@@ -26,6 +26,8 @@ pub(super) const MAX_NAME_CHARACTERS: usize = 128;
 const MAX_LOSS_CHARACTERS: usize = 1024;
 /// The most policies that a warning names, for the same reason.
 const MAX_NAMED_POLICIES: usize = 32;
+/// The most bytes of names in a [`listing`], for the same reason.
+const MAX_LIST_BYTES: usize = 4096;
 
 /// The tokens of an archive, except the anonymous one, its nodes, and the release of Consul that its servers report.
 #[derive(Default)]
@@ -39,20 +41,25 @@ pub struct ArchiveSummary {
     pub consul_mesh: Option<Imported>,
     /// The names of the policies that cannot be parsed, with the reasons.
     pub unparsable_policies: Vec<(SmolStr, RulesError)>,
-    /// Has the tables of access control, and the hosts.
-    access: Loader,
+    policies: Loader,
     is_bootstrapped: bool,
     release: Option<(u32, u32)>,
 }
 
 impl ArchiveSummary {
-    /// A state with the archive's tokens, hosts and invitations.
-    pub fn memberships(self) -> State {
-        self.access.finish(Index(1)).with_hosts().into_owned()
+    /// A state with the archive's policies.
+    pub fn policies(self) -> StateWithKeys {
+        self.policies.finish(Index(1))
     }
 
     /// The number of tokens in `present`, other than those of hosts, if there are any and the archive has none of their secrets.
+    /// If it has one that was deleted here, they may all be successors.
     pub fn lacks_all_tokens_of(&self, present: &State) -> Option<usize> {
+        let mut own =
+            self.tokens.iter().filter(|token| token.invitee.is_none() && !describes_membership(&token.description));
+        if own.any(|token| present.revoked_at(&Revoked::Token(token.secret.digest())).is_some()) {
+            return None;
+        }
         let tokens = present.access_tokens();
         let count =
             tokens.filter(|token| token.accessor != ANONYMOUS && !present.is_membership(token.accessor)).count();
@@ -60,22 +67,15 @@ impl ArchiveSummary {
         (count > 0 && shared.all(|token| present.is_membership(token.accessor))).then_some(count)
     }
 
-    pub fn add_consul_mesh(&mut self, mesh: Imported) {
-        mesh.rows.iter().for_each(|row| self.rows.add(&Record::Mesh(row.clone())));
-        self.consul_mesh = Some(mesh);
-    }
-
     pub fn add(&mut self, entry: &Entry) {
         for record in &entry.records {
             self.rows.add(record);
-            if let Record::Access(_) | Record::Host(_) = record {
-                self.access.push(record.clone());
-            }
             match record {
                 Record::Access(AccessRow::Token(token)) if token.accessor != ANONYMOUS => {
                     self.tokens.push(token.clone());
                 }
                 Record::Access(AccessRow::Policy(policy)) => {
+                    self.policies.push(record.clone());
                     let error = Rules::of_stored(&policy.rules).err();
                     self.unparsable_policies.extend(error.map(|error| (policy.name.clone(), error)));
                 }
@@ -87,6 +87,37 @@ impl ArchiveSummary {
             }
         }
     }
+}
+
+/// A warning with the first of these names, if there are any. The caller logs all of them.
+pub fn listing(subject: &str, names: &[String], advice: &str) -> Option<String> {
+    if names.is_empty() {
+        return None;
+    }
+
+    let mut list = String::new();
+    for (number, name) in names.iter().enumerate() {
+        if number > 0 {
+            list.push_str(", ");
+        }
+        if list.len() + name.len() > MAX_LIST_BYTES {
+            list = format!("{list}and {} more in the leader's log", names.len() - number);
+            break;
+        }
+        list.push_str(name);
+    }
+    Some(format!("{subject}: {list}. {advice}"))
+}
+
+pub fn token_name(token: &AccessToken) -> String {
+    match beginning(&token.description, MAX_NAME_CHARACTERS) {
+        "" => token.accessor.to_string(),
+        description => format!("{} ({description:?})", token.accessor),
+    }
+}
+
+pub fn call_name((source, destination): &(Key, Key)) -> String {
+    format!("{source} => {destination}")
 }
 
 pub fn shortened(loss: &Loss) -> String {
@@ -167,6 +198,12 @@ mod tests {
         let tokens = secrets.iter().map(|secret| (Uuid::new_v4(), *secret)).chain([(ANONYMOUS, "anonymous")]);
         let tokens = tokens.map(|(accessor, secret)| AccessToken::new(accessor, Secret::new(secret)));
         tokens.map(|token| Record::Access(AccessRow::Token(Arc::new(token)))).collect()
+    }
+
+    #[test]
+    fn a_long_list_refers_to_the_log() {
+        let text = listing("drains", &vec!["x".repeat(1000); 10], "").unwrap();
+        assert!(text.contains("x, and 6 more in the leader's log"), "{text}");
     }
 
     #[test]

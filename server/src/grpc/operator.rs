@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, stream, stream::BoxStream};
 use lictor_backend::{
-    Archive, BackendError, ByteStream, Request, Response, Restored, SaveOptions, ServersChange, forward::AskError,
+    Archive, BackendError, ByteStream, Request, Response, RestoreOptions, Restored, SaveOptions, ServersChange,
+    forward::AskError,
 };
 use lictor_proto::{
-    client::FORCED,
+    client::{FORCED, UNDO_REVOCATIONS},
     internal::{
         ArchiveHead, ChangeServersReply, ChangeServersRequest, ListBackupsReply, PreviousArchive, RestoreArchivePiece,
         RestoreArchiveReply, SaveArchivePiece, SaveArchiveRequest, ServersChanged, Unknown, change_servers_reply,
@@ -39,14 +40,14 @@ impl Inner {
         request: tonic::Request<Streaming<RestoreArchivePiece>>,
         by: &Caller,
     ) -> Result<RestoreArchiveReply, Status> {
-        let is_forced = request.metadata().contains_key(FORCED);
+        let has = |key| request.metadata().contains_key(key);
+        let options = RestoreOptions { is_forced: has(FORCED), undoes_revocations: has(UNDO_REVOCATIONS) };
         let pieces = request.into_inner().map(|piece| match piece {
             Ok(piece) => Ok(piece.bytes),
             Err(status) => Err(BackendError::Refused(status.message().to_owned())),
         });
         use restore_archive_reply::Reply;
-        let reply = match self.execute(Request::RestoreArchive { pieces: ByteStream::new(pieces), is_forced }, by).await
-        {
+        let reply = match self.execute(Request::RestoreArchive { pieces: ByteStream::new(pieces), options }, by).await {
             Ok(Response::Restored(Restored { index, warnings, previous })) => {
                 let previous = previous.map(|file| PreviousArchive { server: file.server, path: file.path });
                 return Ok(RestoreArchiveReply { reply: Some(Reply::Index(index.0)), warnings, previous });

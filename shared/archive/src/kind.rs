@@ -34,6 +34,7 @@ pub fn of(record: &Record) -> Cow<'static, str> {
         Record::Mesh(_) => "ConfigEntry",
         Record::Drain(_) => "Drain",
         Record::Host(_) => "Host",
+        Record::Revocation(_) => "Revocation",
         Record::Consul(foreign) => return kinds::name(foreign.kind),
         // Consul has no such table.
         _ => "Lictor",

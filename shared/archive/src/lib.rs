@@ -22,9 +22,9 @@ mod write;
 
 use std::{borrow::Cow, collections::BTreeMap, fmt};
 
-use lictor_base::cluster::ClusterId;
+use lictor_base::{cluster::ClusterId, time::Time};
 use lictor_proto::frames::{Format, FrameError};
-use lictor_registry::model::SecretDigest;
+use lictor_registry::model::{Index, SecretDigest, timeline::Mark};
 use lictor_registry::state::Record;
 use serde::{Deserialize, Serialize};
 
@@ -76,6 +76,9 @@ pub struct Manifest {
     /// before 0.3.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub initial_tokens: Option<Vec<SecretDigest>>,
+    /// Whether its cluster recorded revocations. It does from level 6 on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_revocations: bool,
     /// In Consul's, the datacenter that the records of nodes name; empty if none does. Not a part of `meta.json`.
     #[serde(skip)]
     pub nodes_datacenter: String,
@@ -89,6 +92,12 @@ impl Manifest {
     /// Whether Consul has written the archive.
     pub fn is_consul(&self) -> bool {
         self.format.is_empty()
+    }
+
+    /// When the archive was saved. The time is 0 if the ID has none.
+    pub fn saved(&self) -> Mark {
+        let time = self.id.rsplit_once('-').and_then(|(_, time)| time.parse().ok());
+        Mark { index: Index(self.index), time: Time(time.unwrap_or(0)) }
     }
 
     /// The datacenter in which the archive was saved, if it shows that.

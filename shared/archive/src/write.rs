@@ -7,7 +7,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use flate2::{Compression, write::GzEncoder};
 use lictor_base::{text::hex, time::Time};
 use lictor_proto::frames;
-use lictor_registry::state::StateWithKeys;
+use lictor_registry::{level::Feature, state::StateWithKeys};
 
 use super::{FORMAT, FORMAT_NAME, FORMAT_VERSION, META, Manifest, STATE, SUMS, consul, tar_stream};
 
@@ -33,6 +33,7 @@ pub fn write(output: impl Write, manifest: Manifest, state: &StateWithKeys, for_
         id: format!("{}-{index}-{time}", manifest.term),
         index,
         size: measured.bytes,
+        has_revocations: !for_consul && state.level().has(Feature::Revocations),
         ..if for_consul {
             Manifest {
                 datacenter: String::new(),

@@ -1,14 +1,14 @@
-//! A restore brings the archive's intentions back. What happens to the roots depends on the archive's trust domain.
+//! A restore brings the archive's intentions back, apart from the calls that were denied since. What happens to the roots depends on the archive's trust domain.
 
-use std::fs;
+use std::{fs, thread};
 
 use lictor_tests::{agent::Agent, cluster::Cluster, doctor, source, wait};
 use serde_json::json;
 
 use super::{
-    LIMIT, active_root, admin, assert_has, cluster, cluster_with, intend, root_ids, set_ca,
+    LIMIT, active_root, admin, assert_has, authorized, cluster, cluster_with, intend, root_ids, set_ca,
     tls::{Leaf, Roots},
-    trust_domain, wait_for_decision, wait_for_root,
+    token, trust_domain, wait_for_decision, wait_for_root, with_token,
 };
 
 fn save(agent: &Agent) -> Vec<u8> {
@@ -17,12 +17,16 @@ fn save(agent: &Agent) -> Vec<u8> {
 
 /// Returns the warnings.
 fn restore(cluster: &Cluster, archive: &[u8]) -> String {
-    let headers = cluster.servers[0].http().require("PUT", "/v1/snapshot?force", archive).unwrap().headers;
+    restore_at("/v1/snapshot?force", &cluster.servers[0], archive)
+}
+
+fn restore_at(path: &str, server: &Agent, archive: &[u8]) -> String {
+    let headers = server.http().with_time_out(LIMIT).require("PUT", path, archive).unwrap().headers;
     headers.into_iter().filter(|(name, _)| name == "x-lictor-warning").map(|(_, text)| text + "\n").collect()
 }
 
 /// Starts the only server again with an empty data directory, and waits for its first root.
-fn rebuild(cluster: &mut Cluster) {
+pub(super) fn rebuild(cluster: &mut Cluster) {
     let server = &mut cluster.servers[0];
     server.kill();
     fs::remove_dir_all(server.data_directory()).unwrap();
@@ -37,7 +41,7 @@ fn new_leaf(agent: &Agent, name: &str) -> Leaf {
 }
 
 #[test]
-fn the_present_roots_stay_and_removed_denials_are_named() {
+fn the_present_roots_and_denials_stay() {
     let cluster = cluster(1, 1);
     let server = &cluster.servers[0];
     let host = &cluster.sidecars[0];
@@ -51,11 +55,12 @@ fn the_present_roots_stay_and_removed_denials_are_named() {
     let root = wait_for_root(&cluster);
     let roots = Roots::read(host).unwrap();
     let warnings = restore(&cluster, &archive);
-    assert_has(&warnings, &["cron => db"]);
+    assert_has(&warnings, &["stay denied: cron => db."]);
     assert!(!warnings.contains("earlier") && !warnings.contains("shop"), "{warnings}");
 
     for agent in cluster.agents() {
-        wait_for_decision(agent, "cron", "db", true);
+        wait_for_decision(agent, "cron", "db", false);
+        wait_for_decision(agent, "web", "db", true);
         wait_for_decision(agent, "shop", "pay", false);
         assert_eq!(root_ids(agent), [root.as_str()], "a retired root does not return");
         roots.verify(&new_leaf(agent, "first")).unwrap();
@@ -66,10 +71,66 @@ fn the_present_roots_stay_and_removed_denials_are_named() {
     assert_has(&refused, &["mesh { enabled = true }"]);
 
     let without_mesh = save(&other);
-    assert_has(&restore(&cluster, &without_mesh), &["earlier => db"]);
-    wait_for_decision(server, "cron", "db", false);
+    assert!(!restore(&cluster, &without_mesh).contains("=>"));
+    wait_for_decision(server, "web", "db", false);
     assert_eq!(root_ids(server), [root]);
     roots.verify(&new_leaf(server, "second")).unwrap();
+}
+
+fn delete_intention(server: &Agent, source: &str) {
+    let path = format!("/v1/connect/intentions/exact?source={source}&destination=db");
+    server.http().require("DELETE", &path, b"").unwrap();
+}
+
+#[test]
+fn a_deleted_intention_returns_only_with_the_flag_and_a_lost_one_without() {
+    let cluster = cluster(1, 0);
+    let server = &cluster.servers[0];
+    let decisions = || ["reports", "web"].map(|source| authorized(&server.http(), source, "db").unwrap());
+    let empty = save(server);
+    intend(server, "reports", "db", "allow");
+    intend(server, "web", "db", "allow");
+    let archives = [save(server), server.http().require("GET", "/v1/snapshot?format=consul", b"").unwrap().body];
+    delete_intention(server, "reports");
+
+    for archive in &archives {
+        assert_eq!(restore(&cluster, &empty), "");
+        assert_has(&restore(&cluster, archive), &["stay denied: reports => db.", "these calls again: web => db."]);
+        assert_eq!(decisions(), [false, true]);
+    }
+    assert_has(&restore_at("/v1/snapshot?undo-revocations", server, &archives[0]), &["again: reports => db."]);
+    assert_eq!(decisions(), [true, true]);
+}
+
+#[test]
+fn revocations_during_a_restore_outlast_it() {
+    let mut cluster = cluster(1, 0);
+    let server = &cluster.servers[0];
+    let sources = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    let tokens = sources.map(|source| token(&cluster, source));
+    sources.iter().for_each(|source| intend(server, source, "db", "allow"));
+    let archive = save(server);
+
+    // Each step of the restore then takes about as long as a revocation.
+    let server = &mut cluster.servers[0];
+    server.kill();
+    server.set_environment(&[("LICTOR_SLOW_DISK_MS", "30".into())]);
+    server.start();
+    cluster.settle();
+    let server = &cluster.servers[0];
+    thread::scope(|scope| {
+        scope.spawn(|| restore_at("/v1/snapshot", server, &archive));
+        for (source, secret) in sources.into_iter().zip(tokens) {
+            let own = with_token(server, secret).json("/v1/acl/token/self").unwrap();
+            let path = format!("/v1/acl/token/{}", own["AccessorID"].as_str().unwrap());
+            server.http().require("DELETE", &path, b"").unwrap();
+            delete_intention(server, source);
+        }
+    });
+    for (source, secret) in sources.into_iter().zip(tokens) {
+        assert_eq!(with_token(server, secret).get("/v1/acl/token/self").unwrap().status, 403, "{source}");
+        assert_eq!(authorized(&server.http(), source, "db"), Ok(false), "{source}");
+    }
 }
 
 #[test]

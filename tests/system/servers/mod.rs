@@ -9,6 +9,7 @@ mod full_disk;
 mod growth;
 mod interrupted_restore;
 mod joining;
+mod kept_revocations;
 mod key_watches;
 mod large;
 mod leader_changes;

@@ -20,6 +20,9 @@ pub struct RestoreFlags {
     /// Also restore a snapshot of another datacenter or cluster, or one with none of the present tokens
     #[arg(long)]
     force: bool,
+    /// Also bring back the tokens that were deleted, and allow the calls that were denied, since the snapshot
+    #[arg(long)]
+    undo_revocations: bool,
     #[command(flatten)]
     source: SourceFlags,
     #[command(flatten)]
@@ -35,7 +38,8 @@ pub async fn run(flags: RestoreFlags, out: &mut impl io::Write) -> anyhow::Resul
     let local = flags.source.fetch().await?;
     let file = File::open(local.path()).await;
     let file = file.with_context(|| format!("Error opening snapshot file {}", flags.source))?;
-    let query = force::add(Query::new("/v1/snapshot"), flags.force).in_datacenter(&flags.http);
+    let query = Query::new("/v1/snapshot").maybe("undo-revocations", flags.undo_revocations.then_some(""));
+    let query = force::add(query, flags.force).in_datacenter(&flags.http);
 
     // Read the file while the servers verify it. If they reject it, the thread ends with the process.
     let reading = thread::spawn(move || unused(local.path()));

@@ -454,7 +454,7 @@ fn restore_command() -> BoxedStrategy<RestoreCommand> {
         .prop_map(|(id, number, records, saved, kind)| match kind {
             0 => RestoreCommand::Begin(id),
             1 => RestoreCommand::Records { id, number, records: records.into() },
-            2 => RestoreCommand::Commit { id, parts: number, saved },
+            2 => RestoreCommand::Commit { id, parts: number, saved, compared: (saved > Index(0)).then_some(saved) },
             _ => RestoreCommand::Abandon(id),
         })
         .boxed()

@@ -12,8 +12,8 @@ use lictor_registry::{
 use uuid::Uuid;
 
 use crate::{
-    Archive, Backend, BackendError, ByteStream, Fetch, Fetched, Restored, SaveOptions, ServersChange, ServersReport,
-    backups::BackupList,
+    Archive, Backend, BackendError, ByteStream, Fetch, Fetched, RestoreOptions, Restored, SaveOptions, ServersChange,
+    ServersReport, backups::BackupList,
 };
 
 /// Timeout of a change of the servers: the leader may have to wait for an election or for a quorum.
@@ -45,8 +45,7 @@ pub enum Request {
     RestoreArchive {
         /// The content of the file.
         pieces: ByteStream,
-        /// Whether the leader accepts a file that seems to be the wrong one.
-        is_forced: bool,
+        options: RestoreOptions,
     },
     /// List backups. The response is [`Response::Backups`].
     ListBackups {
@@ -238,10 +237,10 @@ impl dyn Backend + '_ {
     pub async fn restore_archive(
         &self,
         pieces: ByteStream,
-        is_forced: bool,
+        options: RestoreOptions,
         by: &Credential,
     ) -> Result<Restored, BackendError> {
-        content!(self.send(Request::RestoreArchive { pieces, is_forced }, by).await?, Restored)
+        content!(self.send(Request::RestoreArchive { pieces, options }, by).await?, Restored)
     }
 
     /// Lists the backups of these servers, also without a leader. The list names the servers that did not respond.

@@ -494,7 +494,7 @@ endpoints! {
     GET "/v1/snapshot" => snapshot::save, Needs(Acl, Write),
         Server "The whole registry as a file." query "stale format" => [200: Gzip];
     PUT "/v1/snapshot" => snapshot::restore, Needs(Acl, Write),
-        Server "Replaces the whole registry with that of a snapshot." query "force" body(Gzip)
+        Server "Replaces the whole registry with that of a snapshot." query "force undo-revocations" body(Gzip)
         => [200, 409: Text];
     GET "/v1/operator/raft/configuration" => operator::raft_configuration, Needs(Operator, Read),
         Server "The servers of the Raft cluster." query "stale" => [200: RaftConfigurationRow];

@@ -8,6 +8,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use aws_lc_rs::digest;
+use lictor_base::text::beginning;
 use lictor_registry::{
     model::{EntryId, EntryKind, timeline::Scope},
     state::{Topic, common_prefix},
@@ -18,6 +19,8 @@ use super::{Denial, Level, Resource, Rules, rules::add};
 
 /// The length of a fingerprint in bytes.
 const FINGERPRINT_BYTES: usize = 16;
+/// The most bytes of a name in the description of a permission.
+const MAX_DESCRIBED_BYTES: usize = 128;
 
 /// The rules for one type of resource.
 #[derive(Debug, Default)]
@@ -134,6 +137,34 @@ impl Rights {
     /// Identifies the permissions: equal ones have the same fingerprint, different ones do not.
     pub fn fingerprint(&self) -> &[u8] {
         &self.fingerprint
+    }
+
+    /// Describes one permission that `other` lacks, if there is any.
+    pub fn beyond(&self, other: &Self) -> Option<String> {
+        for resource in Resource::SINGLE {
+            let level = self.level(resource, "");
+            if level > other.level(resource, "") {
+                return Some(format!("{resource}:{level}"));
+            }
+        }
+
+        // Levels change only at the names of rules. Intentions come last, because they follow from the rules for services.
+        let mut resources = Resource::NAMED;
+        resources.sort_by_key(|resource| *resource == Resource::Intention);
+        for resource in resources {
+            let [ours, theirs] = [self, other].map(|rights| &rights.names[resource_index(resource)]);
+            let mut prefixes =
+                [""].into_iter().chain(ours.prefix.keys().chain(theirs.prefix.keys()).map(SmolStr::as_str));
+            if let Some(prefix) = prefixes.find(|prefix| ours.prefix_level(prefix) > theirs.prefix_level(prefix)) {
+                let level = ours.prefix_level(prefix);
+                return Some(format!("{resource}:{level} on the prefix {:?}", beginning(prefix, MAX_DESCRIBED_BYTES)));
+            }
+            let mut names = ours.exact.keys().chain(theirs.exact.keys());
+            if let Some(name) = names.find(|name| ours.level(name) > theirs.level(name)) {
+                return Some(format!("{resource}:{} on {:?}", ours.level(name), beginning(name, MAX_DESCRIBED_BYTES)));
+            }
+        }
+        None
     }
 
     fn level(&self, resource: Resource, name: &str) -> Level {

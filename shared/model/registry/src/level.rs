@@ -83,15 +83,24 @@ pub enum Feature {
     Safeguards,
     /// The registry remembers the entries of `config_entries.bootstrap`, so that a deleted one stays deleted.
     BootstrapMemory,
+    /// The mesh's CA remembers the keys of distrusted roots, so that none returns.
+    DistrustedKeys,
     /// The leader refuses a write that removes the last management token, unless it is forced.
     ManagementGuard,
+    /// The registry remembers deleted tokens and narrowed intentions, so that they outlast a restore.
+    Revocations,
 }
 
 impl Feature {
     #[must_use]
     pub fn level(self) -> ClusterLevel {
         match self {
-            Self::ServerProofs | Self::Safeguards | Self::BootstrapMemory | Self::ManagementGuard => ClusterLevel::V6,
+            Self::ServerProofs
+            | Self::Safeguards
+            | Self::BootstrapMemory
+            | Self::DistrustedKeys
+            | Self::ManagementGuard
+            | Self::Revocations => ClusterLevel::V6,
         }
     }
 }

@@ -23,7 +23,8 @@ fn newer_hosts_and_invitations_stay_and_excluded_hosts_stay_away() {
     let issued = secrets(&newer);
     let mut invited = cluster.files().invite("invited");
 
-    assert_eq!(restore(&cluster, &snapshot), "");
+    let warnings = restore(&cluster, &snapshot);
+    assert!(warnings.starts_with("these tokens stay deleted") && warnings.contains("sidecar-1"), "{warnings}");
     keep_answering(&[&newer]);
     wait_until_working(&newer);
     assert_eq!(valid(&cluster, &issued).len(), 2);

@@ -183,6 +183,7 @@ const QUERY: &[(&str, Syntax, &str)] = &[
     ),
     ("tag", Texts, "Only instances with this tag."),
     ("uncounted", Flag, "Does not count the caller as a consumer of the service."),
+    ("undo-revocations", Switch, "Also restores the tokens and calls that were revoked since the snapshot."),
     ("usage.since", Text, "Only lookups within this duration count, such as `24h`."),
     ("verbatim", Switch, "Accepts unknown rules and repeated keys, for the copy of a stored policy."),
     ("wait", Text, "The maximum waiting time, such as `30s`. Defaults to `5m`, and is at most `10m`."),

@@ -27,6 +27,9 @@ pub enum RestoreCommand {
         parts: u32,
         /// The index of the state when it was saved.
         saved: Index,
+        /// The index up to which the parts keep the revocations. The command keeps later ones, or has a false premise. `None` without
+        /// [`Feature::Revocations`](crate::level::Feature::Revocations).
+        compared: Option<Index>,
     },
     /// Discard the received parts. The restore need not exist.
     Abandon(Uuid),

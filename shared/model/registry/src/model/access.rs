@@ -92,7 +92,7 @@ impl fmt::Debug for Secret {
 }
 
 /// The permission to act as a service: to register it and to discover the services that it calls.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ServiceIdentity {
     pub service: SmolStr,
     /// The datacenters where it applies; empty: all.
@@ -100,14 +100,14 @@ pub struct ServiceIdentity {
 }
 
 /// The permission to act as a node, which its agent needs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeIdentity {
     pub node: SmolStr,
     pub datacenter: SmolStr,
 }
 
 /// Predefined rules for a given name ("templated policy").
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TemplatedPolicy {
     /// The template, such as `builtin/service`.
     pub template: SmolStr,
@@ -118,7 +118,7 @@ pub struct TemplatedPolicy {
 }
 
 /// The permissions of a token or role.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Grants {
     /// Policy IDs. Deleted policies are ignored.
     pub policies: Vec<Uuid>,

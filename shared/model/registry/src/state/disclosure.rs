@@ -83,6 +83,7 @@ impl State {
             | Record::Purge(..)
             | Record::Drain(_)
             | Record::Host(_)
+            | Record::Revocation(_)
             | Record::CaKey(_)
             | Record::Series(..) => None,
         })

@@ -22,7 +22,7 @@
 //!
 //! The state also contains the autopilot configuration. Separate modules hold the tables of prepared queries
 //! (`queries`), tokens and policies (`access`), the mesh (`mesh`), keys (`keys`), sessions (`sessions`), drains (`drains`), admitted hosts
-//! (`hosts`) and past changes (`timeline`); sidecars do not have the last five. `transaction` covers all tables, `restore` replaces the
+//! (`hosts`), `revocations` and past changes (`timeline`); sidecars do not have the last six. `transaction` covers all tables, `restore` replaces the
 //! whole state, and `lineage` identifies the state and its registry.
 //!
 //! A clone costs a few reference counts. The main modules:
@@ -60,6 +60,7 @@ mod proxies;
 mod queries;
 mod replay;
 mod restore;
+mod revocations;
 mod roles;
 mod row_set;
 mod rows;
@@ -98,6 +99,7 @@ pub use self::{
     queries::{IsTemplate, MAX_QUERY_NAME_BYTES},
     replay::describes_membership,
     restore::{MAX_SAVED_INDEX, RESTORE_LIMIT},
+    revocations::{Revocation, Revoked},
     rows::{Change, Loader, Record, Row},
     steering::{PREFER, Policies, Requester, Vicinity, WHEN_UNHEALTHY},
     stored::Edit,
@@ -154,6 +156,8 @@ lictor_sys::thread_safe! {
         drains: drains::Drains,
         /// Empty on sidecars.
         hosts: hosts::Hosts,
+        /// Empty on sidecars.
+        revocations: revocations::Revocations,
         /// Empty on sidecars.
         writers: writers::Writers,
         /// Empty on sidecars.

@@ -66,9 +66,12 @@ impl State {
                     Arc::make_mut(staged).time = time;
                 }
             }
-            RestoreCommand::Commit { id, parts, saved } => {
+            RestoreCommand::Commit { id, parts, saved, compared } => {
                 self.expect_restore(*id, *parts)?;
-                self.finish_restore(*saved, time);
+                if compared.is_some_and(|compared| !self.has_revoked_only_tokens_after(compared)) {
+                    return Err(Refusal::FalsePremise);
+                }
+                self.finish_restore(*saved, *compared, time);
                 self.record_restore(*saved, changes);
                 changes.replaced = true;
             }
@@ -103,7 +106,7 @@ impl State {
         if expected.is_some() { Ok(()) } else { Err(Refusal::NotRestoring(id)) }
     }
 
-    fn finish_restore(&mut self, saved: Index, time: Time) {
+    fn finish_restore(&mut self, saved: Index, compared: Option<Index>, time: Time) {
         let Some(staged) = self.staged.take() else { return };
         let index = self.index.max(Index(saved.min(MAX_SAVED_INDEX).0 + 1));
         let ahead = self.ahead + (index.0 - self.index.0);
@@ -114,6 +117,7 @@ impl State {
         state.indexes.restored = index;
         state.staged = None;
 
+        state.restore_revocations(self, compared);
         if !self.predates(Rule::Hosts) {
             state.restore_hosts(self, time);
         }
@@ -206,7 +210,7 @@ mod tests {
             assert!(log.state.key("other").is_some() && log.state.key("k000").is_none());
             let before = log.state.index();
             log.restart();
-            assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: saved.index() }).is_done());
+            assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: saved.index(), compared: None }).is_done());
             let state = &log.state;
             assert!(state.key("other").is_none());
             let rows = |state: &StateWithKeys| state.keys_below("").collect::<Vec<_>>();
@@ -231,7 +235,7 @@ mod tests {
         assert!(!log.state.saved_records().any(|record| matches!(record, Record::Level(_))));
 
         let parts = log.begin(ID, &saved(1), 4);
-        assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(1) }).is_done());
+        assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(1), compared: None }).is_done());
         log.restart();
         log.apply(&raise(ClusterLevel::V2));
         assert_eq!(log.state.level(), ClusterLevel(3));
@@ -245,7 +249,7 @@ mod tests {
         let parts = log.begin(ID, &saved, 4);
         let other = Uuid::from_u128(8);
         let records: Arc<[Record]> = [].into();
-        let commit = |id, parts| RestoreCommand::Commit { id, parts, saved: Index(9) };
+        let commit = |id, parts| RestoreCommand::Commit { id, parts, saved: Index(9), compared: None };
         for step in [
             commit(other, parts),
             commit(ID, parts - 1),
@@ -270,14 +274,14 @@ mod tests {
         log.time = Time(log.time.0 + 1);
         log.set("other");
         assert!(log.state.staged.is_none());
-        assert!(!log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(9) }).is_done());
+        assert!(!log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(9), compared: None }).is_done());
     }
 
     #[test]
     fn an_index_without_room_above_it_is_not_taken() {
         let mut log = Log::new();
         let parts = log.begin(ID, &saved(1), 4);
-        assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(u64::MAX) }).is_done());
+        assert!(log.step(RestoreCommand::Commit { id: ID, parts, saved: Index(u64::MAX), compared: None }).is_done());
         log.set("k");
         assert_eq!(log.state.index(), Index(MAX_SAVED_INDEX.0 + 2));
     }

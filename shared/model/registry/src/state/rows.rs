@@ -69,7 +69,7 @@ pub enum Record {
     Coordinate(Arc<NodeCoordinate>),
     Autopilot(Arc<Autopilot>),
     Query(Arc<PreparedQuery>),
-    /// A row of the access control tables, never a removal.
+    /// A row of the access control tables. Only the last parts of a restore have removals.
     Access(AccessRow),
     /// The catalog's indexes that do not belong to a row.
     Indexes(Indexes),
@@ -104,9 +104,10 @@ pub enum Record {
     Series(SmolStr, Series, Time),
     Drain(Arc<Drain>),
     Host(Arc<Host>),
-    /// A config entry or the mesh's CA, never a removal.
+    /// A config entry or the mesh's CA. Likewise, only a restore has removals.
     Mesh(MeshRow),
     CaKey(Arc<CaKey>),
+    Revocation(Arc<super::Revocation>),
 }
 
 impl StateWithKeys {
@@ -445,6 +446,7 @@ impl Loader {
             Record::Purge(scope, mark) => _ = self.state.timeline.purges.insert(scope, mark),
             Record::Drain(drain) => _ = self.state.drains.insert(drain.selector.key(), drain),
             Record::Host(host) => self.state.hosts.put(host),
+            Record::Revocation(row) => self.state.revocations.put(row),
             Record::Series(check, series, end) => self.state.timeline.series.insert(check, end, series),
         }
         self.touched.clear();

@@ -114,6 +114,8 @@ tables! {
     Drains: Rows("drains"), None, Yes;
     /// Admitted hosts, by folded name and time of admission.
     Hosts: Rows("hosts"), None, Yes;
+    /// The latest revocations, by what they have revoked.
+    Revocations: Rows("revocations"), None, Yes;
     /// Unused records of Consul, by position.
     Consul: Rows("consul"), None, Yes;
     /// The last write of each writer, by its number.
@@ -266,6 +268,7 @@ impl State {
             Table::Sessions => records_from(self.sessions(), Record::Session),
             Table::Drains => records_from(self.drains(), Record::Drain),
             Table::Hosts => records_from(self.hosts(), Record::Host),
+            Table::Revocations => records_from(self.revocations(), Record::Revocation),
             Table::Consul => records_from(self.consul_records(), Record::Consul),
             Table::Writers => records_from(self.writers.rows.values(), Record::LastWrite),
             Table::Versions => Box::new(timeline.records(Log::Versions)),
@@ -336,6 +339,9 @@ impl State {
             Table::Sessions => edits(table, &old.sessions.rows, &self.sessions.rows, |_, new| Record::Session(new)),
             Table::Drains => edits(table, &old.drains, &self.drains, |_, new| Record::Drain(new)),
             Table::Hosts => edits(table, &old.hosts.rows, &self.hosts.rows, |_, new| Record::Host(new)),
+            Table::Revocations => {
+                edits(table, &old.revocations.rows, &self.revocations.rows, |_, new| Record::Revocation(new))
+            }
             Table::Consul => Box::new(list_edits(table, &old.consul, &self.consul, |new| Record::Consul(new.clone()))),
             Table::Writers => edits(table, &old.writers.rows, &self.writers.rows, |_, new| Record::LastWrite(new)),
             Table::Staged => Box::new(self.staged_edits(old)),

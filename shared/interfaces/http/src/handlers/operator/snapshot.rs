@@ -8,7 +8,7 @@ use std::io;
 
 use futures_util::StreamExt;
 use http::{HeaderName, HeaderValue};
-use lictor_backend::SaveOptions;
+use lictor_backend::{RestoreOptions, SaveOptions};
 use lictor_gossip::{MemberStatus, tags};
 
 use crate::{
@@ -59,9 +59,10 @@ pub(crate) async fn list_backups(context: &Context, request: &Request) -> Result
 pub(crate) async fn restore(context: &Context, request: &Request) -> Result<Answer, Failure> {
     context.require_local_datacenter(request)?;
     let is_forced = switch(&request.query, "force")?;
+    let options = RestoreOptions { is_forced, undoes_revocations: switch(&request.query, "undo-revocations")? };
     let pieces = request.body_stream.lock().take();
     let pieces = pieces.ok_or_else(|| Failure::BadRequest("the body is empty".into()))?;
-    let restored = context.backend.restore_archive(pieces, is_forced, &request.token).await?;
+    let restored = context.backend.restore_archive(pieces, options, &request.token).await?;
     let answer = Answer::empty().with_header(INDEX, restored.index.0).with_warnings(restored.warnings);
     let (server, path) = restored.previous.map(|file| (file.server, file.path)).unzip();
     Ok(answer.with_text_headers(&PREVIOUS_SERVER, server).with_text_headers(&PREVIOUS_PATH, path))

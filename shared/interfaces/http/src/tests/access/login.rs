@@ -393,7 +393,7 @@ async fn a_login_right_after_a_restore_can_be_retried() {
     for command in [
         RestoreCommand::Begin(id),
         RestoreCommand::Records { id, number: 0, records },
-        RestoreCommand::Commit { id, parts: 1, saved: state.index() },
+        RestoreCommand::Commit { id, parts: 1, saved: state.index(), compared: None },
     ] {
         assert!(server.backend.apply(&Command::Restore(command)).outcome.is_done());
     }

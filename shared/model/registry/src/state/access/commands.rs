@@ -28,6 +28,7 @@ impl State {
 
     pub(in crate::state) fn change_access(&mut self, row: AccessRow, changes: &mut Changes) {
         if let AccessRow::TokenGone(accessor) = row {
+            self.note_deleted_token(accessor, changes);
             self.hosts.remove_token(accessor);
         }
         self.record_access(&row, changes);

@@ -1,49 +1,19 @@
 //! Keeps a restore from changing which hosts belong to the cluster.
 //!
 //! The present hosts and invitations stay. Those of the archive are restored too, because a new cluster needs them, unless the
-//! name has a later admission, the host has ended, or the timeline has the deletion of the token.
+//! name has a later admission, the host has ended, or the leader has left out its revoked tokens.
 
-use std::{collections::HashSet, mem, sync::Arc};
+use std::{mem, sync::Arc};
 
 use lictor_base::time::Time;
-use uuid::Uuid;
 
 use super::key_of;
 use crate::{
-    model::{
-        AccessToken, Host, HostStatus, Index, Node,
-        timeline::{Action, Event, EventKind, Place},
-    },
-    state::{AccessRow, Record, State, StateWithKeys, apply::Changes, replay::Rule},
+    model::{Host, HostStatus, Node},
+    state::{AccessRow, State, apply::Changes, replay::Rule},
 };
 
-impl StateWithKeys {
-    /// The invitations and the tokens of hosts that the leader proposes instead of the `archived` ones. Blocks.
-    pub fn restored_memberships(&self, archived: &State) -> Vec<Record> {
-        let mut restored = archived.with_hosts().into_owned();
-        let memberships = restored.membership_tokens().map(|token| token.accessor);
-        let missing: HashSet<Uuid> = memberships.filter(|id| self.access_token(*id).is_none()).collect();
-        if !missing.is_empty() {
-            for accessor in self.deleted_tokens().filter(|id| missing.contains(id)) {
-                restored.access.put(&AccessRow::TokenGone(accessor));
-            }
-        }
-
-        // The last step of the restore merges them with the present ones, so that it misses no change.
-        restored.membership_tokens().map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
-    }
-
-    fn deleted_tokens(&self) -> impl Iterator<Item = Uuid> {
-        let is_deletion = |event: &Event| event.kind == EventKind::Token && event.action == Action::Removed;
-        self.events(Place::END, Index(0), is_deletion).filter_map(|entry| entry.event()?.id.parse().ok())
-    }
-}
-
 impl State {
-    fn membership_tokens(&self) -> impl Iterator<Item = &Arc<AccessToken>> {
-        self.access_tokens().filter(|token| self.is_membership(token.accessor))
-    }
-
     /// Completes this restored state, which is about to replace the `present` one.
     pub(in crate::state) fn restore_hosts(&mut self, present: &Self, now: Time) {
         // All readers get the whole state.

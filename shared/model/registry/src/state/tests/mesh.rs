@@ -100,7 +100,7 @@ fn a_restore_brings_its_entries_and_only_the_root_of_another_mesh() {
         for step in [
             RestoreCommand::Begin(id),
             RestoreCommand::Records { id, number: 0, records: archive.saved_records().collect() },
-            RestoreCommand::Commit { id, parts: 1, saved: archive.index() },
+            RestoreCommand::Commit { id, parts: 1, saved: archive.index(), compared: None },
         ] {
             assert!(apply(&mut state, &Command::Restore(step)).outcome.is_done());
         }

@@ -60,7 +60,7 @@ impl Server {
         let records = saved.saved_records().collect();
         self.apply(&Command::Restore(RestoreCommand::Begin(id)));
         self.apply(&Command::Restore(RestoreCommand::Records { id, number: 0, records }));
-        self.apply(&Command::Restore(RestoreCommand::Commit { id, parts: 1, saved: saved.index() }));
+        self.apply(&Command::Restore(RestoreCommand::Commit { id, parts: 1, saved: saved.index(), compared: None }));
     }
 
     fn events(&self) -> Vec<Event> {

@@ -179,19 +179,10 @@ impl Registry {
         self.write(HostCommand::Remove(id)).unwrap();
     }
 
-    /// Proposes what a leader does.
     fn restore(&mut self, saved: &StateWithKeys) {
-        let mut loader = Loader::default();
-        saved.saved_records().for_each(|record| loader.push(record));
-        let archived = loader.finish(saved.index()).with_hosts().into_owned();
-        let others = saved.saved_records().filter(|record| match record {
-            Record::Access(AccessRow::Token(token)) => !archived.is_membership(token.accessor),
-            _ => true,
-        });
-        let records = others.chain(self.state.restored_memberships(&archived)).collect();
-
+        let records = saved.saved_records().collect();
         let id = Uuid::max();
-        let commit = RestoreCommand::Commit { id, parts: 1, saved: saved.index() };
+        let commit = RestoreCommand::Commit { id, parts: 1, saved: saved.index(), compared: None };
         for step in [RestoreCommand::Begin(id), RestoreCommand::Records { id, number: 0, records }, commit] {
             assert!(self.apply(&Command::Restore(step)));
         }

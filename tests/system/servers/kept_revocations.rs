@@ -1,0 +1,215 @@
+//! Deleted tokens stay deleted after a restore, and the restore names what it allows again. `mesh/restores.rs` has the calls.
+
+use std::{fs, time::Duration};
+
+use lictor_tests::{agent::Agent, binary, cluster::Cluster, command::succeeded, former, http::Client, wait};
+use serde_json::{Value, json};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy)]
+struct Token {
+    accessor: &'static str,
+    secret: &'static str,
+}
+
+fn put(admin: &Client, path: &str, fields: &Value) -> Value {
+    serde_json::from_slice(&admin.put(path, fields).unwrap().body).unwrap()
+}
+
+fn create(admin: &Client, fields: &Value) -> Token {
+    let created = put(admin, "/v1/acl/token", fields);
+    let text = |field: &str| &*created[field].as_str().unwrap().to_owned().leak();
+    Token { accessor: text("AccessorID"), secret: text("SecretID") }
+}
+
+fn tokens<const COUNT: usize>(admin: &Client) -> [Token; COUNT] {
+    std::array::from_fn(|_| create(admin, &json!({})))
+}
+
+fn delete(admin: &Client, token: Token) {
+    admin.require("DELETE", &format!("/v1/acl/token/{}", token.accessor), b"").unwrap();
+}
+
+fn valid<const COUNT: usize>(server: &Agent, tokens: [Token; COUNT]) -> [bool; COUNT] {
+    tokens.map(|token| server.http().showing(Some(token.secret)).get("/v1/acl/token/self").unwrap().status == 200)
+}
+
+fn save(admin: &Client, query: &str) -> Vec<u8> {
+    admin.require("GET", &format!("/v1/snapshot{query}"), b"").unwrap().body
+}
+
+/// Returns the warnings.
+fn restore(admin: &Client, query: &str, snapshot: &[u8]) -> Vec<String> {
+    let headers = admin.require("PUT", &format!("/v1/snapshot{query}"), snapshot).unwrap().headers;
+    headers.into_iter().filter(|(name, _)| name == "x-lictor-warning").map(|(_, text)| text).collect()
+}
+
+fn names(warnings: &[String], subject: &str, name: &str) -> bool {
+    warnings.iter().any(|warning| warning.contains(subject) && warning.contains(name))
+}
+
+fn without_history() -> Cluster {
+    Cluster::init_with(&binary::path("lictor"), 1, 0, |agent| agent.argument("-hcl=history { enabled = false }"))
+}
+
+#[test]
+fn a_deleted_token_stays_deleted_and_one_that_a_restore_removed_returns() {
+    let cluster = without_history();
+    let server = &cluster.servers[0];
+    let admin = &server.http();
+    let oldest = save(admin, "");
+    let [stolen, other] = tokens(admin);
+    let snapshots = ["", "?format=consul"].map(|format| save(admin, format));
+    delete(admin, stolen);
+    let successor = create(admin, &json!({"AccessorID": stolen.accessor}));
+    let newest = save(admin, "");
+
+    let warnings = restore(admin, "", &snapshots[0]);
+    assert!(names(&warnings, "removes these newer tokens", successor.accessor), "{warnings:?}");
+    for snapshot in [&snapshots[0], &snapshots[1]] {
+        assert_eq!(restore(admin, "", &oldest), [""; 0]);
+        let warnings = restore(admin, "", snapshot);
+        assert_eq!(valid(server, [stolen, other, successor]), [false, true, false]);
+        assert!(names(&warnings, "stay deleted", stolen.accessor), "{warnings:?}");
+        assert!(names(&warnings, "allows these tokens again", other.accessor), "{warnings:?}");
+    }
+    restore(admin, "", &newest);
+    assert_eq!(valid(server, [stolen, other, successor]), [false, true, true]);
+}
+
+#[test]
+fn the_flag_undoes_a_deletion_and_names_it() {
+    let cluster = Cluster::init(1, 1);
+    let server = &cluster.servers[0];
+    let admin = &server.http();
+    let oldest = save(admin, "");
+    let [token] = tokens(admin);
+    let snapshot = save(admin, "");
+    delete(admin, token);
+
+    let warnings = restore(&cluster.sidecars[0].http(), "?undo-revocations", &snapshot);
+    assert_eq!(valid(server, [token]), [true]);
+    assert!(warnings.len() == 1 && names(&warnings, "allows these tokens again", token.accessor), "{warnings:?}");
+    server.wait_for_log("restore allows what was refused", LIMIT);
+
+    // It was granted again, so a snapshot of that state brings it back.
+    let granted = save(admin, "");
+    restore(admin, "", &oldest);
+    restore(admin, "", &granted);
+    assert_eq!(valid(server, [token]), [true]);
+
+    delete(admin, token);
+    let file = server.directory().join("granted.snap");
+    fs::write(&file, granted).unwrap();
+    succeeded(&mut cluster.files().admin(&["snapshot", "restore", "-undo-revocations", file.to_str().unwrap()]));
+    assert_eq!(valid(server, [token]), [true]);
+}
+
+#[test]
+fn a_rebuilt_cluster_knows_its_own_deletions_and_those_of_its_snapshots() {
+    let mut cluster = without_history();
+    let admin = &cluster.servers[0].http();
+    let [deleted_before, deleted_after] = tokens(admin);
+    let old = save(admin, "");
+    delete(admin, deleted_before);
+    let [newer] = tokens(admin);
+    // The newer snapshot has a higher index than the deletion in the rebuilt cluster.
+    (0..50).for_each(|number| drop(admin.put("/v1/kv/count", &json!(number)).unwrap()));
+    let new = save(admin, "");
+
+    cluster.kill_servers();
+    fs::remove_dir_all(cluster.servers[0].data_directory()).unwrap();
+    cluster.servers[0].start();
+    cluster.settle();
+    let server = &cluster.servers[0];
+    let admin = &server.http();
+    let all = [deleted_before, deleted_after, newer];
+    assert!(names(&restore(admin, "", &old), "allows these tokens again", deleted_before.accessor));
+    delete(admin, deleted_after);
+    restore(admin, "?force", &new);
+    assert_eq!(valid(server, all), [false, false, true]);
+    restore(admin, "?force", &old);
+    assert_eq!(valid(server, all), [false; 3]);
+}
+
+#[test]
+fn the_successor_of_a_deleted_management_token_stays() {
+    let cluster = Cluster::init(1, 0);
+    let server = &cluster.servers[0];
+    let snapshot = save(&server.http(), "");
+    let own = server.http().json("/v1/acl/token/self").unwrap();
+    let first =
+        Token { accessor: own["AccessorID"].as_str().unwrap().to_owned().leak(), secret: cluster.files().token() };
+
+    // Its role is not in the snapshot.
+    put(&server.http(), "/v1/acl/role", &json!({"Name": "admins", "Policies": [{"Name": "global-management"}]}));
+    let by_role = create(&server.http(), &json!({"Roles": [{"Name": "admins"}]}));
+    let admin = &server.http().showing(Some(by_role.secret));
+    delete(admin, first);
+    let refusal = admin.require("PUT", "/v1/snapshot", &snapshot).err().unwrap();
+    assert!(refusal.contains("first create a token with the policy global-management"), "{refusal}");
+
+    let direct = create(admin, &json!({"Policies": [{"Name": "global-management"}]}));
+    assert!(names(&restore(admin, "", &snapshot), "newer management tokens stay", direct.accessor));
+    assert_eq!(valid(server, [first, by_role, direct]), [false, false, true]);
+    create(&server.http().showing(Some(direct.secret)), &json!({}));
+}
+
+#[test]
+fn only_changes_that_allow_more_are_named() {
+    let cluster = Cluster::init(1, 0);
+    let admin = &cluster.servers[0].http();
+    let rule = |prefix: &str, level: &str| format!(r#"key_prefix "{prefix}" {{ policy = "{level}" }}"#);
+    let changes = [
+        ("narrowed", json!({"Rules": rule("app/", "read")}), true),
+        ("excepted", json!({"Rules": rule("app/", "write") + "\n" + &rule("app/secret", "deny")}), true),
+        ("confined", json!({"Rules": rule("app/", "write"), "Datacenters": ["dc1"]}), true),
+        ("widened", json!({"Rules": rule("", "write")}), false),
+        ("reworded", json!({"Rules": rule("app/", "write") + "\n" + &rule("app/more", "write")}), false),
+    ];
+    let created = changes.each_ref().map(|(name, ..)| {
+        let policy = put(admin, "/v1/acl/policy", &json!({"Name": name, "Rules": rule("app/", "write")}));
+        (policy["ID"].as_str().unwrap().to_owned(), create(admin, &json!({"Policies": [{"Name": name}]})))
+    });
+    let anonymous = "00000000-0000-0000-0000-000000000002";
+    let set_anonymous = |policies| put(admin, &format!("/v1/acl/token/{anonymous}"), &json!({"Policies": policies}));
+    set_anonymous(json!([{"Name": "widened"}]));
+    put(
+        admin,
+        "/v1/acl/auth-method",
+        &json!({"Name": "ci", "Type": "jwt", "Config": {"JWKSURL": "https://127.0.0.1:1/"}}),
+    );
+    let snapshot = save(admin, "");
+
+    for ((name, fields, _), (id, _)) in changes.iter().zip(&created) {
+        let mut fields = fields.clone();
+        fields["Name"] = json!(name);
+        put(admin, &format!("/v1/acl/policy/{id}"), &fields);
+    }
+    set_anonymous(json!([]));
+    admin.require("DELETE", "/v1/acl/auth-method/ci", b"").unwrap();
+
+    let warnings = restore(admin, "", &snapshot);
+    for ((name, _, is_named), (_, token)) in changes.iter().zip(&created) {
+        assert_eq!(names(&warnings, "these permissions again", token.accessor), *is_named, "{name}: {warnings:?}");
+    }
+    assert!(names(&warnings, r#"key:write on the prefix "app/" for "#, anonymous), "{warnings:?}");
+    assert!(names(&warnings, "these logins again", r#"auth method "ci""#), "{warnings:?}");
+}
+
+#[test]
+fn a_deletion_by_the_previous_release_stays() {
+    let Some(former) = former::find() else { return };
+    let mut cluster = Cluster::init_with(&former, 1, 0, |agent| agent.of_program(&former));
+    let admin = &cluster.servers[0].http();
+    let [stolen, other] = tokens(admin);
+    let snapshot = save(admin, "");
+    delete(admin, stolen);
+
+    cluster.servers[0].upgrade();
+    let server = &cluster.servers[0];
+    wait::until("it leads", LIMIT, || server.http().put("/v1/kv/upgraded", &json!(true)));
+    assert!(names(&restore(&server.http(), "", &snapshot), "stay deleted", stolen.accessor));
+    assert_eq!(valid(server, [stolen, other]), [false, true]);
+}
