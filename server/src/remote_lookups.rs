@@ -5,18 +5,20 @@
 //!
 //! A datacenter that is cut off from the primary one refuses new global tokens. That becomes an outage here, because a refusal
 //! would count as "no instances".
+//!
+//! A token that this datacenter lacks may be a deleted one. So a read with it goes only to a server that a leader confirms.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use lictor_acl::{Authority, Credential, Resource};
+use lictor_acl::{Authority, Credential, Resource, SeenPosition};
 use lictor_backend::{Fetch, Fetched, datacenters::RemoteServers, forward::AskError, routes::Route};
 use lictor_base::error_phrases::{ACL_NOT_FOUND, LACKS_GLOBAL_TOKEN};
 use lictor_registry::{model::SecretDigest, view::Reader};
 
 use crate::remote_client::RemoteDatacenterClient;
 
-/// A client for other datacenters that handles both cases.
+/// A client for other datacenters that handles these cases.
 pub struct RemoteLookups {
     pub client: RemoteDatacenterClient,
     pub reader: Reader,
@@ -54,8 +56,15 @@ impl RemoteLookups {
 #[async_trait]
 impl RemoteServers for RemoteLookups {
     async fn fetch(&self, server: &str, fetch: &Fetch) -> Result<Fetched, AskError> {
-        let replaced = self.replacement(fetch).map(|token| Fetch { token, ..fetch.clone() });
-        let fetch = replaced.as_ref().unwrap_or(fetch);
+        let adapted = match self.replacement(fetch) {
+            Some(token) => Some(Fetch { token, ..fetch.clone() }),
+            // A write needs a leader anyway.
+            None if !fetch.once && self.authority.may_have_refused(&fetch.token) => {
+                Some(Fetch { seen: SeenPosition::CONFIRMED, ..fetch.clone() })
+            }
+            None => None,
+        };
+        let fetch = adapted.as_ref().unwrap_or(fetch);
         let fetched = self.client.fetch(server, fetch).await?;
         if self.lacks_global_token(fetch, &fetched) {
             let reason = format!("Datacenter {:?} {LACKS_GLOBAL_TOKEN}: run `lictor doctor` there", fetch.datacenter);

@@ -7,6 +7,7 @@ use lictor_tests::{binary, cluster::Cluster, former};
 use super::*;
 
 const KEY: &str = "/v1/kv/password?stale&raw";
+const IN_PRIMARY: &str = "/v1/kv/password?stale&raw&dc=dc1";
 /// The agent that receives it decides alone.
 const SELF: &str = "/v1/agent/self";
 const SNAPSHOT: &str = "/v1/snapshot?stale";
@@ -100,7 +101,7 @@ fn a_sidecar_without_a_view_remembers_what_the_servers_have_answered() {
     let host = bare_sidecar("host", &cluster.servers[0]).joining([&cluster.servers[OLD].ports]).started_unsettled();
     let deleted = management_token(&cluster.servers[0]);
     leave_one_behind(&mut cluster);
-    wait_for_answer(&host, Some(MANAGEMENT), KEY, (200, "new"));
+    wait_for_answer(&host, Some(MANAGEMENT), SELF, (200, ""));
     delete_token(&cluster.servers[0], deleted);
     wait_for_answer(&host, Some(deleted), SELF, (403, "ACL not found"));
     bring_it_back(&mut cluster, deleted);
@@ -116,8 +117,6 @@ fn denying_cluster() -> Cluster {
 
 #[test]
 fn a_secondary_datacenter_takes_no_token_from_it_until_it_is_recovered() {
-    const IN_PRIMARY: &str = "/v1/kv/password?stale&raw&dc=dc1";
-
     let mut primary = denying_cluster();
     let mut secondary = datacenters::secondary(&primary.servers[0]).started();
     let host = bare_sidecar("host", &secondary).argument("-datacenter=dc2").argument(own_token("agent", MANAGEMENT));
@@ -141,7 +140,7 @@ fn a_secondary_datacenter_takes_no_token_from_it_until_it_is_recovered() {
         wait_for_answer(&host, None, "/v1/status/peers?dc=dc1", (200, ""));
         wait::hold("the token is refused", WATCH, || {
             refuses(&host, deleted, &[SELF, IN_PRIMARY])?;
-            refuses(&secondary, deleted, &[SELF])
+            refuses(&secondary, deleted, &[SELF, IN_PRIMARY])
         });
     }
 
@@ -171,6 +170,6 @@ fn a_deletion_that_was_replicated_is_not_undone_by_it() {
 
     wait_for_answer(&secondary.servers[0], admin, "/v1/status/peers?dc=dc1", (200, ""));
     wait::hold("the token is refused", WATCH, || {
-        secondary.agents().try_for_each(|agent| refuses(agent, deleted, &[SELF]))
+        secondary.agents().try_for_each(|agent| refuses(agent, deleted, &[SELF, IN_PRIMARY]))
     });
 }

@@ -56,10 +56,7 @@ impl Authority {
 
         for _ in 0..MAX_ATTEMPTS {
             let sent = *self.seen.lock();
-            // A server also learns of deletions by replication, and may have learned of them before its start. It has no
-            // position for either.
-            let knows_more = !settings.is_sidecar
-                && (sent.primary.get() == Position::default() || has_global_tokens(&self.reader.load(), &settings));
+            let knows_more = !settings.is_sidecar && self.knows_deletions_without_position();
             let primary = if knows_more { SeenPosition::CONFIRMED } else { sent.primary.at_least(wanted) };
             let answer = source.look_up(datacenter, secrets, primary, claimant).await?;
 
@@ -71,6 +68,19 @@ impl Authority {
             }
         }
         Err(TokenSourceError::Overtaken)
+    }
+
+    /// Whether this server may have refused the token, and has no position that would make an older server of another
+    /// datacenter refuse it too. That datacenter must then answer from a [confirmed](SeenPosition::CONFIRMED) state.
+    pub fn may_have_refused(&self, credential: &Credential) -> bool {
+        !credential.is_none() && self.identify_locally(credential).is_none() && self.knows_deletions_without_position()
+    }
+
+    /// A server learns of deletions from its own state, if that has the global tokens. Otherwise it may have learned of them
+    /// before its start, until an answer names a position.
+    fn knows_deletions_without_position(&self) -> bool {
+        let has_no_position = self.seen.lock().primary.get() == Position::default();
+        has_no_position || has_global_tokens(&self.reader.load(), &self.settings())
     }
 
     /// Answers a node that has seen the position `wanted` of the primary datacenter. `is_remote` is as in
