@@ -67,9 +67,7 @@ fn a_cached_token_gets_no_leaf_of_a_later_root() {
 fn either_datacenter_may_have_the_former_release() {
     let Some(former) = former::find() else { return };
     for is_primary_former in [true, false] {
-        let hold = |agent: Agent| agent.argument("-hcl=upgrade { hold = true }");
-        let first =
-            Cluster::init_mesh(1, 0, |agent| if is_primary_former { hold(agent.of_program(&former)) } else { agent });
+        let first = cluster_with(1, 0, |agent| if is_primary_former { agent.of_program(&former) } else { agent });
         let second = first.add_datacenter_with("dc2", 1, 1, |agent| {
             match (agent.name.starts_with("sidecar"), is_primary_former) {
                 (true, _) => agent,
@@ -92,8 +90,8 @@ fn either_datacenter_may_have_the_former_release() {
 #[test]
 fn a_new_root_signs_only_after_the_replication_of_access_control() {
     let (mut first, mut second) = two_datacenters();
-    assert_thief_gets_no_new_leaf(&first, &second);
     let former = token(&first, "db");
+    assert_thief_gets_no_new_leaf(&first, &second);
     wait_for_leaf(&second.servers[0], former, "db");
 
     // Nothing is replicated from a rebuilt primary before a restore, but its mesh is copied on request.
