@@ -72,7 +72,7 @@ fn sidecars_take_nothing_from_it_except_for_an_operator() {
         for path in [SNAPSHOT, "/v1/lictor/backups", "/v1/lictor/upgrade?stale", "/v1/status/cluster?stale"] {
             answers(sidecar, admin, path, (200, "")).unwrap();
         }
-        answers(sidecar, admin, "/v1/lictor/doctor", (500, "No cluster leader")).unwrap();
+        answers(sidecar, admin, "/v1/lictor/doctor", (200, "No leader answers")).unwrap();
     }
 
     cluster.servers[0].start();
