@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use lictor_tests::{binary, child, doctor, hanging_syncs::HangingSyncs, namespaces::enter_test};
+use lictor_tests::{binary, child, doctor, former, hanging_syncs::HangingSyncs, namespaces::enter_test};
 
 use super::{
     tls::{Leaf, Roots, dial},
@@ -241,4 +241,35 @@ fn a_restarted_host_takes_no_state_from_before_its_stored_revocations() {
         wait::ensure(status(host, deleted) != 200, || host.log())
     });
     assert_eq!(status(host, kept), 200);
+}
+
+#[test]
+fn both_releases_read_the_revocations_in_a_copy() {
+    let Some(former) = former::find() else { return };
+    let mut cluster = Cluster::init(1, 1);
+    let [kept, first, second] = ["kept", "first", "second"].map(|name| token(&cluster, name));
+    store_catalog(&mut cluster);
+
+    revoke(&cluster.servers[0], first);
+    until_refused(&cluster.sidecars[0], first);
+    cluster.agents_mut().for_each(Agent::kill);
+    cluster.sidecars[0].roll_back(&former);
+    cluster.sidecars[0].start();
+    assert_eq!(status(&cluster.sidecars[0], kept), 200);
+    assert_ne!(status(&cluster.sidecars[0], first), 200);
+
+    // The previous release writes a file without a reserve.
+    cluster.servers[0].start();
+    cluster.servers[0].wait_for_http();
+    register_db(&cluster, 81);
+    let host = &mut cluster.sidecars[0];
+    wait::until("the lookup", LIMIT, || wait::ensure(host.dns().ports("db.service.consul")? == [81], String::new));
+    assert!(host.terminate().success());
+    cluster.sidecars[0].upgrade();
+    cluster.sidecars[0].start();
+    cluster.settle();
+    revoke(&cluster.servers[0], second);
+    until_refused(&cluster.sidecars[0], second);
+    restart_without_servers(&mut cluster);
+    assert_eq!([kept, first, second].map(|token| status(&cluster.sidecars[0], token) == 200), [true, false, false]);
 }
