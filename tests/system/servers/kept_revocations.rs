@@ -6,6 +6,7 @@ use lictor_tests::{agent::Agent, binary, cluster::Cluster, command::succeeded, f
 use serde_json::{Value, json};
 
 const LIMIT: Duration = Duration::from_secs(60);
+const ISSUER_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEA/vBdAnTJEajqzqxBxhXGcDGwaSazvDteepZI3bxTtlA=\n-----END PUBLIC KEY-----\n";
 
 #[derive(Clone, Copy)]
 struct Token {
@@ -175,11 +176,8 @@ fn only_changes_that_allow_more_are_named() {
     let anonymous = "00000000-0000-0000-0000-000000000002";
     let set_anonymous = |policies| put(admin, &format!("/v1/acl/token/{anonymous}"), &json!({"Policies": policies}));
     set_anonymous(json!([{"Name": "widened"}]));
-    put(
-        admin,
-        "/v1/acl/auth-method",
-        &json!({"Name": "ci", "Type": "jwt", "Config": {"JWKSURL": "https://127.0.0.1:1/"}}),
-    );
+    let config = json!({"JWTValidationPubKeys": [ISSUER_KEY], "JWTSupportedAlgs": ["EdDSA"]});
+    put(admin, "/v1/acl/auth-method", &json!({"Name": "ci", "Type": "jwt", "Config": config}));
     let snapshot = save(admin, "");
 
     for ((name, fields, _), (id, _)) in changes.iter().zip(&created) {
@@ -199,17 +197,28 @@ fn only_changes_that_allow_more_are_named() {
 }
 
 #[test]
-fn a_deletion_by_the_previous_release_stays() {
+fn deletions_by_the_previous_release_and_at_its_level_stay() {
     let Some(former) = former::find() else { return };
-    let mut cluster = Cluster::init_with(&former, 1, 0, |agent| agent.of_program(&former));
-    let admin = &cluster.servers[0].http();
-    let [stolen, other] = tokens(admin);
+    let holding = |agent: Agent| agent.of_program(&former).argument("-hcl=upgrade { hold = true }");
+    let mut cluster = Cluster::init_with(&former, 1, 0, holding);
+    let server = &mut cluster.servers[0];
+    former::finish_upgrade(server);
+    let admin = &server.http();
+    let all = tokens::<3>(admin);
     let snapshot = save(admin, "");
-    delete(admin, stolen);
+    delete(admin, all[0]);
 
-    cluster.servers[0].upgrade();
-    let server = &cluster.servers[0];
-    wait::until("it leads", LIMIT, || server.http().put("/v1/kv/upgraded", &json!(true)));
-    assert!(names(&restore(&server.http(), "", &snapshot), "stay deleted", stolen.accessor));
-    assert_eq!(valid(server, [stolen, other]), [false, true]);
+    server.terminate();
+    server.upgrade();
+    server.start();
+    let admin = &server.http();
+    wait::until("it leads", LIMIT, || admin.put("/v1/kv/upgraded", &json!(true)));
+    assert!(names(&restore(admin, "", &snapshot), "stay deleted", all[0].accessor));
+    assert_eq!(valid(server, all), [false, true, true]);
+
+    let snapshot = save(admin, "");
+    delete(admin, all[1]);
+    wait::until("the level rises", LIMIT, || admin.require("POST", "/v1/lictor/upgrade/finish", b""));
+    restore(admin, "", &snapshot);
+    assert_eq!(valid(server, all), [false, false, true]);
 }
