@@ -143,8 +143,8 @@ fn beyond_its_reserve_a_copy_answers_only_what_cannot_have_been_revoked() {
     cluster.settle();
     let server = &cluster.servers[0];
     let id = server.http().json("/v1/acl/policy/name/large").unwrap()["ID"].as_str().unwrap().to_owned();
-    for turn in 0..8 {
-        let policy = json!({"Name": "large", "Rules": format!("# {}", turn.to_string().repeat(120_000))});
+    for turn in 0..16 {
+        let policy = json!({"Name": "large", "Rules": format!("# {turn}{}", "a".repeat(60_000))});
         server.http().put(&format!("/v1/acl/policy/{id}"), &policy).unwrap();
     }
     cluster.sidecars[0].wait_for_log("would know no token except that of DNS", LIMIT);

@@ -50,7 +50,9 @@ pub(super) fn authorize(context: &Context, request: &Request, checks: &[&CheckDe
 /// Whether a proxy of the mesh may run on this host. Where it forwards to is up to the catalog.
 fn has_mesh(context: &Context) -> bool {
     let view = context.reader.load();
-    if view.index() == Index(0) {
+    // A stored state loses its mesh if it lacks a revocation.
+    let is_unknown = view.index() == Index(0) || (view.mesh_ca().is_none() && context.reader.has_floor());
+    if is_unknown {
         // An Envoy outlasts the agent that has configured it.
         return context.agent.services().iter().any(|service| service.proxied().is_some());
     }

@@ -39,7 +39,8 @@ pub(crate) fn require_on(context: &Context, request: &Request, endpoint: &str) -
     }
 
     static EXPLAINED: Once = Once::new();
-    if rest.starts_with("ca/") {
+    // A stored state that lacks a revocation has no mesh either.
+    if rest.starts_with("ca/") && !context.reader.has_floor() {
         EXPLAINED.call_once(|| {
             tracing::warn!(
                 from = request.client.map(|address| address.to_string()),
