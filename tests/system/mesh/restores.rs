@@ -102,6 +102,21 @@ fn a_deleted_intention_returns_only_with_the_flag_and_a_lost_one_without() {
     assert_eq!(decisions(), [true, true]);
 }
 
+// COMPAT(0.5.0): delete this test.
+#[test]
+fn below_level_6_the_history_keeps_a_deleted_intention() {
+    let cluster = cluster_with(1, 0, |agent| agent.argument("-hcl=upgrade { hold = true }"));
+    let server = &cluster.servers[0];
+    intend(server, "reports", "db", "allow");
+    intend(server, "web", "db", "allow");
+    let archive = save(server);
+    delete_intention(server, "reports");
+
+    assert_eq!(server.http().json("/v1/lictor/upgrade").unwrap()["Level"], 5);
+    assert_has(&restore(&cluster, &archive), &["stay denied: reports => db."]);
+    assert_eq!(["reports", "web"].map(|source| authorized(&server.http(), source, "db")), [Ok(false), Ok(true)]);
+}
+
 #[test]
 fn revocations_during_a_restore_outlast_it() {
     let mut cluster = cluster(1, 0);
