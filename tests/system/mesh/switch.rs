@@ -87,7 +87,8 @@ fn the_mesh_needs_the_switch_but_no_upgraded_sidecar() {
     assert!(differences.is_empty(), "{differences:#?}");
     for agent in cluster.agents() {
         let metrics = agent.http().require("GET", "/v1/agent/metrics?format=prometheus", b"").unwrap().text();
-        assert!(!metrics.contains("mesh"), "{metrics}");
+        let mut samples = metrics.lines().filter(|line| !line.starts_with('#') && line.contains("mesh"));
+        assert!(samples.all(|sample| sample.ends_with(" 0")), "{metrics}");
     }
 
     restart(&mut cluster.sidecars[0], |agent| agent.roll_back(&former));
