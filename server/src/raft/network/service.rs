@@ -177,6 +177,7 @@ impl Server {
         } else if method == Method::Vote {
             self.raft.vote(request).await.map_err(unavailable)?
         } else if self.leader_connection.has_returned(&denial.vote) && self.contact.is_within_lease() {
+            // openraft has ended this leader's lease for the rest of the term.
             denial
         } else {
             self.raft.pre_vote(request).await.map_err(unavailable)?

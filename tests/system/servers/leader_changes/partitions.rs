@@ -163,9 +163,10 @@ fn a_leader_stays_if_each_follower_has_taken_it_for_dead_at_another_time() {
     on_separate_hosts(|cluster, network| {
         let leader = settled_leader(cluster);
         for follower in [FollowerA, FollowerB].map(|role| role.host(leader)) {
-            network.block(leader, follower, None, Packets::Rejected);
+            // The follower gets a reset only if it answers a heartbeat, so those must still arrive.
             network.block(follower, leader, None, Packets::Rejected);
             cluster.servers[follower].wait_for_log("the leader's process has ended", GENEROUS_LIMIT);
+            network.block(leader, follower, None, Packets::Rejected);
             wait::hold("the leader stays", Duration::from_secs(1), || {
                 cluster.servers[leader].http().put("/v1/kv/stays", &json!(follower)).map(drop)
             });
