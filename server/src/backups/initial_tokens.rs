@@ -3,10 +3,12 @@
 //! They do if the archive comes from servers with other settings, so that an operator who fills a new cluster keeps access. If those
 //! servers had the same secret in their settings, the token was deleted on purpose.
 
+use std::sync::Arc;
+
 use lictor_archive::Manifest;
 use lictor_config::Acl;
 use lictor_registry::{
-    model::SecretDigest,
+    model::{ANONYMOUS, AccessToken, Grants, Index, MANAGEMENT_POLICY, SecretDigest},
     state::{AccessRow, Record, State},
 };
 
@@ -34,16 +36,35 @@ impl InitialTokens {
         let tokens = unknown.filter_map(|secret| present.access_token_by_secret(*secret));
         tokens.map(|token| Record::Access(AccessRow::Token(token.clone()))).collect()
     }
+
+    /// The leader creates these tokens in a registry without access control. If one was deleted, these rows keep it from taking the
+    /// `restored` one for such a registry.
+    pub(super) fn against_recreation(&self, restored: &State, present: &State) -> Vec<AccessRow> {
+        let was_deleted = self.0.iter().any(|secret| present.access_token_by_secret(*secret).is_none());
+        let bootstrapped = present.access_bootstrapped();
+        if !was_deleted || bootstrapped == Index(0) || restored.access_bootstrapped() > Index(0) {
+            return Vec::new();
+        }
+
+        let mut rows = vec![AccessRow::Bootstrapped(bootstrapped)];
+        if restored.access_policy(MANAGEMENT_POLICY).is_none() {
+            rows.extend(present.access_policy(MANAGEMENT_POLICY).cloned().map(AccessRow::Policy));
+        }
+        if restored.access_token(ANONYMOUS).is_none()
+            && let Some(anonymous) = present.access_token(ANONYMOUS)
+        {
+            rows.push(AccessRow::Token(Arc::new(AccessToken {
+                grants: Grants::default(),
+                ..anonymous.as_ref().clone()
+            })));
+        }
+        rows
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use lictor_registry::{
-        model::{AccessToken, Index, Secret},
-        state::Loader,
-    };
+    use lictor_registry::{model::Secret, state::Loader};
     use uuid::Uuid;
 
     use super::*;

@@ -28,7 +28,7 @@ use lictor_registry::{
     command::{Command, Outcome, Refusal, RestoreCommand, Written},
     level::Feature,
     model::{
-        Index,
+        ANONYMOUS, Index,
         timeline::{Author, Cause},
     },
     state::{Record, State, StateWithKeys},
@@ -112,8 +112,9 @@ impl ArchiveService {
         let mut warnings = self.log_warnings(&manifest, &summary, location.as_ref());
         let archived_only = hosts::archived_only(&summary.tokens, &self.reader.base());
 
-        let is_own = refusals::other_cluster(&manifest, &self.manifest()).is_none();
-        let comparison = Comparison::new(&manifest, is_own, options.undoes_revocations.then_some(began));
+        let undone = options.undoes_revocations.then_some(began);
+        let initial_tokens = self.kept_access.initial_tokens.clone();
+        let comparison = Comparison::new(&manifest, self.is_related(&manifest, &summary), undone, initial_tokens);
         let replaced = self.replace(file, &manifest, summary, comparison, authority, by).await;
         if let Some(path) = previous {
             self.prune_previous(path, matches!(replaced, Ok(_) | Err(AskError::Unknown(_)))).await;
@@ -154,6 +155,14 @@ impl ArchiveService {
             warnings
         };
         tokio::task::spawn_blocking(report).await.unwrap_or_default()
+    }
+
+    /// A rebuilt cluster has another ID than its backups, but shares their tokens.
+    fn is_related(&self, manifest: &Manifest, summary: &ArchiveSummary) -> bool {
+        let present = self.reader.base();
+        let mut tokens = summary.tokens.iter().filter(|token| token.accessor != ANONYMOUS);
+        refusals::other_cluster(manifest, &self.manifest()).is_none()
+            || tokens.any(|token| present.access_token(token.accessor).is_some())
     }
 
     fn refuse_wrong_archive(&self, manifest: &Manifest, summary: &ArchiveSummary) -> Result<(), AskError> {

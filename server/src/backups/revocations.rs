@@ -24,6 +24,7 @@ use lictor_registry::{
 use uuid::Uuid;
 
 use super::{
+    initial_tokens::InitialTokens,
     regrants::rights,
     warnings::{call_name, listing, token_name},
 };
@@ -38,11 +39,15 @@ pub struct Comparison {
     is_consul: bool,
     /// The revocations up to this index are undone.
     undone: Option<Index>,
-    is_of_this_cluster: bool,
+    /// Whether the archive is of this cluster, or of one whose tokens this one has restored.
+    is_related: bool,
+    initial_tokens: InitialTokens,
     /// Whether the table of revocations is older than the archive.
     is_recorded: bool,
     has_revoked_manager: bool,
     deleted_tokens: Vec<Arc<AccessToken>>,
+    /// The deleted tokens of present hosts, which `-undo-revocations` cannot bring back.
+    host_tokens: Vec<Arc<AccessToken>>,
     newer_managers: Vec<Arc<AccessToken>>,
     denied_calls: BTreeSet<(Key, Key)>,
 }
@@ -54,16 +59,18 @@ pub struct Corrections {
 }
 
 impl Comparison {
-    pub fn new(manifest: &Manifest, is_of_this_cluster: bool, undone: Option<Index>) -> Self {
+    pub fn new(manifest: &Manifest, is_related: bool, undone: Option<Index>, initial_tokens: InitialTokens) -> Self {
         Self {
             staged: Loader::default(),
             saved: manifest.saved(),
             is_consul: manifest.is_consul(),
             undone,
-            is_of_this_cluster,
+            is_related,
+            initial_tokens,
             is_recorded: manifest.has_revocations,
             has_revoked_manager: false,
             deleted_tokens: Vec::new(),
+            host_tokens: Vec::new(),
             newer_managers: Vec::new(),
             denied_calls: BTreeSet::new(),
         }
@@ -86,16 +93,16 @@ impl Comparison {
         authority: &Authority,
         caller: Option<Uuid>,
     ) -> Result<Corrections, AskError> {
-        let staged = self.staged.clone().finish(Index(1));
+        let mut access = self.initial_tokens.against_recreation(&self.staged.clone().finish(Index(1)), present);
+        self.has_revoked_manager |= !access.is_empty();
+        let staged = self.staged_with(&access);
         let unrecorded = self.unrecorded(present);
-        let mut access = self.delete_tokens(&staged.with_hosts(), present, &unrecorded, authority);
+        access.extend(self.delete_tokens(&staged.with_hosts(), present, &unrecorded, authority));
         if self.has_revoked_manager {
             access.extend(self.add_managers(&staged, present, authority, caller));
         }
 
-        let mut corrected = self.staged.clone();
-        access.iter().for_each(|row| corrected.push(Record::Access(row.clone())));
-        let manager = find_manager(authority, &corrected.finish(Index(1)), caller.unwrap_or_default());
+        let manager = find_manager(authority, &self.staged_with(&access), caller.unwrap_or_default());
         let is_needed = self.has_revoked_manager && authority.is_enabled() && !authority.settings().has_other_primary();
         if is_needed && manager.is_none() {
             return Err(AskError::Rejected(
@@ -109,6 +116,12 @@ impl Comparison {
         let premises = [caller, manager].into_iter().flatten().filter_map(premise).collect();
         let mesh = self.deny_calls(&staged, present, &unrecorded).into_iter().map(Record::Mesh);
         Ok(Corrections { records: access.into_iter().map(Record::Access).chain(mesh).collect(), premises })
+    }
+
+    fn staged_with(&self, rows: &[AccessRow]) -> StateWithKeys {
+        let mut staged = self.staged.clone();
+        rows.iter().for_each(|row| staged.push(Record::Access(row.clone())));
+        staged.finish(Index(1))
     }
 
     /// The indexes of a rebuilt or recovered cluster say nothing about an archive, and clocks differ. So either is enough.
@@ -155,7 +168,7 @@ impl Comparison {
         authority: &Authority,
     ) -> Vec<AccessRow> {
         let now = Time::now();
-        let forgotten = present.revoked_at(&Revoked::Forgotten).filter(|_| self.is_of_this_cluster);
+        let forgotten = present.revoked_at(&Revoked::Forgotten).filter(|_| self.is_related);
         let mut rows = Vec::new();
         for token in staged.access_tokens().filter(|token| token.is_valid_at(now)) {
             let secret = token.secret.digest();
@@ -170,6 +183,9 @@ impl Comparison {
 
             if is_spent(token, staged, present) {
                 rows.extend(is_revoked.then_some(AccessRow::TokenGone(token.accessor)));
+                if is_revoked && !stays_revoked && is_of_current_host(token, staged, present) {
+                    self.host_tokens.push(token.clone());
+                }
                 continue;
             }
             if is_revoked && !self.has_revoked_manager {
@@ -193,7 +209,9 @@ impl Comparison {
     ) -> Vec<AccessRow> {
         let mut rows = Vec::new();
         for token in present.access_tokens() {
-            let is_candidate = Some(token.accessor) == caller || has_management_policy(present, &token.grants);
+            // If the deleted ones return, the others are not needed, and may be an intruder's.
+            let may_be_successor = self.undone.is_none() && has_management_policy(present, &token.grants);
+            let is_candidate = Some(token.accessor) == caller || may_be_successor;
             let is_newer = is_candidate && staged.access_token_by_secret(token.secret.digest()).is_none();
             if is_newer && manages(token, present, authority) && manages(token, staged, authority) {
                 rows.push(AccessRow::Token(token.clone()));
@@ -204,20 +222,19 @@ impl Comparison {
     }
 
     fn deny_calls(&mut self, staged: &State, present: &State, unrecorded: &Unrecorded) -> Vec<MeshRow> {
-        // A replica stays as it is. The services of another mesh were never denied here.
+        // A replica stays as it is.
         let Some(ca) = present.mesh_ca().filter(|ca| !ca.is_copy()) else { return Vec::new() };
-        if staged.mesh_ca().is_some_and(|archived| archived.id != ca.id) {
-            return Vec::new();
-        }
+        // The history does not tell grants from revocations, and would deny nearly all calls of another mesh.
+        let is_same_mesh = staged.mesh_ca().is_none_or(|archived| archived.id == ca.id);
 
         let archived = Calls::of(staged, ca.default_policy);
         let current = Calls::of(present, ca.default_policy);
         let mut revoked = archived.clone();
-        for destination in &unrecorded.destinations {
+        for destination in unrecorded.destinations.iter().filter(|_| is_same_mesh) {
             revoked.copy_destination(&current, destination);
         }
         for revocation in present.revocations().filter(|row| self.outlasts(row.at)) {
-            if revocation.of != Revoked::Forgotten || self.is_of_this_cluster {
+            if revocation.of != Revoked::Forgotten || self.is_related {
                 revoked.revoke(revocation);
             }
         }
@@ -254,8 +271,10 @@ impl Comparison {
             }
         }
 
+        let of_hosts: Vec<_> = self.host_tokens.iter().map(|token| token_name(token)).collect();
         let warnings = [
             listing("these tokens stay deleted", &tokens, UNDO),
+            listing("these tokens of hosts stay deleted", &of_hosts, "Run `lictor invite -node=NAME` for their hosts"),
             listing("these calls stay denied", &calls, UNDO),
             listing("these newer management tokens stay", &managers, "One of the snapshot was deleted since"),
             listing(
@@ -281,6 +300,11 @@ struct Unrecorded {
 fn is_spent(token: &AccessToken, staged: &State, present: &State) -> bool {
     let host = staged.host_of_token(token.accessor);
     token.invitee.is_some() || host.is_some_and(|host| present.hosts_named(&host.id.name).next().is_some())
+}
+
+fn is_of_current_host(token: &AccessToken, staged: &State, present: &State) -> bool {
+    let Some(archived) = staged.host_of_token(token.accessor) else { return false };
+    present.current_host(&archived.id.name).is_some_and(|current| current.id == archived.id)
 }
 
 /// Whether the token lasts, and would have `acl:write` in this state.

@@ -102,6 +102,19 @@ fn a_deleted_intention_returns_only_with_the_flag_and_a_lost_one_without() {
     assert_eq!(decisions(), [true, true]);
 }
 
+#[test]
+fn a_denial_outlasts_the_restore_of_another_mesh() {
+    let mut cluster = cluster(1, 0);
+    intend(&cluster.servers[0], "*", "db", "allow");
+    let archive = save(&cluster.servers[0]);
+    rebuild(&mut cluster);
+    let server = &cluster.servers[0];
+    intend(server, "reports", "db", "deny");
+
+    assert_has(&restore(&cluster, &archive), &["stay denied: reports => db."]);
+    assert_eq!(["reports", "web"].map(|source| authorized(&server.http(), source, "db")), [Ok(false), Ok(true)]);
+}
+
 // COMPAT(0.5.0): delete this test.
 #[test]
 fn below_level_6_the_history_keeps_a_deleted_intention() {

@@ -2,6 +2,7 @@
 
 use std::{fs, time::Duration};
 
+use lictor_registry::model::INITIAL_DNS_DESCRIPTION;
 use lictor_tests::{agent::Agent, binary, cluster::Cluster, command::succeeded, former, http::Client, wait};
 use serde_json::{Value, json};
 
@@ -19,9 +20,20 @@ fn put(admin: &Client, path: &str, fields: &Value) -> Value {
 }
 
 fn create(admin: &Client, fields: &Value) -> Token {
-    let created = put(admin, "/v1/acl/token", fields);
-    let text = |field: &str| &*created[field].as_str().unwrap().to_owned().leak();
+    token_of(&put(admin, "/v1/acl/token", fields))
+}
+
+fn create_manager(admin: &Client) -> Token {
+    create(admin, &json!({"Policies": [{"Name": "global-management"}]}))
+}
+
+fn token_of(row: &Value) -> Token {
+    let text = |field: &str| &*row[field].as_str().unwrap().to_owned().leak();
     Token { accessor: text("AccessorID"), secret: text("SecretID") }
+}
+
+fn initial_token(cluster: &Cluster) -> Token {
+    token_of(&cluster.servers[0].http().json("/v1/acl/token/self").unwrap())
 }
 
 fn tokens<const COUNT: usize>(admin: &Client) -> [Token; COUNT] {
@@ -139,9 +151,7 @@ fn the_successor_of_a_deleted_management_token_stays() {
     let cluster = Cluster::init(1, 0);
     let server = &cluster.servers[0];
     let snapshot = save(&server.http(), "");
-    let own = server.http().json("/v1/acl/token/self").unwrap();
-    let first =
-        Token { accessor: own["AccessorID"].as_str().unwrap().to_owned().leak(), secret: cluster.files().token() };
+    let first = initial_token(&cluster);
 
     // Its role is not in the snapshot.
     put(&server.http(), "/v1/acl/role", &json!({"Name": "admins", "Policies": [{"Name": "global-management"}]}));
@@ -151,10 +161,50 @@ fn the_successor_of_a_deleted_management_token_stays() {
     let refusal = admin.require("PUT", "/v1/snapshot", &snapshot).err().unwrap();
     assert!(refusal.contains("first create a token with the policy global-management"), "{refusal}");
 
-    let direct = create(admin, &json!({"Policies": [{"Name": "global-management"}]}));
+    let direct = create_manager(admin);
     assert!(names(&restore(admin, "", &snapshot), "newer management tokens stay", direct.accessor));
     assert_eq!(valid(server, [first, by_role, direct]), [false, false, true]);
     create(&server.http().showing(Some(direct.secret)), &json!({}));
+}
+
+#[test]
+fn a_snapshot_without_access_control_revives_no_initial_token() {
+    let snapshot = save(&Cluster::start(1, 0).servers[0].http(), "");
+    let cluster = Cluster::init(1, 0);
+    let server = &cluster.servers[0];
+    let first = initial_token(&cluster);
+    let successor = create_manager(&server.http());
+    let admin = &server.http().showing(Some(successor.secret));
+    let all = admin.json("/v1/acl/tokens").unwrap();
+    let is_for_dns = |token: &&Value| token["Description"] == INITIAL_DNS_DESCRIPTION;
+    let dns = token_of(all.as_array().unwrap().iter().find(is_for_dns).unwrap());
+    delete(admin, first);
+    delete(admin, dns);
+
+    restore(admin, "?force", &snapshot);
+    // The leader creates this secret after the initial tokens.
+    wait::until("a secret of the servers", LIMIT, || admin.require("POST", "/v1/operator/rotate-secret", b""));
+    assert_eq!(valid(server, [first, dns, successor]), [false, false, true]);
+    assert_eq!(admin.attempt("PUT", "/v1/acl/bootstrap", &[], b"").unwrap().status, 403);
+}
+
+#[test]
+fn the_flag_keeps_no_management_token_of_others_and_names_that_of_a_host() {
+    let cluster = Cluster::init(1, 1);
+    let server = &cluster.servers[0];
+    let first = initial_token(&cluster);
+    let snapshot = save(&server.http(), "");
+    let [intruder, own] = [(); 2].map(|()| create_manager(&server.http()));
+    let admin = &server.http().showing(Some(own.secret));
+    let all = admin.json("/v1/acl/tokens").unwrap();
+    let is_of_host = |token: &&Value| token["Description"].as_str().unwrap().starts_with("Agent of node");
+    let of_host = token_of(all.as_array().unwrap().iter().find(is_of_host).unwrap());
+    delete(admin, first);
+    delete(admin, of_host);
+
+    let warnings = restore(admin, "?undo-revocations", &snapshot);
+    assert_eq!(valid(server, [first, intruder, own]), [true, false, true]);
+    assert!(names(&warnings, "tokens of hosts stay deleted", of_host.accessor), "{warnings:?}");
 }
 
 #[test]

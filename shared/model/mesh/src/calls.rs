@@ -55,7 +55,7 @@ impl Calls {
     pub fn narrowed(&self, present: &Self, revoked: &Self) -> Self {
         let mut narrowed = self.clone();
         // A later intention has precedence over the earlier ones, so it corrects what a wildcard has changed too much.
-        for (source, destination) in calls(&[self, present, revoked]) {
+        for (source, destination) in calls(self, revoked, present) {
             let allows = |calls: &Self| calls.allows(&source, &destination);
             let wanted = allows(self) && (allows(present) || allows(revoked));
             if allows(&narrowed) == wanted {
@@ -76,7 +76,8 @@ impl Calls {
             |source: &Key, destination: &Key| self.allows(source, destination) && !other.allows(source, destination);
 
         let mut found = Vec::new();
-        for (source, destination) in calls(&[self, other]).filter(|(source, destination)| differs(source, destination))
+        for (source, destination) in
+            calls(self, other, other).filter(|(source, destination)| differs(source, destination))
         {
             let has_row = [self, other].iter().any(|calls| calls.row(source.as_str(), destination.as_str()).is_some());
             let is_implied =
@@ -134,9 +135,13 @@ impl Calls {
     }
 }
 
-/// All calls that these intentions tell apart. Each follows the wildcards that match it.
-fn calls<'a>(all: &'a [&'a Calls]) -> impl Iterator<Item = (Key, Key)> + 'a {
+/// The calls that `one` and `other` may decide differently, as finely as all three tell them apart. Each follows the wildcards that match it.
+fn calls<'a>(one: &'a Calls, other: &'a Calls, third: &'a Calls) -> impl Iterator<Item = (Key, Key)> + 'a {
+    let all = [one, other, third];
+    let differs = |destination: &str| one.rows.get(destination) != other.rows.get(destination);
+    let may_all_differ = differs(WILDCARD) || one.allows_by_default != other.allows_by_default;
     let destinations = all.iter().flat_map(|calls| calls.rows.keys());
+    let destinations = destinations.filter(|destination| may_all_differ || differs(destination.as_str()));
     wildcard_first(destinations.collect()).flat_map(move |destination| {
         let entries = all.iter().flat_map(|calls| [calls.rows.get(&destination), calls.rows.get(WILDCARD)]);
         let sources = entries.flatten().flat_map(BTreeMap::keys).collect();
