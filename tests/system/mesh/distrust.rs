@@ -1,5 +1,9 @@
 //! After a theft, the operator deletes the tokens and distrusts the roots. Neither returns, in any datacenter.
 
+use lictor_registry::{
+    model::{AuthMethod, Index},
+    state::{AccessRow, Loader, Record},
+};
 use lictor_tests::{command::attempt, doctor, former};
 
 use super::{
@@ -19,6 +23,23 @@ fn delete(cluster: &Cluster, token: &'static str) {
 
 fn wait_for_leaf(agent: &Agent, token: &'static str, service: &str) -> Leaf {
     wait::until(&format!("{} gets a leaf", agent.name), LIMIT, || Leaf::read(&with_token(agent, token), service))
+}
+
+/// Adds an auth method of a type that only a snapshot can bring.
+fn with_oidc_method(archive: &[u8]) -> Vec<u8> {
+    let mut loader = Loader::default();
+    let manifest = lictor_archive::read(archive, |entry| {
+        entry.records.into_iter().for_each(|record| loader.push(record));
+        Ok(())
+    });
+    let manifest = manifest.unwrap();
+    let method = AuthMethod { name: "sso".into(), kind: "oidc".into(), config: "{}".into(), ..AuthMethod::default() };
+    loader.push(Record::Access(AccessRow::AuthMethod(method.into())));
+
+    let state = loader.finish(Index(manifest.index));
+    let mut changed = Vec::new();
+    lictor_archive::write(&mut changed, manifest, &state, false).unwrap();
+    changed
 }
 
 /// Restarts the only server.
@@ -112,6 +133,19 @@ fn a_new_root_signs_only_after_the_replication_of_access_control() {
     Roots::read(primary).unwrap().verify(&wait_for_leaf(server, token(&first, "db"), "db")).unwrap();
     assert!(Leaf::read(&with_token(server, former), "db").is_err());
     doctor::wait_for_none(server, "new root waits");
+}
+
+#[test]
+fn a_row_that_grants_nothing_without_its_copy_delays_no_root() {
+    let (first, second) = two_datacenters();
+    let primary = &first.servers[0];
+    let archive = primary.http().require("GET", "/v1/snapshot", b"").unwrap().body;
+    primary.http().require("PUT", "/v1/snapshot?force", &with_oidc_method(&archive)).unwrap();
+    wait::until("the method cannot be copied", LIMIT, || {
+        let report = second.servers[0].http().json("/v1/acl/replication")?.to_string();
+        wait::ensure(report.contains("cannot copy"), || report)
+    });
+    assert_thief_gets_no_new_leaf(&first, &second);
 }
 
 #[test]

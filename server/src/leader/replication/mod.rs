@@ -100,7 +100,7 @@ impl Replicator {
                 Err(error) => (RoundOutcome::from(error), Credential::none()),
             };
             // A restore during the round may have replaced what it has written.
-            if outcome.problem.is_none() && self.reader.base().restored() == restored {
+            if outcome.has_revocations && self.reader.base().restored() == restored {
                 self.requests.serve(ticket);
             }
             let limit = if outcome.problem.is_some() { PAUSE } else { WAIT };

@@ -1,6 +1,6 @@
-//! Lets another task wait until this datacenter has every change of access control that the primary has made so far.
+//! Lets another task wait until this datacenter has every revocation that the primary has made so far.
 //!
-//! A round reads the primary consistently. So a round that begins after a request, and skips nothing, covers all earlier changes.
+//! A round reads the primary consistently. So a round that begins after a request, and skips no revocation, covers all earlier ones.
 //! That needs no index of the primary, which would mean something else after a restore there.
 
 use tokio::sync::watch;

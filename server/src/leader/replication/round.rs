@@ -62,11 +62,13 @@ pub struct RoundOutcome {
     pub index: Option<Index>,
     /// A description of the failure, for the operator.
     pub problem: Option<String>,
+    /// Whether the local rows now grant nothing that the primary had revoked before the round.
+    pub has_revocations: bool,
 }
 
 impl From<RoundError> for RoundOutcome {
     fn from(error: RoundError) -> Self {
-        Self { index: None, problem: Some(error.to_string()) }
+        Self { index: None, problem: Some(error.to_string()), has_revocations: false }
     }
 }
 
@@ -77,6 +79,7 @@ pub struct Round<'a> {
     memory: &'a mut CopiedVersions,
     /// The reasons for skipped lists and rows.
     skipped: Vec<String>,
+    may_miss_revocation: bool,
 }
 
 /// The primary's rows of one kind.
@@ -108,14 +111,14 @@ impl<'a> Round<'a> {
         memory: &'a mut CopiedVersions,
         report: &mut Replication,
     ) -> RoundOutcome {
-        let mut round = Self { replicator, token, memory, skipped: Vec::new() };
+        let mut round = Self { replicator, token, memory, skipped: Vec::new(), may_miss_revocation: false };
         match round.copy_all(report).await {
             Ok(index) => {
                 let problem = round.skipped.first().map(|first| match round.skipped.len() - 1 {
                     0 => first.clone(),
                     more => format!("{first} (and {more} more)"),
                 });
-                RoundOutcome { index, problem }
+                RoundOutcome { index, problem, has_revocations: !round.may_miss_revocation }
             }
             Err(error) => error.into(),
         }
@@ -176,6 +179,7 @@ impl<'a> Round<'a> {
 
     async fn list(&mut self, kind: RowKind) -> Option<List> {
         let listed = self.replicator.primary(self.token).list(kind).await;
+        self.may_miss_revocation |= listed.is_err();
         let failed = |error| self.skipped.push(format!("cannot read {}: {error}", kind.list_path()));
         let (listed, index) = listed.map_err(failed).ok()?;
         let mut rows = BTreeMap::new();
@@ -263,6 +267,9 @@ impl<'a> Round<'a> {
     }
 
     fn skip(&mut self, id: &RowId, reason: &str) {
+        // A new policy or role can deny. Any other row grants nothing as long as it has no copy.
+        let may_deny = matches!(id, RowId::Policy(_) | RowId::Role(_));
+        self.may_miss_revocation |= may_deny || id.is_in(&self.replicator.reader.base());
         self.skipped.push(format!("cannot copy {id}: {reason}"));
     }
 }
