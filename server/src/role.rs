@@ -343,7 +343,7 @@ impl ServerContext {
     fn start_backend(&self, executor: Arc<Executor>, wan: Option<Pool>) -> Arc<ServerBackend> {
         let Self { config, address, reader, tls, authority, tasks, .. } = self;
         let client = RemoteDatacenterClient::new(tls.clone(), wan.clone());
-        let lookups = RemoteLookups { client, reader: reader.clone(), authority: authority.clone() };
+        let lookups = RemoteLookups::new(client, reader.clone(), authority.clone());
         let datacenters = Datacenters::new(wan, lookups, tasks);
 
         let local = LocalServer { executor, address: address.rpc.clone(), datacenters, timeouts: config.rpc_timeouts };

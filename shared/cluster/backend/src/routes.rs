@@ -23,6 +23,8 @@ pub struct Route {
     pub is_beyond_view: bool,
     /// Whether a server answers although it is behind the caller. The response has no rows of the registry.
     pub allows_older_server: bool,
+    /// Whether a read can return values of keys or secrets of tokens.
+    pub has_secrets: bool,
     /// Whether an overloaded server still answers its reads.
     pub is_vital: bool,
     /// Whether a server may replace a host's token for DNS by its own. Other routes could return that token's secret.
@@ -68,6 +70,7 @@ const LOCAL: Route = Route {
     time: Time::Usual,
     is_beyond_view: false,
     allows_older_server: false,
+    has_secrets: false,
     is_vital: false,
     is_lookup: false,
     has_addresses: false,
@@ -76,7 +79,7 @@ const LOCAL: Route = Route {
 };
 const REGISTRY: Route = Route { within_datacenter: GET, crosses_datacenters: true, relay: Relay::All, ..LOCAL };
 const CATALOG: Route = Route { relay: Relay::Reads, is_lookup: true, has_addresses: true, ..REGISTRY };
-const KEYS: Route = Route { relay: Relay::Reads, is_beyond_view: true, ..REGISTRY };
+const KEYS: Route = Route { relay: Relay::Reads, is_beyond_view: true, has_secrets: true, ..REGISTRY };
 const HOSTS: Route = Route { is_beyond_view: true, ..LOCAL };
 const OPERATOR: Route = Route { within_datacenter: &[], is_vital: true, ..REGISTRY };
 
@@ -89,14 +92,15 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/catalog/datacenters", allows_older_server: true, ..CATALOG },
     Route { prefix: "/v1/catalog/", ..CATALOG },
     Route { prefix: "/v1/query/", subject: Some(Resource::Query), relay: Relay::All, ..CATALOG },
-    Route { prefix: "/v1/query", ..REGISTRY },
+    Route { prefix: "/v1/query", has_secrets: true, ..REGISTRY },
     Route { prefix: FAILOVER_PATH, is_lookup: true, ..LOCAL },
     Route { prefix: KEY_CHANGES_PATH, is_beyond_view: true, ..LOCAL },
     Route { prefix: "/v1/kv/", time: Time::LocalScan, ..KEYS },
     Route { prefix: "/v1/txn", within_datacenter: &["PUT"], ..KEYS },
     Route { prefix: "/v1/session/renew/", within_datacenter: &["PUT"], ..KEYS },
     Route { prefix: "/v1/session/", ..KEYS },
-    Route { prefix: "/v1/acl/", within_datacenter: ANY, ..OPERATOR },
+    Route { prefix: crate::tokens::PATH, within_datacenter: ANY, ..OPERATOR },
+    Route { prefix: "/v1/acl/", within_datacenter: ANY, has_secrets: true, ..OPERATOR },
     Route {
         prefix: "/v1/status/cluster",
         within_datacenter: GET,
@@ -112,7 +116,7 @@ static ROUTES: &[Route] = &[
     Route { prefix: "/v1/connect/ca/", within_datacenter: &["PUT", "POST"], crosses_datacenters: true, ..LOCAL },
     Route { prefix: "/v1/connect/intentions", crosses_datacenters: true, ..LOCAL },
     Route { prefix: "/v1/config", crosses_datacenters: true, ..LOCAL },
-    Route { prefix: "/v1/snapshot", crosses_datacenters: true, time: Time::Snapshot, ..LOCAL },
+    Route { prefix: "/v1/snapshot", crosses_datacenters: true, has_secrets: true, time: Time::Snapshot, ..LOCAL },
     Route { prefix: "/v1/event/fire/", crosses_datacenters: true, ..LOCAL },
     Route { prefix: "/v1/coordinate/datacenters", within_datacenter: GET, allows_older_server: true, ..LOCAL },
     Route { prefix: "/v1/coordinate/", ..REGISTRY },
@@ -125,6 +129,7 @@ static ROUTES: &[Route] = &[
         prefix: "/v1/lictor/history/",
         within_datacenter: &["GET", "POST"],
         time: Time::Scan,
+        has_secrets: true,
         is_beyond_view: true,
         ..REGISTRY
     },

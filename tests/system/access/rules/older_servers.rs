@@ -20,6 +20,13 @@ fn management_token(agent: &Agent) -> &'static str {
     create_token(agent, &json!({"Policies": [{"Name": "global-management"}]}))
 }
 
+/// Removes all rules of the policy `reduced`.
+fn reduce(server: &Agent) {
+    let policy = server.http().json("/v1/acl/policy/name/reduced").unwrap();
+    let path = format!("/v1/acl/policy/{}", policy["ID"].as_str().unwrap());
+    put(server, &path, &json!({"Name": "reduced", "Rules": ""}));
+}
+
 /// Writes the key, and stops the server [`OLD`] when it has everything so far.
 fn leave_one_behind(cluster: &mut Cluster) {
     put(&cluster.servers[0], "/v1/kv/password", &json!("old"));
@@ -54,9 +61,7 @@ fn sidecars_take_nothing_from_it_except_for_an_operator() {
     let reduced = token(&cluster.servers[0], "reduced", READS_KEYS);
     leave_one_behind(&mut cluster);
 
-    let policy = cluster.servers[0].http().json("/v1/acl/policy/name/reduced").unwrap();
-    let path = format!("/v1/acl/policy/{}", policy["ID"].as_str().unwrap());
-    put(&cluster.servers[0], &path, &json!({"Name": "reduced", "Rules": ""}));
+    reduce(&cluster.servers[0]);
     delete_token(&cluster.servers[0], deleted);
     cluster.sidecars.iter().for_each(|sidecar| wait_for_answer(sidecar, Some(deleted), SELF, (403, "ACL not found")));
     // This one has only its stored copy afterwards.
@@ -158,18 +163,24 @@ fn a_secondary_datacenter_takes_no_token_from_it_until_it_is_recovered() {
 #[test]
 fn a_deletion_that_was_replicated_is_not_undone_by_it() {
     let mut primary = Cluster::init(3, 0);
-    let secondary = primary.add_datacenter("dc2", 1, 1);
+    let mut secondary = primary.add_datacenter("dc2", 1, 1);
     let admin = Some(primary.files().token());
+    let reduced = token(&primary.servers[0], "reduced", READS_KEYS);
     let deleted = management_token(&primary.servers[0]);
     let replicated = token_path(&primary.servers[0], deleted);
     wait_for_answer(&secondary.servers[0], admin, &replicated, (200, ""));
     leave_one_behind(&mut primary);
+    reduce(&primary.servers[0]);
     delete_token(&primary.servers[0], deleted);
     secondary.agents().for_each(|agent| wait_for_answer(agent, Some(deleted), SELF, (403, "ACL not found")));
+    secondary.servers[0].terminate();
     bring_it_back(&mut primary, deleted);
+    secondary.servers[0].start();
 
     wait_for_answer(&secondary.servers[0], admin, "/v1/status/peers?dc=dc1", (200, ""));
     wait::hold("the token is refused", WATCH, || {
-        secondary.agents().try_for_each(|agent| refuses(agent, deleted, &[SELF, IN_PRIMARY]))
+        secondary.agents().try_for_each(|agent| refuses(agent, deleted, &[SELF, IN_PRIMARY]))?;
+        secondary.agents().try_for_each(|agent| refuses(agent, reduced, &[IN_PRIMARY]))
     });
+    wait_for_answer(&secondary.servers[0], admin, "/v1/catalog/nodes?stale&dc=dc1", (200, "server-3"));
 }
