@@ -3,7 +3,7 @@
 
 use std::{cmp::Ordering, sync::Arc};
 
-use super::{Indexes, Instance, Row, ServiceEntry, State, Topic, tables::CommonTables};
+use super::{Indexes, Instance, MeshRow, Row, ServiceEntry, State, Topic, tables::CommonTables};
 use crate::model::{Check, Index, Key, Node, Service};
 
 /// The changes of one topic for a node that copies it, or the topic's whole content.
@@ -194,9 +194,11 @@ impl State {
         rows
     }
 
-    /// Whether the roots or the config entries differ from those of any other state.
+    /// Whether the roots, the default policy or the config entries differ from those of any other state.
     pub fn changes_mesh_since(&self, earlier: &Self) -> bool {
-        self.mesh.ca != earlier.mesh.ca || self.mesh.changes(&earlier.mesh).next().is_some()
+        let [trust, former_trust] =
+            [self, earlier].map(|state| state.mesh_ca().map(|ca| (ca.id, &ca.active, &ca.retired, ca.default_policy)));
+        trust != former_trust || self.mesh.changes(&earlier.mesh).any(|row| !matches!(row, MeshRow::Ca(_)))
     }
 
     /// Whether this state may refuse something that any other one allows.
