@@ -167,6 +167,7 @@ impl Sidecar {
             server_ids.set(last_known.server_ids);
             last_uses.load(last_known.last_uses);
             last_known.access.into_iter().for_each(|access| refusal::follow_settings(&authority, access));
+            last_known.primary.into_iter().for_each(|position| authority.set_primary_position(position));
             last_known.floor.into_iter().for_each(|floor| decoder.writer.set_floor(floor));
             decoder.needs_reload = last_known.needs_reload;
         }

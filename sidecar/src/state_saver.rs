@@ -87,6 +87,8 @@ pub struct LastKnown {
     pub last_uses: Vec<LastUse>,
     /// The settings of the servers that it came from.
     pub access: Option<ServerSettings>,
+    /// See [`Header::primary`].
+    pub primary: Option<Position>,
     /// Whether it may differ from the servers' state at its index: it has appended rows, or another release has dropped fields.
     pub needs_reload: bool,
 }
@@ -119,11 +121,11 @@ pub async fn last_known(directory: &Path, datacenter: &str, max_age: Duration) -
         warn!(%path, "the stored state lacks a revocation; what that may concern is refused until a server answers");
     }
 
-    let Header { server_ids, last_uses, access, release, .. } = header;
+    let Header { server_ids, last_uses, access, primary, release, .. } = header;
     let floor = if usable { appended } else { Some(file.stored().position) };
     let state = if usable { state } else { State::default() };
     let needs_reload = floor.is_some() || release != RELEASE;
-    Some((LastKnown { state, floor, server_ids, age, last_uses, access, needs_reload }, file))
+    Some((LastKnown { state, floor, server_ids, age, last_uses, access, primary, needs_reload }, file))
 }
 
 /// A time in the future shows that the clock was set back, as on a host that starts without a battery.
@@ -323,6 +325,7 @@ impl StateSaver {
             led_at: led_at(age, Time::now()),
             last_uses: self.sources.last_uses.to_stored(),
             access: summary.settings.as_deref().cloned(),
+            primary: self.sources.authority.primary_position(),
             ..self.header.clone()
         }
     }

@@ -130,13 +130,13 @@ impl WriteAhead {
         }
     }
 
-    /// Follows what revokes from outside of the view: the servers' settings, and their refusal of this host. Never returns.
+    /// Follows what revokes from outside of the view: the servers' settings, their refusal of this host, and the primary datacenter. Never returns.
     pub async fn follow_authority(self: Arc<Self>) {
         let changes = self.authority.changes();
-        let mut former = (self.settings(), false);
+        let mut former = (self.settings(), false, self.authority.primary_position());
         loop {
             let next = changes.next();
-            let present = (self.settings(), self.is_withdrawn());
+            let present = (self.settings(), self.is_withdrawn(), self.authority.primary_position());
             if present != former {
                 self.request_write();
             }
@@ -201,7 +201,7 @@ impl WriteAhead {
 
     fn wanted(&self) -> Permissions {
         let wanted = self.queue.lock().wanted.clone();
-        Permissions { settings: self.settings(), ..wanted }
+        Permissions { settings: self.settings(), primary: self.authority.primary_position(), ..wanted }
     }
 
     /// The life of a thread. When it begins to sync, another one takes the next write.

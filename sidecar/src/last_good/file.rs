@@ -33,13 +33,15 @@ pub struct Permissions {
     pub common: State,
     pub position: Position,
     pub settings: Option<ServerSettings>,
+    /// See [`Header::primary`](super::Header::primary).
+    pub primary: Option<Position>,
     /// How many states of the view have revoked something since the start, also from a token that no file has.
     pub revocations: u64,
 }
 
 impl Permissions {
     pub fn of(state: &State, settings: Option<ServerSettings>) -> Self {
-        Self { common: state.only_common_tables(), position: state.position(), settings, revocations: 0 }
+        Self { common: state.only_common_tables(), position: state.position(), settings, ..Self::default() }
     }
 
     /// Whether the settings may be stricter than earlier ones.
@@ -162,14 +164,18 @@ impl StateFile {
     fn append(&mut self, wanted: &Permissions, selection: Selection) -> io::Result<()> {
         let mut rows = wanted.common.common_changes(&self.stored.common);
         let access = wanted.settings.clone().filter(|_| wanted.settings != self.stored.settings);
-        if rows.is_empty() && access.is_none() && wanted.revocations == self.stored.revocations {
+        let primary = wanted.primary.filter(|_| wanted.primary != self.stored.primary);
+        if rows.is_empty() && access.is_none() && primary.is_none() && wanted.revocations == self.stored.revocations {
             return Ok(());
         }
 
         rows.retain(|row| selection.has(row, &self.stored.common));
         // A position alone also fits into a mark.
         let spare = if rows.is_empty() && access.is_none() { RESERVE / 4 } else { selection.spare() };
-        self.write(sections::encode(&SectionHeader { position: Some(wanted.position), access }, &rows)?, spare)?;
+        self.write(
+            sections::encode(&SectionHeader { position: Some(wanted.position), access, primary }, &rows)?,
+            spare,
+        )?;
 
         let mut common = wanted.common.clone();
         if selection != Selection::All {

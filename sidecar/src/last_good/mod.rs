@@ -108,6 +108,9 @@ pub struct Header {
     /// The servers' settings of access control, if they have sent them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<ServerSettings>,
+    /// In a secondary datacenter: the primary's last change of access control that answers about tokens have included.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub primary: Option<Position>,
 }
 
 /// The content of the file, without anything that its mark rules out.
@@ -171,7 +174,7 @@ pub fn prepare(directory: &Path, header: &Header, state: &State, revocations: u6
         Ok(())
     })?;
 
-    let stored = Permissions { revocations, ..Permissions::of(state, header.access.clone()) };
+    let stored = Permissions { revocations, primary: header.primary, ..Permissions::of(state, header.access.clone()) };
     Ok(StateFile { kind, path, mark: None, end, torn_bytes: 0, has_sections: false, stored })
 }
 
@@ -236,10 +239,11 @@ pub fn load(directory: &Path, datacenter: &str) -> Result<Stored, LoadError> {
     let sections = sections::decode(&rest)?;
     state.absorb_parts(&sections.parts, state.position(), state.indexes());
     header.access = sections.header.access.or(header.access);
+    header.primary = sections.header.primary.or(header.primary);
 
     let has_sections = sections.bytes > 0;
     let position = mark.map(|mark| mark.position).or(sections.header.position).unwrap_or_else(|| state.position());
-    let stored = Permissions { position, ..Permissions::of(&state, header.access.clone()) };
+    let stored = Permissions { position, primary: header.primary, ..Permissions::of(&state, header.access.clone()) };
     let end = fs::metadata(&path).map_err(LoadError::Io)?.len().saturating_sub((rest.len() - sections.bytes) as u64);
     let file = StateFile { kind, path, mark, end, torn_bytes: sections.torn_bytes, has_sections, stored };
 

@@ -20,7 +20,7 @@ use super::read_parts;
 const FORMAT: Format = Format { magic: *b"LICTMORE", version: 1 };
 const LENGTH_BYTES: usize = size_of::<u32>();
 
-/// Sections of 0.5.0 have neither field.
+/// Sections of 0.5.0 have none of these fields.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct SectionHeader {
@@ -30,6 +30,9 @@ pub(super) struct SectionHeader {
     /// The servers' settings, if they have changed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<ServerSettings>,
+    /// As in the file's header.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub primary: Option<Position>,
 }
 
 /// What all sections of a file contain.
@@ -87,6 +90,7 @@ impl Sections {
 
         self.header.position = header.position.or(self.header.position);
         self.header.access = header.access.or(self.header.access.take());
+        self.header.primary = header.primary.or(self.header.primary);
         self.bytes += LENGTH_BYTES + section.len();
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use lictor_tests::{binary, cluster::Cluster, former};
+use rustix::process::Signal;
 
 use super::*;
 
@@ -183,4 +184,32 @@ fn a_deletion_that_was_replicated_is_not_undone_by_it() {
         secondary.agents().try_for_each(|agent| refuses(agent, reduced, &[IN_PRIMARY]))
     });
     wait_for_answer(&secondary.servers[0], admin, "/v1/catalog/nodes?stale&dc=dc1", (200, "server-3"));
+}
+
+#[test]
+fn a_restarted_sidecar_takes_no_token_from_a_cache_that_has_missed_its_deletion() {
+    let mut primary = Cluster::init(1, 0);
+    let mut secondary = primary.add_datacenter_with("dc2", 3, 1, |agent| match agent.name.starts_with("sidecar") {
+        true => agent,
+        false => agent.argument("-hcl=acl { enable_token_replication = false }"),
+    });
+    let deleted = management_token(&primary.servers[0]);
+    // Now it has a stored state.
+    secondary.sidecars[0].terminate();
+    secondary.sidecars[0].start();
+    secondary.agents().for_each(|agent| wait_for_answer(agent, Some(deleted), SELF, (200, "")));
+
+    secondary.servers[OLD].freeze();
+    delete_token(&primary.servers[0], deleted);
+    wait_for_answer(&secondary.sidecars[0], Some(deleted), SELF, (403, "ACL not found"));
+    primary.kill_servers();
+    // It catches up with its own datacenter, so only its cache is old.
+    secondary.servers[OLD].signal(Signal::CONT);
+    let sidecar = &mut secondary.sidecars[0];
+    sidecar.kill();
+    wait_for_answer(&secondary.servers[OLD], Some(deleted), "/v1/kv/none?consistent", (404, ""));
+    secondary.servers[..OLD].iter_mut().for_each(Agent::kill);
+
+    start_alone(sidecar);
+    wait::hold("the token is refused", WATCH, || refuses(sidecar, deleted, &[SELF]));
 }

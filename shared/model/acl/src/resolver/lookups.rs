@@ -5,7 +5,7 @@
 
 use futures_util::future::try_join_all;
 use lictor_net::limits::Claimant;
-use lictor_registry::lineage::Position;
+use lictor_registry::{lineage::Position, state::Topic};
 
 use super::{
     Authority, SeenPosition, TokenRows, TokenSourceError, own_token,
@@ -63,11 +63,28 @@ impl Authority {
             let mut seen = self.seen.lock();
             let has_latest_local = seen.local.advance(sent.local, answer.positions.local);
             let has_latest_primary = seen.primary.advance(sent.primary, answer.positions.primary);
+            let has_moved = seen.primary.get() != sent.primary.get();
+            drop(seen);
+
+            if has_moved && answer.rows.iter().any(Option::is_none) {
+                // A sidecar stores the position of a refusal.
+                self.reader.wake(Topic::Access);
+            }
             if has_latest_local && has_latest_primary {
                 return Ok(answer);
             }
         }
         Err(TokenSourceError::Overtaken)
+    }
+
+    /// The primary datacenter's last change of access control that this node has seen. `None` in that datacenter.
+    pub fn primary_position(&self) -> Option<Position> {
+        Some(self.seen.lock().primary.get()).filter(|position| *position != Position::default())
+    }
+
+    /// Continues with the [`Self::primary_position`] of an earlier process.
+    pub fn set_primary_position(&self, position: Position) {
+        self.seen.lock().primary.advance(SeenPosition::default(), Some(position));
     }
 
     /// Whether this server may have refused the token, and has no position that would make an older server of another
@@ -79,8 +96,7 @@ impl Authority {
     /// A server learns of deletions from its own state, if that has the global tokens. Otherwise it may have learned of them
     /// before its start, until an answer names a position.
     fn knows_deletions_without_position(&self) -> bool {
-        let has_no_position = self.seen.lock().primary.get() == Position::default();
-        has_no_position || has_global_tokens(&self.reader.load(), &self.settings())
+        self.primary_position().is_none() || has_global_tokens(&self.reader.load(), &self.settings())
     }
 
     /// Answers a node that has seen the position `wanted` of the primary datacenter. `is_remote` is as in
