@@ -17,7 +17,7 @@ use crate::{
 /// More than the life of a sidecar's certificate, and less than `server_rejoin_age_max`.
 const DAYS: u32 = 4;
 /// The services that clients register by HTTP.
-const OF_CLIENTS: [&str; 2] = ["app", "steered"];
+const OF_CLIENTS: [&str; 3] = ["app", "steered", "beacon"];
 const NO_SIDECAR: Outcome = Outcome::Skipped("there is no such sidecar without a fault");
 
 /// The step's target if that is a sidecar, or else the first one.
