@@ -157,7 +157,14 @@ impl Revocations {
         }
     }
 
-    fn observe(&self, caller: &mut Caller, right: Right) {
+    /// Whether the agent grants the right that was created last. A new server that replays the log refuses rights before their creation, too.
+    fn has_supply(&self, caller: &mut Caller) -> bool {
+        let (token, method, path, body) = self.rights[self.rights.len() - 1].usage();
+        let reply = caller.send(Some(token), method, &path, &body);
+        reply.result.as_ref().ok().and_then(decision) == Some(Decision::Granted)
+    }
+
+    fn observe(&self, caller: &mut Caller, right: Right, has_supply: bool) {
         let (token, method, mut path, body) = right.usage();
         let is_forwarded = matches!(right, Right::Token(_)) && caller.random.random_bool(0.3);
         if is_forwarded {
@@ -168,6 +175,7 @@ impl Revocations {
         match reply.result.as_ref().ok().and_then(decision) {
             // That may be the decision of a server which is ahead of the agent.
             Some(Decision::Refused) if is_forwarded => {}
+            Some(Decision::Refused) if !has_supply => {}
             Some(decision) => {
                 locked(&self.observations).push(Observation { agent: caller.agent, right, span: reply.span, decision });
             }
@@ -204,11 +212,12 @@ impl Workload for Revocations {
             let progress = locked(&self.progress);
             (progress.first_judged, progress.sent.len())
         };
+        let has_supply = self.has_supply(caller);
         // The rights that are next get into the agent's caches.
         let latest = first.max(next.saturating_sub(2 * self.forms))..next + self.forms;
         for places in [latest.clone(), latest, first..next + 1] {
             let place = caller.random.random_range(places);
-            self.observe(caller, self.rights[place]);
+            self.observe(caller, self.rights[place], has_supply);
         }
     }
 
