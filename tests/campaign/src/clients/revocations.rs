@@ -25,10 +25,10 @@ use crate::{
 const SUPPLY: usize = 100;
 /// One right of each form is revoked in this time.
 const PACE: Duration = Duration::from_secs(2);
-/// A service that only its listed callers may call, and one that all others may call.
+/// Only listed callers may call the first service. All callers without a denial may call the second.
 const CLOSED: &str = "ledger";
 const OPEN: &str = "forum";
-/// An agent answers it by itself, so a refusal is its own.
+/// An agent answers it from its view, so a refusal is its own.
 const LOOKUP: &str = "/v1/health/service/web?stale";
 /// Any server may answer these.
 const FORWARDED_READS: [&str; 2] = ["/v1/kv/shared/public/0?stale", "/v1/acl/token/self?stale"];
@@ -123,7 +123,7 @@ struct Observation {
 struct Progress {
     /// When the revocation of each right was sent, in the order of the supply.
     sent: Vec<Time>,
-    /// The latest revocation that was acknowledged in this period.
+    /// The latest acknowledged revocation of this period.
     acknowledged: Option<Right>,
     /// The revocations before this one may be lost, and are no longer judged.
     first_judged: usize,
@@ -157,7 +157,7 @@ impl Revocations {
         }
     }
 
-    /// Whether the agent grants the right that was created last. A new server that replays the log refuses rights before their creation, too.
+    /// Whether the agent grants the last right of the supply. A new server that replays the log refuses rights before their creation, too.
     fn has_supply(&self, caller: &mut Caller) -> bool {
         let (token, method, path, body) = self.rights[self.rights.len() - 1].usage();
         let reply = caller.send(Some(token), method, &path, &body);
