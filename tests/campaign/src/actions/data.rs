@@ -22,8 +22,11 @@ const LOST_CLUSTER: &str = "5ca1ab1e-0000-4000-8000-00000000c1d0";
 const FAILURE_DETECTION: Duration = Duration::from_secs(25);
 /// The tree that is deleted has this many transactions of this many keys.
 const TREE: (usize, usize) = (160, 64);
-/// This many keys of this many bytes are written this many times.
-const OVERWRITTEN: (usize, usize, usize) = (40, 100_000, 20);
+/// The number of large keys, and the bytes of each.
+const LARGE_KEYS: u64 = 40;
+const LARGE_VALUE_BYTES: usize = 100_000;
+/// The bytes that `overwrite` writes to them.
+const OVERWRITTEN_BYTES: u64 = 80_000_000;
 
 pub fn backup(installation: &mut Installation, datacenter: usize) -> Performed {
     settle(installation, datacenter)?;
@@ -198,12 +201,20 @@ pub fn delete_tree(installation: &mut Installation, datacenter: usize) -> Perfor
 
 pub fn overwrite(installation: &mut Installation, datacenter: usize) -> Performed {
     settle(installation, datacenter)?;
-    let (keys, bytes, times) = OVERWRITTEN;
     let leader = installation.leader(datacenter).unwrap_or(installation.servers(datacenter)[0]);
-    let server = installation.nodes[leader].http();
-    for (time, key) in (0..times).flat_map(|time| (0..keys).map(move |key| (time, key))) {
-        let value = format!("{time:10}").repeat(bytes / 10);
-        installation.retry(|_| Ok(server.require("PUT", &format!("/v1/kv/large/{key}"), value.as_bytes())?))?;
-    }
+    write_large_keys(installation, leader, OVERWRITTEN_BYTES)?;
     Ok(Outcome::Done)
+}
+
+/// Writes this many bytes to the same 4 MB of keys. The values are random, so that a snapshot has their size.
+pub fn write_large_keys(installation: &mut Installation, server: usize, bytes: u64) -> Result<(), Violation> {
+    let server = installation.nodes[server].http();
+    let mut value = vec![0; LARGE_VALUE_BYTES];
+    rand::fill(&mut value[..]);
+    for number in 0..bytes / LARGE_VALUE_BYTES as u64 {
+        value.rotate_left(1);
+        let path = format!("/v1/kv/large/{}", number % LARGE_KEYS);
+        installation.retry(|_| Ok(server.require("PUT", &path, &value)?))?;
+    }
+    Ok(())
 }

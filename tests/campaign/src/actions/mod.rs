@@ -72,6 +72,7 @@ pub fn perform(installation: &mut Installation, step: Step) -> Performed {
         Action::SlowDisk => slowness::delay_disk(installation, step),
         Action::HangDisk => slowness::hang_disk(installation, step),
         Action::NarrowLink => return slowness::narrow_link(installation, step),
+        Action::Outrun => slowness::outrun(installation, datacenter),
         Action::CrashPoint => processes::crash_point(installation, step),
         Action::JumpClock => processes::jump_clock(installation, step),
         Action::Restart | Action::RestartInPlace => processes::restart(installation, step),

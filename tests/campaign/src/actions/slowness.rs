@@ -1,13 +1,20 @@
 //! Agents that answer, but work slowly or lag.
 
-use std::{thread, time::Duration};
+use std::{
+    io::{self, Write},
+    net::TcpStream,
+    thread,
+    time::Duration,
+};
 
 use lictor_tests::{namespaces::Direction, process};
 use serde_json::{Map, json};
 
-use super::{Outcome, Performed, intact_targets, one_server, one_target, processes::variant};
+use super::{
+    Outcome, Performed, data::write_large_keys, intact_targets, one_server, one_target, processes::variant, settle,
+};
 use crate::{
-    installation::{Fault, Installation, RPC_PORT},
+    installation::{Fault, HTTP_PORT, Installation, Node, RPC_PORT},
     schedule::Step,
     timeline::{Trouble, now},
 };
@@ -20,6 +27,8 @@ const HAS_FAULT: Outcome = Outcome::Skipped("the target has a fault already");
 const BALLAST_PAUSE: Duration = Duration::from_millis(80);
 const BALLAST_WRITES: usize = 100;
 const BALLAST_LIMIT: Duration = Duration::from_secs(2);
+/// A snapshot with this many bytes of keys is more than its download's buffers take.
+const UNREAD_BYTES: u64 = 4_000_000;
 
 /// Takes the time of the step's pause.
 pub fn throttle(installation: &mut Installation, step: Step) -> Performed {
@@ -69,10 +78,7 @@ pub fn narrow_link(installation: &mut Installation, step: Step) -> Performed {
         return Ok(HAS_FAULT);
     }
     let leader = installation.leader(step.datacenter).unwrap_or(at);
-    installation.timeline().begin(Trouble::Impaired(at));
-    installation.nodes[at].fault = Some(Fault::NarrowLink);
-    let direction = variant(step, &[Direction::ToHost, Direction::FromHost]);
-    installation.network.narrow(installation.nodes[at].place, direction, RPC_PORT);
+    narrow(installation, at, variant(step, &[Direction::ToHost, Direction::FromHost]));
 
     let end = now() + step.pause;
     let operator = installation.nodes[leader].http().with_time_out(BALLAST_LIMIT);
@@ -88,6 +94,37 @@ pub fn narrow_link(installation: &mut Installation, step: Step) -> Performed {
     }
     thread::sleep(end.saturating_sub(now()));
     Ok(Outcome::Done)
+}
+
+/// The leader must outlast the slow follower and the slow download. A single server has only the download.
+pub fn outrun(installation: &mut Installation, datacenter: usize) -> Performed {
+    settle(installation, datacenter)?;
+    let servers = installation.servers(datacenter);
+    let leader = installation.leader(datacenter).unwrap_or(servers[0]);
+    write_large_keys(installation, leader, UNREAD_BYTES)?;
+
+    // Of two servers, each is needed for a write.
+    if servers.len() > 2 {
+        let follower = if servers[0] == leader { servers[1] } else { servers[0] };
+        narrow(installation, follower, Direction::ToHost);
+    }
+    let _unread = request_snapshot(&installation.nodes[leader]).map_err(|error| format!("a download: {error}"))?;
+
+    let disk_bytes = installation.nodes[leader].disk_bytes;
+    write_large_keys(installation, leader, disk_bytes + disk_bytes / 4)?;
+    Ok(Outcome::Done)
+}
+
+fn narrow(installation: &mut Installation, at: usize, direction: Direction) {
+    installation.timeline().begin(Trouble::Impaired(at));
+    installation.nodes[at].fault = Some(Fault::NarrowLink);
+    installation.network.narrow(installation.nodes[at].place, direction, RPC_PORT);
+}
+
+fn request_snapshot(server: &Node) -> io::Result<TcpStream> {
+    let mut connection = TcpStream::connect((server.address(), HTTP_PORT))?;
+    write!(connection, "GET /v1/snapshot HTTP/1.1\r\nHost: server\r\nX-Consul-Token: {}\r\n\r\n", server.admin_token)?;
+    Ok(connection)
 }
 
 fn intact_servers(installation: &Installation, step: Step) -> Vec<usize> {

@@ -181,6 +181,7 @@ impl Installation {
             invitation: None,
             admin_token: self.admin_token,
             next_flags: Vec::new(),
+            disk_bytes: if self.schedule.has(Feature::SmallDisks) { node::SMALL_DISK_BYTES } else { node::DISK_BYTES },
         };
         node.mount_disk()?;
         node.write_local_names()?;

@@ -15,8 +15,9 @@ use serde_json::Value;
 use super::{DNS_PORT, HTTP_PORT};
 use crate::timeline::Time;
 
-/// Size of a data directory's file system while it is not full.
-const DISK_BYTES: u64 = 1 << 30;
+/// The sizes of a data directory's file system, without and with the feature `small-disks`.
+pub const DISK_BYTES: u64 = 1 << 30;
+pub const SMALL_DISK_BYTES: u64 = 160 << 20;
 
 pub const HOSTS: LocalFile = LocalFile { name: "hosts", text: "192.0.2.8 printer\n" };
 pub const ZONE: LocalFile =
@@ -54,6 +55,8 @@ pub struct Node {
     pub next_flags: Vec<String>,
     /// For its configuration, its log and its data directory.
     pub directory: PathBuf,
+    /// The size of its disk while that is not full.
+    pub disk_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +96,7 @@ impl Node {
 
     pub fn mount_disk(&self) -> Result<(), String> {
         fs::create_dir_all(self.data_directory()).map_err(|error| format!("{}: {error}", self.directory.display()))?;
-        let options = format!("size={DISK_BYTES},mode=700");
+        let options = format!("size={},mode=700", self.disk_bytes);
         attempt(child::command("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(self.data_directory()))
             .map(drop)
     }
@@ -106,7 +109,7 @@ impl Node {
     /// Shrinks the file system to its current content, or gives it its normal size.
     pub fn set_disk_full(&self, is_full: bool) -> Result<(), String> {
         // The size 0 would mean "no limit".
-        let size = if is_full { self.used_disk_bytes()?.max(1) } else { DISK_BYTES };
+        let size = if is_full { self.used_disk_bytes()?.max(1) } else { self.disk_bytes };
         attempt(child::command("mount").args(["-o", &format!("remount,size={size}")]).arg(self.data_directory()))
             .map(drop)
     }

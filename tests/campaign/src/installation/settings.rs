@@ -160,6 +160,7 @@ impl Installation {
             | Feature::PreviousRelease
             | Feature::FakeClocks
             | Feature::SlowLines
+            | Feature::SmallDisks
             | Feature::CalmRestarts
             | Feature::BusyClients => json!({}),
         }

@@ -55,6 +55,8 @@ pub enum Action {
     LosePackets,
     /// Limit the target's RPC in one direction to 1 Mbit/s, and change more than that in the catalog during the pause
     NarrowLink,
+    /// Limit the RPC to a follower to 1 Mbit/s, leave a snapshot unread, and overwrite more than a disk holds (needs small-disks)
+    Outrun,
     /// Drop the packets between this datacenter and the others (needs a second datacenter)
     CutDatacenter,
 
@@ -158,6 +160,7 @@ impl Action {
             Self::RotateGossipKey => schedule.has(Feature::GossipKey),
             Self::RotateMeshRoot | Self::DistrustMeshRoots => schedule.has(Feature::Mesh),
             Self::Overwrite => schedule.has(Feature::FrequentSnapshots),
+            Self::Outrun => schedule.has(Feature::SmallDisks),
             _ => true,
         }
     }
@@ -166,8 +169,8 @@ impl Action {
     pub(super) fn is_fault(self) -> bool {
         use Action::{
             ClosePort, CrashPoint, CutDatacenter, CutFromServers, CutOneWay, CutPair, DamageFile, FillDisk,
-            ForeignDisk, Freeze, HangDisk, Isolate, JumpClock, Kill, LeaveInOutage, LosePackets, NarrowLink, Reset,
-            ShutDown, SlowDisk, SlowServer, Split,
+            ForeignDisk, Freeze, HangDisk, Isolate, JumpClock, Kill, LeaveInOutage, LosePackets, NarrowLink, Outrun,
+            Reset, ShutDown, SlowDisk, SlowServer, Split,
         };
         matches!(
             self,
@@ -178,6 +181,7 @@ impl Action {
                 | SlowDisk
                 | HangDisk
                 | NarrowLink
+                | Outrun
                 | CrashPoint
                 | FillDisk
                 | DamageFile

@@ -62,8 +62,14 @@ impl Schedule {
         let loses_power = actions.contains(&Action::PowerOn);
         actions.retain(|action| *action != Action::PowerOn);
         // These actions belong to features that few schedules have.
-        let rare =
-            [Action::Upgrade, Action::RollBack, Action::FinishUpgrade, Action::JumpClock, Action::RotateMeshRoot];
+        let rare = [
+            Action::Upgrade,
+            Action::RollBack,
+            Action::FinishUpgrade,
+            Action::JumpClock,
+            Action::RotateMeshRoot,
+            Action::Outrun,
+        ];
         actions.extend(rare.into_iter().filter(|action| action.fits(&schedule)));
         if schedule.has(Feature::InitFiles) {
             actions.extend(LIFECYCLE.sample(random, ACTIONS / 2).filter(|action| action.fits(&schedule)));
@@ -147,7 +153,7 @@ fn probability(feature: Feature) -> f64 {
     match feature {
         Feature::AccessControl | Feature::TokenReplication | Feature::Invitations | Feature::HeldUpgrade => 0.65,
         Feature::CalmRestarts | Feature::Mesh => 0.85,
-        Feature::Mirror | Feature::FakeClocks | Feature::PreviousRelease => 0.3,
+        Feature::Mirror | Feature::FakeClocks | Feature::PreviousRelease | Feature::SmallDisks => 0.3,
         // Every second seed has it.
         Feature::InitFiles => 0.0,
         Feature::LaxSidecar => 0.15,

@@ -96,6 +96,8 @@ pub enum Feature {
     InitFiles,
     /// The servers have the mesh's switch (not with fake-clocks)
     Mesh,
+    /// Each agent has a disk of 160 MiB (not with previous-release)
+    SmallDisks,
 }
 
 impl Feature {
@@ -131,6 +133,8 @@ impl Feature {
             Self::FormerConsul => !schedule.has(Self::InitFiles),
             // Leaves are certificates, too.
             Self::Mesh => !schedule.has(Self::FakeClocks),
+            // COMPAT(0.5.0): its servers fill such a disk. Delete this arm.
+            Self::SmallDisks => !schedule.has(Self::PreviousRelease),
             _ => true,
         }
     }
