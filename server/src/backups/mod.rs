@@ -24,7 +24,7 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 use lictor_archive::{Configuration, Manifest, Server};
 use lictor_backend::{PreviousArchive, forward::AskError};
 use lictor_base::cluster::ClusterId;
-use lictor_reads::awaits_restore;
+use lictor_reads::{awaits_restore, spool::Spools};
 use lictor_registry::view::Reader;
 use tokio::sync::Semaphore;
 
@@ -32,11 +32,11 @@ pub use self::kept_access::KeptAccess;
 use self::{listing::Places, previous::PreviousArchives};
 use crate::consensus::Consensus;
 
-/// Maximum number of archives saved at the same time. Each uses a thread.
+/// Maximum number of archives saved at the same time. Each uses a thread and a spool.
 const MAX_SAVES: usize = 4;
 /// Number of pieces or parts prepared in advance.
 const READ_AHEAD: usize = 2;
-/// Timeout for the next piece of an upload, and for the first piece of a download.
+/// Timeout for the next piece of an upload.
 const PIECE_LIMIT: Duration = Duration::from_mins(1);
 
 /// Saves and restores archives on a server.
@@ -54,6 +54,7 @@ pub struct ArchiveService {
     kept_access: KeptAccess,
     expected_cluster: Option<ClusterId>,
     has_mesh_switch: bool,
+    spools: Arc<Spools>,
     saves: Arc<Semaphore>,
     restores: Semaphore,
 }
@@ -91,6 +92,7 @@ impl ArchiveService {
             datacenter,
             before_restore: archives("before-restore"),
             before_upgrade: archives("before-upgrade"),
+            spools: Spools::new(dir.as_deref()),
             dir,
             places,
             kept_access,

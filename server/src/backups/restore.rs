@@ -31,7 +31,7 @@ use lictor_registry::{
         ANONYMOUS, Index,
         timeline::{Author, Cause},
     },
-    state::{Record, State, StateWithKeys},
+    state::{Record, State},
 };
 use lictor_sys::durable_files;
 use tokio::sync::mpsc;
@@ -69,7 +69,7 @@ struct Staging {
 struct Committed {
     index: Index,
     /// The state with which the archive was last compared.
-    before: Arc<StateWithKeys>,
+    before: State,
     comparison: Comparison,
     warnings: Vec<String>,
 }
@@ -346,12 +346,13 @@ impl ArchiveService {
         by: &Credential,
     ) -> Result<Committed, AskError> {
         for _ in 0..MAX_COMPARISONS {
-            let before = self.reader.base_with_keys();
+            let present = self.reader.base_with_keys();
+            // The proposals below wait for other servers, and must keep no version of the database meanwhile.
+            let before = present.without_keys();
             // The caller's own token may have been revoked during the upload.
             authority.require(by, Resource::Acl, Level::Write, "").await?;
             let caller = authority.accessor(by);
 
-            let present = before.clone();
             let authority = authority.clone();
             let corrections;
             (corrections, staging) =
@@ -381,7 +382,7 @@ impl ArchiveService {
         let dir = self.dir.clone().unwrap_or_else(std::env::temp_dir);
         let failed =
             |error: io::Error| AskError::Rejected(format!("cannot store the snapshot for verification: {error}"));
-        let mut file = blocking(move || create_unnamed_file(&dir).map_err(failed)).await?;
+        let mut file = blocking(move || durable_files::create_unnamed(&dir).map_err(failed)).await?;
 
         let mut bytes = 0;
         loop {
@@ -431,14 +432,6 @@ fn unchanged(error: AskError) -> AskError {
 
 fn refused(error: &ArchiveError) -> AskError {
     AskError::Rejected(format!("the snapshot {error}"))
-}
-
-fn create_unnamed_file(dir: &Path) -> io::Result<File> {
-    let path = dir.join(format!("restore-{}.unfinished", Uuid::new_v4().simple()));
-    let file = durable_files::create_new(&path)?;
-    // Remove the name durably before writing: otherwise, a power loss could leave gigabytes in the directory.
-    durable_files::remove(&path)?;
-    Ok(file)
 }
 
 struct VerifiedArchive {

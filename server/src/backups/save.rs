@@ -6,27 +6,25 @@
 use std::{
     io::{self, Write},
     sync::Arc,
-    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use futures_util::StreamExt;
 use lictor_archive::{
     Manifest,
     consul::{self, Omission},
     write,
 };
 use lictor_backend::{Archive, BackendError, ByteStream, SaveOptions, forward::AskError};
-use lictor_reads::ViewFault;
+use lictor_reads::{ViewFault, spool::Pieces};
 use lictor_registry::state::StateWithKeys;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{ArchiveService, MAX_SAVES, PIECE_LIMIT, READ_AHEAD, blocking};
+use super::{ArchiveService, MAX_SAVES, READ_AHEAD, blocking};
 
 /// Size of the pieces in which an archive is sent, in bytes.
 const PIECE_BYTES: usize = 64 << 10;
-/// The lowest average rate of a download. Until it ends, the database keeps everything that the saved state refers to.
-const BYTES_PER_SECOND: u64 = 64 << 10;
 
 impl ArchiveService {
     /// Saves the registry as an archive.
@@ -47,10 +45,25 @@ impl ArchiveService {
         let manifest = self.manifest();
         let warnings = if options.for_consul { report_omissions(state.clone()).await? } else { Vec::new() };
 
-        let (sender, pieces) = mpsc::channel(READ_AHEAD);
         let index = state.index();
-        tokio::task::spawn_blocking(move || save(&sender, manifest, &state, options.for_consul, permit));
-        Ok(Archive { index, contact, warnings, pieces: ByteStream::new(ReceiverStream::new(pieces)) })
+        let pieces = self.archive(manifest, state, options.for_consul).map(move |piece| {
+            let _until_the_end = &permit;
+            piece.map_err(|error| BackendError::Failed(format!("cannot write the snapshot: {error}")))
+        });
+        Ok(Archive { index, contact, warnings, pieces: ByteStream::new(pieces) })
+    }
+
+    /// The archive of a state. It is written at once, however slowly the caller takes it.
+    pub(super) fn archive(&self, manifest: Manifest, state: Arc<StateWithKeys>, for_consul: bool) -> Pieces {
+        let (sender, pieces) = mpsc::channel(READ_AHEAD);
+        let saved = state.clone();
+        tokio::task::spawn_blocking(move || {
+            let output = io::BufWriter::with_capacity(PIECE_BYTES, ChannelWriter(&sender));
+            if let Err(error) = write(output, manifest, &saved, for_consul) {
+                drop(sender.blocking_send(Err(error)));
+            }
+        });
+        self.spools.relay(ReceiverStream::new(pieces), move || state.pinned_bytes())
     }
 }
 
@@ -74,36 +87,13 @@ async fn report_omissions(state: Arc<StateWithKeys>) -> Result<Vec<String>, AskE
     Ok(omissions.iter().map(ToString::to_string).collect())
 }
 
-/// Writes the archive to the channel. On an error, the last item is the error.
-fn save(
-    sender: &mpsc::Sender<Result<Bytes, BackendError>>,
-    manifest: Manifest,
-    state: &StateWithKeys,
-    for_consul: bool,
-    _permit: OwnedSemaphorePermit,
-) {
-    let output = io::BufWriter::with_capacity(PIECE_BYTES, ChannelWriter { sender, begun: Instant::now(), bytes: 0 });
-    if let Err(error) = write(output, manifest, state, for_consul) {
-        drop(sender.blocking_send(Err(BackendError::Failed(format!("cannot write the snapshot: {error}")))));
-    }
-}
-
-/// Sends all written bytes to a channel. A slow receiver slows the writer down, down to [`BYTES_PER_SECOND`].
-struct ChannelWriter<'a> {
-    sender: &'a mpsc::Sender<Result<Bytes, BackendError>>,
-    begun: Instant,
-    bytes: u64,
-}
+/// Sends all written bytes to a channel.
+struct ChannelWriter<'a>(&'a mpsc::Sender<io::Result<Bytes>>);
 
 impl Write for ChannelWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.sender.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        let sent = self.0.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
         sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
-        self.bytes += bytes.len() as u64;
-        if self.begun.elapsed() > PIECE_LIMIT + Duration::from_secs(self.bytes / BYTES_PER_SECOND) {
-            let reason = format!("it was received with less than {} KiB per second", BYTES_PER_SECOND >> 10);
-            return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
-        }
         Ok(bytes.len())
     }
 

@@ -10,6 +10,7 @@
 //! [`Follower`] keeps remote data up to date, and `remote` uses it for the services of other datacenters. [`explanation`] has the
 //! facts by which DNS explains an answer to the HTTP interface, and [`destination`] those that it gives the proxy.
 //! [`scans`] runs the reads of large tables, and [`keys`] follows keys for the watches of applications.
+//! [`spool`] passes a long read of the database to a slow peer.
 //!
 //! Nodes forward reads as requests of Consul's HTTP API, so a server needs no second implementation of them, and nodes
 //! of different releases work together. The interfaces ask typed questions, and only this crate writes them as paths.
@@ -27,6 +28,7 @@ pub mod scans;
 mod service_settings;
 mod shared_lookups;
 mod source;
+pub mod spool;
 #[cfg(test)]
 mod tests;
 

@@ -204,7 +204,8 @@ impl Schedule {
         let state = self.archives.reader.base_with_keys();
         let file = names.of(time);
         let index = state.index().0;
-        self.store.add(&file, self.archives.manifest(), state).await?;
+        let archive = self.archives.archive(self.archives.manifest(), state, false);
+        self.store.add(&file, archive).await?;
         tracing::info!(file, index, "backup written");
         self.set_newest(Some(time));
         Ok(Some(time))

@@ -4,24 +4,22 @@ use std::{
     env, fs,
     io::{self, BufWriter, Write},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
-use lictor_archive::Manifest;
+use futures_util::TryStreamExt;
 use lictor_base::{
     query,
     reason::system_reason,
     tasks::{ThreadError, detached},
 };
 use lictor_config::{BackupPlace, Config};
-use lictor_registry::state::StateWithKeys;
+use lictor_reads::spool::Pieces;
 use lictor_sys::{durable_files, files::identity, host};
+use tokio::runtime::Handle;
 
 use super::space::Space;
 use crate::backups::bucket::{Bucket, BucketError};
 
-/// A backup leaves a tenth of the data directory's disk free, or this many bytes: a server stops when that disk is full.
-const RESERVE_BYTES: u64 = 1 << 30;
 /// The free space is checked before each write of at most this many bytes.
 const WRITE_BYTES: usize = 256 << 10;
 
@@ -76,11 +74,12 @@ impl Store {
         on_disk(self.directory.clone(), list).await
     }
 
-    /// Adds the verified archive of a state, durably.
-    pub async fn add(&mut self, name: &str, manifest: Manifest, state: Arc<StateWithKeys>) -> Result<(), StorageError> {
+    /// Verifies an archive and adds it, durably.
+    pub async fn add(&mut self, name: &str, archive: Pieces) -> Result<(), StorageError> {
+        let runtime = Handle::current();
         let data_dir = self.data_dir.clone();
         let added = async {
-            on_disk(self.unfinished.clone(), move |path| write(path, manifest, &state, data_dir.as_deref())).await?;
+            on_disk(self.unfinished.clone(), move |path| write(path, archive, &runtime, data_dir.as_deref())).await?;
             let unfinished = self.unfinished.clone();
             match &self.bucket {
                 Some(bucket) => {
@@ -113,7 +112,7 @@ impl Store {
             let sizes = files.iter().map(|file| Ok(directory.join(file).metadata()?.len()));
             let sizes = sizes.collect::<io::Result<Vec<u64>>>()?;
             let disk = host::disk(directory)?;
-            let reserve = if shares_disk { reserve(&disk) } else { 0 };
+            let reserve = if shares_disk { disk.reserve() } else { 0 };
             let next = failed_bytes.max(sizes.last().copied().unwrap_or(0));
             Ok(Space { free: disk.free, reserve, next }.surplus(&sizes))
         };
@@ -136,13 +135,15 @@ async fn on_disk<T: Send + 'static>(
     detached("backup", work).await?
 }
 
-fn write(path: &Path, manifest: Manifest, state: &StateWithKeys, data_dir: Option<&Path>) -> io::Result<()> {
+fn write(path: &Path, mut archive: Pieces, runtime: &Handle, data_dir: Option<&Path>) -> io::Result<()> {
     durable_files::remove(path)?;
     let file = durable_files::create_new(path)?;
 
     let data_dir = data_dir.filter(|directory| is_same_disk(directory, path));
     let mut writer = BufWriter::with_capacity(WRITE_BYTES, ReserveCheckingWriter { file: &file, data_dir });
-    lictor_archive::write(&mut writer, manifest, state, false)?;
+    while let Some(piece) = runtime.block_on(archive.try_next())? {
+        writer.write_all(&piece)?;
+    }
     writer.flush()?;
     file.sync_all()?;
 
@@ -172,13 +173,9 @@ fn is_same_disk(one: &Path, other: &Path) -> bool {
     matches!((identity(one), identity(other)), (Ok(one), Ok(other)) if one.disk == other.disk)
 }
 
-fn reserve(disk: &host::Disk) -> u64 {
-    RESERVE_BYTES.min(disk.total / 10)
-}
-
 fn require_reserve(data_dir: &Path) -> io::Result<()> {
     let disk = host::disk(data_dir)?;
-    if disk.free >= reserve(&disk) {
+    if disk.room() > 0 {
         return Ok(());
     }
     let free = disk.free >> 20;

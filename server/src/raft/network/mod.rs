@@ -34,7 +34,7 @@ const SNAPSHOT: &str = "/lictor.raft.v1.Raft/Snapshot";
 
 /// The largest message that is sent or accepted, in bytes: a full request plus one entry of the largest size.
 const MAX_MESSAGE_BYTES: usize = super::MAX_PROPOSAL_BYTES + (4 << 20);
-/// The chunk size of a snapshot stream, in bytes.
+/// The size of the pieces in which a snapshot is read, in bytes.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// The status with which a server refuses a sender of another cluster or lineage.

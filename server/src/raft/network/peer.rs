@@ -12,18 +12,23 @@
 use std::{
     collections::BTreeMap,
     future::Future,
-    io::Read,
+    io::{self, Read},
     sync::{Arc, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
+use futures_util::{
+    Stream, StreamExt, TryStreamExt,
+    future::BoxFuture,
+    stream::{self, BoxStream},
+};
 use lictor_net::tls::Tls;
 use lictor_proto::{
     client::{Connector, preamble::Preamble},
-    connection::bounded_endpoint,
+    connection::pinging_endpoint,
 };
+use lictor_reads::spool::{Pieces, Spools};
 use lictor_registry::level::ClusterLevel;
 use lictor_telemetry::{
     metrics::consul::{RAFT_APPEND_ENTRIES, RAFT_APPENDED_ENTRIES, RAFT_HEARTBEAT},
@@ -70,13 +75,11 @@ const CONNECT_LIMIT: Duration = Duration::from_millis(500);
 const GRPC_CONNECT_LIMIT: Duration = Duration::from_secs(1);
 /// An idle connection is probed after this long and closed if the probe is not answered for as long again.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
-/// The time for a probe behind the pieces of a snapshot, and the longest time after failed transfers.
+/// The time for a probe while no piece of a snapshot moves, and the longest time after failed transfers.
 const SNAPSHOT_PROBE_LIMIT: Duration = Duration::from_secs(6);
 const LONGEST_SNAPSHOT_PROBE_LIMIT: Duration = Duration::from_secs(96);
 /// The time for a peer to take a piece of a snapshot, and to install all of them. A dead peer is detected much earlier.
 const SNAPSHOT_STEP_LIMIT: Duration = Duration::from_mins(10);
-/// Chunks of a snapshot that are read ahead of the network.
-const PIECES_AHEAD: usize = 4;
 /// The most cached connections. A cluster never has that many servers.
 const MAX_CONNECTIONS: usize = 64;
 
@@ -92,6 +95,7 @@ pub(in crate::raft) struct Peers {
     contact: Arc<LeaderContact>,
     log: Arc<PeerLog>,
     pub catch_ups: Arc<CatchUps>,
+    spools: Arc<Spools>,
     /// By address.
     direct: Arc<Mutex<BTreeMap<String, ConnectionSlot>>>,
     /// The connection of the last request to each Raft ID.
@@ -127,6 +131,7 @@ impl Peers {
             contact,
             log: Arc::default(),
             catch_ups: Arc::default(),
+            spools: Spools::new(settings.data_dir.as_deref()),
             direct: Arc::default(),
             in_use: Arc::default(),
             discovered: Arc::default(),
@@ -156,7 +161,13 @@ impl Peers {
 
     /// The client for a server, which need not be a member.
     pub fn client(&self, target: u64, address: &str) -> Peer {
-        Peer { peers: self.clone(), target, member_address: address.into(), last_discovered: Mutex::default() }
+        Peer {
+            peers: self.clone(),
+            target,
+            member_address: address.into(),
+            last_discovered: Mutex::default(),
+            has_answered: false,
+        }
     }
 
     /// The direct connection to a server.
@@ -186,13 +197,12 @@ impl Peers {
 
     /// A gRPC client with a connection of its own, which is established on first use.
     fn grpc(&self, address: &str, probe_limit: Duration) -> Result<Grpc<Channel>, CallError> {
-        let endpoint = bounded_endpoint(address)
+        let endpoint = pinging_endpoint(address, KEEP_ALIVE)
             .map_err(|error| CallError::Failed(Status::unavailable(format!("{address}: {error}"))))?
             .connect_timeout(GRPC_CONNECT_LIMIT)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(probe_limit)
             .keep_alive_while_idle(true);
-        let connector = Connector::new(self.tls.clone(), &self.datacenter).with_preamble(self.preamble.clone());
+        let connector = Connector::new(self.tls.clone(), &self.datacenter, KEEP_ALIVE + probe_limit)
+            .with_preamble(self.preamble.clone());
         let grpc = Grpc::new(environment::channel(&endpoint, connector));
         Ok(grpc.max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES))
     }
@@ -214,6 +224,8 @@ pub(in crate::raft) struct Peer {
     member_address: String,
     /// Its last discovered address. The pool stops reporting it when the peer leaves, but the removal may need its vote.
     last_discovered: Mutex<Option<String>>,
+    /// Whether it has answered since the last attempt to send it a snapshot.
+    has_answered: bool,
 }
 
 /// Why a call failed.
@@ -352,6 +364,21 @@ impl Peer {
         last_discovered.clone().unwrap_or_else(|| self.member_address.clone())
     }
 
+    /// Finds out whether the peer answers. The result is always an error, after which openraft offers a new snapshot.
+    async fn prepare_snapshot(&mut self) -> StreamingError<TypeConfig> {
+        match self.call(Method::Describe, (), self.peers.append_limit).await {
+            Ok(ServerAddress { .. }) => {
+                self.has_answered = true;
+                Unreachable::from_string("the server is ready for a snapshot now").into()
+            }
+            Err(error) => {
+                let error = Unreachable::new(&error).into();
+                self.peers.log.sent_snapshot(self.target, &self.member_address, Some(&error));
+                error
+            }
+        }
+    }
+
     async fn send_snapshot(
         &self,
         vote: Vote,
@@ -360,7 +387,12 @@ impl Peer {
     ) -> Result<format::Vote, CallError> {
         let body = format::SnapshotOpening { leader: vote.into(), meta: (&snapshot.meta).into() };
         let opening = self.request(body)?;
-        let (sender, pieces) = mpsc::channel(PIECES_AHEAD);
+        let SnapshotData::Stored(stored) = snapshot.snapshot else {
+            return Err(internal("the snapshot is not stored yet"));
+        };
+        let pinned_bytes = stored.pinned_bytes();
+        let content = self.peers.spools.relay(read_pieces(stored.read()), pinned_bytes);
+        let (sender, pieces) = mpsc::channel(1);
 
         // A separate connection, so that heartbeats do not queue behind megabytes of snapshot.
         let mut grpc = self.peers.grpc(&self.address(), probe_limit)?;
@@ -371,7 +403,7 @@ impl Peer {
         };
 
         let sending = async {
-            send_pieces(opening, snapshot.snapshot, sender).await.map_err(internal)?;
+            send_pieces(opening, content, sender).await.map_err(internal)?;
             sleep(SNAPSHOT_STEP_LIMIT).await;
             Err(CallError::TimedOut(SNAPSHOT_STEP_LIMIT))
         };
@@ -392,21 +424,25 @@ impl Peer {
     }
 }
 
-/// Sends the opening and then the snapshot. Stops early, without an error, if the receiver is gone.
-async fn send_pieces(opening: Bytes, snapshot: SnapshotData, sender: mpsc::Sender<Bytes>) -> std::io::Result<()> {
-    let SnapshotData::Stored(snapshot) = snapshot else {
-        return Err(std::io::Error::other("the snapshot is not stored yet"));
-    };
-    let mut reader = snapshot.read();
-    let mut piece = opening;
-    while !piece.is_empty() && timeout(SNAPSHOT_STEP_LIMIT, sender.send(piece)).await?.is_ok() {
+/// Reads a snapshot on blocking threads.
+fn read_pieces(reader: impl Read + Send + 'static) -> impl Stream<Item = io::Result<Bytes>> {
+    stream::try_unfold(reader, |mut reader| async {
         let read = move || {
             let mut bytes = Vec::with_capacity(PIECE_BYTES);
-            reader.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut bytes).map(|_| (reader, bytes))
+            let length = reader.by_ref().take(PIECE_BYTES as u64).read_to_end(&mut bytes)?;
+            Ok((length > 0).then(|| (bytes.into(), reader)))
         };
-        let (rest, bytes) = environment::blocking(read).await??;
-        reader = rest;
-        piece = bytes.into();
+        environment::blocking(read).await?
+    })
+}
+
+/// Sends the opening and then the content. Stops early, without an error, if the receiver is gone.
+async fn send_pieces(opening: Bytes, content: Pieces, sender: mpsc::Sender<Bytes>) -> io::Result<()> {
+    let mut pieces = stream::iter([Ok(opening)]).chain(content);
+    while let Some(piece) = pieces.try_next().await? {
+        if timeout(SNAPSHOT_STEP_LIMIT, sender.send(piece)).await?.is_err() {
+            break;
+        }
     }
     Ok(())
 }
@@ -470,6 +506,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        // openraft offers snapshots to an unreachable server without end. None of them must be kept or copied for it.
+        if !std::mem::take(&mut self.has_answered) {
+            drop(snapshot);
+            return Err(self.prepare_snapshot().await);
+        }
+
         let id = self.peers.id;
         let target = self.target;
         let catch_ups = &self.peers.catch_ups;

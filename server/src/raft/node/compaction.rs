@@ -1,11 +1,15 @@
 //! Purges the log, and limits it and the unstored state in bytes. openraft counts only entries.
 
+use lictor_sys::host::Disk;
 use openraft::async_runtime::WatchReceiver;
 
 use super::{RaftNode, report::matched};
+use crate::raft::reserve;
 
 /// The most memory for keys that have changed since the state was last stored.
 const MAX_CHANGED_KEY_BYTES: usize = 32 << 20;
+/// The limit of the log on a full disk.
+const LOG_BYTES_WITHOUT_ROOM: u64 = 1 << 20;
 
 impl RaftNode {
     pub(super) async fn compact(&self) {
@@ -14,7 +18,7 @@ impl RaftNode {
     }
 
     /// The log index of the state on disk.
-    fn stored_index(&self) -> u64 {
+    pub(super) fn stored_index(&self) -> u64 {
         self.inner.raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index)
     }
 
@@ -45,7 +49,10 @@ impl RaftNode {
         let mut last = stored.saturating_sub(self.inner.settings.kept_entries).min(last_unneeded);
 
         let trigger = self.inner.raft.trigger();
-        let excess = self.inner.log.excess(self.inner.settings.max_log_bytes(), last_unneeded);
+        let fitting_bytes =
+            self.inner.disk.last().map_or(u64::MAX, |disk| fitting_bytes(self.inner.log.bytes(), &disk));
+        let max_bytes = self.inner.settings.max_log_bytes().min(fitting_bytes);
+        let excess = self.inner.log.excess(max_bytes, last_unneeded);
         if let Some(last_excess) = excess {
             last = last.max(last_excess.min(stored));
             if stored < last_excess && self.inner.reader.load().log_index() > stored {
@@ -58,6 +65,28 @@ impl RaftNode {
                 catch_ups.abandon_through(last);
             }
             drop(trigger.purge_log(last).await);
+        }
+    }
+}
+
+/// The size to which a log of `log_bytes` may grow on this disk. It leaves as much as it takes, for the database.
+///
+/// It may use the reserve until the disk is nearly full, so that a server can catch up from a leader whose disk has no room for anything optional.
+fn fitting_bytes(log_bytes: u64, disk: &Disk) -> u64 {
+    let available = (log_bytes + disk.free).saturating_sub(reserve::floor(disk));
+    (available / 2).max(LOG_BYTES_WITHOUT_ROOM)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_takes_half_of_what_other_files_leave() {
+        // In MiB.
+        for (log, free, expected) in [(0, 150, 70), (70, 80, 70), (70, 20, 40), (0, 20, 5), (4, 0, 1)] {
+            let disk = Disk { total: 200 << 20, free: free << 20, ..Disk::default() };
+            assert_eq!(fitting_bytes(log << 20, &disk), expected << 20, "{log} {free}");
         }
     }
 }

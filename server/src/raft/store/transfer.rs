@@ -1,82 +1,28 @@
 //! Reads a snapshot for another server from the database, in the format of `snapshot`.
 //!
-//! While a transfer may still read an old page, the database cannot reuse its space. Therefore a transfer ends with an
-//! error once [`MAX_PINNED_BYTES`] have been written to the database since its beginning. openraft then sends a newer
-//! snapshot. A record that cannot be read ends the server.
+//! A snapshot keeps its version of the database until it has been read or dropped. A record that cannot be read ends the server.
 
 use std::{
     io::{self, Read},
-    sync::{
-        Arc, Weak,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
 };
 
 use lictor_proto::frames::FrameWriter;
 use lictor_registry::state::Table;
-use parking_lot::Mutex;
 use redb::{OwnedRange, ReadTransaction, TableError};
 
 use super::{Failure, OpenDatabase, ReaderGuard, catch_damage, definition, record};
 use crate::raft::{SnapshotMeta, snapshot};
 
-/// The most bytes written to the database during a transfer.
-const MAX_PINNED_BYTES: u64 = 4 << 30;
 /// Records are encoded until this many bytes are available.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// The transfers in progress.
-pub(super) struct Transfers {
-    /// The number of bytes written to the database.
-    written: Arc<AtomicU64>,
-    active: Mutex<Vec<Transfer>>,
-}
-
-struct Transfer {
-    /// The value of `written` at the beginning.
-    begin: u64,
-    source: Weak<Mutex<Option<Source>>>,
-}
-
-impl Transfers {
-    /// `written` counts the bytes written to the database.
-    pub fn new(written: Arc<AtomicU64>) -> Self {
-        Self { written, active: Mutex::default() }
-    }
-
-    fn begin(&self, source: &Arc<Mutex<Option<Source>>>) {
-        let mut active = self.active.lock();
-        active.retain(|transfer| transfer.source.strong_count() > 0);
-        active.push(Transfer { begin: self.written(), source: Arc::downgrade(source) });
-    }
-
-    /// The number of bytes written to the database.
-    pub fn written(&self) -> u64 {
-        self.written.load(Ordering::Relaxed)
-    }
-
-    /// Ends the transfers during which more than `limit` bytes were written.
-    pub fn end_after(&self, limit: u64) {
-        let written = self.written();
-        let active = self.active.lock();
-        let expensive = active.iter().filter(|transfer| written - transfer.begin > limit);
-        for source in expensive.filter_map(|transfer| transfer.source.upgrade()) {
-            source.lock().take();
-        }
-    }
-
-    /// Ends the transfers that keep too much space from being reused.
-    pub fn end_expensive(&self) {
-        self.end_after(MAX_PINNED_BYTES);
-    }
-}
-
 type Rows = OwnedRange<&'static [u8], &'static [u8]>;
 
-/// What a transfer reads. Without it, the database can reuse the space.
+/// The records of one version.
 struct Source {
     transaction: ReadTransaction,
-    _reader: ReaderGuard,
+    reader: ReaderGuard,
     tables: std::vec::IntoIter<Table>,
     /// The rest of the current table.
     rows: Option<(Table, Rows)>,
@@ -105,7 +51,7 @@ impl Source {
 /// A committed state, to be sent to another server.
 pub(in crate::raft) struct StoredSnapshot {
     frames: FrameWriter<Vec<u8>>,
-    source: Arc<Mutex<Option<Source>>>,
+    source: Box<Source>,
     /// Declared after the source, which must be dropped first.
     database: Arc<OpenDatabase>,
 }
@@ -116,17 +62,16 @@ impl StoredSnapshot {
         reader: ReaderGuard,
         meta: &SnapshotMeta,
         database: Arc<OpenDatabase>,
-        transfers: &Transfers,
     ) -> io::Result<Self> {
-        let source = Source {
-            transaction,
-            _reader: reader,
-            tables: Table::stored().collect::<Vec<_>>().into_iter(),
-            rows: None,
-        };
-        let source = Arc::new(Mutex::new(Some(source)));
-        transfers.begin(&source);
+        let tables = Table::stored().collect::<Vec<_>>().into_iter();
+        let source = Box::new(Source { transaction, reader, tables, rows: None });
         Ok(Self { frames: snapshot::begin(Vec::new(), meta)?, source, database })
+    }
+
+    /// Returns a function that tells how much space this version may cost by now. Drop it together with the snapshot.
+    pub fn pinned_bytes(&self) -> impl Fn() -> u64 + Send + use<> {
+        let reader = self.source.reader.clone();
+        move || reader.pinned_bytes()
     }
 
     /// Reads the snapshot from the beginning.
@@ -147,14 +92,11 @@ impl SnapshotReader {
         let StoredSnapshot { frames, source, database } = &mut self.snapshot;
         frames.output().clear();
         self.position = 0;
-        let mut source = source.lock();
         while !self.ended && frames.output().len() < BUFFER_BYTES {
-            let rows = source.as_mut().ok_or_else(|| io::Error::other("the snapshot was sent too slowly"))?;
-            let next = catch_damage(|| rows.next(|record| frames.push(record)));
+            let next = catch_damage(|| source.next(|record| frames.push(record)));
             if !next.map_err(|failure| database.fatal(failure))? {
                 frames.finish()?;
                 self.ended = true;
-                source.take();
             }
         }
         Ok(())

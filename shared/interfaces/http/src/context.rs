@@ -12,7 +12,7 @@ use lictor_doctor::Records;
 use lictor_gossip::Pool;
 use lictor_local_mesh::Leaves;
 use lictor_net::tls::Tls;
-use lictor_reads::{Mode, Reads, explanation::Explainer};
+use lictor_reads::{Mode, Reads, explanation::Explainer, spool::Spools};
 use lictor_registry::{
     command::{Command, Outcome, Written},
     level::Feature,
@@ -31,6 +31,7 @@ use uuid::Uuid;
 use super::{
     Failure,
     answer::{Answer, encode},
+    handlers::kv::listing::MAX_SPOOLED_BYTES,
     params::Near,
     route::{Origin, Request},
 };
@@ -135,6 +136,8 @@ pub struct Context {
     pub(crate) memory: RequestMemory,
     /// Copies of the keys that clients read repeatedly.
     pub key_copies: KeyCopies,
+    /// The long listings of keys that clients have not received yet.
+    pub(crate) spools: Arc<Spools>,
     /// The forwarded reads in progress.
     pub shared_reads: SharedReads,
     /// The response cache, shared by all listeners of this node.
@@ -210,6 +213,7 @@ impl Context {
             connection_limiter: Arc::new(ConnectionLimiter::new(&settings.limits)),
             memory: RequestMemory::new(settings.limits.memory_per_client),
             key_copies: KeyCopies::new(tasks.clone()),
+            spools: Spools::with_limit(settings.data_dir.as_deref(), MAX_SPOOLED_BYTES),
             shared_reads: SharedReads::new(tasks.clone()),
             response_cache: Arc::default(),
             authenticators: Authenticators::default(),

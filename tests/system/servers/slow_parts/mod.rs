@@ -1,6 +1,7 @@
 //! Narrow links and hanging disks. The Raft simulation has the elections on slow disks.
 
 mod lag;
+mod versions;
 
 use std::time::Duration;
 

@@ -13,6 +13,7 @@ pub mod recorder;
 use std::{
     ffi::OsString,
     fs::{self, File},
+    hash::{BuildHasher, RandomState},
     io::{self, Write},
     path::{Path, PathBuf},
 };
@@ -24,6 +25,16 @@ use crate::{blocking::blocking, files};
 /// Creates an empty file, or truncates an existing one.
 pub fn create(path: &Path) -> io::Result<File> {
     open_or_create(path, File::options().write(true).truncate(true))
+}
+
+/// Creates a file without a name on the disk of this directory. It disappears when it is closed, also by a crash.
+pub fn create_unnamed(directory: &Path) -> io::Result<File> {
+    let random = RandomState::new().hash_one(());
+    let path = directory.join(format!("{random:016x}.unfinished"));
+    let file = create_new(&path)?;
+    // Remove the name durably before writing: otherwise, a power loss could leave gigabytes in the directory.
+    remove(&path)?;
+    Ok(file)
 }
 
 /// Writes a file that need not survive a power loss. Otherwise, use [`replace`].

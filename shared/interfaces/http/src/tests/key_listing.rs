@@ -9,11 +9,7 @@ use super::{
     kv::{server, sidecar},
     *,
 };
-use crate::{
-    answer::encode,
-    handlers::kv::listing::{MAX_WHOLE_BYTES, PIECE_LIMIT},
-    scans::pause,
-};
+use crate::{answer::encode, handlers::kv::listing::MAX_WHOLE_BYTES, scans::pause};
 
 fn set(server: &TestServer, key: &str, value_bytes: usize) {
     let entry = KeyEntry { key: key.into(), value: vec![7; value_bytes].into(), flags: 0 };
@@ -68,21 +64,21 @@ async fn a_streamed_listing_has_the_bytes_of_a_whole_one() {
 }
 
 #[tokio::test]
-async fn a_client_that_stops_reading_loses_its_listing() {
+async fn a_client_that_does_not_read_keeps_no_state() {
     let server = large_server().await;
     let row = server.context.reader.read_keys(|state| state.key("large/15")).unwrap();
     let interface = HttpInterface::new(server.context.clone(), server.tasks.stopping());
     let answer = interface.read("/v1/kv/?recurse", Credential::none()).await;
     server.backend.apply(&Command::Key(KeyCommand::DeleteTree("large/".into())));
-    tokio::time::pause();
-    for _ in 0..100 {
-        tokio::time::sleep(PIECE_LIMIT).await;
-        if Arc::strong_count(&row) == 1 {
-            break;
+    let dropped = async {
+        while Arc::strong_count(&row) > 1 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-    }
-    assert_eq!(Arc::strong_count(&row), 1, "the state is dropped");
-    assert!(answer.into_response(false).into_body().collect().await.is_err());
+    };
+    tokio::time::timeout(Duration::from_secs(30), dropped).await.expect("the state is dropped");
+
+    let body = answer.into_response(false).into_body().collect().await.unwrap().to_bytes();
+    assert_eq!(serde_json::from_slice::<Vec<serde_json::Value>>(&body).unwrap().len(), 17);
 }
 
 #[tokio::test]

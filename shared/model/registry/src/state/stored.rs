@@ -225,6 +225,10 @@ pub(super) mod tests {
     }
 
     impl StoredKeys for KeyVersion {
+        fn pinned_bytes(&self) -> u64 {
+            0
+        }
+
         fn get(&self, key: &str) -> Option<Arc<KeyValue>> {
             self.0.get(key).cloned()
         }

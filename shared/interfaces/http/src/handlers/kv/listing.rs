@@ -1,19 +1,19 @@
 //! The response to a read of all keys with a prefix: their rows (`?recurse`), or their names (`?keys`).
 //!
 //! A listing is encoded in pieces. A short one is sent as a whole. A long one is encoded twice from the same state: first
-//! for its headers and its length, which a sidecar needs in advance, and then while the client receives it. So its memory
-//! does not depend on its length. The state keeps a version of the database in use, so the client has time limits.
+//! for its headers and its length, which a sidecar needs in advance, and then for the client, through a spool. So its memory
+//! does not depend on its length, and the client's speed does not decide how long the state is kept.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use lictor_acl::{AuthenticatedCaller, Level, Resource};
 use lictor_consul_json::kv::KeyRow;
 use lictor_net::limits::Claimant;
+use lictor_reads::spool::Spools;
 use lictor_registry::state::{StateWithKeys, after_prefix};
 use smol_str::SmolStr;
-use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
     answer::{Answer, encode, encode_list},
@@ -25,10 +25,8 @@ use crate::{
 const PIECE_BYTES: usize = 512 << 10;
 /// A longer response is streamed, in bytes.
 pub(crate) const MAX_WHOLE_BYTES: usize = 4 << 20;
-/// The time in which the client must take the next piece.
-pub(crate) const PIECE_LIMIT: Duration = Duration::from_mins(1);
-/// The time in which the client must take all pieces.
-const STREAM_LIMIT: Duration = Duration::from_mins(10);
+/// The most disk space for the unsent parts of all listings, in bytes.
+pub(crate) const MAX_SPOOLED_BYTES: u64 = 256 << 20;
 
 /// The form of a listing's entries.
 #[derive(Clone)]
@@ -47,6 +45,7 @@ pub(crate) fn answer(
     prefix: &str,
     form: Form,
     claimant: Claimant,
+    spools: &Arc<Spools>,
 ) -> Option<Answer> {
     let mut listing = Listing {
         state: state.clone(),
@@ -73,27 +72,16 @@ pub(crate) fn answer(
     }
 
     let second_pass = Listing { start: Some(prefix.into()), has_begun: false, ..listing };
-    Some(Answer::json_stream(spawn_encoder(second_pass, length, claimant), length as u64))
+    let state = state.clone();
+    let pieces = spools.relay(scan(second_pass, claimant), move || state.pinned_bytes());
+    Some(Answer::json_stream(pieces, length as u64))
 }
 
-/// Encodes the pieces in a separate task, which drops the state in time even if the stream is never polled.
-fn spawn_encoder(mut listing: Listing, length: usize, claimant: Claimant) -> impl Stream<Item = io::Result<Bytes>> {
-    let (sender, pieces) = mpsc::channel(1);
-    tokio::spawn(timeout(STREAM_LIMIT, async move {
-        while let Ok(Ok(permit)) = timeout(PIECE_LIMIT, sender.reserve()).await {
-            let Some(piece) = scans::run(claimant, || listing.next()).await else { break };
-            permit.send(piece);
-        }
-    }));
-
-    stream::try_unfold((pieces, length), |(mut pieces, missing_bytes)| async move {
-        if missing_bytes == 0 {
-            return Ok(None);
-        }
-        let too_slow = || io::Error::new(io::ErrorKind::TimedOut, "the keys were not received in time");
-        let piece: Bytes = pieces.recv().await.ok_or_else(too_slow)?;
-        let missing_bytes = missing_bytes.saturating_sub(piece.len());
-        Ok(Some((piece, (pieces, missing_bytes))))
+/// Encodes each piece as a scan of its own, so that other clients get their turns.
+fn scan(listing: Listing, claimant: Claimant) -> impl Stream<Item = io::Result<Bytes>> {
+    stream::unfold(listing, move |mut listing| async move {
+        let piece = scans::run(claimant, || listing.next()).await?;
+        Some((Ok(piece), listing))
     })
 }
 

@@ -68,7 +68,7 @@ pub(crate) async fn get(context: &Context, request: &Request) -> Result<Answer, 
             let form = if lists_keys { Form::Names { separator: separator.into() } } else { Form::Rows };
             let listing = rows
                 .record_visibility(sees_any(rows.rights()))
-                .then(|| listing::answer(state, rows, key, form, request.claimant));
+                .then(|| listing::answer(state, rows, key, form, request.claimant, &context.spools));
             return match listing.flatten() {
                 Some(answer) => answer,
                 None if lists_keys && key.is_empty() => rows.value(&[(); 0]).into(),

@@ -116,6 +116,11 @@ impl StateWithKeys {
         self.keys.rows.store(stored, at)
     }
 
+    /// The most disk space that it costs to keep this state, in bytes. It grows with each commit of the database.
+    pub fn pinned_bytes(&self) -> u64 {
+        self.keys.rows.pinned_bytes()
+    }
+
     /// The estimated memory of the keys and entries of the timeline that are newer than the last [`Self::store_keys`],
     /// in bytes.
     pub fn changed_key_bytes(&self) -> usize {

@@ -37,6 +37,9 @@ pub trait StoredKeys: StoredTimeline {
 
     /// The highest index of a row with this prefix; 0 without one. May read all of these rows.
     fn index_below(&self, prefix: &str) -> Index;
+
+    /// The bytes written to the database since this version. Keeping the version costs at most that much space.
+    fn pinned_bytes(&self) -> u64;
 }
 
 /// The first text that sorts after all texts with this prefix. `None` if no text does.
@@ -235,6 +238,10 @@ impl KeyRows {
     fn change(&mut self, key: SmolStr, changed: ChangedKey) {
         self.changed_bytes += changed.bytes();
         self.changed.insert(key, changed);
+    }
+
+    pub fn pinned_bytes(&self) -> u64 {
+        self.stored.as_ref().map_or(0, |stored| stored.pinned_bytes())
     }
 
     /// Uses the rows in `stored`, which has those of this state's lineage at the index `at`. Keeps only later changes
