@@ -1,6 +1,7 @@
 //! The life of a node: [`run`] starts it, handles events until it must stop, and stops it.
 //!
 //! - `startup` has the order in which the parts start, and `components` connects each part to the others.
+//! - `memory_budget` finds how much memory the node may use.
 //! - `main_loop` handles signals, control requests, changed files and failed tasks.
 //! - `reload` applies a changed configuration, and `left_out` tries the parts again that could not start.
 //! - `shutdown` has the order in which the parts stop, and `deadline` ends a stop that hangs.
@@ -9,6 +10,7 @@ mod components;
 mod deadline;
 mod left_out;
 mod main_loop;
+mod memory_budget;
 mod reload;
 mod shutdown;
 mod startup;

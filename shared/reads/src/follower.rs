@@ -112,7 +112,7 @@ impl Follower {
     async fn send(&mut self) -> Result<Followed, LookupError> {
         let mut fetched = self.backend.fetch(self.query()).await?;
         let max_bytes = self.pace.max_bytes;
-        if fetched.body.len() as u64 + fetched.rest_bytes > max_bytes as u64 {
+        if fetched.body_bytes() > max_bytes {
             return Err(LookupError::TooLarge(max_bytes));
         }
 

@@ -45,6 +45,7 @@ server:
   serviceAccount: {create: false, name: "", annotations: {}}
 
   # `sync`, `sidecar` and `jobs` take all the following values, too.
+  # An agent's caches and the shares of its clients derive from `limits.memory`, or else from the node's memory.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
   podLabels: {}

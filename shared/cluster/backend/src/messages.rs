@@ -130,17 +130,29 @@ pub struct Fetched {
 }
 
 impl Fetched {
+    /// The length of the complete body.
+    pub fn body_bytes(&self) -> usize {
+        usize::try_from(self.rest_bytes).unwrap_or(usize::MAX).saturating_add(self.body.len())
+    }
+
     /// Collects the complete body.
     ///
     /// # Errors
     /// The stream fails, or the body exceeds `limit` bytes.
     pub async fn whole(self, limit: usize) -> Result<Bytes, BackendError> {
+        let too_long = || BackendError::Failed(format!("the response exceeds {limit} bytes"));
+        let announced = self.body_bytes();
         let Some(mut rest) = self.rest else { return Ok(self.body) };
-        let mut whole = self.body.to_vec();
+        if announced > limit {
+            return Err(too_long());
+        }
+
+        let mut whole = Vec::with_capacity(announced);
+        whole.extend_from_slice(&self.body);
         while let Some(piece) = rest.next().await {
             whole.extend_from_slice(&piece?);
             if whole.len() > limit {
-                return Err(BackendError::Failed(format!("the response exceeds {limit} bytes")));
+                return Err(too_long());
             }
         }
         Ok(whole.into())

@@ -162,6 +162,8 @@ pub struct Config {
     pub grpc_limits: Connections,
     /// Maximum number of watch streams per address at the gRPC interface.
     pub grpc_streams_per_client: usize,
+    /// The bytes of memory that the agent may use; `None`: what its cgroup or its machine has.
+    pub memory_budget: Option<usize>,
     /// Access restrictions and response headers of the HTTP interface.
     pub http_access: http::Access,
     /// The settings of the web UI.

@@ -47,6 +47,7 @@ pub fn needs_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         rpc_timeouts: "limits.rpc_client_timeout or performance.rpc_hold_timeout",
         grpc_limits: "limits",
         grpc_streams_per_client: "limits",
+        memory_budget: "limits",
         remote_copies: "cache.remote",
         catalog_copy: "catalog_copy",
         mesh: "mesh, connect, config_entries or default_intention_policy",

@@ -113,6 +113,7 @@ pub fn resolve(given: Partial, host: Host) -> Resolved<Config> {
         rpc_limits: limits::rpc(&given),
         grpc_limits: limits::grpc(&given),
         grpc_streams_per_client: limits::grpc_streams(&given),
+        memory_budget: limits::memory_budget(&given)?,
         pid_file: given.pid_file.clone(),
         enable_debug: given.enable_debug.unwrap_or(dev),
         node_name,

@@ -33,6 +33,7 @@ use std::{
 
 use lictor_acl::Rights;
 use lictor_config::dns::Settings;
+use lictor_net::limits::cache_bytes;
 use lictor_registry::{
     model::{Key, Node},
     state::{Instance, State, Topic},
@@ -403,7 +404,7 @@ impl DnsResponseCache {
     }
 
     fn evict(&mut self) {
-        while self.entries.len() > MAX_QUESTIONS || self.bytes > MAX_BYTES {
+        while self.entries.len() > MAX_QUESTIONS || self.bytes > cache_bytes(MAX_BYTES) {
             let Some(key) = self.queue.pop_front() else { return };
             if self.entries.get_mut(&key).is_some_and(|entry| mem::take(&mut entry.is_used)) {
                 self.queue.push_back(key);

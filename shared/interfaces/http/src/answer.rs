@@ -15,6 +15,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt, Either, Full, Limited, StreamBody};
 use hyper::body::Frame;
 use lictor_backend::{BackendError, ByteStream, Fetched};
+use lictor_net::limits::{Exhausted, Lease};
 use parking_lot::Mutex;
 use serde::{Serialize, Serializer};
 
@@ -39,27 +40,37 @@ pub struct Answer {
     body: Content,
     /// How to repeat the response without calling the handler.
     cache_ref: Option<CacheRef>,
+    /// The memory of the body, until it is sent.
+    lease: Option<Arc<Lease>>,
 }
 
 enum Content {
     Whole(Arc<SharedBody>),
     /// An error closes the connection, so that the client notices that the response is incomplete.
-    Stream(BoxStream<'static, io::Result<Bytes>>),
+    Stream {
+        pieces: BoxStream<'static, io::Result<Bytes>>,
+        /// The bytes of all pieces, if they are known.
+        length: Option<usize>,
+    },
 }
 
 impl fmt::Debug for Content {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Whole(body) => body.plain().fmt(formatter),
-            Self::Stream(_) => formatter.write_str("a stream"),
+            Self::Stream { .. } => formatter.write_str("a stream"),
         }
     }
 }
 
 impl Answer {
+    fn new(status: StatusCode, headers: HeaderMap, body: Content) -> Self {
+        Self { status, headers, body, cache_ref: None, lease: None }
+    }
+
     /// 200 without a body.
     pub fn empty() -> Self {
-        Self { status: StatusCode::OK, headers: HeaderMap::new(), body: Content::whole(Bytes::new()), cache_ref: None }
+        Self::new(StatusCode::OK, HeaderMap::new(), Content::whole(Bytes::new()))
     }
 
     /// 200 with a text.
@@ -70,7 +81,7 @@ impl Answer {
     /// 200 with a text stream that lasts until `pieces` ends. It is polled only when
     /// the client has read the previous data.
     pub fn stream(pieces: impl Stream<Item = Bytes> + Send + 'static) -> Self {
-        Self::with_body(Content::Stream(pieces.map(Ok).boxed()), TEXT)
+        Self::with_body(Content::Stream { pieces: pieces.map(Ok).boxed(), length: None }, TEXT)
     }
 
     /// 200 with a streamed file of this content type.
@@ -78,12 +89,13 @@ impl Answer {
         pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
         content_type: HeaderValue,
     ) -> Self {
-        Self::with_body(Content::Stream(pieces.boxed()), content_type)
+        Self::with_body(Content::Stream { pieces: pieces.boxed(), length: None }, content_type)
     }
 
     /// 200 with streamed JSON of exactly this length in bytes.
     pub(super) fn json_stream(pieces: impl Stream<Item = io::Result<Bytes>> + Send + 'static, length: u64) -> Self {
-        Self::file(pieces, JSON).with_header(header::CONTENT_LENGTH, length)
+        let body = Content::Stream { pieces: pieces.boxed(), length: usize::try_from(length).ok() };
+        Self::with_body(body, JSON).with_header(header::CONTENT_LENGTH, length)
     }
 
     /// 200 with encoded JSON.
@@ -96,37 +108,25 @@ impl Answer {
         Self::with_body(Content::whole(bytes), TEXT)
     }
 
-    /// A response from another node. The remaining body is streamed.
-    pub(super) fn from_parts(status: StatusCode, headers: HeaderMap, body: Bytes, rest: Option<ByteStream>) -> Self {
-        let body = match rest {
-            None => Content::whole(body),
-            Some(rest) => {
-                let rest = rest.map(|piece| piece.map_err(io::Error::other));
-                Content::Stream(stream::iter([Ok(body)]).chain(rest).boxed())
-            }
-        };
-        Self { status, headers, body, cache_ref: None }
-    }
-
     /// Replaces the body, after reading it completely. The limit is [`MAX_BUFFERED_BYTES`].
     pub(super) async fn map_body(self, change: impl FnOnce(Bytes) -> Bytes) -> Result<Self, Failure> {
         let body = match self.body {
             Content::Whole(body) => body.plain().clone(),
-            Content::Stream(pieces) => {
+            Content::Stream { pieces, .. } => {
                 let body = StreamBody::new(pieces.map(|piece| piece.map(Frame::data)));
                 let whole = Limited::new(body, MAX_BUFFERED_BYTES).collect();
                 let broken = |error| Failure::Rejected(format!("the response was incomplete: {error}"));
                 whole.await.map_err(broken)?.to_bytes()
             }
         };
-        Ok(Self { body: Content::whole(change(body)), ..self })
+        Ok(Self { body: Content::whole(change(body)), lease: None, ..self })
     }
 
     /// The body, unless it is streamed.
     fn shared_body(&self) -> Option<&Arc<SharedBody>> {
         match &self.body {
             Content::Whole(body) => Some(body),
-            Content::Stream(_) => None,
+            Content::Stream { .. } => None,
         }
     }
 
@@ -135,9 +135,24 @@ impl Answer {
         self.shared_body().filter(|body| body.is_large()).cloned()
     }
 
-    /// The body, unless it is large or shared with a cache or another response.
-    pub(super) fn unshared_body(&self) -> Option<&Arc<SharedBody>> {
-        self.shared_body().filter(|body| Arc::strong_count(body) == 1 && !body.is_large())
+    /// The bytes of the body without compression, if they are known.
+    pub(super) fn length(&self) -> Option<usize> {
+        match &self.body {
+            Content::Whole(body) => Some(body.plain().len()),
+            Content::Stream { length, .. } => *length,
+        }
+    }
+
+    /// Keeps a lease until the response is sent. `take` gets the body unless it is streamed, and all recipients of a body share one lease.
+    pub(super) fn counted(
+        self,
+        take: impl FnOnce(Option<&SharedBody>) -> Result<Lease, Exhausted>,
+    ) -> Result<Self, Exhausted> {
+        let lease = match &self.body {
+            Content::Whole(body) => body.lease(|| take(Some(body)))?,
+            Content::Stream { .. } => Arc::new(take(None)?),
+        };
+        Ok(Self { lease: Some(lease), ..self })
     }
 
     /// Refers to the response without keeping its body; `None` if the body is streamed.
@@ -148,11 +163,14 @@ impl Answer {
 
     /// The response for another node; `None` if the body is a stream of unknown length.
     pub(super) fn into_fetched(self) -> Option<Fetched> {
-        let Self { status, mut headers, body, .. } = self;
+        let Self { status, mut headers, body, lease, .. } = self;
         let status = status.as_u16();
         Some(match body {
-            Content::Whole(body) => Fetched { status, headers, body: body.into_plain(), ..Fetched::default() },
-            Content::Stream(pieces) => {
+            Content::Whole(body) => {
+                Fetched { status, headers, body: body.clone().send(body.plain().clone(), lease), ..Fetched::default() }
+            }
+            Content::Stream { pieces, .. } => {
+                let pieces = with_lease(pieces, lease);
                 let rest_bytes = headers.remove(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()?;
                 let rest = pieces.map(|piece| piece.map_err(|error| BackendError::Failed(error.to_string())));
                 Fetched { status, headers, rest: Some(ByteStream::new(rest)), rest_bytes, ..Fetched::default() }
@@ -163,7 +181,7 @@ impl Answer {
     fn with_body(body: Content, content_type: HeaderValue) -> Self {
         let mut headers = HeaderMap::with_capacity(USUAL_HEADERS);
         headers.insert(header::CONTENT_TYPE, content_type);
-        Self { status: StatusCode::OK, headers, body, cache_ref: None }
+        Self::new(StatusCode::OK, headers, body)
     }
 
     /// Copies the response, sharing its body; `None` if the body is streamed.
@@ -174,7 +192,7 @@ impl Answer {
         for (name, value) in &self.headers {
             headers.append(name, value.clone());
         }
-        Some(Self { status: self.status, headers, body, cache_ref: None })
+        Some(Self::new(self.status, headers, body))
     }
 
     /// The memory that the body may use in bytes, including its compressed form.
@@ -234,8 +252,12 @@ impl Answer {
     #[must_use]
     pub fn into_response(mut self, accepts_gzip: bool) -> Response<Body> {
         let body = match self.body {
-            Content::Whole(body) => Either::Left(Full::new(body.negotiate(&mut self.headers, accepts_gzip))),
-            Content::Stream(pieces) => {
+            Content::Whole(body) => {
+                let bytes = body.negotiate(&mut self.headers, accepts_gzip);
+                Either::Left(Full::new(body.send(bytes, self.lease)))
+            }
+            Content::Stream { pieces, .. } => {
+                let pieces = with_lease(pieces, self.lease);
                 Either::Right(StreamBody::new(pieces.map(|piece| piece.map(Frame::data)).boxed()))
             }
         };
@@ -258,7 +280,7 @@ impl WeakAnswer {
     /// Copies the response, if its body still exists.
     pub fn upgrade(&self) -> Option<Answer> {
         let body = Content::Whole(self.body.upgrade()?);
-        Some(Answer { status: self.status, headers: self.headers.clone(), body, cache_ref: None })
+        Some(Answer::new(self.status, self.headers.clone(), body))
     }
 }
 
@@ -282,6 +304,29 @@ impl StaticAnswer {
 impl Content {
     fn whole(plain: Bytes) -> Self {
         Self::Whole(SharedBody::new(plain))
+    }
+}
+
+/// Keeps a lease for as long as a stream exists.
+pub(super) fn with_lease<S: Stream, L>(pieces: S, lease: L) -> impl Stream<Item = S::Item> {
+    pieces.inspect(move |_| {
+        let _held = &lease;
+    })
+}
+
+/// A response from another node. The remaining body is streamed.
+impl From<Fetched> for Answer {
+    fn from(fetched: Fetched) -> Self {
+        let length = Some(fetched.body_bytes());
+        let Fetched { status, headers, body, rest, .. } = fetched;
+        let body = match rest {
+            None => Content::whole(body),
+            Some(rest) => {
+                let rest = rest.map(|piece| piece.map_err(io::Error::other));
+                Content::Stream { pieces: stream::iter([Ok(body)]).chain(rest).boxed(), length }
+            }
+        };
+        Self::new(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), headers, body)
     }
 }
 

@@ -89,9 +89,9 @@ pub enum Failure {
         /// The time until the next request is accepted, in seconds.
         retry_after_s: u64,
     },
-    /// The large responses that are being sent have reached this limit in bytes: 503.
-    #[error("The memory limit for large responses, {0} bytes, is reached; try again, or ask for fewer rows")]
-    TooManyLargeResponses(usize),
+    /// A large response has no room in the memory budget: 503.
+    #[error("{0}; try again, or ask for fewer rows")]
+    TooManyLargeResponses(Exhausted),
     /// Another profile is in progress, and only one is allowed at a time: 503.
     #[error("Another profile is being taken; try again later")]
     ProfileInProgress,

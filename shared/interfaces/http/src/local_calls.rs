@@ -14,6 +14,7 @@ use http_body_util::BodyExt;
 use lictor_acl::Credential;
 use lictor_backend::{ByteStream, Fetch, FetchHandler, Fetched};
 use lictor_base::query::Query;
+use lictor_net::limits::Claimant;
 use lictor_registry::model::Index;
 use lictor_watch::{QueryError, QueryResponse, Source};
 use parking_lot::Mutex;
@@ -122,6 +123,8 @@ impl Source for HttpInterface {
             false => self.context.authority.own().default.clone(),
         };
         let answer = self.read(path, token).await;
+        let counted = self.context.memory.collected(Claimant::AGENT, answer.length());
+        let _lease = counted.map_err(|failure| QueryError::Request(failure.into()))?;
         let (head, body) = answer.into_response(false).into_parts();
         let body = body.collect().await.map_err(QueryError::Request)?.to_bytes();
 
@@ -130,7 +133,7 @@ impl Source for HttpInterface {
             return Err(QueryError::Status { status: head.status.as_u16(), body });
         }
         let index = head.headers.get(INDEX).and_then(|index| index.to_str().ok()?.parse().ok());
-        // The watch keeps the body, which must not count as being sent (`large_responses`).
+        // The watch keeps the body, which must not count as being sent.
         Ok(QueryResponse { found, index, body: Bytes::copy_from_slice(&body) })
     }
 }

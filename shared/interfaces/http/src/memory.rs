@@ -3,16 +3,19 @@
 //! Requests that other nodes forward have a separate capacity, so the clients of a server cannot displace those of its sidecars.
 //! `tests/system/access/capacity/` compares these estimates with the growth of the process.
 
+use std::net::IpAddr;
+
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::Body;
-use lictor_backend::Fetch;
+use lictor_backend::{ByteStream, Fetch, Fetched};
 use lictor_net::limits::{Capacity, Claimant, Exhausted, Lease};
 use lictor_telemetry::metrics::ExceededLimit;
 
 use crate::{
     Failure,
-    answer::Answer,
+    answer::{Answer, with_lease},
+    cache::shared_body::SharedBody,
     route::{Origin, Request},
 };
 
@@ -26,6 +29,12 @@ const CALL_BYTES: usize = 12 << 10;
 const PAIR_BYTES: usize = 128;
 /// A response of up to this many bytes fits into what its stream counts.
 const FREE_RESPONSE_BYTES: usize = 1024;
+/// The same for a response that is repeated from a cache. Counting the usual ones would slow down the fastest lookups.
+const FREE_REPEATED_BYTES: usize = 16 << 10;
+/// The most bytes of a streamed response that wait here for its client: the current piece, and the window of the call to a server.
+const STREAMED_BYTES: usize = 768 << 10;
+/// A body that is collected and converted is in memory up to this many times.
+const COLLECTED_EXPANSION: usize = 4;
 /// A parsed filter takes up to this many times the bytes of its text.
 const FILTER_EXPANSION: usize = 12;
 
@@ -34,6 +43,8 @@ const FILTER_EXPANSION: usize = 12;
 pub(crate) struct RequestMemory {
     clients: Capacity,
     forwarded: Capacity,
+    /// For bodies that may exceed the share of a client, such as all checks of a million instances. Only the budget limits it.
+    pub(super) large: Capacity,
 }
 
 impl RequestMemory {
@@ -41,6 +52,7 @@ impl RequestMemory {
         Self {
             clients: Capacity::memory(ExceededLimit::HttpMemory, bytes_per_client),
             forwarded: Capacity::memory(ExceededLimit::ForwardedMemory, bytes_per_client),
+            large: Capacity::memory(ExceededLimit::HttpResponses, usize::MAX),
         }
     }
 
@@ -66,20 +78,47 @@ impl RequestMemory {
     /// Counts a call to another node on behalf of a request.
     pub fn call(&self, request: &Request, waits: bool) -> Result<Lease, Exhausted> {
         let content = 2 * (request.target.len() + request.token.expose().len());
-        self.of(request).take_for(request.claimant, CALL_BYTES + content, waits)
+        self.of(request.origin).take_for(request.claimant, CALL_BYTES + content, waits)
     }
 
-    /// Counts the response to a read until it is sent, if it was made for this request alone.
-    pub fn response(&self, request: &Request, answer: Answer) -> Result<Answer, Exhausted> {
-        if let Some(body) = answer.unshared_body().filter(|body| body.plain().len() > FREE_RESPONSE_BYTES) {
-            let lease = self.of(request).take(request.claimant, body.weight_bytes())?;
-            body.lease.get_or_init(|| lease);
+    /// Counts the response to a read until it is sent. A body that clients share counts for the first of them.
+    pub fn response(&self, origin: Origin, claimant: Claimant, answer: Answer) -> Result<Answer, Failure> {
+        let Some(length) = answer.length().filter(|length| *length > FREE_RESPONSE_BYTES) else { return Ok(answer) };
+        if answer.large_body().is_some() {
+            return answer.counted(|_| self.large.take(claimant, length)).map_err(Failure::TooManyLargeResponses);
         }
-        Ok(answer)
+
+        Ok(answer.counted(|body| {
+            let bytes = body.map_or(length.min(STREAMED_BYTES), SharedBody::weight_bytes);
+            self.of(origin).take(claimant, bytes)
+        })?)
     }
 
-    fn of(&self, request: &Request) -> &Capacity {
-        if request.origin == Origin::Client { &self.clients } else { &self.forwarded }
+    /// As [`Self::response`], for a client's read that is answered without being parsed.
+    pub fn repeated_response(&self, peer: Option<IpAddr>, answer: Answer) -> Result<Answer, Failure> {
+        if answer.length().is_some_and(|length| length <= FREE_REPEATED_BYTES) {
+            return Ok(answer);
+        }
+        self.response(Origin::Client, Claimant::client(peer), answer)
+    }
+
+    /// Counts a streamed response on its way from another datacenter to a sidecar.
+    pub fn passed_on(&self, claimant: Claimant, mut fetched: Fetched) -> Result<Fetched, Failure> {
+        if let Some(rest) = fetched.rest.take() {
+            let lease = self.forwarded.take(claimant, fetched.body_bytes().min(STREAMED_BYTES))?;
+            fetched.rest = Some(ByteStream::new(with_lease(rest, lease)));
+        }
+        Ok(fetched)
+    }
+
+    /// Counts a body of this length before this agent collects it.
+    pub fn collected(&self, claimant: Claimant, length: Option<usize>) -> Result<Lease, Failure> {
+        let bytes = length.unwrap_or(0).saturating_mul(COLLECTED_EXPANSION);
+        self.large.take(claimant, bytes).map_err(Failure::TooManyLargeResponses)
+    }
+
+    fn of(&self, origin: Origin) -> &Capacity {
+        if origin == Origin::Client { &self.clients } else { &self.forwarded }
     }
 }
 
@@ -148,6 +187,34 @@ mod tests {
         drop(held);
         assert!(send(client, 1 << 20).await.is_ok());
         assert_eq!(send(client, 2 << 20).await.unwrap_err(), Failure::TooLarge(1 << 20));
+    }
+
+    #[test]
+    fn a_cached_response_counts_once_while_any_client_receives_it() {
+        let memory = RequestMemory::new(1 << 20);
+        let cached = Answer::json(vec![7; 100_000].into());
+        let send = || memory.repeated_response(None, cached.try_clone().unwrap()).unwrap().into_response(false);
+
+        let first = send();
+        let second = send();
+        drop(first);
+        assert_eq!(memory.clients.used(), 150_000);
+        drop(second);
+        assert_eq!(memory.clients.used(), 0);
+    }
+
+    #[test]
+    fn a_relayed_response_counts_its_buffers_until_it_is_dropped() {
+        let memory = RequestMemory::new(1 << 20);
+        let relay = || {
+            let fetched = Fetched { rest: Some(ByteStream::default()), rest_bytes: 1 << 30, ..Fetched::default() };
+            memory.response(Origin::Client, Claimant::AGENT, fetched.into()).map(|answer| answer.into_response(false))
+        };
+
+        let first = relay().unwrap();
+        assert_eq!(relay().err().unwrap().status(), StatusCode::TOO_MANY_REQUESTS);
+        drop(first);
+        assert!(relay().is_ok());
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{Method, StatusCode};
+use http::Method;
 use lictor_acl::Resource;
 use lictor_backend::{
     Fetch, FetchHandler, Fetched,
@@ -152,7 +152,12 @@ async fn send_to_datacenter(context: &Context, request: &Request, datacenter: &s
     let answer = send(context, request, Fetch { datacenter: datacenter.to_owned(), once, ..Fetch::default() }).await?;
     let translates = context.reads.settings.translates_wan && !once && Route::of(&request.target).has_addresses;
     // Addresses are translated by the agent that received the request, according to its own settings.
-    if translates { answer.map_body(translate).await } else { Ok(answer) }
+    if !translates {
+        return Ok(answer);
+    }
+    let _lease =
+        context.memory.collected(request.claimant, answer.length().map(|bytes| bytes.min(MAX_BUFFERED_BYTES)))?;
+    answer.map_body(translate).await
 }
 
 /// Sends the request to a server. `fetch` has the options for routing, and the rest is filled in from `request`.
@@ -230,13 +235,6 @@ async fn whole_body(request: &Request, lease: &mut Lease) -> Result<Bytes, Failu
     })
 }
 
-impl From<Fetched> for Answer {
-    fn from(fetched: Fetched) -> Self {
-        let status = StatusCode::from_u16(fetched.status).unwrap_or(StatusCode::BAD_GATEWAY);
-        Self::from_parts(status, fetched.headers, fetched.body, fetched.rest)
-    }
-}
-
 #[async_trait]
 impl FetchHandler for HttpInterface {
     async fn fetch(&self, fetch: Fetch) -> Option<Fetched> {
@@ -253,10 +251,9 @@ impl FetchHandler for HttpInterface {
             if fetch.crossed {
                 return Answer::from(Failure::OtherDatacenter(fetch.datacenter)).into_fetched();
             }
-            return match context.backend.fetch(fetch).await {
-                Ok(fetched) => Some(fetched),
-                Err(error) => Answer::from(Failure::from(error)).into_fetched(),
-            };
+            let claimant = fetch.claimant;
+            let passed_on = async { context.memory.passed_on(claimant, context.backend.fetch(fetch).await?) };
+            return passed_on.await.map_or_else(|failure| Answer::from(failure).into_fetched(), Some);
         }
 
         // The calls between nodes that are not in the table of endpoints.
@@ -277,7 +274,9 @@ impl FetchHandler for HttpInterface {
             return fetched.unwrap_or_else(|failure| Answer::from(failure).into_fetched());
         }
         if fetch.datacenter.is_empty() && context.is_server() && fetch.path_and_query.starts_with(KEY_CHANGES_PATH) {
-            return kv::answer_changes(context, &fetch).await.into_fetched();
+            let answer = kv::answer_changes(context, &fetch).await;
+            let counted = context.memory.response(Origin::OtherNode, fetch.claimant, answer);
+            return counted.unwrap_or_else(Answer::from).into_fetched();
         }
         if fetch.datacenter.is_empty() && fetch.path_and_query == lictor_local_mesh::SIGN_PATH {
             return mesh::leaf::answer_signing(context, &fetch).await.unwrap_or_else(Answer::from).into_fetched();

@@ -67,6 +67,10 @@ pub use self::{
 const MAX_CONNECTIONS: usize = 16_384;
 /// The largest head of a message, and the buffer of an HTTP/1 connection in each direction.
 const BUFFER_BYTES: usize = 128 << 10;
+/// What a connection to an instance counts in the memory budget.
+const CONNECTION_BYTES: usize = 64 << 10;
+/// The budget counts a request this many times, because its buffers fill while a peer stalls.
+const STALLED_FACTOR: usize = 4;
 /// For the small DATA frames that wait in an HTTP/2 connection. h2 counts up to 256 bytes for each, and ends the connection beyond it.
 const SMALL_FRAMES_BYTES: u32 = 256 << 20;
 
@@ -115,8 +119,9 @@ impl Shared {
             endpoints: Endpoints::default(),
             watchdog: Watchdog::default(),
             acceptor: Acceptor::new(Port::Proxy, connections, Connections::default()),
-            connections_to_instances: Capacity::new(ExceededLimit::ProxyConnections, connections, connections),
-            memory: Capacity::memory(ExceededLimit::ProxyMemory, node.memory_per_client),
+            connections_to_instances: Capacity::new(ExceededLimit::ProxyConnections, connections, connections)
+                .weighing(CONNECTION_BYTES),
+            memory: Capacity::memory(ExceededLimit::ProxyMemory, node.memory_per_client).weighing(STALLED_FACTOR),
             node,
         }
     }

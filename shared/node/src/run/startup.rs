@@ -166,6 +166,7 @@ fn prepare_process(config: &Config) -> Result<Option<PidFile>, RoleError> {
     duplicates::check_before_enrollment(config)?;
     let pid_file = config.pid_file.as_deref().map(PidFile::create).transpose()?;
     raise_descriptors();
+    super::memory_budget::install(config);
     set_bound_address(config.listen.bind);
     Ok(pid_file)
 }

@@ -28,7 +28,7 @@ use crate::{Mode, Reads, ViewFault, scans};
 
 /// A page ends after this many bytes of keys and values.
 const PAGE_BYTES: usize = 1 << 20;
-/// Larger changes are a gap: the node reads the folder again, in pages.
+/// Larger changes are a gap: the node reads the folder again, in pages. A quarter of its room is a further limit.
 const MAX_CHANGES_BYTES: usize = 16 << 20;
 /// Reading more changed keys is a scan.
 const MAX_DIRECT_KEYS: usize = 16;
@@ -65,7 +65,7 @@ impl Reads {
     /// # Errors
     /// [`KeyAnswerError`].
     pub async fn answer_key_changes(&self, fetch: &Fetch) -> Result<Bytes, KeyAnswerError> {
-        let KeyRequest { subject, mut cursor, waits, fingerprint } = serde_json::from_slice(&fetch.body)?;
+        let KeyRequest { subject, mut cursor, waits, fingerprint, room } = serde_json::from_slice(&fetch.body)?;
         self.reach_cursor(cursor.as_ref()).await?;
 
         let deadline = Instant::now() + if waits { WAIT } else { Duration::ZERO };
@@ -74,7 +74,7 @@ impl Reads {
         loop {
             // Subscribe before reading the state, so that no change is missed.
             let next = changes.next();
-            let response = self.key_response(&subject, cursor.as_ref(), fetch).await?;
+            let response = self.key_response(&subject, cursor.as_ref(), room, fetch).await?;
             let has_other_rights =
                 response.access.as_ref().is_some_and(|own| Some(&own.fingerprint) != fingerprint.as_ref());
             let has_news = response.begins_again || !response.changes.is_empty() || has_other_rights;
@@ -106,6 +106,7 @@ impl Reads {
         &self,
         subject: &KeySubject,
         cursor: Option<&Cursor>,
+        room: Option<usize>,
         fetch: &Fetch,
     ) -> Result<KeyResponse, KeyAnswerError> {
         self.check_view(&self.reader.load(), Mode::Stale(None))?;
@@ -117,20 +118,24 @@ impl Reads {
         let read = |may_scan: bool| {
             let (state, log) = self.reader.base_with_key_log();
             let changed = cursor.and_then(|cursor| log.since(cursor.position, &state, subject.name()));
-            let visible = VisibleKeys { state: &state, subject, rights: &caller.rights };
+            let visible = VisibleKeys { state: &state, subject, rights: &caller.rights, room };
             if !may_scan && visible.is_scan(cursor.zip(changed.as_ref())) {
                 return None;
             }
 
             let continued = cursor.zip(changed).and_then(|(cursor, changed)| visible.continue_from(cursor, changed));
             let begins_again = continued.is_none();
-            let (changes, cursor) = continued.unwrap_or_else(|| visible.add_page(Changes::default(), subject.name()));
+            let (changes, cursor, size) = match continued {
+                Some((changes, cursor)) => (changes, cursor, None),
+                None => visible.first_page(),
+            };
             let access =
                 || Access { fingerprint: hex(caller.rights.fingerprint()), index: state.index_of(&Topic::Access) };
             Some(KeyResponse {
                 cursor,
                 begins_again,
                 changes,
+                size,
                 access: self.authority.is_enabled().then(access),
                 known_leader: contact.known_leader,
                 age_ms: contact.age.reported_ms(),
@@ -154,6 +159,8 @@ struct VisibleKeys<'a> {
     state: &'a StateWithKeys,
     subject: &'a KeySubject,
     rights: &'a Rights,
+    /// See [`KeyRequest::room`].
+    room: Option<usize>,
 }
 
 impl VisibleKeys<'_> {
@@ -178,13 +185,14 @@ impl VisibleKeys<'_> {
         let mut changes = Changes { deleted_trees, ..Changes::default() };
 
         let is_at_node = |key: &SmolStr| cursor.next_page.as_ref().is_none_or(|next| key < next);
+        let max_bytes = self.room.map_or(MAX_CHANGES_BYTES, |room| (room / 4).clamp(PAGE_BYTES, MAX_CHANGES_BYTES));
         let mut bytes = 0;
         for key in changed.keys.into_iter().filter(|key| is_at_node(key) && self.contains(key)) {
             let Some(row) = self.state.key(&key) else {
                 changes.deleted.push(key);
                 continue;
             };
-            if bytes > MAX_CHANGES_BYTES {
+            if bytes > max_bytes {
                 return None;
             }
             bytes += row_bytes(&row);
@@ -195,6 +203,24 @@ impl VisibleKeys<'_> {
             Some(start) => self.add_page(changes, start.max(self.subject.name())),
             None => (changes, Cursor { position: self.state.position(), next_page: None }),
         })
+    }
+
+    /// The first page, with [`KeyResponse::size`].
+    fn first_page(&self) -> (Changes, Cursor, Option<usize>) {
+        let start = self.subject.name();
+        let (page, cursor) = self.add_page(Changes::default(), start);
+        let (Some(room), Some(next_page)) = (self.room, &cursor.next_page) else { return (page, cursor, None) };
+
+        let mut size: usize = page.written.iter().map(|WrittenKey(row)| row_bytes(row)).sum();
+        for row in self.rows_from(next_page).filter(|row| self.contains(&row.key)) {
+            size += row_bytes(&row);
+            if size > room {
+                // A node that has more room by now goes on from here.
+                let at_start = Cursor { position: cursor.position, next_page: Some(start.clone()) };
+                return (Changes::default(), at_start, Some(size));
+            }
+        }
+        (page, cursor, Some(size))
     }
 
     /// Adds the keys from `start` on, until the page is full.
@@ -219,6 +245,38 @@ impl VisibleKeys<'_> {
                 Box::new(self.state.keys_from(prefix, start))
             }
             KeySubject::Prefix(_) => Box::new(std::iter::empty()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use lictor_base::time::Time;
+    use lictor_registry::{
+        command::{Command, KeyCommand, KeyEntry},
+        model::Index,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_folder_that_exceeds_the_room_of_a_node_is_not_sent() {
+        let mut state = StateWithKeys::default();
+        for number in 1..=8 {
+            let entry = KeyEntry { key: format!("a/{number}").into(), value: vec![0; 499_805].into(), flags: 0 };
+            state.apply(Index(number), Time(number), &Command::Key(KeyCommand::Set(entry)));
+        }
+        let subject = KeySubject::Prefix("a/".into());
+
+        for (room, expected) in [
+            (None, (3, "a/4", None)),
+            (Some(4_000_000), (3, "a/4", Some(4_000_000))),
+            (Some(3_999_999), (0, "a/", Some(4_000_000))),
+            (Some(2_200_000), (0, "a/", Some(2_500_000))),
+        ] {
+            let visible = VisibleKeys { state: &state, subject: &subject, rights: &Rights::all(), room };
+            let (page, cursor, size) = visible.first_page();
+            assert_eq!((page.written.len(), cursor.next_page.unwrap().as_str(), size), expected, "{room:?}");
         }
     }
 }

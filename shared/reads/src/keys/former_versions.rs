@@ -15,7 +15,7 @@ pub(super) struct FormerVersions {
 
 impl FormerVersions {
     pub fn new(capacity: &Capacity, claimant: Claimant) -> Self {
-        Self { memory: Mutex::new(capacity.empty_lease(claimant)) }
+        Self { memory: Mutex::new(capacity.waiting_lease(claimant)) }
     }
 
     /// Checks whether a subscriber may go on with the version `held`.
@@ -26,7 +26,7 @@ impl FormerVersions {
         let mut memory = self.memory.lock();
         let Err(exhausted) = memory.resize(latest.bytes_of_others()) else { return Ok(()) };
 
-        // All versions within this distance together fit into the lease and one further copy. So only slow subscribers end.
+        // All versions within this distance together fit into the lease and the further copy that the source counts. So only slow subscribers end.
         let distance = memory.amount() + latest.bytes().max(MIN_DISTANCE_BYTES);
         if latest.replaced_since(held) <= distance as u64 { Ok(()) } else { Err(exhausted) }
     }

@@ -27,6 +27,9 @@ pub(super) struct KeyRequest {
     /// That of the former responses. The server does not wait if the token has other permissions now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
+    /// The bytes of the largest folder that the node can keep. COMPAT(0.5.0): it neither sends nor reads this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub room: Option<usize>,
 }
 
 /// What a node has.
@@ -47,6 +50,9 @@ pub(super) struct KeyResponse {
     /// Whether the changes apply to an empty set.
     pub begins_again: bool,
     pub changes: Changes,
+    /// With the first of several pages: the bytes of the folder. The count stops above the node's room, and the page is then empty.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<usize>,
     /// `None` without access control.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
@@ -121,13 +127,13 @@ mod tests {
         assert_round_trip::<KeyRequest>(r#"{"Subject":{"Key":"a"},"Cursor":null,"Waits":false}"#);
         assert_round_trip::<KeyRequest>(concat!(
             r#"{"Subject":{"Prefix":"a/"},"Cursor":{"Position":{"Epoch":"af5570f5a1810b7a","Index":7}},"#,
-            r#""Waits":true,"Fingerprint":"00ff"}"#
+            r#""Waits":true,"Fingerprint":"00ff","Room":9000}"#
         ));
         assert_round_trip::<KeyResponse>(concat!(
             r#"{"Cursor":{"Position":{"Epoch":"af5570f5a1810b7a","Index":9},"NextPage":"a/z"},"BeginsAgain":false,"#,
             r#""Changes":{"DeletedTrees":["a/b/"],"Deleted":["a/c"],"Written":[{"Key":"a/d","Value":"/wA=","Flags":18446744073709551615,"#,
             r#""Session":"6a4bb5e8-0b0c-4a44-9c3c-000000000001","LockIndex":1,"CreateIndex":8,"ModifyIndex":9}]},"#,
-            r#""Access":{"Fingerprint":"00ff","Index":3},"KnownLeader":true,"AgeMs":12}"#,
+            r#""Size":7000,"Access":{"Fingerprint":"00ff","Index":3},"KnownLeader":true,"AgeMs":12}"#,
         ));
     }
 }

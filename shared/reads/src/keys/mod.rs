@@ -5,7 +5,8 @@
 //! changed keys (`answer`). `messages` has the JSON between the two. `former_versions` limits the memory that slow subscribers hold.
 //!
 //! A large folder arrives in pages. Each response also has the changes of the earlier pages, so the complete copy is the content at
-//! one index, and no server keeps a state between two requests.
+//! one index, and no server keeps a state between two requests. The first page announces the size of the folder, so a node refuses one
+//! that does not fit before it has loaded any of it.
 
 mod answer;
 mod content;

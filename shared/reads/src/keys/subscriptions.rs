@@ -40,19 +40,23 @@ type SourceName = (KeySubject, Vec<u8>);
 /// The sources of a node. The limit on streams limits their number.
 pub(crate) struct KeySources {
     sources: Mutex<HashMap<SourceName, Weak<Source>>>,
-    /// A copy counts against the client that has caused it.
-    memory: Capacity,
+    /// A copy counts against the client that has caused it, and so do the two below.
+    pub(super) memory: Capacity,
     /// Separate, so that slow subscribers cannot end a copy.
     former_memory: Capacity,
+    /// The responses of servers that are being received and applied.
+    pub(super) response_memory: Capacity,
 }
 
 impl Default for KeySources {
     fn default() -> Self {
+        let memory = |per_client| Capacity::memory(ExceededLimit::WatchedKeys, per_client);
         Self {
             sources: Mutex::default(),
-            // A copy that begins again exists twice for a while.
-            memory: Capacity::memory(ExceededLimit::WatchedKeys, 2 * MAX_WATCHED_BYTES),
-            former_memory: Capacity::memory(ExceededLimit::WatchedKeys, MAX_WATCHED_BYTES),
+            // Two of the largest copies fit, although each counts twice and leaves a part to short requests.
+            memory: memory(5 * MAX_WATCHED_BYTES),
+            former_memory: memory(MAX_WATCHED_BYTES),
+            response_memory: memory(MAX_WATCHED_BYTES),
         }
     }
 }
@@ -62,6 +66,31 @@ struct Source {
     content: watch::Receiver<Content>,
     subscribers: Subscribers,
     former_versions: FormerVersions,
+}
+
+impl Source {
+    /// See [`KeySubscription::keep`].
+    async fn keep(self: Arc<Self>, held: Option<KeySet>) -> KeyWatchError {
+        let mut content = self.content.clone();
+        while let Some(held) = &held {
+            if let Err(error) = self.admit(held, &content.borrow_and_update()) {
+                return error;
+            }
+            if content.changed().await.is_err() {
+                // The node is stopping.
+                break;
+            }
+        }
+        std::future::pending().await
+    }
+
+    fn admit(&self, held: &KeySet, content: &Content) -> Result<(), KeyWatchError> {
+        match (&content.failure, &content.latest) {
+            (Some(failure), _) => Err(failure.clone()),
+            (None, Some(latest)) => Ok(self.former_versions.admit(held, &latest.keys)?),
+            (None, None) => Ok(()),
+        }
+    }
 }
 
 /// In the order of their arrival.
@@ -151,7 +180,7 @@ impl Reads {
             subscribers: subscribers.clone(),
             content: sender,
         };
-        self.tasks.spawn_short(updater.run(self.key_sources.memory.clone(), first.claimant));
+        self.tasks.spawn_short(updater.run(first.claimant));
         let former_versions = FormerVersions::new(&self.key_sources.former_memory, first.claimant);
         Arc::new(Source { content, subscribers, former_versions })
     }
@@ -182,14 +211,10 @@ impl KeySubscription {
         content.failure.clone().map_or_else(|| Ok(content.latest.clone()), Err)
     }
 
-    /// Counts the memory of a version that the subscriber still needs. Call it for each message, with the oldest such version.
-    ///
-    /// # Errors
-    /// The subscriber is too far behind, and must end.
-    pub fn keep(&self, version: &KeyUpdate) -> Result<(), KeyWatchError> {
-        let content = self.source.content.borrow();
-        let Some(latest) = &content.latest else { return Ok(()) };
-        Ok(self.source.former_versions.admit(&version.keys, &latest.keys)?)
+    /// Counts the memory of the oldest version that the subscriber needs, now and after each change. Poll it while the subscriber sends.
+    /// Returns when the subscriber must end: it is too far behind, or the copy has failed and counts nowhere.
+    pub fn keep(&self, version: Option<&KeyUpdate>) -> impl Future<Output = KeyWatchError> + use<> {
+        self.source.clone().keep(version.map(|version| version.keys.clone()))
     }
 
     /// How current a version is that [`Self::latest`] has returned.
@@ -207,5 +232,41 @@ impl KeySubscription {
         } else {
             version.confirmed.contact()
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt;
+    use lictor_registry::model::KeyValue;
+
+    use super::*;
+    use crate::keys::messages::{Changes, WrittenKey};
+
+    #[tokio::test]
+    async fn subscribers_that_send_nothing_lose_the_oldest_versions() {
+        let capacity = Capacity::memory(ExceededLimit::WatchedKeys, 10_000_000);
+        let (sender, content) = watch::channel(Content::default());
+        let former_versions = FormerVersions::new(&capacity, Claimant::AGENT);
+        let source = Arc::new(Source { content, subscribers: Subscribers::default(), former_versions });
+        let mut keys = KeySet::empty(&KeySubject::Prefix("".into()));
+
+        let mut stalled = Vec::new();
+        for expected in [1, 2, 3, 4, 4, 4] {
+            let row = KeyValue { key: "a".into(), value: vec![0; 4_000_000].into(), ..KeyValue::default() };
+            keys.apply(Changes { written: vec![WrittenKey(row)], ..Changes::default() }, &Rights::all());
+            let confirmed = Confirmed::now(Contact::new(true, Duration::ZERO));
+            let latest = KeyUpdate { keys: keys.clone(), index: Index(1), generation: 1, confirmed };
+            sender.send_replace(Content { latest: Some(latest), ..Content::default() });
+
+            stalled.push(Box::pin(source.clone().keep(Some(keys.clone()))));
+            stalled.retain_mut(|kept| kept.now_or_never().is_none());
+            assert_eq!(stalled.len(), expected);
+        }
+
+        sender.send_replace(Content { failure: Some(KeyWatchError::TooLarge), ..Content::default() });
+        assert!(stalled.iter_mut().all(|kept| kept.now_or_never().is_some()), "a failed copy counts nowhere");
     }
 }

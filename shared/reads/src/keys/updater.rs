@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use lictor_acl::Rights;
-use lictor_backend::{BackendError, Fetch, routes::KEY_CHANGES_PATH};
+use lictor_backend::{BackendError, Fetch, Fetched, routes::KEY_CHANGES_PATH};
 use lictor_base::backoff::Backoff;
-use lictor_net::limits::{Capacity, Claimant, Lease};
+use lictor_net::limits::{Claimant, Lease};
 use lictor_registry::view::Contact;
 use tokio::{
     sync::watch,
@@ -33,6 +32,8 @@ const AFTER_WAIT_LIMIT: Duration = Duration::from_secs(5);
 const ACCESS_LIMIT: Duration = Duration::from_secs(5);
 /// Applying more changes is a scan.
 const MAX_DIRECT_CHANGES: usize = 1024;
+/// A copy counts this many times. It needs the room again when it begins again, or when all its keys change while subscribers send them.
+const COPIES: usize = 2;
 
 pub(super) struct Updater {
     pub reads: Arc<Reads>,
@@ -50,6 +51,8 @@ struct Received {
     generation: u64,
     /// The fingerprint of the permissions at the servers, which may have laxer settings than this node.
     fingerprint: Option<String>,
+    /// The size of the folder that the server has announced, until all pages have arrived.
+    announced_bytes: usize,
     memory: Lease,
 }
 
@@ -69,21 +72,22 @@ impl From<BackendError> for Failure {
 
 impl Updater {
     /// Returns when the last subscription is dropped, or the node stops.
-    pub async fn run(self, memory: Capacity, claimant: Claimant) {
+    pub async fn run(self, claimant: Claimant) {
         let stopping = self.reads.tasks.stopping();
         tokio::select! {
             () = self.content.closed() => {}
             () = stopping.cancelled() => {}
-            Err(failure) = self.follow(&memory, claimant) => {
+            Err(failure) = self.follow(claimant) => {
                 self.content.send_replace(Content { failure: Some(failure), is_retired: true, ..Content::default() });
             }
         }
     }
 
-    async fn follow(&self, memory: &Capacity, claimant: Claimant) -> Result<!, KeyWatchError> {
+    async fn follow(&self, claimant: Claimant) -> Result<!, KeyWatchError> {
         let keys = KeySet::empty(&self.subject);
-        let memory = memory.take(claimant, 0)?;
-        let mut received = Received { keys, cursor: None, generation: 0, fingerprint: None, memory };
+        let memory = self.reads.key_sources.memory.waiting_lease(claimant);
+        let mut received =
+            Received { keys, cursor: None, generation: 0, fingerprint: None, announced_bytes: 0, memory };
         let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let started = Instant::now();
@@ -128,14 +132,15 @@ impl Updater {
 
     /// Applies the next response.
     async fn update(&self, received: &mut Received, subscriber: &Subscriber) -> Result<(), Failure> {
-        let response = self.ask(received, subscriber).await?;
+        let (response, _memory) = self.ask(received, subscriber).await?;
         let confirmed = Confirmed::now(Contact::new(response.known_leader, Duration::from_millis(response.age_ms)));
         self.check_access(received, response.access).await?;
 
-        let KeyResponse { cursor, begins_again, changes, .. } = response;
+        let KeyResponse { cursor, begins_again, changes, size, .. } = response;
         if begins_again {
             received.keys.clear(&self.subject);
             received.generation += 1;
+            received.announced_bytes = size.unwrap_or(0);
         }
         let is_large =
             !changes.deleted_trees.is_empty() || changes.written.len() + changes.deleted.len() > MAX_DIRECT_CHANGES;
@@ -156,7 +161,8 @@ impl Updater {
         Ok(())
     }
 
-    async fn ask(&self, received: &Received, subscriber: &Subscriber) -> Result<KeyResponse, Failure> {
+    /// Returns the response with the memory that it takes.
+    async fn ask(&self, received: &Received, subscriber: &Subscriber) -> Result<(KeyResponse, Lease), Failure> {
         // After a failure, the response comes at once, so that the subscribers learn of the recovery.
         let waits = self.content.borrow().is_following;
         // `index` marks a blocking query, which moves to the server that the view follows.
@@ -166,6 +172,7 @@ impl Updater {
             cursor: received.cursor.clone(),
             waits,
             fingerprint: received.fingerprint.clone(),
+            room: Some(MAX_WATCHED_BYTES.min((received.memory.amount() + received.memory.room()) / COPIES)),
         };
         let fetch = Fetch {
             method: "GET".into(),
@@ -178,27 +185,39 @@ impl Updater {
             ..Fetch::default()
         };
 
-        let (status, body) = self.send(fetch).await?;
+        let fetched = self.send(fetch).await?;
+        let memory = self.count_response(&fetched, subscriber.claimant)?;
+        let status = fetched.status;
+        let body = timeout(ANSWER_LIMIT, fetched.whole(MAX_WATCHED_BYTES)).await;
+        let body = body.map_err(|_| BackendError::Failed("no response in time".into()))??;
         match status {
-            200 => serde_json::from_slice(&body).map_err(|error| Failure::Passing(error.into())),
+            200 => Ok((serde_json::from_slice(&body).map_err(|error| Failure::Passing(error.into()))?, memory)),
             403 => Err(Failure::Denied(String::from_utf8_lossy(&body).into_owned())),
             _ => Err(Failure::Passing(LookupError::of_response(status, &body))),
         }
     }
 
-    /// Returns the status and the body of the response. A server answers its own request.
-    async fn send(&self, fetch: Fetch) -> Result<(u16, Bytes), BackendError> {
-        if self.reads.settings.is_server {
-            return Ok(match self.reads.answer_key_changes(&fetch).await {
-                Ok(body) => (200, body),
-                Err(error) => (error.status().as_u16(), error.to_string().into()),
-            });
+    /// A server answers its own request.
+    async fn send(&self, fetch: Fetch) -> Result<Fetched, BackendError> {
+        if !self.reads.settings.is_server {
+            return self.reads.backend.fetch(fetch).await;
         }
 
-        let fetched = self.reads.backend.fetch(fetch).await?;
-        let status = fetched.status;
-        let body = timeout(ANSWER_LIMIT, fetched.whole(MAX_WATCHED_BYTES)).await;
-        Ok((status, body.map_err(|_| BackendError::Failed("no response in time".into()))??))
+        let (status, body) = match self.reads.answer_key_changes(&fetch).await {
+            Ok(body) => (200, body),
+            Err(error) => (error.status().as_u16(), error.to_string().into()),
+        };
+        Ok(Fetched { status, body, ..Fetched::default() })
+    }
+
+    /// Counts a response before its rest is received. It is in memory twice: as JSON, and as keys.
+    fn count_response(&self, fetched: &Fetched, claimant: Claimant) -> Result<Lease, Failure> {
+        let taken = self.reads.key_sources.response_memory.take(claimant, fetched.body_bytes().saturating_mul(2));
+        taken.map_err(|exhausted| match self.content.borrow().latest {
+            // The responses for other copies soon make room.
+            Some(_) => BackendError::Failed(exhausted.to_string()).into(),
+            None => Failure::Final(exhausted.into()),
+        })
     }
 
     /// Makes sure that a response may go to all subscribers, although the server has seen only one token.
@@ -222,10 +241,17 @@ impl Updater {
     }
 
     fn count_memory(&self, received: &mut Received, is_complete: bool) -> Result<(), KeyWatchError> {
-        if received.keys.bytes() > MAX_WATCHED_BYTES {
+        let expected = if is_complete { 0 } else { received.announced_bytes };
+        let bytes = received.keys.bytes().max(expected);
+        if bytes > MAX_WATCHED_BYTES {
             return Err(KeyWatchError::TooLarge);
         }
-        let former = self.content.borrow().latest.as_ref().map_or(0, |latest| latest.keys.bytes());
-        Ok(received.memory.resize(received.keys.bytes() + if is_complete { 0 } else { former })?)
+
+        // Subscribers have the former copy until the new one is complete.
+        let former = match &self.content.borrow().latest {
+            Some(latest) if !is_complete => latest.keys.bytes(),
+            _ => 0,
+        };
+        Ok(received.memory.resize(COPIES * bytes.max(former))?)
     }
 }

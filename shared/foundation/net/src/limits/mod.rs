@@ -1,11 +1,12 @@
 //! Resource limits: the share of a [`Claimant`] ([`Capacity`]), the order in which claimants wait ([`Turns`]), requests
-//! per second ([`Buckets`]), and file descriptors per port ([`share`]). `docs/pools.md` lists their uses.
+//! per second ([`Buckets`]), memory ([`Budget`]), and file descriptors per port ([`share`]). `docs/pools.md` lists their uses.
 //!
 //! All data structures here have a bounded size. Limits are not shared between nodes: each protects its own process.
 //! The ports (`http`, `dns`, gRPC) define how they report an exceeded limit to clients.
 
 mod acceptor;
 mod buckets;
+mod budget;
 mod capacity;
 mod claimant;
 mod descriptors;
@@ -22,6 +23,7 @@ pub(crate) use self::claimant::digest;
 pub use self::{
     acceptor::{Acceptor, ConnectionPermit, Proof},
     buckets::{Buckets, RateLimiter},
+    budget::{Budget, cache_bytes},
     capacity::{Capacity, Exhausted, Lease},
     claimant::{Claimant, Duty},
     descriptors::{Port, open_files, raise_descriptors, share},

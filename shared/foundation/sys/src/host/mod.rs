@@ -3,6 +3,7 @@
 //! Only Linux has the details from `/proc`, which are for display. They are zeros and empty texts on other systems, and if a file has an
 //! unexpected format.
 
+mod cgroup;
 pub(crate) mod parse;
 #[cfg_attr(unix, path = "unix.rs")]
 #[cfg_attr(windows, path = "windows.rs")]
@@ -90,6 +91,11 @@ pub fn memory() -> Memory {
     Memory::parse(&read("/proc/meminfo"))
 }
 
+/// The memory limit of this process's control group in bytes, as systemd and container runtimes set it. Only Linux has one.
+pub fn memory_limit() -> Option<u64> {
+    cgroup::memory_limit(read)
+}
+
 /// Reads the host's processors.
 pub fn cpus() -> Vec<Cpu> {
     Cpu::parse_all(&read("/proc/cpuinfo"))
@@ -110,6 +116,18 @@ pub struct Disk {
     pub inodes_free: u64,
 }
 
+impl Disk {
+    /// The free space that a server needs for its database and its log, in bytes: a tenth of the disk, and at most 1 GiB.
+    pub fn reserve(&self) -> u64 {
+        (self.total / 10).min(1 << 30)
+    }
+
+    /// The free space for files that a server can do without, in bytes.
+    pub fn room(&self) -> u64 {
+        self.free.saturating_sub(self.reserve())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -127,7 +145,8 @@ mod tests {
     }
 
     #[test]
-    fn every_host_has_a_name_and_a_disk() {
+    fn every_host_has_a_name_memory_and_a_disk() {
+        assert!(physical_memory().is_some());
         assert_ne!(name(), "");
         assert!(disk(Path::new("/")).unwrap().total > 0);
         assert!(disk(Path::new("/nothing/here")).is_err());

@@ -12,6 +12,14 @@ pub fn name() -> String {
     CStr::from_bytes_until_nul(&name).unwrap_or_default().to_string_lossy().trim().into()
 }
 
+/// The host's memory in bytes.
+pub fn physical_memory() -> Option<u64> {
+    // SAFETY: sysconf(3) takes no pointer. It returns -1 for an error.
+    let [pages, page_bytes] = [libc::_SC_PHYS_PAGES, libc::_SC_PAGESIZE].map(|name| unsafe { libc::sysconf(name) });
+    let bytes = u64::try_from(pages).ok()?.checked_mul(u64::try_from(page_bytes).ok()?)?;
+    (bytes > 0).then_some(bytes)
+}
+
 /// Reads the usage of the file system that contains `path`. May block on the disk.
 pub fn disk(path: &Path) -> std::io::Result<Disk> {
     let stats = rustix::fs::statvfs(path)?;

@@ -4,7 +4,9 @@ use std::{io, path::Path};
 
 use windows_sys::Win32::{
     Storage::FileSystem::GetDiskFreeSpaceExW,
-    System::SystemInformation::{ComputerNamePhysicalDnsHostname, GetComputerNameExW},
+    System::SystemInformation::{
+        ComputerNamePhysicalDnsHostname, GetComputerNameExW, GlobalMemoryStatusEx, MEMORYSTATUSEX,
+    },
 };
 
 use super::Disk;
@@ -18,6 +20,14 @@ pub fn name() -> String {
     let found =
         check(unsafe { GetComputerNameExW(ComputerNamePhysicalDnsHostname, name.as_mut_ptr(), &raw mut length) });
     found.map_or_default(|()| String::from_utf16_lossy(&name[..length as usize]))
+}
+
+/// The host's memory in bytes.
+pub fn physical_memory() -> Option<u64> {
+    let mut status = MEMORYSTATUSEX { dwLength: size_of::<MEMORYSTATUSEX>() as u32, ..MEMORYSTATUSEX::default() };
+    // SAFETY: the structure has the length that it declares.
+    check(unsafe { GlobalMemoryStatusEx(&raw mut status) }).ok()?;
+    Some(status.ullTotalPhys)
 }
 
 /// The path must be a directory. There are no inodes.

@@ -50,7 +50,7 @@ limits! {
     GrpcStreams: "grpc_streams", "watches", "limits.grpc_max_streams_per_client";
     DnsConnections: "dns_connections", "connections", OPEN_FILES;
     DnsResponses: "dns_responses", "responses", "dns_config.response_rate_limit";
-    HttpResponses: "http_responses", "bytes for large responses", FIXED;
+    HttpResponses: "http_responses", "bytes for large responses", ExceededLimit::BUDGET;
     ServerReads: "server_reads", "reads", "limits.request_limits";
     ServerWrites: "server_writes", "writes", "limits.request_limits";
     HttpMemory: "http_memory", "bytes for open requests", MEMORY;
@@ -69,6 +69,9 @@ limits! {
 }
 
 impl ExceededLimit {
+    /// The setting that bounds all limits on memory, in addition to their own.
+    pub const BUDGET: &str = "limits.memory_budget";
+
     /// The limit on one client's part of the same resource.
     #[must_use]
     pub fn of_client(self) -> Self {
@@ -87,6 +90,11 @@ impl ExceededLimit {
 
     /// Counts a refusal, and logs it unless this limit was logged recently.
     pub fn report(self, client: Option<IpAddr>) {
+        self.report_with(client, self.setting());
+    }
+
+    /// As [`Self::report`], with the setting that has caused this refusal.
+    pub fn report_with(self, client: Option<IpAddr>, setting: &str) {
         static INTERVALS: [LogInterval; ExceededLimit::COUNT] =
             [const { LogInterval::seconds(60) }; ExceededLimit::COUNT];
 
@@ -100,7 +108,7 @@ impl ExceededLimit {
             limit = Self::LABELS[self as usize],
             "refusing a client: too many {} ({})",
             self.unit(),
-            self.setting()
+            setting
         );
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use lictor_backend::forward::Timeouts;
 use lictor_base::network::Network;
 use lictor_net::{
-    limits::{Connections, Rate},
+    limits::{Budget, Connections, Rate},
     sources::{LOOPBACK, PRIVATE},
 };
 
@@ -68,6 +68,18 @@ pub(crate) fn http(given: &Partial) -> Resolved<Limits> {
         )?,
         ..default
     })
+}
+
+pub(crate) fn memory_budget(given: &Partial) -> Resolved<Option<usize>> {
+    let least = Budget::least(false);
+    match given.memory_budget {
+        Some(0) => Ok(Some(usize::MAX)),
+        Some(bytes) if bytes < least => Err(ConfigError::setting(
+            "limits.memory_budget",
+            format!("{bytes} bytes are too few (give {least} or more)"),
+        )),
+        bytes => Ok(bytes),
+    }
 }
 
 /// Warns about sizes above the supported maximum, which is used instead.
@@ -194,6 +206,15 @@ mod tests {
         assert_eq!(rpc_rate(&given).unwrap(), None, "as Consul writes that there is no limit");
         let given = Partial { http_rate_per_token: Some(1.0), http_burst_per_token: Some(0), ..Partial::default() };
         assert!(http(&given).unwrap_err().to_string().contains("limits.http_burst_per_token"));
+    }
+
+    #[test]
+    fn a_memory_budget_is_large_enough_or_absent() {
+        let budget = |memory_budget| super::memory_budget(&Partial { memory_budget, ..Partial::default() });
+        for (given, expected) in [(None, None), (Some(0), Some(usize::MAX)), (Some(64 << 20), Some(64 << 20))] {
+            assert_eq!(budget(given).unwrap(), expected);
+        }
+        assert!(budget(Some(512)).unwrap_err().to_string().contains("512 bytes are too few (give 67108864 or more)"));
     }
 
     #[test]

@@ -491,8 +491,12 @@ settings! {
         /// Concurrent blocking queries from one address. Further ones get status 429. 0: no limit.
         http_max_watches_per_client: Option<usize>, "limits.http_max_watches_per_client", limit(), RESTART,
             words("no limit");
+        /// The [memory that the agent plans with](../operations/sizing.md#the-memory-budget). Its caches and the shares of its clients
+        /// derive from it. At least 67108864. 0: no limit.
+        memory_budget: Option<usize>, "limits.memory_budget", SIZE.format_as("number of bytes", "268435456"), RESTART,
+            words("the limit of its cgroup, or else the machine's memory");
         /// The [memory for the open requests](client-limits.md) of one address, at each of HTTP, gRPC and a server's port. All
-        /// addresses together get four times as much. At least 33554432. 0: no limit.
+        /// addresses together get four times as much, as far as `memory_budget` has room. At least 33554432. 0: no limit.
         request_memory_per_client: Option<usize>, "limits.request_memory_per_client",
             SIZE.format_as("number of bytes", "335544320"), RESTART,
             of(|config| code(config.http_limits.memory_per_client));

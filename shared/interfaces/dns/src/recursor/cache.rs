@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use lictor_net::limits::cache_bytes;
 use quick_cache::{OptionsBuilder, Weighter, unsync};
 use tokio::time::Instant;
 
@@ -11,7 +12,7 @@ use super::{question::Key, response::RawResponse};
 
 /// Limit on the number of entries.
 pub(super) const ENTRIES_MAX: usize = 20_000;
-/// Limit on the size of the cache, in bytes.
+/// Limit on the size of the cache, in bytes. A small memory budget lowers it.
 const BYTES_MAX: usize = 32 << 20;
 /// The share of the cache that a flood cannot take. Expired names stay there for outages, so new ones need room beside it.
 const PROTECTED_SHARE: f64 = 0.5;
@@ -64,7 +65,8 @@ impl Weighter<Key, Entry> for Size {
 
 impl Cache {
     pub(super) fn new(max_stale: Duration) -> Self {
-        let options = OptionsBuilder::new().weight_capacity(BYTES_MAX as u64).hot_allocation(PROTECTED_SHARE).build();
+        let bytes = cache_bytes(BYTES_MAX);
+        let options = OptionsBuilder::new().weight_capacity(bytes as u64).hot_allocation(PROTECTED_SHARE).build();
         let options = options.expect("the capacity is set");
         let entries = unsync::Cache::with_options(options, Size, Default::default(), Default::default());
         Self { max_stale, entries, swept_at: None }

@@ -27,6 +27,10 @@ const MAX_ENCRYPTED: usize = 16 * 1024;
 const MAX_OF_CLIENT: usize = 1024;
 /// The most open queries of one client over HTTPS and QUIC, where each has its own buffers.
 const STREAMS_OF_CLIENT: usize = 2048;
+/// What a connection and an open query count in the memory budget, in bytes.
+const PLAIN_BYTES: usize = 32 << 10;
+const ENCRYPTED_BYTES: usize = 64 << 10;
+const STREAM_BYTES: usize = 8 << 10;
 /// Pause after accepting a connection has failed, usually because no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -54,9 +58,9 @@ impl ConnectionLimits {
         let pool =
             |total: usize| Capacity::new(ExceededLimit::DnsConnections, total, (total / 4).clamp(1, MAX_OF_CLIENT));
         Self {
-            plain: pool(share(Port::Dns, MAX_PLAIN)),
-            encrypted: pool(share(Port::EncryptedDns, MAX_ENCRYPTED)),
-            streams: Capacity::new(ExceededLimit::DnsQueries, MAX_ENCRYPTED, STREAMS_OF_CLIENT),
+            plain: pool(share(Port::Dns, MAX_PLAIN)).weighing(PLAIN_BYTES),
+            encrypted: pool(share(Port::EncryptedDns, MAX_ENCRYPTED)).weighing(ENCRYPTED_BYTES),
+            streams: Capacity::new(ExceededLimit::DnsQueries, MAX_ENCRYPTED, STREAMS_OF_CLIENT).weighing(STREAM_BYTES),
         }
     }
 

@@ -25,11 +25,13 @@ use http::Method;
 use lictor_acl::{AuthenticatedCaller, Authority};
 use lictor_backend::{Backend, Fetch, Fetched};
 use lictor_base::{query::encode, tasks::Tasks};
+use lictor_net::limits::{Capacity, Claimant, Lease, cache_bytes};
 use lictor_reads::{
     Followed, Follower, LookupError, Pace,
     copy_terms::{self, CopyTerms},
 };
 use lictor_registry::{model::Index, view::Reader};
+use lictor_telemetry::metrics::ExceededLimit;
 use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
@@ -52,6 +54,8 @@ use crate::{
 
 /// Limit on the number of copies.
 const MAX_COPIES: usize = 128;
+/// The memory of all copies, in bytes. Three quarters of it hold as many of the largest size, unless a small budget lowers it.
+const MEMORY_BYTES: usize = 22 << 20;
 /// The number of reads after which a copy is made, if the last one follows within [`READS_WINDOW`].
 const READS_BEFORE_COPY: u32 = 3;
 const READS_WINDOW: Duration = Duration::from_secs(10);
@@ -70,6 +74,7 @@ const PACE: Pace = Pace {
 pub struct KeyCopies {
     tasks: Tasks,
     copies: Arc<Copies>,
+    memory: Capacity,
 }
 
 /// The copies by question.
@@ -106,7 +111,8 @@ struct Content {
 impl KeyCopies {
     /// Creates an empty set of copies, which are updated by tasks of this group.
     pub fn new(tasks: Tasks) -> Self {
-        Self { tasks, copies: Arc::default() }
+        let memory = Capacity::new(ExceededLimit::WatchedKeys, cache_bytes(MEMORY_BYTES), usize::MAX);
+        Self { tasks, copies: Arc::default(), memory }
     }
 
     /// Answers a read from a copy, or forwards it to a server.
@@ -180,6 +186,8 @@ impl KeyCopies {
             follower: Follower::new(context.backend.clone(), fetch, PACE),
             authority: context.authority.clone(),
             caller: request.caller.clone(),
+            memory: self.memory.clone(),
+            lease: None,
         };
 
         let copies = self.copies.clone();
@@ -271,6 +279,9 @@ struct Updater {
     authority: Arc<Authority>,
     /// The copy serves all callers with the same permissions as this caller.
     caller: Arc<AuthenticatedCaller>,
+    memory: Capacity,
+    /// That of the last response.
+    lease: Option<Lease>,
 }
 
 impl Updater {
@@ -329,8 +340,12 @@ impl Updater {
             .is_some_and(|now| now.sharing_key() == self.caller.sharing_key())
     }
 
-    /// The response to keep. `None` if the server has made it with other permissions than the callers have here.
-    fn answer(&self, Followed { status, mut headers, body, .. }: Followed) -> Option<Answer> {
+    /// The response to keep. `None` if it has no room, or the server has made it with other permissions than the callers have here.
+    fn answer(&mut self, Followed { status, mut headers, body, .. }: Followed) -> Option<Answer> {
+        // The former response makes room first.
+        self.lease = None;
+        self.lease = Some(self.memory.take_if_free(Claimant::AGENT, body.len())?);
+
         let wanted = CopyTerms::new(&self.caller, "", &self.authority.settings()).caller;
         let fits = CopyTerms::take(&mut headers).is_none_or(|terms| terms.caller == wanted);
         fits.then(|| Fetched { status, headers, body, ..Fetched::default() }.into())

@@ -2,7 +2,6 @@
 
 pub mod bounded_cache;
 pub mod key_copies;
-pub mod large_responses;
 pub mod remote_copies;
 pub mod response_cache;
 pub mod shared_body;

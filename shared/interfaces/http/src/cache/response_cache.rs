@@ -22,7 +22,7 @@ use std::{
 
 use lictor_acl::AuthenticatedCaller;
 use lictor_base::query::Query;
-use lictor_net::limits::Claimant;
+use lictor_net::limits::{Claimant, cache_bytes};
 use lictor_reads::Mode;
 use lictor_registry::{
     model::Index,
@@ -44,7 +44,7 @@ use crate::{
 /// The parameters for authentication, consistency, waiting and counting. All others may affect the response.
 const NOT_IN_KEY: [&str; 10] =
     ["uncounted", "index", "wait", "stale", "consistent", "cached", "max_stale", "token", "dc", "datacenter"];
-/// Size limit of a cached response in bytes, including its compressed form.
+/// Size limit of a cached response in bytes, including its compressed form. A small memory budget lowers all sizes here.
 pub(crate) const ANSWER_BYTES: usize = 8 * 1024 * 1024;
 /// Approximate overhead of a slot in bytes: its structure, headers and topics.
 const SLOT_BYTES: usize = 1024;
@@ -67,7 +67,13 @@ pub struct ResponseCache {
 
 impl Default for ResponseCache {
     fn default() -> Self {
-        Self { slots: BoundedCache::new(ANSWERS), targets: BoundedCache::new(TARGETS) }
+        let scaled = |full: Limits| Limits {
+            entries: (cache_bytes(full.bytes) / (full.bytes / full.entries)).max(1),
+            bytes: cache_bytes(full.bytes),
+            entry_bytes: cache_bytes(full.entry_bytes),
+            ..full
+        };
+        Self { slots: BoundedCache::new(scaled(ANSWERS)), targets: BoundedCache::new(scaled(TARGETS)) }
     }
 }
 
@@ -293,8 +299,7 @@ fn store(cached: &mut Option<CachedResponse>, answer: &Answer, versions: Box<[(T
 
 impl CurrentAnswer for CacheSlot {
     fn current(&self, reader: &Reader) -> Option<Answer> {
-        // A large response must pass `large_responses`.
-        let answer = self.lock().as_ref()?.current(&reader.load()).filter(|answer| answer.large_body().is_none())?;
+        let answer = self.lock().as_ref()?.current(&reader.load())?;
         // Requests with a known target do not look the slot up in the cache.
         self.touch();
         CatalogResponse::Cached.count();

@@ -2,16 +2,17 @@
 
 use std::{
     io::Write,
-    sync::{Arc, OnceLock},
+    sync::{Arc, Weak},
 };
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, header};
-use lictor_net::limits::{Claimant, Lease};
+use lictor_net::limits::{Claimant, Exhausted, Lease, cache_bytes};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::{large_responses::Reservation, response_cache::ANSWER_BYTES};
+use super::response_cache::ANSWER_BYTES;
 use crate::scans;
 
 /// Bodies below this size in bytes are not compressed.
@@ -24,10 +25,8 @@ pub(crate) struct SharedBody {
     plain: Bytes,
     compressed: OnceCell<Bytes>,
     level: Compression,
-    /// Set when a large body is counted (`large_responses`).
-    pub reservation: OnceLock<Reservation>,
-    /// Set when a smaller body counts against its only client (`memory`).
-    pub lease: OnceLock<Lease>,
+    /// Exists while any client is receiving the body.
+    lease: Mutex<Weak<Lease>>,
 }
 
 impl SharedBody {
@@ -41,13 +40,7 @@ impl SharedBody {
     }
 
     fn with_level(plain: Bytes, level: Compression) -> Arc<Self> {
-        Arc::new(Self {
-            plain,
-            level,
-            compressed: OnceCell::new(),
-            reservation: OnceLock::new(),
-            lease: OnceLock::new(),
-        })
+        Arc::new(Self { plain, level, compressed: OnceCell::new(), lease: Mutex::default() })
     }
 
     pub fn plain(&self) -> &Bytes {
@@ -62,7 +55,7 @@ impl SharedBody {
 
     /// Whether the body is too large for the response cache.
     pub fn is_large(&self) -> bool {
-        self.weight_bytes() > ANSWER_BYTES
+        self.weight_bytes() > cache_bytes(ANSWER_BYTES)
     }
 
     /// Compresses a large body before it is sent, outside the runtime. The cost is similar to that of a scan.
@@ -71,23 +64,17 @@ impl SharedBody {
     }
 
     /// The bytes to send, compressed if the body is long enough and the client accepts that. Sets the matching headers.
-    pub fn negotiate(self: Arc<Self>, headers: &mut HeaderMap, accepts_gzip: bool) -> Bytes {
+    pub fn negotiate(&self, headers: &mut HeaderMap, accepts_gzip: bool) -> Bytes {
         if self.plain.len() < SMALLEST_COMPRESSED {
-            return self.into_plain();
+            return self.plain.clone();
         }
+
         headers.insert(header::VARY, ACCEPT_ENCODING);
         if !accepts_gzip {
-            return self.into_plain();
+            return self.plain.clone();
         }
         headers.insert(header::CONTENT_ENCODING, GZIP);
-        let compressed = self.compressed();
-        self.send(compressed)
-    }
-
-    /// The bytes to send without compression.
-    pub fn into_plain(self: Arc<Self>) -> Bytes {
-        let plain = self.plain.clone();
-        self.send(plain)
+        self.compressed()
     }
 
     fn compressed(&self) -> Bytes {
@@ -101,12 +88,22 @@ impl SharedBody {
         })
     }
 
+    /// The memory of the body while it is being sent. The first of its current recipients calls `take`.
+    pub fn lease(&self, take: impl FnOnce() -> Result<Lease, Exhausted>) -> Result<Arc<Lease>, Exhausted> {
+        let mut shared = self.lease.lock();
+        if let Some(lease) = shared.upgrade() {
+            return Ok(lease);
+        }
+        let lease = Arc::new(take()?);
+        *shared = Arc::downgrade(&lease);
+        Ok(lease)
+    }
+
     /// Keeps a counted body until these bytes of it are sent. Until then, other clients can share a large one.
-    fn send(self: Arc<Self>, bytes: Bytes) -> Bytes {
-        if self.is_large() || self.lease.get().is_some() {
-            Bytes::from_owner(BeingSent { bytes, _body: self })
-        } else {
-            bytes
+    pub fn send(self: Arc<Self>, bytes: Bytes, lease: Option<Arc<Lease>>) -> Bytes {
+        match lease {
+            Some(lease) => Bytes::from_owner(BeingSent { bytes, _body: self, _lease: lease }),
+            None => bytes,
         }
     }
 }
@@ -114,6 +111,7 @@ impl SharedBody {
 struct BeingSent {
     bytes: Bytes,
     _body: Arc<SharedBody>,
+    _lease: Arc<Lease>,
 }
 
 impl AsRef<[u8]> for BeingSent {

@@ -127,7 +127,7 @@ async fn read(context: &Context, request: &Request, decoded: Operations) -> Resu
     let found: Vec<_> = found.into_iter().filter(is_visible).collect();
     let row = TransactionRow::new(&found, &errors, &state, context.datacenter());
     let body = encode(&ReadTransactionRow::new(row, state.index(), contact), request.query.has("pretty"));
-    context.connection_limiter.large_responses.count_or_refuse(with_contact(answer(body, &errors), contact))
+    context.memory.response(request.origin, request.claimant, with_contact(answer(body, &errors), contact))
 }
 
 fn is_scan(state: &StateWithKeys, operation: &Operation) -> bool {

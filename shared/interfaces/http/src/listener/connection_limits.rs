@@ -12,8 +12,10 @@ use lictor_net::limits::{Buckets, Capacity, Claimant, Exhausted, Lease, Port, cl
 use lictor_telemetry::metrics::{ExceededLimit, HTTP_WATCHING_CLIENTS};
 
 use super::caller::Caller;
-use crate::{Failure, cache::large_responses::LargeResponses};
+use crate::Failure;
 
+/// What a connection counts in the memory budget: its buffers, without its requests.
+const CONNECTION_BYTES: usize = 32 << 10;
 /// Limit on concurrent rejections with a response. Above it, connections are just closed.
 const REFUSALS: usize = 64;
 /// Limit on the refusals over HTTP/2 whose text waits for its client. Above it, they have only a status.
@@ -26,7 +28,6 @@ pub struct ConnectionLimiter {
     refusals: Capacity,
     stream_refusals: Capacity,
     watches: Capacity,
-    pub(crate) large_responses: LargeResponses,
     client_rates: Option<Buckets>,
     token_rates: Option<Buckets>,
 }
@@ -37,7 +38,8 @@ impl ConnectionLimiter {
         let connections = share(Port::Http, limits.connections);
         let watches_per_client = limits.watches_per_client.unwrap_or(usize::MAX);
         Self {
-            connections: Capacity::new(ExceededLimit::HttpConnections, connections, limits.connections_per_client),
+            connections: Capacity::new(ExceededLimit::HttpConnections, connections, limits.connections_per_client)
+                .weighing(CONNECTION_BYTES),
             refusals: Capacity::new(ExceededLimit::HttpConnections, REFUSALS, REFUSALS),
             stream_refusals: Capacity::new(ExceededLimit::HttpMemory, STREAM_REFUSALS, STREAM_REFUSALS / 2),
             watches: Capacity::measured(
@@ -46,7 +48,6 @@ impl ConnectionLimiter {
                 watches_per_client,
                 &HTTP_WATCHING_CLIENTS,
             ),
-            large_responses: LargeResponses::default(),
             client_rates: limits.rate_per_client.map(Buckets::new),
             token_rates: limits.rate_per_token.map(Buckets::new),
         }

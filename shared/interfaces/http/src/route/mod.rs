@@ -125,7 +125,11 @@ pub(super) async fn handle(context: &Context, mut request: Request) -> Result<An
     let answered = execute(context, &mut request).await;
     let answer = answered.map_err(|failure| adapt_to_version(context, &request, failure))?;
     // A write has happened by now, so its response is never refused.
-    if request.method == Method::GET { Ok(context.memory.response(&request, answer)?) } else { Ok(answer) }
+    if request.method == Method::GET {
+        context.memory.response(request.origin, request.claimant, answer)
+    } else {
+        Ok(answer)
+    }
 }
 
 fn adapt_to_version(context: &Context, request: &Request, failure: Failure) -> Failure {
@@ -172,9 +176,6 @@ async fn execute(context: &Context, request: &mut Request) -> Result<Answer, Fai
 
     match answered {
         Err(Failure::OtherDatacenter(name)) => remote::forward_to_datacenter(context, request, &name).await,
-        Ok(answer) if request.method == Method::GET => {
-            context.connection_limiter.large_responses.count_or_refuse(answer)
-        }
         answered => answered,
     }
 }

@@ -4,13 +4,10 @@ use std::io::Read;
 
 use flate2::read::GzDecoder;
 use lictor_acl::Credential;
+use lictor_net::limits::Claimant;
 
 use super::*;
-use crate::{
-    answer::Answer,
-    cache::{large_responses::LIMIT_BYTES, response_cache::ANSWER_BYTES},
-    scans::pause,
-};
+use crate::{cache::response_cache::ANSWER_BYTES, scans::pause};
 
 const ALL_CHECKS: &str = "/v1/health/state/any?stale";
 
@@ -28,9 +25,12 @@ async fn server() -> TestServer {
 
 /// Reaches the limit, until the result is dropped.
 fn reach_limit(server: &TestServer) -> impl Sized + use<> {
-    // Its pages are never touched, so it takes no memory.
-    let huge = Answer::json(vec![0; LIMIT_BYTES].into());
-    server.context.connection_limiter.large_responses.count_or_refuse(huge).unwrap().into_response(false)
+    let fill = |number: usize| {
+        let mut lease = server.context.memory.large.empty_lease(Claimant::AGENT.part(number));
+        lease.resize(lease.room()).unwrap();
+        lease
+    };
+    (0..64).map(fill).collect::<Vec<_>>()
 }
 
 #[tokio::test]

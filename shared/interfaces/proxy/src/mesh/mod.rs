@@ -62,6 +62,9 @@ pub struct Engine {
     sources: Sources,
 }
 
+/// What a connection counts in the memory budget: the buffers of its relay and of TLS.
+const CONNECTION_BYTES: usize = 128 << 10;
+
 /// A running proxy. Dropping it closes its ports, and its connections after [`GRACE`].
 pub struct RunningProxy {
     _task: AbortOnDropHandle<()>,
@@ -72,7 +75,7 @@ impl Engine {
     pub fn new(max_connections: usize, sources: Sources) -> Arc<Self> {
         let eighths = |count: usize| {
             let connections = (max_connections * count).div_ceil(8);
-            Capacity::new(ExceededLimit::ProxyConnections, connections, connections)
+            Capacity::new(ExceededLimit::ProxyConnections, connections, connections).weighing(CONNECTION_BYTES)
         };
         Arc::new(Self {
             control_threads: Handle::current(),

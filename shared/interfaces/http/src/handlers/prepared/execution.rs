@@ -3,8 +3,8 @@
 use std::num::NonZero;
 
 use bytes::Bytes;
-use http::StatusCode;
 use lictor_acl::Credential;
+use lictor_backend::Fetched;
 use lictor_consul_json::prepared::{ExecutionRow, FreshnessRow};
 use lictor_reads::{Caller, Execution, FailoverRequest, Freshness, Known, Question, Reply};
 use lictor_registry::model::{Index, Status};
@@ -78,7 +78,11 @@ fn passed_on(Reply { headers, mut body }: Reply, pretty: bool) -> Answer {
     if pretty && let Ok(value) = serde_json::from_slice::<Value>(&body) {
         body = encode(&value, true);
     }
-    if headers.is_empty() { Answer::json(body) } else { Answer::from_parts(StatusCode::OK, headers, body, None) }
+    if headers.is_empty() {
+        Answer::json(body)
+    } else {
+        Fetched { status: 200, headers, body, ..Fetched::default() }.into()
+    }
 }
 
 /// Executes a query for a server of another datacenter.
