@@ -2,26 +2,42 @@
 //!
 //! A message counts when its length arrives, which is before it is buffered or decoded. A call keeps the buffer of its largest message,
 //! so that one counts until the response has ended.
+//!
+//! A response counts until the connection has written it (`response`). The large messages of streams wait for room (`backlog`).
+
+mod backlog;
+mod response;
 
 use std::{
+    fmt,
     sync::Arc,
     task::{Context, Poll},
 };
 
 use futures_util::StreamExt;
 use http::{Extensions, Request, Response};
-use http_body_util::{BodyExt, BodyStream, StreamBody};
+use http_body_util::{BodyStream, StreamBody};
 use lictor_net::limits::{Capacity, Claimant, Exhausted, Lease};
 use parking_lot::Mutex;
+use prost::Message;
 use tonic::{
-    Status,
+    Code, Status,
     body::Body,
     codegen::{BoxFuture, Service},
     server::NamedService,
 };
 
-/// The bytes of an ordinary call without its messages: its stream, its tasks, and the buffers of both directions.
+use self::{backlog::Share, response::MeteredBody};
+pub use self::{
+    backlog::{Backlog, Encoded, Room},
+    response::MeteredStream,
+};
+use crate::connection::ConnectInfo;
+
+/// The bytes of an ordinary call: its stream, its tasks, the buffers of both directions, and two small messages of its response.
 pub const CALL_BYTES: usize = 32 << 10;
+/// A message of a response with at most this many bytes needs no further memory.
+pub const SMALL_MESSAGE_BYTES: usize = 8 << 10;
 /// The bytes of a header without its name and value.
 const HEADER_BYTES: usize = 160;
 /// The prefix of a message: a flag, and the length in four bytes.
@@ -30,13 +46,18 @@ const PREFIX_BYTES: usize = 5;
 /// How a call is counted.
 pub struct Terms<'a> {
     pub capacity: &'a Capacity,
+    pub backlog: &'a Arc<Backlog>,
     pub claimant: Claimant,
+    /// Whether the call may last for minutes, and so leaves room for short ones.
+    pub waits: bool,
     /// The bytes of the call without its headers and messages.
     pub call_bytes: usize,
     /// The size limit of a message in bytes.
     pub max_message_bytes: usize,
     /// The bytes that are counted for each byte of a message, which grows when it is decoded.
     pub expansion: usize,
+    /// The code for a response that does not fit. By then, the call has had its effect.
+    pub late_refusal: Code,
 }
 
 /// The rules of a port.
@@ -75,13 +96,22 @@ where
             Err(status) => return Box::pin(async move { Ok(status.into_http()) }),
         };
         let response = self.service.call(request);
-        Box::pin(async move { Ok(response.await?.map(|body| meter.keep_during(body))) })
+        Box::pin(async move { Ok(response.await?.map(|body| Body::new(MeteredBody::new(body, meter)))) })
     }
 }
 
 /// The memory of one call. Clones share it. The default counts nothing.
 #[derive(Clone, Default)]
-pub struct Meter(Arc<Mutex<Option<Account>>>);
+pub struct Meter(Option<Arc<Call>>);
+
+struct Call {
+    /// `None` after [`Meter::release`].
+    account: Mutex<Option<Account>>,
+    share: Share,
+    late_refusal: Code,
+    /// The next message of the response, on its way past tonic.
+    passed: Mutex<Option<Encoded>>,
+}
 
 /// The parts of a lease, in bytes.
 struct Account {
@@ -89,6 +119,14 @@ struct Account {
     call: usize,
     largest_message: usize,
     of_handler: usize,
+    /// The buffer into which tonic encodes the response.
+    buffer: usize,
+}
+
+impl fmt::Debug for Meter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Meter").finish_non_exhaustive()
+    }
 }
 
 impl Meter {
@@ -102,27 +140,83 @@ impl Meter {
     /// # Errors
     /// They exceed the caller's share.
     pub fn hold(&self, bytes: usize) -> Result<(), Status> {
-        self.update(|account| account.of_handler = bytes)
+        self.update(|account| account.of_handler = bytes).map_err(refusal)
     }
 
-    /// Stops counting, because another limit has taken the call over.
+    /// From now on, counts only the large messages of the stream, because another limit has taken the call over.
     pub fn release(&self) {
-        *self.0.lock() = None;
+        if let Some(call) = &self.0 {
+            *call.account.lock() = None;
+        }
     }
 
-    fn update(&self, change: impl FnOnce(&mut Account)) -> Result<(), Status> {
-        let Some(account) = &mut *self.0.lock() else { return Ok(()) };
+    /// Whether a message of the stream could be sent now.
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.counting(bytes).is_none_or(|call| call.share.has_room(bytes))
+    }
+
+    /// The memory for a message of the stream, if that needs no wait.
+    pub fn room_if_free(&self, bytes: usize) -> Option<Room> {
+        match self.counting(bytes) {
+            Some(call) => call.share.room_if_free(bytes),
+            None => Some(Room::default()),
+        }
+    }
+
+    /// Waits for the memory for a message of the stream.
+    ///
+    /// # Errors
+    /// The message exceeds what the caller's calls leave of its share.
+    pub async fn room(&self, bytes: usize) -> Result<Room, Status> {
+        let Some(call) = self.counting(bytes) else { return Ok(Room::default()) };
+        call.share.room(bytes).await.map_err(|exhausted| call.refuse_response(exhausted))
+    }
+
+    /// What the stream of a response returns in order to send an encoded message. The body takes it from the meter, and then
+    /// polls the stream again. Only a caller in the same process gets the message itself.
+    pub fn pass<T: Message + Default>(&self, message: Encoded) -> Poll<Result<T, Status>> {
+        let Some(call) = &self.0 else {
+            return Poll::Ready(T::decode(message.content()).map_err(|error| Status::internal(error.to_string())));
+        };
+        *call.passed.lock() = Some(message);
+        Poll::Pending
+    }
+
+    fn take_passed(&self) -> Option<Encoded> {
+        self.0.as_ref()?.passed.lock().take()
+    }
+
+    /// The call, if a message of this size counts.
+    fn counting(&self, bytes: usize) -> Option<&Call> {
+        self.0.as_deref().filter(|_| bytes > SMALL_MESSAGE_BYTES)
+    }
+
+    /// Counts bytes that tonic has encoded.
+    fn count_buffer(&self, bytes: usize) -> Result<(), Status> {
+        let Some(call) = self.counting(bytes) else { return Ok(()) };
+        let counted = self.update(|account| account.buffer = account.buffer.max(bytes));
+        counted.map_err(|exhausted| call.refuse_response(exhausted))
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Account)) -> Result<(), Exhausted> {
+        let Some(call) = &self.0 else { return Ok(()) };
+        let Some(account) = &mut *call.account.lock() else { return Ok(()) };
         change(account);
-        account.lease.resize(account.call + account.largest_message + account.of_handler).map_err(refusal)
+        account.lease.resize(account.call + account.largest_message + account.of_handler + account.buffer)
     }
 
     fn attach(request: &mut Request<Body>, terms: &Terms<'_>) -> Result<Self, Status> {
-        let Terms { capacity, claimant, call_bytes, max_message_bytes, expansion } = *terms;
+        let Terms { capacity, backlog, claimant, waits, call_bytes, max_message_bytes, expansion, late_refusal } =
+            *terms;
         let headers =
             request.headers().iter().map(|(name, value)| HEADER_BYTES + name.as_str().len() + 2 * value.len());
         let call = call_bytes + headers.sum::<usize>();
-        let lease = capacity.take(claimant, call).map_err(refusal)?;
-        let meter = Self(Arc::new(Mutex::new(Some(Account { lease, call, largest_message: 0, of_handler: 0 }))));
+        let lease = capacity.take_for(claimant, call, waits).map_err(refusal)?;
+        let account = Mutex::new(Some(Account { lease, call, largest_message: 0, of_handler: 0, buffer: 0 }));
+
+        let remote = request.extensions().get::<ConnectInfo>().and_then(|info| info.remote);
+        let share = Share { backlog: backlog.clone(), capacity: capacity.clone(), claimant, remote, waits };
+        let meter = Self(Some(Arc::new(Call { account, share, late_refusal, passed: Mutex::default() })));
 
         let of_body = meter.clone();
         let mut framing = Framing::default();
@@ -134,7 +228,10 @@ impl Meter {
                 return Err(Status::out_of_range(problem));
             }
             if length > 0 {
-                of_body.update(|account| account.largest_message = account.largest_message.max(length * expansion))?;
+                let bytes = length * expansion;
+                of_body
+                    .update(|account| account.largest_message = account.largest_message.max(bytes))
+                    .map_err(refusal)?;
             }
             Ok(frame)
         });
@@ -142,12 +239,11 @@ impl Meter {
         request.extensions_mut().insert(meter.clone());
         Ok(meter)
     }
+}
 
-    fn keep_during(self, response: Body) -> Body {
-        Body::new(response.map_frame(move |frame| {
-            let _until_the_end = &self;
-            frame
-        }))
+impl Call {
+    fn refuse_response(&self, exhausted: Exhausted) -> Status {
+        Status::new(self.late_refusal, exhausted.to_string())
     }
 }
 

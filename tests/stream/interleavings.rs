@@ -12,6 +12,7 @@ use lictor_proto::{
     client::PROTOCOL_VERSION,
     decode_change, decode_record,
     internal::{WatchRequest, registry_server::Registry, watch_event},
+    metering::MeteredStream,
 };
 use lictor_registry::{
     command::{Command, Deregistration},
@@ -37,7 +38,7 @@ const ENOUGH_MESSAGES: usize = 1000;
 struct Watcher {
     state: StateWithKeys,
     loading: Option<Loader>,
-    stream: Option<WatchStream>,
+    stream: Option<MeteredStream<WatchStream>>,
 }
 
 impl Watcher {

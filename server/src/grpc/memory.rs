@@ -1,5 +1,7 @@
 //! The memory of calls to the Registry service. Raft's calls are not counted, so no other call can take their room.
 
+use std::sync::Arc;
+
 use lictor_net::{
     limits::{Capacity, Duty},
     tls::Peer,
@@ -7,10 +9,10 @@ use lictor_net::{
 use lictor_proto::{
     client::MAX_MESSAGE_BYTES,
     connection::ConnectInfo,
-    metering::{CALL_BYTES, Policy, Terms},
+    metering::{Backlog, CALL_BYTES, Policy, Terms},
 };
 use lictor_telemetry::metrics::ExceededLimit;
-use tonic::Extensions;
+use tonic::{Code, Extensions};
 
 /// The size limit of a request for a certificate, in bytes. A real one has a few thousand.
 const ENROLLMENT_BYTES: usize = 32 << 10;
@@ -23,13 +25,16 @@ const ANONYMOUS_BYTES: usize = 64 << 20;
 pub struct CallMemory {
     nodes: Capacity,
     anonymous: Capacity,
+    backlog: Arc<Backlog>,
 }
 
 impl CallMemory {
     pub fn new(bytes_per_client: usize) -> Self {
         Self {
             nodes: Capacity::memory(ExceededLimit::RpcMemory, bytes_per_client),
-            anonymous: Capacity::new(ExceededLimit::RpcAnonymous, ANONYMOUS_BYTES, ANONYMOUS_BYTES_OF_CLIENT),
+            anonymous: Capacity::new(ExceededLimit::RpcAnonymous, ANONYMOUS_BYTES, ANONYMOUS_BYTES_OF_CLIENT)
+                .weighing(1),
+            backlog: Arc::default(),
         }
     }
 }
@@ -40,10 +45,15 @@ impl Policy for CallMemory {
         let is_certified = extensions.get().is_some_and(Peer::is_node);
         let usual = Terms {
             capacity: &self.nodes,
+            backlog: &self.backlog,
             claimant,
+            // The streams of sidecars may use the reserve of this port.
+            waits: false,
             call_bytes: CALL_BYTES,
             max_message_bytes: MAX_MESSAGE_BYTES,
             expansion: 2,
+            // `RESOURCE_EXHAUSTED` would tell the caller that its write was not executed.
+            late_refusal: Code::Unavailable,
         };
         let enrollment = Terms { max_message_bytes: ENROLLMENT_BYTES, ..usual };
 

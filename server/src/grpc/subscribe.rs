@@ -47,7 +47,7 @@ use super::{
 pub(super) const FIRST_REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Limit on the services and nodes of one stream.
 const MAX_TOPICS: usize = 65_536;
-/// A message is complete when it has at least this many bytes. Each stream keeps a buffer as large as its largest message.
+/// A message is complete when it has at least this many bytes.
 const MESSAGE_BYTES: usize = 16 << 10;
 /// After this time without an index, the next wake-up sends one, even if nothing has changed.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);

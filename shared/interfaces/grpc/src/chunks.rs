@@ -1,89 +1,59 @@
 //! Splits sets and deltas into messages of limited size.
 
-use std::sync::Arc;
+use std::iter::Peekable;
 
-use lictor_proto::v1;
-use smol_str::SmolStr;
+use lictor_proto::metering::{Room, SMALL_MESSAGE_BYTES};
+use prost::Message;
 
-use crate::subject::{Entry, Row};
+use crate::{queue::Sender, stream::CloseReason};
 
-/// A message is complete when it has at least this many bytes. A single row is smaller than the largest
-/// registration (1 MiB), so every message is well below the 4 MiB that gRPC clients accept by default.
+/// The most bytes of a message with several rows. So only a single row can exceed the 4 MiB that gRPC clients accept by default.
 pub const PART_BYTES: usize = 256 << 10;
 /// The most bytes that protobuf adds to a field.
-pub const FRAMING_BYTES: usize = 16;
+pub const FRAMING_BYTES: usize = 8;
+/// The most bytes of a message without its rows.
+const ENVELOPE_BYTES: usize = 64;
 
-/// The part of the content that is not a row.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Trailer {
-    /// The state of a service.
-    pub state: v1::ServiceState,
-    /// The node, if a node is watched and exists.
-    pub node: Option<v1::Node>,
-    /// The datacenter of the rows.
-    pub datacenter: SmolStr,
+/// A reference to a part of a set or a delta.
+pub trait Change {
+    /// The most bytes that it takes in a message.
+    fn bytes(&self) -> usize;
 }
 
-/// The content of one message.
-pub struct Part<R: Row> {
-    /// Rows that are new or have changed.
-    pub upserted: Vec<R>,
-    /// IDs of removed rows.
-    pub removed: Vec<R::Id>,
-    /// Set in the last part only.
-    pub trailer: Option<Trailer>,
+/// The content of one message, and the memory for it.
+pub struct Chunk<C> {
+    pub changes: Vec<C>,
+    pub is_last: bool,
+    pub room: Room,
 }
 
-impl<R: Row> Part<R> {
-    /// Whether this part completes the set.
-    pub fn is_last(&self) -> bool {
-        self.trailer.is_some()
+/// Waits until a message can be sent, and takes the changes for it.
+pub async fn next_chunk<C: Change>(
+    rest: &mut Peekable<impl Iterator<Item = C>>,
+    sender: &Sender<impl Message>,
+) -> Result<Chunk<C>, CloseReason> {
+    sender.ready().await?;
+
+    // Small messages never wait for those of other streams. A client whose share is busy gets more of them.
+    let mut limit = None;
+    let mut fits = |bytes| {
+        let largest = || if sender.meter.has_room(PART_BYTES) { PART_BYTES } else { SMALL_MESSAGE_BYTES };
+        bytes <= SMALL_MESSAGE_BYTES || bytes <= *limit.get_or_insert_with(largest)
+    };
+
+    let mut changes = Vec::new();
+    let mut bytes = ENVELOPE_BYTES;
+    while let Some(change) = rest.next_if(|change| changes.is_empty() || fits(bytes + change.bytes())) {
+        bytes += change.bytes();
+        changes.push(change);
     }
 
-    /// The state of a service. Unspecified in all parts except the last.
-    pub fn state(&self) -> v1::ServiceState {
-        self.trailer.as_ref().map_or(v1::ServiceState::Unspecified, |trailer| trailer.state)
-    }
-
-    /// The datacenter of the rows. Empty in all parts except the last.
-    pub fn datacenter(&self) -> String {
-        self.trailer.as_ref().map_or_default(|trailer| trailer.datacenter.to_string())
-    }
-}
-
-/// Iterates over the parts. The last one contains the `Trailer`.
-pub struct Parts<'a, R> {
-    removed: std::slice::Iter<'a, Arc<Entry<R>>>,
-    upserted: std::slice::Iter<'a, Arc<Entry<R>>>,
-    trailer: Option<Trailer>,
-}
-
-impl<'a, R: Row> Parts<'a, R> {
-    /// The parts of a delta, or of a whole set if `removed` is empty.
-    pub fn new(upserted: &'a [Arc<Entry<R>>], removed: &'a [Arc<Entry<R>>], trailer: Trailer) -> Self {
-        Self { removed: removed.iter(), upserted: upserted.iter(), trailer: Some(trailer) }
-    }
-}
-
-impl<R: Row> Iterator for Parts<'_, R> {
-    type Item = Part<R>;
-
-    fn next(&mut self) -> Option<Part<R>> {
-        self.trailer.as_ref()?;
-        let mut part = Part { upserted: Vec::new(), removed: Vec::new(), trailer: None };
-        let mut bytes = 0;
-        while bytes < PART_BYTES {
-            if let Some(entry) = self.removed.next() {
-                bytes += entry.identity.0.as_str().len() + entry.identity.1.as_str().len() + FRAMING_BYTES;
-                part.removed.push(entry.row.id());
-            } else if let Some(entry) = self.upserted.next() {
-                bytes += entry.row.encoded_len() + FRAMING_BYTES;
-                part.upserted.push(entry.row.clone());
-            } else {
-                part.trailer = self.trailer.take();
-                break;
-            }
-        }
-        Some(part)
-    }
+    let is_last = rest.peek().is_none();
+    // A large row waits behind those of other streams. Several rows were only taken because there was room.
+    let free = if changes.len() > 1 { sender.meter.room_if_free(bytes) } else { None };
+    let room = match free {
+        Some(room) => room,
+        None => sender.room(bytes).await?,
+    };
+    Ok(Chunk { changes, is_last, room })
 }

@@ -1,28 +1,25 @@
 //! A watch of keys. It compares the latest version of the node's shared copy with the version that it has sent, and so queues
 //! nothing for a slow watcher.
 
-use std::mem;
-
 use lictor_proto::{
     metering,
     v1::{self, WatchKeysResponse, watch_keys_request::Subject, watch_keys_response::Event},
 };
 use lictor_reads::keys::{KeyChange, KeySubject, KeySubscription, KeyUpdate, KeyWatchError};
 use lictor_registry::view::Age;
-use prost::Message;
-use tokio::{
-    sync::mpsc,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use crate::{
-    chunks::{FRAMING_BYTES, PART_BYTES},
-    stream::{Authorization, CloseReason, HEARTBEAT, enqueue},
+    chunks::{Change, Chunk, FRAMING_BYTES, next_chunk},
+    queue::Sender,
+    stream::{Authorization, CloseReason, HEARTBEAT},
 };
 
 /// The longest key or prefix in a request, in bytes.
 pub const MAX_KEY_BYTES: usize = 8 << 10;
+/// The most bytes of a key in a message without its name and value: four numbers, a session and the framing.
+const ROW_BYTES: usize = 80 + 3 * FRAMING_BYTES;
 
 /// Validates the subject of a request.
 pub fn subject(subject: Option<Subject>) -> Result<KeySubject, Status> {
@@ -43,7 +40,7 @@ pub fn subject(subject: Option<Subject>) -> Result<KeySubject, Status> {
 pub struct KeyWatch {
     subscription: KeySubscription,
     authorization: Authorization,
-    sender: mpsc::Sender<WatchKeysResponse>,
+    sender: Sender<WatchKeysResponse>,
     /// The position from an earlier stream.
     resume: Option<v1::Position>,
     started: Instant,
@@ -56,7 +53,7 @@ impl KeyWatch {
         subscription: KeySubscription,
         authorization: Authorization,
         resume: Option<v1::Position>,
-        sender: mpsc::Sender<WatchKeysResponse>,
+        sender: Sender<WatchKeysResponse>,
     ) -> Self {
         Self { subscription, authorization, sender, resume, started: Instant::now(), sent: None }
     }
@@ -75,7 +72,12 @@ impl KeyWatch {
             }
 
             if let Some(latest) = latest.map_err(refusal)? {
-                self.send_version(latest).await?;
+                let overtaken = self.subscription.keep(Some(self.sent.as_ref().unwrap_or(&latest)));
+                tokio::select! {
+                    biased;
+                    sent = self.send_version(latest) => sent?,
+                    error = overtaken => return Err(refusal(error)),
+                }
             }
             if Instant::now() >= next_heartbeat {
                 next_heartbeat = self.send_heartbeat().await?;
@@ -122,46 +124,52 @@ impl KeyWatch {
         version: &KeyUpdate,
         event: fn(v1::KeysDelta) -> Event,
     ) -> Result<(), CloseReason> {
-        let position = position_of(version);
-        let mut part = v1::KeysDelta::default();
-        let mut bytes = 0;
-        for change in changes {
-            if bytes >= PART_BYTES {
-                self.subscription.keep(self.sent.as_ref().unwrap_or(version)).map_err(refusal)?;
-                self.send(v1::Position { digest: 0, ..position }, event(mem::take(&mut part))).await?;
-                bytes = 0;
+        let mut rest = changes.peekable();
+        loop {
+            let Chunk { changes, is_last, room } = next_chunk(&mut rest, &self.sender).await?;
+            let mut part = v1::KeysDelta { complete: is_last, ..v1::KeysDelta::default() };
+            for change in changes {
+                match change {
+                    KeyChange::Written(row) => part.upserted.push(row.into()),
+                    KeyChange::Deleted(key) => part.removed.push(key.to_owned()),
+                }
             }
 
-            match change {
-                KeyChange::Written(row) => {
-                    let row = v1::KeyValue::from(row);
-                    bytes += row.encoded_len() + FRAMING_BYTES;
-                    part.upserted.push(row);
-                }
-                KeyChange::Deleted(key) => {
-                    bytes += key.len() + FRAMING_BYTES;
-                    part.removed.push(key.to_owned());
-                }
+            let mut position = position_of(version);
+            if !is_last {
+                position.digest = 0;
+            }
+            self.sender.send_in(room, &WatchKeysResponse { position: Some(position), event: Some(event(part)) })?;
+            if is_last {
+                return Ok(());
             }
         }
-        self.send(position, event(v1::KeysDelta { complete: true, ..part })).await
     }
 
     /// Returns the time of the next one.
     async fn send_heartbeat(&self) -> Result<Instant, CloseReason> {
-        if let Some(sent) = &self.sent {
-            self.subscription.keep(sent).map_err(refusal)?;
-        }
-
         let next = Instant::now() + HEARTBEAT;
         let position = self.sent.as_ref().map_or_default(position_of);
         let freshness = Some(self.subscription.contact(self.sent.as_ref()).into());
-        self.send(position, Event::Heartbeat(v1::Heartbeat { freshness })).await?;
-        Ok(next)
+        tokio::select! {
+            // First, so that the memory of versions that nobody has any longer is released.
+            biased;
+            error = self.subscription.keep(self.sent.as_ref()) => Err(refusal(error)),
+            sent = self.send(position, Event::Heartbeat(v1::Heartbeat { freshness })) => sent.map(|()| next),
+        }
     }
 
     async fn send(&self, position: v1::Position, event: Event) -> Result<(), CloseReason> {
-        enqueue(&self.sender, WatchKeysResponse { position: Some(position), event: Some(event) }).await
+        self.sender.send(WatchKeysResponse { position: Some(position), event: Some(event) }).await
+    }
+}
+
+impl Change for KeyChange<'_> {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Written(row) => row.key.len() + row.value.len() + ROW_BYTES,
+            Self::Deleted(key) => key.len() + FRAMING_BYTES,
+        }
     }
 }
 

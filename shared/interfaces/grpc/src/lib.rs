@@ -5,7 +5,7 @@
 //! watch it. Each stream loads the newest snapshot (`stream`), takes its rows from the feed that all streams of
 //! the same subject share (`feed`, with rows from `subject`), compares them with the last sent set (`sent_set`)
 //! and sends the difference (`outbox`), split into messages (`chunks`). A burst of changes therefore becomes one delta. A
-//! stream that is not read does not affect others, and only two messages and the last sent rows are kept for it.
+//! stream that is not read does not affect others, and only two messages (`queue`) and the last sent rows are kept for it.
 //!
 //! `lookup_watch` follows other datacenters and prepared queries, and `key_watch` follows keys. Both get their data from
 //! `lictor_reads`, which may ask a server. `repeated_lookup` says when a question must be asked again.
@@ -13,7 +13,7 @@
 //! `xds` is another API on the same port, for proxies and gRPC clients. `consul` has a few calls of Consul's own API.
 //!
 //! `selection` defines what each method selects, `service` implements the methods, `memory` limits their calls, and
-//! `lictor_proto::connection` limits connections.
+//! `lictor_proto::connection` limits connections. `lictor_net::http2` finds dead peers and stalled streams.
 //!
 //! `lictor.v1` never changes the registry.
 
@@ -25,6 +25,7 @@ mod key_watch;
 mod lookup_watch;
 mod memory;
 mod outbox;
+mod queue;
 mod repeated_lookup;
 mod selection;
 mod sent_set;
@@ -41,6 +42,7 @@ use futures_util::{Stream, TryStreamExt};
 use lictor_backend::LocalInterface;
 use lictor_base::tasks::Tasks;
 use lictor_net::{
+    http2::Settings,
     limits::{Acceptor, Connections, Port},
     sources::Gate,
     tls::{self, Tls},
@@ -53,6 +55,7 @@ use lictor_proto::{
         server_discovery_service_server::ServerDiscoveryServiceServer,
     },
     discovery::aggregated_discovery_service_server::AggregatedDiscoveryServiceServer,
+    serving,
     trace_spans::TracedService,
     v1::registry_server::RegistryServer,
 };
@@ -60,7 +63,7 @@ use lictor_reads::Reads;
 use lictor_registry::{model::Index, view::Reader};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::server::Connected;
+use tonic::{service::Routes, transport::server::Connected};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use self::{
@@ -71,9 +74,10 @@ use self::{
 pub use self::{
     key_guard::{HttpReach, KeyGuard},
     key_watch::MAX_KEY_BYTES,
+    queue::Events,
     selection::{MAX_NAME_BYTES, MAX_RESOLVED, MAX_TAGS},
     service::{MAX_STREAMS, RegistryService},
-    stream::{Events, HEARTBEAT, QUEUED_MESSAGES, STALL_LIMIT},
+    stream::{HEARTBEAT, STALL_LIMIT},
     xds::MeshHost,
 };
 
@@ -86,11 +90,18 @@ pub const MAX_REQUEST_BYTES: usize = 64 << 10;
 
 /// The most bytes of requests that a connection holds before they are read.
 const WINDOW_BYTES: u32 = 256 << 10;
-/// A connection whose peer has disappeared is closed after the sum of these two times.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-const KEEPALIVE_LIMIT: Duration = Duration::from_secs(5);
-/// The time limit for requests in progress when the agent stops.
-const DRAIN_LIMIT: Duration = Duration::from_secs(1);
+/// The limits of each connection.
+const HTTP2: Settings = Settings {
+    max_streams: MAX_STREAMS_OF_CONNECTION,
+    max_header_bytes: serving::MAX_HEADER_BYTES,
+    stream_window_bytes: WINDOW_BYTES,
+    connection_window_bytes: WINDOW_BYTES,
+    ping_interval: Duration::from_secs(10),
+    ping_limit: Duration::from_secs(5),
+    stall_limit: STALL_LIMIT,
+    idle_limit: None,
+    drain_limit: Duration::from_secs(1),
+};
 /// The name of the service in gRPC health.
 const REGISTRY: &str = "lictor.v1.Registry";
 
@@ -195,30 +206,25 @@ async fn listen(
             .register_encoded_file_descriptor_set(V1_DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let discovery = cfg!(feature = "xds").then(|| memory.meter(AggregatedDiscoveryServiceServer::new(discovery)));
     let health = tonic_health::server::HealthService::from_health_reporter(health);
 
-    let router = connection::bounded_server(MAX_STREAMS_OF_CONNECTION)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_LIMIT))
-        .initial_connection_window_size(WINDOW_BYTES)
+    let mut routes = Routes::default()
         .add_service(memory.meter(TracedService::applications(RegistryServer::new(registry))))
-        .add_optional_service(discovery)
-        .add_optional_service(consul.clone().map(|consul| memory.meter(AclServiceServer::new(consul))))
-        .add_optional_service(consul.clone().map(|consul| memory.meter(DataplaneServiceServer::new(consul))))
-        .add_optional_service(consul.map(|consul| memory.meter(ServerDiscoveryServiceServer::new(consul))))
         .add_service(memory.meter(tonic_health::pb::health_server::HealthServer::new(health)))
         .add_service(memory.meter(reflection().build_v1()?))
         .add_service(memory.meter(reflection().build_v1alpha()?));
-
-    let drained = async {
-        stopping.cancelled().await;
-        tokio::time::sleep(DRAIN_LIMIT).await;
-    };
-    tokio::select! {
-        served = router.serve_with_incoming_shutdown(incoming, stopping.cancelled()) => Ok(served?),
-        () = drained => Ok(()),
+    if cfg!(feature = "xds") {
+        routes = routes.add_service(memory.meter(AggregatedDiscoveryServiceServer::new(discovery)));
     }
+    if let Some(consul) = consul {
+        routes = routes
+            .add_service(memory.meter(AclServiceServer::new(consul.clone())))
+            .add_service(memory.meter(DataplaneServiceServer::new(consul.clone())))
+            .add_service(memory.meter(ServerDiscoveryServiceServer::new(consul)));
+    }
+
+    serving::serve(routes, incoming, HTTP2, stopping).await;
+    Ok(())
 }
 
 /// Reports the registry as serving from the time the view has content until the node stops.

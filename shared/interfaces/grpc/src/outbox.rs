@@ -2,18 +2,19 @@
 
 use lictor_proto::v1;
 use lictor_registry::{model::Index, view::Contact};
-use tokio::{sync::mpsc, time::Instant};
+use tokio::time::Instant;
 
 use crate::{
-    chunks::Parts,
-    selection::{Event, RowOf, Selection},
-    sent_set::SentSet,
-    stream::{CloseReason, HEARTBEAT, enqueue},
+    chunks::{Chunk, next_chunk},
+    queue::Sender,
+    selection::{Event, Part, RowOf, Selection},
+    sent_set::{Difference, SentSet},
+    stream::{CloseReason, HEARTBEAT},
 };
 
 /// What a watcher has received, and the queue to it.
 pub struct Outbox<S: Selection> {
-    pub sender: mpsc::Sender<S::Response>,
+    pub sender: Sender<S::Response>,
     /// The position from an earlier stream, until the first set is sent.
     resume: Option<v1::Position>,
     /// The last sent set. `None` until the watcher has one.
@@ -24,7 +25,7 @@ pub struct Outbox<S: Selection> {
 }
 
 impl<S: Selection> Outbox<S> {
-    pub fn new(sender: mpsc::Sender<S::Response>, resume: Option<v1::Position>) -> Self {
+    pub fn new(sender: Sender<S::Response>, resume: Option<v1::Position>) -> Self {
         Self { sender, resume, sent: None, index: Index(0), next_heartbeat: Instant::now() }
     }
 
@@ -33,40 +34,26 @@ impl<S: Selection> Outbox<S> {
         self.index = self.index.max(index);
     }
 
-    /// Sends the difference between the set at this index and the last sent one.
-    pub async fn send_set(&mut self, sent: SentSet<RowOf<S>>, index: Index) -> Result<(), CloseReason> {
+    /// Sends the difference between the set at this index and the last sent one. The first set is sent whole, unless the
+    /// watcher has it from an earlier stream.
+    pub async fn send_set(&mut self, set: SentSet<RowOf<S>>, index: Index) -> Result<(), CloseReason> {
         self.advance(index);
-        let Some(before) = &self.sent else { return self.send_initial(sent).await };
+        if self.sent.as_ref().is_none_or(|before| before.bytes != set.bytes) {
+            self.sender.meter.hold(set.bytes).map_err(CloseReason::Refused)?;
+        }
 
-        let difference = sent.since(before);
-        let has_changed =
-            sent.trailer != before.trailer || !difference.upserted.is_empty() || !difference.removed.is_empty();
-        let trailer = sent.trailer.clone();
-        let digest = sent.digest;
-        self.sent = Some(sent);
-
-        if has_changed {
-            for part in Parts::new(&difference.upserted, &difference.removed, trailer) {
-                self.send(if part.is_last() { digest } else { 0 }, Event::Delta(part)).await?;
+        let can_resume = self.resume.take().is_some_and(|at| at.digest == set.digest && at.index <= self.index.0);
+        match &self.sent {
+            Some(before) => {
+                let mut difference = set.since(before);
+                if difference.has_rows() || set.trailer != before.trailer {
+                    self.send_parts(difference, set.digest, Event::Delta).await?;
+                }
             }
+            None if can_resume => self.send(set.digest, Event::Resumed).await?,
+            None => self.send_parts(set.whole(), set.digest, Event::Whole).await?,
         }
-        Ok(())
-    }
-
-    /// Sends the whole set, unless the watcher has it from an earlier stream.
-    async fn send_initial(&mut self, sent: SentSet<RowOf<S>>) -> Result<(), CloseReason> {
-        let digest = sent.digest;
-        let trailer = sent.trailer.clone();
-        let can_resume = self.resume.take().is_some_and(|at| at.digest == digest && at.index <= self.index.0);
-        let rows: Vec<_> = if can_resume { Vec::new() } else { sent.selected().cloned().collect() };
-        self.sent = Some(sent);
-
-        if can_resume {
-            return self.send(digest, Event::Resumed).await;
-        }
-        for part in Parts::new(&rows, &[], trailer) {
-            self.send(if part.is_last() { digest } else { 0 }, Event::Whole(part)).await?;
-        }
+        self.sent = Some(set);
         Ok(())
     }
 
@@ -76,8 +63,24 @@ impl<S: Selection> Outbox<S> {
         self.send(digest, Event::Heartbeat(contact.into())).await
     }
 
+    async fn send_parts(
+        &self,
+        difference: Difference<'_, RowOf<S>>,
+        digest: u64,
+        event: fn(Part<RowOf<S>>) -> Event<RowOf<S>>,
+    ) -> Result<(), CloseReason> {
+        let mut rest = difference.peekable();
+        loop {
+            let Chunk { changes, is_last, room } = next_chunk(&mut rest, &self.sender).await?;
+            let position = v1::Position { index: self.index.0, digest: if is_last { digest } else { 0 } };
+            self.sender.send_in(room, &S::response(position, event(Part::of(changes))))?;
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
     async fn send(&self, digest: u64, event: Event<RowOf<S>>) -> Result<(), CloseReason> {
-        let response = S::response(v1::Position { index: self.index.0, digest }, event);
-        enqueue(&self.sender, response).await
+        self.sender.send(S::response(v1::Position { index: self.index.0, digest }, event)).await
     }
 }

@@ -15,11 +15,12 @@ use lictor_registry::{
     model::{Key, Status as Health},
     state::Instance,
 };
+use prost::Message;
 use smol_str::SmolStr;
 use tonic::Status;
 
 use crate::{
-    chunks::Part,
+    sent_set::{RowChange, Trailer},
     subject::{Entry, NamesSubject, NodeSubject, Row, ServiceSubject, Subject},
 };
 
@@ -45,6 +46,45 @@ pub enum Event<R: Row> {
     Heartbeat(v1::Freshness),
 }
 
+/// The content of one message.
+pub struct Part<R: Row> {
+    /// Rows that are new or have changed.
+    upserted: Vec<R>,
+    /// IDs of removed rows.
+    removed: Vec<R::Id>,
+    /// Set in the last part only.
+    trailer: Option<Trailer>,
+}
+
+impl<R: Row> Part<R> {
+    pub fn of(changes: Vec<RowChange<'_, R>>) -> Self {
+        let mut part = Self { upserted: Vec::new(), removed: Vec::new(), trailer: None };
+        for change in changes {
+            match change {
+                RowChange::Upserted(entry) => part.upserted.push(entry.row.clone()),
+                RowChange::Removed(entry) => part.removed.push(entry.row.id()),
+                RowChange::End(trailer) => part.trailer = Some(trailer.clone()),
+            }
+        }
+        part
+    }
+
+    /// Whether this part completes the set.
+    fn is_last(&self) -> bool {
+        self.trailer.is_some()
+    }
+
+    /// The state of a service. Unspecified in all parts except the last.
+    fn state(&self) -> ServiceState {
+        self.trailer.as_ref().map_or(ServiceState::Unspecified, |trailer| trailer.state)
+    }
+
+    /// The datacenter of the rows. Empty in all parts except the last.
+    fn datacenter(&self) -> String {
+        self.trailer.as_ref().map_or_default(|trailer| trailer.datacenter.to_string())
+    }
+}
+
 /// The rows of a selection.
 pub type RowOf<S> = <<S as Selection>::Subject as Subject>::Row;
 
@@ -53,7 +93,7 @@ pub trait Selection: Sized + Send + Sync + 'static {
     /// The watched subject.
     type Subject: Subject;
     /// The messages of the stream.
-    type Response: Send + 'static;
+    type Response: Message + Clone + 'static;
     /// The shortest time between two deltas.
     const PACE: Duration = Duration::ZERO;
 

@@ -8,7 +8,7 @@ use lictor_base::{blocked_endpoints::Data, tasks::Tasks, tenancy};
 use lictor_net::limits::{Capacity, Claimant, Lease};
 use lictor_proto::{
     connection::ConnectInfo,
-    metering,
+    metering::{self, Meter},
     v1::{
         self, ResolveRequest, ResolveResponse, WatchKeysRequest, WatchKeysResponse, WatchNodeRequest,
         WatchNodeResponse, WatchServiceRequest, WatchServiceResponse, WatchServicesRequest, WatchServicesResponse,
@@ -36,11 +36,12 @@ use crate::{
     key_watch::{self, KeyWatch},
     lookup_watch::Lookup,
     outbox::Outbox,
+    queue::Events,
     selection::{
         InstanceRequest, MAX_RESOLVED, MODE, NamesSelection, NodeSelection, Selection, ServiceSelection, name,
         refusal_of,
     },
-    stream::{self, Authorization, Events, WatchParameters, spawn_stream},
+    stream::{self, Authorization, WatchParameters, spawn_stream},
     subject::{NamesSubject, NodeSubject, ServiceSubject, Subject},
 };
 
@@ -48,7 +49,7 @@ const TOKEN: &str = "x-consul-token";
 const AUTHORIZATION: &str = "authorization";
 /// The most watches of an agent.
 pub const MAX_STREAMS: usize = 4096;
-/// The size limit of a `Resolve` response, in bytes. One more instance may exceed it.
+/// The size limit of a `Resolve` response, in bytes. Only a single instance may exceed it.
 const MAX_RESOLVED_BYTES: usize = 1 << 20;
 
 /// The permits of a watch, released on drop.
@@ -56,6 +57,8 @@ pub struct StreamPermits {
     _lease: Lease,
     /// Counts it as a consumer of its service.
     _watching: Watching,
+    /// Counts its messages.
+    pub(crate) meter: Meter,
 }
 
 /// Implements the public service.
@@ -116,8 +119,8 @@ impl RegistryService {
     /// Admits a caller to a stream.
     pub(crate) async fn admit(&self, request: &Request<()>) -> Result<(Authorization, StreamPermits), Status> {
         let caller = self.inner.caller(request).await?;
-        let stream_permits = self.inner.stream_permits(caller.client, Watching::default())?;
-        Ok((caller.into_authorization(&self.inner.reads), stream_permits))
+        let stream_permits = self.inner.stream_permits(&caller, Watching::default())?;
+        Ok((caller.authorization(&self.inner.reads), stream_permits))
     }
 
     /// The permissions of a token.
@@ -144,6 +147,7 @@ impl RegistryService {
 /// The caller's identity, from `x-consul-token` or a bearer token. Without either, the node's default token applies.
 struct Caller {
     client: Claimant,
+    meter: Meter,
     token: Credential,
     identity: Arc<AuthenticatedCaller>,
 }
@@ -159,8 +163,8 @@ impl Caller {
         Ok(selection)
     }
 
-    fn into_authorization(self, reads: &Reads) -> Authorization {
-        Authorization::new(&reads.authority, self.token, &self.identity)
+    fn authorization(&self, reads: &Reads) -> Authorization {
+        Authorization::new(&reads.authority, self.token.clone(), &self.identity)
     }
 }
 
@@ -186,7 +190,7 @@ impl Inner {
 
         let client = ConnectInfo::claimant(request.extensions());
         let identity = self.reads.authority.identify_for(&token, client).await.map_err(denied)?;
-        Ok(Caller { client, token, identity })
+        Ok(Caller { client, meter: Meter::of(request.extensions()), token, identity })
     }
 
     fn refuse_other_datacenter(&self, requested: &str) -> Result<(), Status> {
@@ -200,8 +204,9 @@ impl Inner {
         )))
     }
 
-    fn stream_permits(&self, client: Claimant, watching: Watching) -> Result<StreamPermits, Status> {
-        Ok(StreamPermits { _lease: self.streams.take(client, 1).map_err(metering::refusal)?, _watching: watching })
+    fn stream_permits(&self, caller: &Caller, watching: Watching) -> Result<StreamPermits, Status> {
+        let lease = self.streams.take(caller.client, 1).map_err(metering::refusal)?;
+        Ok(StreamPermits { _lease: lease, _watching: watching, meter: caller.meter.clone() })
     }
 
     fn watch<S: Selection>(
@@ -209,15 +214,15 @@ impl Inner {
         selection: S,
         feed: Arc<Feed<S::Subject>>,
         resume: Option<v1::Position>,
-        caller: Caller,
+        caller: &Caller,
     ) -> Result<Response<Events<S::Response>>, Status> {
         let watching = match feed.subject.topic() {
             Topic::Service(name) => self.reads.usage.watch(name.as_str(), Interface::Grpc, caller.identity.accessor),
             _ => Watching::default(),
         };
 
-        let stream_permits = self.stream_permits(caller.client, watching)?;
-        let authorization = caller.into_authorization(&self.reads);
+        let stream_permits = self.stream_permits(caller, watching)?;
+        let authorization = caller.authorization(&self.reads);
         let parameters =
             WatchParameters { selection, feed, resume, reads: self.reads.clone(), authorization, stream_permits };
         Ok(Response::new(stream::start(parameters, &self.tasks)))
@@ -228,11 +233,11 @@ impl Inner {
         &self,
         selection: ServiceSelection,
         resume: Option<v1::Position>,
-        caller: Caller,
+        caller: &Caller,
     ) -> Result<Response<Events<WatchServiceResponse>>, Status> {
         let service = self.consumed_service(&selection);
         let watching = self.reads.usage.watch(&service, Interface::Grpc, caller.identity.accessor);
-        let stream_permits = self.stream_permits(caller.client, watching)?;
+        let stream_permits = self.stream_permits(caller, watching)?;
 
         let subscription = match (&selection.question.target, &selection.question.datacenter) {
             (Target::Service(service), Some(datacenter)) => {
@@ -249,7 +254,7 @@ impl Inner {
 
         let span = debug_span!("application watch", target = ?selection.question.target);
         let claimant = caller.client;
-        let authorization = caller.into_authorization(&self.reads);
+        let authorization = caller.authorization(&self.reads);
         let lookup = Lookup { reads: self.reads.clone(), selection, authorization, claimant, subscription };
         let watch = move |sender| lookup.watch(Outbox::new(sender, resume));
         Ok(Response::new(spawn_stream(&self.tasks, span, stream_permits, watch)))
@@ -286,9 +291,9 @@ impl Inner {
         let mut bytes = 0;
         let sent = selected.iter().take(limit.unwrap_or(MAX_RESOLVED)).map(|instance| v1::Instance::from(*instance));
         let instances = sent.take_while(|instance| {
-            let fits = bytes < MAX_RESOLVED_BYTES;
+            let is_first = bytes == 0;
             bytes += instance.encoded_len();
-            fits
+            is_first || bytes <= MAX_RESOLVED_BYTES
         });
 
         let index = if selection.local_service().is_some() { known.index } else { self.reads.reader.load().index() };
@@ -337,8 +342,8 @@ impl Registry for RegistryService {
         self.check_lookup(&selection)?;
 
         match selection.local_service() {
-            Some(key) => inner.watch(selection, inner.services.get(&key, ServiceSubject), resume, caller),
-            None => inner.watch_lookup(selection, resume, caller),
+            Some(key) => inner.watch(selection, inner.services.get(&key, ServiceSubject), resume, &caller),
+            None => inner.watch_lookup(selection, resume, &caller),
         }
     }
 
@@ -352,7 +357,7 @@ impl Registry for RegistryService {
         inner.refuse_other_datacenter(&request.datacenter)?;
         self.key_guard.check_data(Data::ServiceNames)?;
         let selection = NamesSelection { rights: caller.identity.rights.clone() };
-        inner.watch(selection, inner.names.get(&Key::default(), |_| NamesSubject), request.resume, caller)
+        inner.watch(selection, inner.names.get(&Key::default(), |_| NamesSubject), request.resume, &caller)
     }
 
     async fn watch_node(&self, request: Request<WatchNodeRequest>) -> Result<Response<Self::WatchNodeStream>, Status> {
@@ -365,7 +370,7 @@ impl Registry for RegistryService {
         self.key_guard.check_data(Data::Node(&request.node))?;
         self.key_guard.check_data(Data::Services)?;
         let selection = NodeSelection { rights: caller.identity.rights.clone() };
-        inner.watch(selection, inner.nodes.get(&key, NodeSubject), request.resume, caller)
+        inner.watch(selection, inner.nodes.get(&key, NodeSubject), request.resume, &caller)
     }
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
@@ -394,13 +399,12 @@ impl Registry for RegistryService {
         let WatchKeysRequest { subject, datacenter, resume } = request.into_inner();
         inner.refuse_other_datacenter(&datacenter)?;
         let subject = key_watch::subject(subject)?;
-        let client = caller.client;
-        let authorization = caller.into_authorization(&inner.reads);
+        let authorization = caller.authorization(&inner.reads);
         self.key_guard.check(&subject, &authorization)?;
         subject.require_read(&inner.reads.authority, &authorization.rights).map_err(denied)?;
 
-        let stream_permits = inner.stream_permits(client, Watching::default())?;
-        let origin = lictor_reads::Caller { token: &authorization.token, claimant: client };
+        let stream_permits = inner.stream_permits(&caller, Watching::default())?;
+        let origin = lictor_reads::Caller { token: &authorization.token, claimant: caller.client };
         let subscription = inner.reads.subscribe_to_keys(subject, origin, &authorization.rights);
         let watch = move |sender| KeyWatch::new(subscription, authorization, resume, sender).run();
         Ok(Response::new(spawn_stream(&inner.tasks, debug_span!("watch of keys"), stream_permits, watch)))

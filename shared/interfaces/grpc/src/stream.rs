@@ -1,33 +1,28 @@
 //! A watch: a heartbeat, the whole set unless the watcher already has it, then deltas.
 //!
 //! A task writes messages to a short queue, from which the connection reads. While the watcher does not read, the task
-//! waits, and all changes in the meantime become one delta. So at most [`QUEUED_MESSAGES`] messages and the last sent
-//! set are kept per watch. A watcher that accepts nothing for [`STALL_LIMIT`] receives an error and its stream ends.
+//! waits, and all changes in the meantime become one delta.
 
 use std::{
-    pin::Pin,
     sync::{Arc, OnceLock},
-    task::{Context, Poll},
     time::Duration,
 };
 
-use futures_util::Stream;
 use lictor_acl::{AuthenticatedCaller, Authority, Credential, Rights};
 use lictor_base::tasks::Tasks;
 use lictor_proto::v1;
 use lictor_reads::Reads;
 use lictor_registry::{model::Index, state::State, view::TopicWatch};
 use lictor_telemetry::metrics::APPLICATION_STREAMS;
-use tokio::{
-    sync::mpsc,
-    time::{Instant, sleep_until, timeout, timeout_at},
-};
+use prost::Message;
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tonic::Status;
 use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::{
     feed::Feed,
     outbox::Outbox,
+    queue::{Events, Sender, queue},
     selection::{MODE, RowOf, Selection},
     sent_set::SentSet,
     service::StreamPermits,
@@ -36,43 +31,8 @@ use crate::{
 
 /// The time between two heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_secs(5);
-/// A watcher that accepts nothing for this long loses its stream.
+/// The connection resets a stream whose client accepts nothing for this long.
 pub const STALL_LIMIT: Duration = Duration::from_secs(20);
-/// The length of the queue.
-pub const QUEUED_MESSAGES: usize = 2;
-
-/// The stream that the connection reads.
-#[derive(Debug)]
-pub struct Events<T> {
-    messages: mpsc::Receiver<T>,
-    final_status: Arc<OnceLock<Status>>,
-    is_over: bool,
-}
-
-impl<T> Events<T> {
-    /// The number of queued messages.
-    #[cfg(test)]
-    pub fn queued(&self) -> usize {
-        self.messages.len()
-    }
-}
-
-impl<T> Stream for Events<T> {
-    type Item = Result<T, Status>;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.is_over {
-            return Poll::Ready(None);
-        }
-        match self.messages.poll_recv(context) {
-            Poll::Ready(None) => {
-                self.is_over = true;
-                Poll::Ready(self.final_status.get().cloned().map(Err))
-            }
-            other => other.map(|message| message.map(Ok)),
-        }
-    }
-}
 
 /// The parameters of a new watch.
 pub struct WatchParameters<S: Selection> {
@@ -130,15 +90,14 @@ pub(crate) fn spawn_stream<T, F>(
     tasks: &Tasks,
     span: Span,
     stream_permits: StreamPermits,
-    produce: impl FnOnce(mpsc::Sender<T>) -> F + Send + 'static,
+    produce: impl FnOnce(Sender<T>) -> F + Send + 'static,
 ) -> Events<T>
 where
-    T: Send + 'static,
+    T: Message + Clone + 'static,
     F: Future<Output = Result<!, CloseReason>> + Send,
 {
-    let (sender, messages) = mpsc::channel(QUEUED_MESSAGES);
     let final_status = Arc::new(OnceLock::new());
-    let events = Events { messages, final_status: final_status.clone(), is_over: false };
+    let (sender, events) = queue(stream_permits.meter.clone(), final_status.clone());
 
     let stopping = tasks.stopping();
     let task = async move {
@@ -157,21 +116,11 @@ where
     events
 }
 
-/// Queues a message. Waits at most [`STALL_LIMIT`] for the client to read.
-pub(crate) async fn enqueue<T>(sender: &mpsc::Sender<T>, message: T) -> Result<(), CloseReason> {
-    timeout(STALL_LIMIT, sender.send(message))
-        .await
-        .map_err(|_| CloseReason::Stalled)?
-        .map_err(|_| CloseReason::Disconnected)
-}
-
 /// Why a stream ended.
 pub(crate) enum CloseReason {
     /// The node stops.
     Shutdown,
     Disconnected,
-    /// The client reads nothing.
-    Stalled,
     /// The permissions of the client's token have changed.
     Revoked,
     /// A request cannot be fulfilled.
@@ -189,9 +138,6 @@ impl CloseReason {
             Self::Revoked => Status::permission_denied(
                 "the permissions of this token have changed (start the watch again with a valid token)",
             ),
-            Self::Stalled => Status::resource_exhausted(format!(
-                "the client read nothing for {STALL_LIMIT:?} (resume the watch from the last position)"
-            )),
             Self::Refused(status) => status,
         })
     }

@@ -51,13 +51,15 @@ pub struct Entry<R> {
     pub row: R,
     /// The digest of the row's bytes.
     pub digest: u64,
+    /// The size of the encoded row.
+    pub bytes: usize,
     /// The instance that the row was made from, if any.
     pub instance: Option<Arc<Instance>>,
 }
 
 impl<R: Row> Entry<R> {
     fn new(identity: Identity, row: R, instance: Option<Arc<Instance>>) -> Self {
-        Self { identity, digest: digest(&row), row, instance }
+        Self { identity, digest: digest(&row), bytes: row.encoded_len(), row, instance }
     }
 }
 

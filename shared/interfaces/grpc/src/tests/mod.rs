@@ -14,6 +14,7 @@ mod keys;
 mod policies;
 mod port;
 mod semantics;
+mod sizes;
 mod slow;
 mod test_registry;
 mod watcher;

@@ -99,7 +99,7 @@ async fn all_interfaces_follow_the_policies() {
     }
     let ledger = Ledger::default();
     let state = world.reader.load_full();
-    ledger.record(world.reads.usage.report("n1", false, Instant::now()), &state, Time::now());
+    ledger.record(world.reads.usage.report("n1", lictor_usage::Scope::All, Instant::now()), &state, Time::now());
     let consumers = ledger.reports(&state, Time::now()).consumers("web", false).consumers;
     let consumers: Vec<_> = consumers.iter().map(|consumer| (consumer.interface, consumer.watches)).collect();
     assert_eq!(consumers, [(Interface::Grpc, 1), (Interface::Xds, 1)]);

@@ -37,19 +37,30 @@ pub(super) async fn guarded(
     streams_per_client: usize,
     guard: KeyGuard,
 ) -> (SocketAddr, Channel) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    crate::GrpcServer::start(Applications {
+    listen(Applications { connections, streams_per_client, ..unlimited(world) }, guard).await
+}
+
+pub(super) async fn served_within(world: &World, memory_per_client: usize) -> Channel {
+    listen(Applications { memory_per_client, ..unlimited(world) }, KeyGuard::default()).await.1
+}
+
+fn unlimited(world: &World) -> Applications {
+    Applications {
         domain: "consul".into(),
         interface: None,
         mesh: None,
         reads: world.reads.clone(),
         tasks: world.tasks.clone(),
-        connections,
-        streams_per_client,
+        connections: Connections::default(),
+        streams_per_client: usize::MAX,
         memory_per_client: usize::MAX,
-    })
-    .serve(listener, None, guard);
+    }
+}
+
+async fn listen(applications: Applications, guard: KeyGuard) -> (SocketAddr, Channel) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    crate::GrpcServer::start(applications).serve(listener, None, guard);
     (address, Channel::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap())
 }
 

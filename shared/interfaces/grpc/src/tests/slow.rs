@@ -1,15 +1,12 @@
 //! A watcher that does not read does not affect others, has a bounded queue and catches up as
-//! soon as it reads again. After too long without reading, its stream ends.
+//! soon as it reads again.
 
-use futures_util::StreamExt;
 use lictor_registry::model::Status;
-use tonic::Code;
 
 use super::{
     test_registry::{World, register},
     watcher::Watcher,
 };
-use crate::{QUEUED_MESSAGES, STALL_LIMIT};
 
 const CHANGES: u16 = 1000;
 
@@ -28,28 +25,11 @@ async fn stalled_and_active_reader() {
         // Every change is sent immediately as one message, in order.
         assert!(fast.read().await, "change {port} was not sent");
         assert_eq!(fast.instances.values().next().unwrap().port, u32::from(port));
-        assert!(slow.stream.as_ref().unwrap().queued() <= QUEUED_MESSAGES);
     }
     assert_eq!(fast.received_events(), vec!["delta"; usize::from(CHANGES) - 1]);
     // The slow watcher receives the missed changes as one delta.
     slow.catch_up().await;
     assert_eq!(slow.instances, fast.instances);
     let deltas = slow.received_events().into_iter().filter(|event| *event == "delta").count();
-    assert!(deltas <= QUEUED_MESSAGES + 1, "{deltas} deltas for a watcher that did not read");
-}
-
-#[tokio::test(start_paused = true)]
-async fn stalled_reader_is_disconnected() {
-    let mut world = World::new();
-    let mut watcher = Watcher::all_of("web");
-    watcher.connect(&world).await;
-    for port in 1..10 {
-        world.apply(&register("n1", "web", "web", &[], port, Status::Passing));
-        tokio::time::sleep(STALL_LIMIT / 4).await;
-    }
-    assert_eq!(world.service.streams(), 0, "its place is free");
-    let stream = watcher.stream.as_mut().unwrap();
-    let messages: Vec<_> = stream.collect().await;
-    assert_eq!(messages.len(), QUEUED_MESSAGES + 1);
-    assert_eq!(messages.last().unwrap().as_ref().unwrap_err().code(), Code::ResourceExhausted);
+    assert!(deltas <= 2, "{deltas} deltas for a watcher that did not read");
 }

@@ -1,9 +1,8 @@
 //! An open stream of the discovery API. Its first request decides which session serves it.
 
 use lictor_net::limits::Claimant;
-use lictor_proto::{connection::ConnectInfo, metering::Meter};
+use lictor_proto::connection::ConnectInfo;
 use lictor_registry::{model::Index, state::Topic, view::Reader};
-use tokio::sync::mpsc;
 use tonic::{Request, Status, Streaming};
 use tracing::{debug_span, warn};
 
@@ -16,11 +15,12 @@ use super::{
     stream,
 };
 use crate::{
+    queue::{Events, Sender},
     service::other_tenant,
-    stream::{Authorization, CloseReason, Events, spawn_stream},
+    stream::{Authorization, CloseReason, spawn_stream},
 };
 
-/// The memory for a name that a client has sent, without its text, in bytes. It includes the queued responses.
+/// The memory for a name that a client has sent, without its text, in bytes.
 const NAME_BYTES: usize = 768;
 /// The most characters of a client's text in the log.
 const MAX_LOGGED_CHARACTERS: usize = 1024;
@@ -28,10 +28,9 @@ const MAX_LOGGED_CHARACTERS: usize = 1024;
 pub(super) struct Connection<V: Variant> {
     pub service: DiscoveryService,
     pub authorization: Authorization,
-    pub meter: Meter,
     pub claimant: Claimant,
     pub requests: Streaming<V::Request>,
-    pub sender: mpsc::Sender<V>,
+    pub sender: Sender<V>,
 }
 
 /// Starts the task of a stream. It ends when the client disconnects or the node stops.
@@ -43,7 +42,6 @@ pub(super) async fn start<V: Variant>(
     request: Request<Streaming<V::Request>>,
 ) -> Result<Events<V>, Status> {
     let (metadata, extensions, requests) = request.into_parts();
-    let meter = Meter::of(&extensions);
     let claimant = ConnectInfo::claimant(&extensions);
     let (authorization, stream_permits) =
         service.registry.admit(&Request::from_parts(metadata, extensions, ())).await?;
@@ -51,7 +49,7 @@ pub(super) async fn start<V: Variant>(
     let tasks = service.registry.tasks();
     let service = service.clone();
     Ok(spawn_stream(tasks, debug_span!("discovery"), stream_permits, move |sender| {
-        Connection { service, authorization, meter, claimant, requests, sender }.serve()
+        Connection { service, authorization, claimant, requests, sender }.serve()
     }))
 }
 

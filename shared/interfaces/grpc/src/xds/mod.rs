@@ -30,7 +30,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 pub use self::mesh::MeshHost;
 pub(crate) use self::service_list::ServiceLists;
-use crate::{service::RegistryService, stream::Events};
+use crate::{queue::Events, service::RegistryService};
 
 /// The largest request, in bytes: the names of some ten thousand clusters.
 pub(crate) const MAX_REQUEST_BYTES: usize = 1 << 20;

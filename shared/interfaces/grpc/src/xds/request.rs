@@ -8,8 +8,13 @@ use std::collections::BTreeMap;
 use lictor_proto::discovery::{
     Any, Client, DeltaDiscoveryRequest, DeltaDiscoveryResponse, DiscoveryRequest, DiscoveryResponse, Resource, Status,
 };
+use prost::Message;
 
 use super::resources::ResourceType;
+use crate::chunks::FRAMING_BYTES;
+
+/// The most bytes of a response without its resources.
+const ENVELOPE_BYTES: usize = 192;
 
 /// A request of either variant.
 #[derive(Debug, Default)]
@@ -61,6 +66,14 @@ pub(super) struct Update {
     pub removed: Vec<String>,
 }
 
+impl Update {
+    /// The most bytes of its message.
+    pub fn bytes(&self) -> usize {
+        let removed = self.removed.iter().map(|name| name.len() + FRAMING_BYTES);
+        ENVELOPE_BYTES + removed.chain(self.resources.iter().map(NamedResource::bytes)).sum::<usize>()
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct NamedResource {
     pub name: String,
@@ -69,13 +82,20 @@ pub(super) struct NamedResource {
     pub resource: Any,
 }
 
+impl NamedResource {
+    /// The most bytes that it takes in a message, with its version.
+    pub fn bytes(&self) -> usize {
+        self.name.len() + self.resource.encoded_len() + 5 * FRAMING_BYTES
+    }
+}
+
 /// The text of a resource's version.
 pub(super) fn version_text(version: u64) -> String {
     format!("{version:016x}")
 }
 
 /// A variant of the protocol, named by its responses.
-pub(super) trait Variant: From<Update> + Send + 'static {
+pub(super) trait Variant: From<Update> + Message + Clone + Default + 'static {
     type Request: Into<XdsRequest> + Send + 'static;
     const IS_INCREMENTAL: bool;
 }

@@ -13,7 +13,7 @@ use futures_util::{FutureExt, future::select_all};
 use lictor_acl::{Credential, Level, Resource};
 use lictor_base::blocked_endpoints::Data;
 use lictor_net::limits::Claimant;
-use lictor_proto::{discovery::Any, metering::Meter};
+use lictor_proto::{discovery::Any, metering::Room};
 use lictor_reads::{Known, MAX_SUBSCRIBED_SERVICES, Mode, Reads, Resolution, ViewFault};
 use lictor_registry::{
     model::{Index, Key},
@@ -21,7 +21,7 @@ use lictor_registry::{
     view::{RequiresWhole, TopicWatch},
 };
 use lictor_usage::{ALL_SERVICES, Interface, Watching};
-use tokio::{sync::mpsc, time::sleep};
+use tokio::time::sleep;
 use tonic::{Status, Streaming};
 
 use super::{
@@ -36,7 +36,8 @@ use super::{
     subscription::{Basis, Item, MAX_NAMES, Subscription, Version},
 };
 use crate::{
-    stream::{Authorization, CloseReason, enqueue},
+    queue::Sender,
+    stream::{Authorization, CloseReason},
     subject::digest,
 };
 
@@ -44,6 +45,8 @@ use crate::{
 const MAX_REMOTE_SERVICES: usize = 1024;
 /// The memory for following a service of another datacenter, in bytes.
 const REMOTE_BYTES: usize = 24 << 10;
+/// The most bytes of several resources in a response that need not have all. gRPC clients accept 4 MiB by default.
+const RESPONSE_BYTES: usize = 1 << 20;
 /// The shortest time between two reads of the catalog.
 const PACE: Duration = Duration::from_millis(5);
 /// While a stream waits for the whole catalog or for a leader, it checks its contact with the servers this often.
@@ -51,12 +54,11 @@ const CONTACT_PAUSE: Duration = Duration::from_millis(500);
 
 /// Serves a client outside the mesh.
 pub(super) async fn serve<V: Variant>(connection: Connection<V>, first: XdsRequest) -> Result<!, CloseReason> {
-    let Connection { service, authorization, meter, claimant, requests, sender } = connection;
+    let Connection { service, authorization, claimant, requests, sender } = connection;
     let mut session = Session {
         reads: service.registry.reads().clone(),
         service,
         authorization,
-        meter,
         claimant,
         requests,
         sender,
@@ -74,10 +76,9 @@ struct Session<V: Variant> {
     service: DiscoveryService,
     reads: Arc<Reads>,
     authorization: Authorization,
-    meter: Meter,
     claimant: Claimant,
     requests: Streaming<V::Request>,
-    sender: mpsc::Sender<V>,
+    sender: Sender<V>,
     client: ClientSettings,
     /// By kind; `None` until the client asks.
     subscriptions: [Option<Subscription>; ResourceType::ALL.len()],
@@ -87,6 +88,13 @@ struct Session<V: Variant> {
     consumed: BTreeMap<Key, Watching>,
     /// The number of responses.
     responses: u64,
+}
+
+/// The next response.
+struct Changes {
+    update: Update,
+    /// Whether further changes did not fit into it.
+    has_more: bool,
 }
 
 /// What a stream waits for.
@@ -244,11 +252,12 @@ impl<V: Variant> Session<V> {
         Ok(())
     }
 
-    /// Counts what the client has made this stream keep. What only `*` selects is limited by the catalog and by permissions.
+    /// Counts what the client has made this stream keep.
     fn count_memory(&self, remotes: usize, pending: Option<&XdsRequest>) -> Result<(), Status> {
         let requested = self.subscriptions.iter().flatten().flat_map(Subscription::requested);
         let names = requested.chain(&self.client.services).chain(pending.into_iter().flat_map(XdsRequest::all_names));
-        self.meter.hold(memory_of(names) + remotes * REMOTE_BYTES)
+        let selected: usize = self.subscriptions.iter().flatten().map(Subscription::selected_bytes).sum();
+        self.sender.meter.hold(memory_of(names) + selected + remotes * REMOTE_BYTES)
     }
 
     /// Sends everything that the client does not have.
@@ -266,10 +275,54 @@ impl<V: Variant> Session<V> {
     }
 
     async fn send_changes(&mut self, state: &State, kind: ResourceType, removes: bool) -> Result<(), CloseReason> {
-        let Some(mut subscription) = self.subscriptions[kind as usize].take() else { return Ok(()) };
-        let update = self.changes(state, kind, &mut subscription, removes);
+        let mut room = Room::default();
+        while self.subscriptions[kind as usize].is_some() {
+            self.sender.ready().await?;
+            let Some(Changes { update, has_more }) = self.next_changes(state, kind, removes)? else { break };
+
+            let bytes = update.bytes();
+            if !room.fits(bytes) {
+                drop(room);
+                let Some(free) = self.sender.meter.room_if_free(bytes) else {
+                    // Only now the size is known. The response is built again, so that a waiting stream holds none.
+                    self.subscriptions[kind as usize].get_or_insert_default().retract(update);
+                    room = self.sender.room(bytes).await?;
+                    continue;
+                };
+                room = free;
+            }
+            self.send(std::mem::take(&mut room), update)?;
+            if !has_more {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// As [`Self::changes`], and counts the resources that `*` has added.
+    fn next_changes(
+        &mut self,
+        state: &State,
+        kind: ResourceType,
+        removes: bool,
+    ) -> Result<Option<Changes>, CloseReason> {
+        let mut subscription = self.subscriptions[kind as usize].take().unwrap_or_default();
+        let before = subscription.items.len();
+        let changes = self.changes(state, kind, &mut subscription, removes);
+        let is_resized = subscription.items.len() != before;
         self.subscriptions[kind as usize] = Some(subscription);
-        let Some(update) = update else { return Ok(()) };
+
+        if is_resized {
+            self.count_memory(self.remotes.len(), None).map_err(CloseReason::Refused)?;
+        }
+        Ok(changes)
+    }
+
+    fn send(&mut self, room: Room, mut update: Update) -> Result<(), CloseReason> {
+        let kind = update.kind;
+        self.responses += 1;
+        update.nonce = self.responses.to_string();
+        self.subscriptions[kind as usize].get_or_insert_default().nonce.clone_from(&update.nonce);
 
         // A client that receives a cluster or a listener waits for its endpoints or routes.
         let dependent = match kind {
@@ -280,17 +333,17 @@ impl<V: Variant> Session<V> {
         if let Some(dependent) = dependent.and_then(|kind| self.subscriptions[kind as usize].as_mut()) {
             update.resources.iter().for_each(|resource| dependent.send_again(&resource.name));
         }
-        enqueue(&self.sender, update.into()).await
+        self.sender.send_in(room, &update.into())
     }
 
     /// The changed resources of one type, or all if the protocol requires that.
     fn changes(
-        &mut self,
+        &self,
         state: &State,
         kind: ResourceType,
         subscription: &mut Subscription,
         removes: bool,
-    ) -> Option<Update> {
+    ) -> Option<Changes> {
         let services = self.service.lists.at(state);
         subscription.expand_wildcard(services.version, || self.all(&services, kind));
         let removed = if removes { subscription.remove_gone() } else { Vec::new() };
@@ -299,6 +352,8 @@ impl<V: Variant> Session<V> {
         // In the non-incremental variant, a response must have all clusters or listeners.
         let needs_all = !V::IS_INCREMENTAL && matches!(kind, ResourceType::Cluster | ResourceType::Listener);
         let mut is_complete = true;
+        let mut has_more = false;
+        let mut bytes = 0;
         for (name, item) in subscription.items.iter_mut().filter(|(name, _)| !subscription.gone.contains(*name)) {
             let basis = self.basis(state, &services, kind, item.cluster.as_ref());
             if item.compared_with == Some(basis) && item.version != Version::Unsent {
@@ -320,15 +375,23 @@ impl<V: Variant> Session<V> {
             }
             let resource = self.resource(&services, kind, name, item, resolution.ok().flatten());
             let version = resource.as_ref().map_or(Version::Missing, |resource| Version::Sent(digest(resource)));
-            if std::mem::replace(&mut item.version, version) == version {
+            if item.version == version {
                 continue;
             }
             match (resource, version) {
                 (Some(resource), Version::Sent(version)) => {
-                    update.resources.push(NamedResource { name: name.clone(), version, resource })
+                    let named = NamedResource { name: name.clone(), version, resource };
+                    bytes += named.bytes();
+                    if bytes > RESPONSE_BYTES && !needs_all && !update.resources.is_empty() {
+                        item.compared_with = None;
+                        has_more = true;
+                        break;
+                    }
+                    update.resources.push(named);
                 }
                 _ => update.removed.push(name.clone()),
             }
+            item.version = version;
         }
 
         if update.resources.is_empty() && update.removed.is_empty() && !subscription.must_answer {
@@ -348,10 +411,7 @@ impl<V: Variant> Session<V> {
         }
 
         subscription.must_answer = false;
-        self.responses += 1;
-        update.nonce = self.responses.to_string();
-        subscription.nonce.clone_from(&update.nonce);
-        Some(update)
+        Some(Changes { update, has_more })
     }
 
     /// All resources of a kind.

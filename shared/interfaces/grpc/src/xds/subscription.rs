@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::{
     cluster_name::ClusterName,
-    request::{Names, XdsRequest},
+    request::{Names, Update, XdsRequest},
 };
 
 /// The name that stands for all.
@@ -17,6 +17,8 @@ const ALL: &str = "*";
 pub(super) const MAX_NAMES: usize = 20_000;
 /// Their greatest total length, in bytes.
 const MAX_NAMES_BYTES: usize = 2 << 20;
+/// The memory for a resource that `*` selects, without its name, in bytes.
+const SELECTED_BYTES: usize = 384;
 
 /// The subscription to one kind of resources.
 #[derive(Debug, Default)]
@@ -144,6 +146,12 @@ impl Subscription {
         self.items.iter().filter(|(_, item)| item.is_named || !self.wants_all).map(|(name, _)| name)
     }
 
+    /// The memory for the other resources, in bytes.
+    pub fn selected_bytes(&self) -> usize {
+        let selected = self.items.iter().filter(|(_, item)| !item.is_named && self.wants_all);
+        selected.map(|(name, _)| SELECTED_BYTES + name.len()).sum()
+    }
+
     /// The resources that only `*` selects do not count, because the catalog limits them.
     fn check_limits(&self) -> Result<(), Status> {
         let (count, bytes) = self.requested().fold((0, 0), |(count, bytes), name| (count + 1, bytes + name.len()));
@@ -176,6 +184,20 @@ impl Subscription {
         let gone = std::mem::take(&mut self.gone).into_iter();
         gone.filter(|name| self.items.remove(name).is_some_and(|item| matches!(item.version, Version::Sent(_))))
             .collect()
+    }
+
+    /// Notes that a response was not sent, so that the next comparison finds its content again.
+    pub fn retract(&mut self, update: Update) {
+        self.must_answer = true;
+        for name in update.resources.into_iter().map(|resource| resource.name).chain(update.removed) {
+            let item = self.items.entry(name).or_insert_with_key(|name| {
+                self.gone.insert(name.clone());
+                Item::new(None, false)
+            });
+            // The client may have an older version, and must learn of its removal.
+            item.version = Version::Sent(0);
+            item.compared_with = None;
+        }
     }
 
     /// Sends a resource again, even if it does not change.

@@ -2,7 +2,10 @@
 
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
-use lictor_proto::v1::{WatchKeysRequest, registry_server::Registry, watch_keys_request::Subject};
+use futures_util::StreamExt;
+use lictor_proto::v1::{
+    WatchKeysRequest, registry_server::Registry, watch_keys_request::Subject, watch_keys_response::Event,
+};
 use lictor_registry::{
     command::{Command, KeyCommand, KeyEntry, Operation, Presence, SessionCommand},
     model::{Session, Status},
@@ -15,7 +18,7 @@ use super::{
     datacenter::{Datacenter, Route, set},
     watcher::Watcher,
 };
-use crate::{HEARTBEAT, MAX_KEY_BYTES, QUEUED_MESSAGES, tests::test_registry::register_node};
+use crate::{HEARTBEAT, MAX_KEY_BYTES, tests::test_registry::register_node};
 
 const NOTHING: [&str; 0] = [];
 const READS_A: &str = r#"key_prefix "a/" { policy = "read" }"#;
@@ -191,11 +194,28 @@ async fn a_slow_watcher_delays_nobody_and_gets_one_delta_for_what_it_missed() {
         datacenter.set("a/1", &value.to_string());
         while fast.read(Duration::from_millis(10)).await {}
         assert_eq!(fast.keys["a/1"].value, value.to_string());
-        assert!(slow.stream.as_ref().unwrap().queued() <= QUEUED_MESSAGES);
     }
 
-    assert_eq!(slow.catch_up().await, ["whole", "delta a/1", "delta a/1"]);
+    assert_eq!(slow.catch_up().await, ["whole", "delta a/1"]);
     assert_eq!(slow.keys, fast.keys);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_value_has_a_message_of_its_own() {
+    let mut datacenter = Datacenter::new();
+    for (key, bytes) in [("a/1", 250_000), ("a/2", 4_000_000), ("a/3", 1)] {
+        datacenter.set(key, &"v".repeat(bytes));
+    }
+    let mut stream = Watcher::start(&datacenter.sidecar, "a/", "").await.stream.unwrap();
+    for expected in ["a/1", "a/2", "a/3"] {
+        let part = loop {
+            if let Some(Event::Whole(part)) = stream.next().await.unwrap().unwrap().event {
+                break part;
+            }
+        };
+        assert_eq!(Vec::from_iter(part.keys.iter().map(|row| &row.key)), [expected]);
+        assert_eq!(part.complete, expected == "a/3");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -91,6 +91,13 @@ impl Config {
         self.resources.get(&kind).filter(|_| has_leaf)
     }
 
+    /// The memory of the resources and of the instances, in bytes.
+    pub fn bytes(&self) -> usize {
+        let resources = self.resources.values().flat_map(Resources::values).flatten();
+        let instances = self.instances.values().map(|known| size_of_val(known.candidates()));
+        resources.map(|known| known.resource.encoded_len()).chain(instances).sum()
+    }
+
     pub fn set_up(&mut self, setup: Setup) {
         self.instances.retain(|name, _| setup.upstreams().any(|port| port.name == *name));
         self.put(ResourceType::Secret, tls::ROOTS, Some(&tls::roots(&setup.ca)));

@@ -47,7 +47,7 @@ use super::{
     request::{Variant, XdsRequest},
 };
 use crate::{
-    stream::{CloseReason, HEARTBEAT, enqueue},
+    stream::{CloseReason, HEARTBEAT},
     subject::digest,
 };
 
@@ -158,8 +158,7 @@ impl<V: Variant> Session<V> {
         if self.rejections.len() > MAX_REJECTIONS {
             self.rejections.clear();
         }
-        self.delivery.apply(kind, request).map_err(CloseReason::Refused)?;
-        self.connection.meter.hold(memory_of(self.delivery.requested())).map_err(CloseReason::Refused)
+        self.delivery.apply(kind, request).map_err(CloseReason::Refused)
     }
 
     fn read_registration(&mut self) {
@@ -244,10 +243,14 @@ impl<V: Variant> Session<V> {
         self.problems = problems;
     }
 
+    /// Counts what the session keeps, and sends what the client lacks.
     async fn send(&mut self) -> Result<(), CloseReason> {
+        let sender = &self.connection.sender;
+        sender.meter.hold(memory_of(self.delivery.requested()) + self.config.bytes()).map_err(CloseReason::Refused)?;
+
         let index = self.reads.reader.load().index().0;
         for update in self.delivery.updates(&self.config, V::IS_INCREMENTAL, index) {
-            enqueue(&self.connection.sender, update.into()).await?;
+            sender.send(update.into()).await?;
         }
         Ok(())
     }
