@@ -104,6 +104,36 @@ groups:
             usage and the network between them.
           runbook: docs/src/reference/alerts.md#lictorwritesslow
 
+      - alert: LictorDiskFilling
+        expr: lictor_raft_disk_free_bytes < clamp_max(lictor_raft_disk_size_bytes / 5, 5 * 2^30)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free."
+          description: >-
+            Delete keys, lower history.max_bytes or backup.retain, or enlarge the disk.
+          runbook: docs/src/reference/alerts.md#lictordiskfilling
+
+      - alert: LictorDiskFull
+        expr: lictor_raft_disk_free_bytes < clamp_max(lictor_raft_disk_size_bytes / 20, 64 * 2^20)
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has only {{ $value | humanize1024 }}B free."
+          description: >-
+            As the leader, this server refuses to write keys. It stops if nothing is left. Delete keys, or free some
+            space.
+          runbook: docs/src/reference/alerts.md#lictordiskfull
+
+      - alert: LictorOldDatabaseReader
+        expr: lictor_raft_oldest_reader_seconds > 600
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has read an old version of its database for {{ $value | humanizeDuration }}."
+          description: >-
+            Until that ends, state.redb grows with every write. End slow downloads of snapshots, or restart the server.
+          runbook: docs/src/reference/alerts.md#lictorolddatabasereader
+
       - alert: LictorReadsSlow
         expr: histogram_quantile(0.99, sum by (datacenter, le) (rate(lictor_barrier_seconds_bucket[5m]))) > 0.5
         for: 10m

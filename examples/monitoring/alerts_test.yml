@@ -184,6 +184,51 @@ tests:
       - expr: *firing
         eval_time: 70m
 
+  - name: 'LictorDiskFilling, LictorDiskFull: a small disk, beside a large one with a hundredth free'
+    interval: 1m
+    input_series:
+      - series: 'up{datacenter="dc1",instance="server-1",role="server",job="lictor"}'
+        values: '1x60'
+      - series: 'lictor_raft_disk_size_bytes{datacenter="dc1",instance="server-1",role="server"}'
+        values: '200e6x60'
+      - series: 'lictor_raft_disk_free_bytes{datacenter="dc1",instance="server-1",role="server"}'
+        values: '60e6x9 30e6x9 9e6x9 60e6x30'
+      - series: 'lictor_raft_disk_size_bytes{datacenter="dc1",instance="server-2",role="server"}'
+        values: '1e12x60'
+      - series: 'lictor_raft_disk_free_bytes{datacenter="dc1",instance="server-2",role="server"}'
+        values: '10e9x60'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LictorDiskFilling"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="LictorDiskFilling"}', value: 1}
+          - {labels: '{alertname="LictorDiskFull"}', value: 1}
+      - expr: *firing
+        eval_time: 40m
+
+  - name: 'LictorOldDatabaseReader'
+    interval: 1m
+    input_series:
+      - series: 'up{datacenter="dc1",instance="server-1",role="server",job="lictor"}'
+        values: '1x60'
+      - series: 'lictor_raft_oldest_reader_seconds{datacenter="dc1",instance="server-1",role="server"}'
+        values: '30x9 700x9 0x40'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+      - expr: *firing
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="LictorOldDatabaseReader"}', value: 1}
+      - expr: *firing
+        eval_time: 40m
+
   - name: 'LictorReadsSlow'
     interval: 1m
     input_series:

@@ -1,4 +1,5 @@
-//! Tells `lictor doctor` about a disk that delays this server's log. Writes go on while a majority is sound, so nothing else shows it.
+//! Tells `lictor doctor` about a disk that delays this server's log, or lacks room for its writes. Writes go on while a majority is sound,
+//! so nothing else shows it.
 
 use std::time::Duration;
 
@@ -8,12 +9,27 @@ use lictor_doctor::{Notices, Symptom, SymptomKind};
 use crate::raft::{DiskFault, RaftNode};
 
 const INTERVAL: Duration = Duration::from_secs(2);
+/// A reader of an old version of the database is reported after this time, as by the alert.
+const READER_LIMIT: Duration = Duration::from_mins(10);
 
 pub(crate) async fn report(raft: RaftNode, notices: Notices) {
     loop {
         next_tick(INTERVAL).await;
-        notices.set(SymptomKind::Disk, raft.disk_fault().map(symptom));
+        let symptoms = [raft.disk_fault().map(symptom), lack_of_room(&raft), old_reader(raft.oldest_reader())];
+        notices.set(SymptomKind::Disk, symptoms.into_iter().flatten());
     }
+}
+
+fn lack_of_room(raft: &RaftNode) -> Option<Symptom> {
+    let lacks_room = raft.disk_nearly_full_since().is_some() || raft.lacks_room_for_commit();
+    let remedy = "Delete keys, or free some space. Until then, they refuse to write keys while they lead, and may stop while they follow";
+    lacks_room.then(|| Symptom::error(SymptomKind::Disk, "Servers have no room for more data", remedy))
+}
+
+fn old_reader(age: Duration) -> Option<Symptom> {
+    let summary = "Servers have read an old version of their database for over ten minutes";
+    let remedy = "End slow downloads of snapshots, or restart these servers one at a time. Until then, state.redb grows with every write";
+    (age > READER_LIMIT).then(|| Symptom::warning(SymptomKind::Disk, summary, remedy))
 }
 
 fn symptom(fault: DiskFault) -> Symptom {

@@ -193,6 +193,7 @@ impl Role for ServerRole {
         let raft = self.start_raft(settings, writer, fanout.clone(), tasks.clone()).await?;
         trust.start(raft.members().await?, &tasks)?;
         state_age::start(config.data_dir.clone(), &reader.base(), raft.clone(), &tasks);
+        raft.watch_disk();
         tasks.spawn_loop("the check of the disk", disk_symptom::report(raft.clone(), notices.clone()));
 
         let replication = RoundRequests::default();
@@ -361,10 +362,10 @@ impl ServerContext {
         let direct = DirectRaft::new(raft.clone(), raft_service.direct(), trust.clone(), tls, &config.datacenter);
         let raft_service = PeerAuthorization::new(raft_service, tls, &config.datacenter).with_proof(trust.clone());
 
-        let router = grpc::server().add_service(registry).add_service(raft_service);
+        let routes = tonic::service::Routes::new(registry).add_service(raft_service);
         let gate = rpc_gate(config, tls, authority);
         let incoming = grpc::accept(listener, direct, tls.clone(), gate, config.rpc_limits, tasks.stopping());
-        tasks.spawn("RPC", grpc::serve(router, incoming, tasks.stopping()));
+        tasks.spawn("RPC", grpc::serve(routes, incoming, tasks.stopping()));
     }
 
     /// Starts the tasks that act only while this server leads.

@@ -1,13 +1,16 @@
 //! The leader's duties for the timeline: it applies its settings, and lets old entries expire.
 
-use std::{sync::Arc, time::Duration};
+use std::{iter, sync::Arc, time::Duration};
 
 use lictor_base::{tasks::Tasks, ticks::next_tick, time::Time};
 use lictor_config::Config;
 use lictor_registry::{
     command::{Command, TimelineCommand},
-    model::{Index, NodeName, timeline::Exclusions},
-    state::{GrowthMark, Retention, State},
+    model::{
+        Index, NodeName,
+        timeline::{Exclusions, Log},
+    },
+    state::{GrowthMark, Retention, State, StateWithKeys},
     view::Reader,
 };
 use tokio::{task::JoinError, time::timeout};
@@ -22,6 +25,8 @@ const IDLE_PAUSE: Duration = Duration::from_secs(4);
 const LARGE_ENTRY_BYTES: u64 = 512 << 10;
 /// The most commands between two looks at the growth. The view keeps each awaited index until it has it.
 const MAX_UNSEEN_COMMANDS: u64 = 256;
+/// A smaller timeline is not worth shortening for a disk.
+const MIN_SHORTENED_BYTES: u64 = 1 << 20;
 
 /// The keys that this server does not record. `None` if the timeline is disabled.
 pub fn exclusions(config: &Config) -> Option<Arc<Exclusions>> {
@@ -57,7 +62,10 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
             if !raft.is_leader() {
                 continue;
             }
-            let expiry = tokio::task::spawn_blocking(move || state.expiry(retention, Time::now()));
+            let node = raft.clone();
+            let expiry = tokio::task::spawn_blocking(move || {
+                state.expiry(retention, Time::now()).or_else(|| early_expiry(&state, retention, &node))
+            });
             if let Some(expiry) = expiry.await?
                 && let Some(Err(error)) = stopping.run_until_cancelled(raft.propose(Command::Timeline(expiry))).await
             {
@@ -66,6 +74,26 @@ pub fn start(config: &Config, raft: RaftNode, reader: Reader, tasks: &Tasks) {
         }
         Ok::<_, JoinError>(())
     });
+}
+
+/// Makes room on the leader's disk. A deletion moves its values to the timeline, so it frees nothing until they expire.
+/// A disk that other programs have filled costs no entries.
+fn early_expiry(state: &StateWithKeys, retention: Retention, raft: &RaftNode) -> Option<TimelineCommand> {
+    let now = Time::now();
+    let is_filled_by_others = raft.disk_nearly_full_since().is_some() && !raft.database_fills_disk();
+    let expiry = if raft.lacks_room_for_commit() && !is_filled_by_others {
+        // The values that do not fit are the newest, so all versions expire.
+        let all = state.expiry(Retention { max_age: Duration::ZERO, max_bytes: u64::MAX }, now);
+        all.filter(|expiry| matches!(expiry, TimelineCommand::Expire(Log::Versions, _)))?
+    } else if raft.database_fills_disk() {
+        let limits = iter::successors(Some(retention.max_bytes), |bytes| Some(bytes / 8 * 7));
+        let mut limits = limits.take_while(|bytes| *bytes >= MIN_SHORTENED_BYTES);
+        limits.find_map(|max_bytes| state.expiry(Retention { max_bytes, ..retention }, now))?
+    } else {
+        return None;
+    };
+    tracing::warn!("the disk has no room for the history; its oldest entries expire early");
+    Some(expiry)
 }
 
 /// Without a write since `checked`, only the age of entries can require an expiry.

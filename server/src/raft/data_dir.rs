@@ -29,6 +29,7 @@ use super::{
     admission::CLUSTER_FILE,
     fail_point::FailPoint,
     migration::{self, FORMER_FORMAT, MigrationError},
+    reserve,
 };
 
 /// The format version of a directory without a level, and with one.
@@ -195,6 +196,7 @@ impl DataDir {
         };
 
         let raft = path.join(RAFT_DIR);
+        reserve::release(&raft).map_err(|reason| io_error(&raft, reason))?;
         if identity.format == FORMER_FORMAT {
             migration::run(&raft)?;
             identity.format = FORMAT;

@@ -61,8 +61,8 @@ pub(super) struct Machine {
     sink: Arc<dyn ChangeSink>,
     store: Arc<StateStore>,
     log: LogReader,
-    /// The index up to which the state reads its keys from the store.
-    stored_keys: Option<Index>,
+    /// The version of the store from which the state reads its keys.
+    stored_keys: u64,
 }
 
 /// Collected effects of a batch, published once the view has been updated.
@@ -89,7 +89,7 @@ impl Machine {
         let mut machine = Self {
             applied: meta.last_log_id,
             membership: meta.last_membership,
-            stored_keys: store.keys_index(),
+            stored_keys: store.keys_version(),
             epochs: Epochs::after(&state),
             state,
             view,
@@ -142,7 +142,7 @@ impl Machine {
     /// Reads the keys from the store that it contains since the last commit. Returns the former state if there was a new
     /// commit: what only that state has in memory takes time to drop.
     fn use_stored_keys(&mut self) -> Option<StateWithKeys> {
-        let stored = self.store.keys_index();
+        let stored = self.store.keys_version();
         if stored == self.stored_keys {
             return None;
         }
@@ -150,6 +150,14 @@ impl Machine {
         self.store.store_keys(&mut self.state);
         self.stored_keys = stored;
         Some(former)
+    }
+
+    /// Lets the view read from the last commit, without waiting for the next entry.
+    pub fn follow_store(&mut self) {
+        if let Some(former) = self.use_stored_keys() {
+            self.view.publish(self.state.clone(), &ChangedTopics::default());
+            drop_in_background(former);
+        }
     }
 
     fn skip(&mut self, index: Index, batch: &mut Batch) -> Outcome {
@@ -193,6 +201,17 @@ impl Machine {
     }
 }
 
+/// Drops a state from before a commit, and returns its memory to the system if that is much.
+fn drop_in_background(former: StateWithKeys) {
+    environment::spawn_detached(move || {
+        let is_large = former.changed_key_bytes() > RELEASE_THRESHOLD_BYTES;
+        drop(former);
+        if is_large {
+            lictor_sys::heap::release_free_memory();
+        }
+    });
+}
+
 impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder;
@@ -217,13 +236,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         self.publish(batch).await;
 
         if let Some(former) = former {
-            environment::spawn_detached(move || {
-                let is_large = former.changed_key_bytes() > RELEASE_THRESHOLD_BYTES;
-                drop(former);
-                if is_large {
-                    lictor_sys::heap::release_free_memory();
-                }
-            });
+            drop_in_background(former);
         }
         Ok(())
     }
@@ -241,7 +254,8 @@ impl RaftStateMachine<TypeConfig> for Machine {
         };
         self.state = environment::blocking(install).await??;
         self.epochs = Epochs::after(&self.state);
-        self.stored_keys = self.store.keys_index();
+        self.stored_keys = self.store.keys_version();
+        self.store.store_keys(&mut self.state);
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.replace_view();
@@ -267,9 +281,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let state = std::mem::take(&mut self.state);
         let meta = state.meta.clone();
         let store = self.store.clone();
-        let commit = move || store.commit(state).and_then(|()| store.snapshot());
+        let commit = move || store.commit_if_it_fits(state).and_then(|()| store.snapshot());
         let snapshot = environment::blocking(commit).await??;
         let snapshot = snapshot.ok_or_else(|| io::Error::other("no entry was applied yet"))?;
+        if snapshot.meta.last_log_id < meta.last_log_id {
+            // The commit did not fit, so Raft must keep the log.
+            return Ok(snapshot);
+        }
         // The store may already contain a later state, received from the leader.
         Ok(Snapshot { meta, ..snapshot })
     }

@@ -23,6 +23,7 @@
 //! | `admission` | refuses servers of another cluster or lineage, and candidates that lack committed entries |
 //! | `levels` | the cluster levels that this server and its peers support |
 //! | `data_dir` | identity, format and lock of the data directory |
+//! | `reserve` | room for a start on a full disk |
 //! | `migration` | moves the data of the former format over |
 //! | `fail_point` | places where a test can abort the process (debug builds only) |
 //! | `environment` | runtime, clock and connections, replaceable by the simulation |
@@ -49,6 +50,7 @@ mod network;
 mod node;
 mod proposal;
 mod recovery;
+mod reserve;
 mod snapshot;
 mod store;
 #[cfg(test)]

@@ -1,17 +1,20 @@
 //! A server with a full disk acknowledges no write that it cannot store and exits with an error. After space is freed
-//! it has everything that it acknowledged. The other servers continue without it.
+//! it has everything that it acknowledged. The other servers continue without it. A server does not fill its disk with
+//! keys, starts on a full one, and returns the space of deleted data.
 //!
 //! The data directory is a small in-memory file system in a mount namespace. This needs root, or a kernel that allows
 //! unprivileged user namespaces; elsewhere the test is skipped.
 
 use std::{
     fs,
-    io::Read,
-    path::Path,
+    io::{self, ErrorKind, Read},
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use lictor_tests::{agent::Agent, child, cluster::Cluster, doctor, namespaces::enter_test, wait};
+use serde_json::{Value, json};
 
 /// Size of the file system, in bytes: much more than an empty log needs.
 const DISK_BYTES: usize = 24 << 20;
@@ -25,6 +28,14 @@ fn mount(directory: &Path) {
     let size = format!("size={DISK_BYTES}");
     let mounted = child::command("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(directory).status().unwrap();
     assert!(mounted.success(), "a small file system at {}: {mounted}", directory.display());
+}
+
+/// Takes all free space, as another program would.
+fn take_the_rest(agent: &Agent) -> PathBuf {
+    let ballast = agent.data_directory().join("ballast");
+    let error = io::copy(&mut io::repeat(0).take(DISK_BYTES as u64), &mut fs::File::create(&ballast).unwrap());
+    assert_eq!(error.unwrap_err().kind(), ErrorKind::StorageFull);
+    ballast
 }
 
 /// Writes values until `done`, and returns the acknowledged keys.
@@ -76,24 +87,30 @@ fn a_server_whose_disk_is_full_ends_loudly_and_loses_nothing() {
     }
     let mut agent = Agent::server("server-1", 1);
     mount(&agent.data_directory());
-    let ballast = agent.data_directory().join("raft").join("ballast");
     agent.start();
     agent.wait_for_http();
-    fs::write(&ballast, vec![0; DISK_BYTES / 2]).unwrap();
-
-    let mut refusals = 0;
+    let mut written = 0;
     let acknowledged = fill(&agent, "full", |is_acknowledged| {
-        refusals += usize::from(!is_acknowledged);
-        refusals > 0
+        written += usize::from(is_acknowledged);
+        written == 10
     });
-    eprintln!("{} values were acknowledged before the disk was full", acknowledged.len());
-    assert!(!acknowledged.is_empty());
+
+    let ballast = take_the_rest(&agent);
+    // A nearly full disk does not refuse these writes.
+    let check = json!({"Name": "large", "Output": "x".repeat(VALUE_BYTES)});
+    let node = |number: usize| json!({"Node": format!("node-{number}"), "Address": "10.0.0.1", "Check": check});
+    let is_registered =
+        |number| agent.http().put("/v1/catalog/register", &node(number)).is_ok_and(|answer| answer.status == 200);
+    let registered = (0..DISK_BYTES / VALUE_BYTES).take_while(|number| is_registered(*number)).count();
     ends_loudly(&mut agent);
 
     fs::remove_file(&ballast).unwrap();
     agent.start();
     agent.wait_for_http();
     has_all(&agent, &acknowledged);
+    for number in 0..registered {
+        assert!(agent.http().json(&format!("/v1/catalog/node/node-{number}")).unwrap().is_object(), "{number} is lost");
+    }
     assert!(!fill(&agent, "again", |_| true).is_empty(), "there is space again");
 }
 
@@ -106,10 +123,17 @@ fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
         if agent.name == "server-1" {
             mount(&agent.data_directory());
         }
-        agent
+        agent.argument("-hcl=raft_trailing_logs = 10")
     });
     let ballast = cluster.servers[0].data_directory().join("raft").join("ballast");
     fs::write(&ballast, vec![0; DISK_BYTES / 2]).unwrap();
+    // As the leader, it would refuse keys until it has handed over.
+    let id = cluster.servers[0].http().json("/v1/agent/self").unwrap()["Config"]["NodeID"].clone();
+    wait::until("the first server leads", LIMIT, || {
+        let path = format!("/v1/operator/raft/transfer-leader?id={}", id.as_str().unwrap());
+        let transfer = cluster.servers[0].http().require("POST", &path, b"");
+        wait::ensure(cluster.leader() == 0, || format!("{transfer:?}"))
+    });
     // Writes through another server. Writes acknowledged after the first server has exited are on the disks of the
     // other two.
     let [first, second, _] = &mut cluster.servers[..] else { panic!("three servers") };
@@ -121,11 +145,23 @@ fn two_servers_go_on_when_the_disk_of_the_third_is_full() {
     ends_loudly(first);
     has_all(second, &acknowledged);
 
+    // It starts by its reserve, and refuses a snapshot that does not fit.
+    let mut written = 0;
+    fill(second, "more", |is_acknowledged| {
+        written += usize::from(is_acknowledged);
+        written == 600
+    });
+    first.start();
+    wait::until("it has refused a snapshot", LIMIT, || {
+        let is_refused = cluster.servers[1..].iter().any(|server| server.log().contains("no room for the snapshot"));
+        wait::ensure(is_refused, || cluster.servers[0].log())
+    });
+    assert!(!cluster.servers[0].ends_within(Duration::ZERO));
+
     fs::remove_file(&ballast).unwrap();
-    let size = format!("remount,size={}", 4 * DISK_BYTES);
-    let larger = child::command("mount").args(["-o", &size]).arg(first.data_directory()).status().unwrap();
+    let size = format!("remount,size={}", 8 * DISK_BYTES);
+    let larger = child::command("mount").args(["-o", &size]).arg(cluster.servers[0].data_directory()).status().unwrap();
     assert!(larger.success());
-    cluster.servers[0].start();
     cluster.settle();
     wait::until("it has caught up", LIMIT, || {
         let last = acknowledged.last().unwrap();
@@ -157,4 +193,106 @@ fn old_backups_give_way_on_a_small_disk() {
     let before = count();
     wait::until("backups continue", LIMIT, || wait::ensure(count() >= before + 2, || agent.log()));
     assert!(!agent.log().contains("backup failed"), "{}", agent.log());
+}
+
+#[test]
+fn a_server_that_has_filled_its_disk_starts_and_can_be_emptied() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1);
+    mount(&agent.data_directory());
+    let mut agent = agent.started();
+    let http = agent.http();
+    let mut acknowledged = Vec::new();
+    // The log's segments return their room a moment after the first refusal.
+    let mut rounds = 0;
+    wait::until("the disk stays full", LIMIT, || {
+        rounds += 1;
+        acknowledged.extend(fill(&agent, &format!("full/{rounds}"), |is_acknowledged| !is_acknowledged));
+        let findings = doctor::findings(&agent)?;
+        wait::ensure(findings.iter().any(|line| line.contains("no room for more data")), || findings.join("\n"))
+    });
+    assert!(acknowledged.len() * VALUE_BYTES > DISK_BYTES / 5, "{} values", acknowledged.len());
+    let refusal = http.send("PUT", "/v1/kv/more", &[], b"1").unwrap().text();
+    assert!(refusal.contains("the leader's disk is nearly full"), "{refusal}");
+    let session: Value = serde_json::from_slice(&http.require("PUT", "/v1/session/create", b"").unwrap().body).unwrap();
+    http.require("PUT", &format!("/v1/kv/lock?acquire={}", session["ID"].as_str().unwrap()), b"held").unwrap();
+
+    // Writes that are not refused could have taken the rest.
+    agent.kill();
+    take_the_rest(&agent);
+    agent.start();
+    agent.wait_for_http();
+    has_all(&agent, &acknowledged);
+
+    // The history has no room for the deleted values.
+    http.require("DELETE", "/v1/kv/full/?recurse", b"").unwrap();
+    wait::until("keys can be written again", LIMIT, || http.require("PUT", "/v1/kv/more", b"1"));
+    doctor::wait_for_none(&agent, "disk server-1");
+    assert!(agent.data_directory().join("raft/reserve").exists());
+}
+
+#[test]
+fn the_history_gives_way_on_a_small_disk() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1);
+    mount(&agent.data_directory());
+    let agent = agent.started();
+    for _ in 0..2 * DISK_BYTES / VALUE_BYTES {
+        wait::until("there is room", LIMIT, || agent.http().require("PUT", "/v1/kv/key", &vec![7; VALUE_BYTES]));
+    }
+    let history = agent.http().json("/v1/lictor/history/keys/key?limit=5").unwrap();
+    assert_eq!(history["Entries"].as_array().map(Vec::len), Some(5));
+}
+
+#[test]
+fn the_doctor_and_the_metrics_show_a_filling_disk() {
+    if !enter_test() {
+        return;
+    }
+    let agent = Agent::server("server-1", 1);
+    mount(&agent.data_directory());
+    let agent = agent.started();
+    let free_bytes = || {
+        let metrics = agent.http().get("/v1/agent/metrics?format=prometheus")?.text();
+        let value = |name: &str| metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<usize>().ok());
+        wait::ensure(value("lictor_raft_disk_size_bytes") == Some(DISK_BYTES), || metrics.clone())?;
+        value("lictor_raft_disk_free_bytes").ok_or_else(|| metrics.clone())
+    };
+    wait::until("the disk is measured", LIMIT, free_bytes);
+    doctor::wait_for(&agent, &[("warning backup", "take no backups")]);
+    assert!(!doctor::findings(&agent).unwrap().iter().any(|line| line.contains(" disk ")));
+
+    let disk = rustix::fs::statvfs(agent.data_directory()).unwrap();
+    let free = usize::try_from(disk.f_bavail * disk.f_frsize).unwrap();
+    fs::write(agent.data_directory().join("ballast"), vec![0; free - DISK_BYTES / 6]).unwrap();
+    doctor::wait_for(&agent, &[("warning disk", "nearly full")]);
+    assert!(free_bytes().unwrap() < DISK_BYTES / 5);
+    agent.http().require("PUT", "/v1/kv/still", b"written").unwrap();
+}
+
+#[test]
+fn the_space_of_a_deleted_tree_returns_while_the_server_runs() {
+    let mut agent = Agent::server("server-1", 1).argument("-hcl=history { max_bytes = 1048576 }").started();
+    let database = agent.data_directory().join("raft/state.redb");
+    let allocated = || fs::metadata(&database).unwrap().blocks() * 512;
+    let kept = fill(&agent, "kept", |is_acknowledged| is_acknowledged);
+    let mut number = 0;
+    while allocated() < 32 << 20 {
+        number += 1;
+        agent.http().require("PUT", &format!("/v1/kv/tree/{number}"), &vec![7; 500_000]).unwrap();
+    }
+
+    // No write follows.
+    agent.http().require("DELETE", "/v1/kv/tree/?recurse", b"").unwrap();
+    wait::until("the space has returned", LIMIT, || wait::ensure(allocated() < 4 << 20, || allocated().to_string()));
+    has_all(&agent, &kept);
+
+    agent.kill();
+    agent.start();
+    agent.wait_for_http();
+    has_all(&agent, &kept);
 }

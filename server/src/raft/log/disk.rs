@@ -55,6 +55,16 @@ pub(in crate::raft) trait Segment: Debug + Send + Sync {
 
     /// Makes all written bytes durable.
     fn sync(&self) -> io::Result<()>;
+
+    /// The bytes that the segment takes on its disk.
+    fn allocated(&self) -> io::Result<u64> {
+        self.size()
+    }
+
+    /// Replaces these bytes by zeros, which take no space if the disk allows it.
+    fn punch_hole(&self, offset: u64, length: u64) -> io::Result<()> {
+        self.write_at(offset, &vec![0; usize::try_from(length).map_err(io::Error::other)?])
+    }
 }
 
 /// Files in a directory.
@@ -132,6 +142,14 @@ impl Segment for File {
 
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
+    }
+
+    fn allocated(&self) -> io::Result<u64> {
+        files::allocated(self)
+    }
+
+    fn punch_hole(&self, offset: u64, length: u64) -> io::Result<()> {
+        files::punch_hole(self, offset, length)
     }
 }
 

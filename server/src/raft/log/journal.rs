@@ -181,7 +181,7 @@ impl Journal {
         self.sequence += 1;
 
         self.flush(changes)?;
-        self.remove_purged_segment()
+        self.remove_purged_segment().map(drop)
     }
 
     fn record(&mut self, operation: &LogOperation, changes: &mut Vec<IndexChange>) -> io::Result<()> {
@@ -261,19 +261,19 @@ impl Journal {
 
     /// Deletes the oldest segment if all its entries are purged, which is durable by now. Each
     /// commit deletes one segment at most: after a snapshot there may be many, and the callers
-    /// of this commit would wait for all deletions.
-    fn remove_purged_segment(&mut self) -> io::Result<()> {
+    /// of this commit would wait for all deletions. Returns whether there was one.
+    pub fn remove_purged_segment(&mut self) -> io::Result<bool> {
         let upto = self.metadata.purged.map(|id| id.index());
         let purged = self
             .entry_index
             .lock()
             .segments
             .pop_front_if(|info| info.number != self.newest.number && info.highest <= upto);
-        match purged {
-            // Sync after each deletion, so that a power loss cannot bring back segments with a gap between them.
-            Some(purged) => self.disk.remove(purged.number).and_then(|()| self.disk.sync_names()),
-            None => Ok(()),
-        }
+        let Some(purged) = purged else { return Ok(false) };
+        self.disk.remove(purged.number)?;
+        // Sync after each deletion, so that a power loss cannot bring back segments with a gap between them.
+        self.disk.sync_names()?;
+        Ok(true)
     }
 }
 

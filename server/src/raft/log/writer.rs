@@ -17,6 +17,7 @@ use crate::raft::fail_point::FailPoint;
 const COMMIT_INDEX_DELAY: Duration = Duration::from_secs(1);
 
 /// Everything that one commit makes durable.
+#[derive(Default)]
 pub(super) struct Batch {
     jobs: VecDeque<Job>,
     committed: Option<LogId>,
@@ -30,7 +31,16 @@ pub(super) fn run(shared: &Shared, mut journal: Journal, fail: &OnFailure) {
             Ok(()) => complete_batch(shared, batch),
             Err(error) => return fail_batch(shared, batch, &error, fail),
         }
+        if let Err(error) = remove_purged_segments(shared, &mut journal) {
+            return fail_batch(shared, Batch::default(), &error, fail);
+        }
     }
+}
+
+/// Deletes segments until a job waits. Otherwise an idle server would keep them.
+fn remove_purged_segments(shared: &Shared, journal: &mut Journal) -> io::Result<()> {
+    while shared.lock().queue.is_empty() && journal.remove_purged_segment()? {}
+    Ok(())
 }
 
 /// Makes a batch durable. Does not notify the callers yet.

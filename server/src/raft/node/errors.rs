@@ -60,6 +60,9 @@ pub enum ProposeError {
     /// Nothing was written: the command is larger than [`MAX_PROPOSAL_BYTES`](crate::raft::MAX_PROPOSAL_BYTES).
     #[error("a write of {0} bytes is too large")]
     TooLarge(usize),
+    /// Nothing was written: the leader keeps the rest of its disk for commands that add no data.
+    #[error("the leader's disk is nearly full ({free_mib} MiB free); delete keys, or free some space on it")]
+    DiskFull { free_mib: u64 },
     /// Nothing was written: a server could not apply the command.
     #[error("this write needs a cluster of {needed}, but {progress}")]
     NotUpgraded { needed: ClusterLevel, progress: Progress },

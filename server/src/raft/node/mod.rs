@@ -10,6 +10,7 @@
 
 mod compaction;
 mod departures;
+mod disk;
 mod errors;
 mod leader_death;
 mod leadership;
@@ -71,6 +72,7 @@ struct Inner {
     raft: Raft<TypeConfig, Machine>,
     log: LogReader,
     store: Arc<StateStore>,
+    disk: disk::DiskRoom,
     contact: Arc<LeaderContact>,
     leader_connection: Arc<LatestConnection>,
     admission: Arc<Admission>,

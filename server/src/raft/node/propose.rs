@@ -17,7 +17,7 @@ use openraft::{
 };
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{ProposeError, RaftNode, errors, level::CatchUp};
+use super::{ProposeError, RaftNode, disk::adds_data, errors, level::CatchUp};
 use crate::raft::{
     AwaitedAt, MAX_PROPOSAL_BYTES, TypeConfig, command_metrics::CommandMetrics, environment, proposal::Proposal,
 };
@@ -26,8 +26,8 @@ use crate::raft::{
 pub(super) const IN_FLIGHT_KIB: usize = 64 << 10;
 /// The minimum weight of a command in KiB. Limits the number of commands in flight to 4096.
 const MIN_WEIGHT_KIB: usize = 16;
-/// How often a proposal checks whether the log has room again.
-const ROOM_PAUSE: Duration = Duration::from_millis(10);
+/// How often a proposal checks whether the log or the disk has room again.
+pub(super) const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 type Outcome = Result<Written, ProposeError>;
 
@@ -49,6 +49,7 @@ impl RaftNode {
         commands: Vec<Command>,
         awaited_at: AwaitedAt,
     ) -> Vec<Result<Written, ProposeError>> {
+        let room = if commands.iter().any(adds_data) { self.inner.disk.wait().await } else { Ok(()) };
         let now = environment::now();
         let began = Instant::now();
         let metrics = commands.iter().map(CommandMetrics::of).collect();
@@ -59,6 +60,14 @@ impl RaftNode {
         let mut kib = 0;
         let catch_up = CatchUp::new();
         for command in commands {
+            // Only the leader's disk decides.
+            if let Err(error) = &room
+                && adds_data(&command)
+                && self.is_leader()
+            {
+                outcomes.push(Some(Err(error.clone())));
+                continue;
+            }
             // Other commands may change rows, which followers pass on to their sidecars.
             let is_urgent = awaited_at == AwaitedAt::AnyServer || !matches!(command.plain(), Command::Key(_));
             let mut proposal = match self.fit_to_level(now, command, &catch_up).await {
@@ -79,6 +88,7 @@ impl RaftNode {
             proposals.push(proposal);
         }
 
+        self.inner.disk.take(kib);
         let mut written = self.write(proposals, kib).await.into_iter();
         let missing = || Err(ProposeError::Stopped("fewer outcomes than commands".into()));
         let outcomes = outcomes.into_iter().map(|outcome| outcome.or_else(|| written.next()).unwrap_or_else(missing));

@@ -8,7 +8,7 @@ use std::{
 
 use lictor_base::tasks::Tasks;
 use lictor_registry::view;
-use lictor_sys::durable_files;
+use lictor_sys::{durable_files, host};
 use openraft::Raft;
 use tokio::{
     runtime::Handle,
@@ -74,6 +74,7 @@ impl RaftNode {
             raft,
             log: log_reader,
             store,
+            disk: super::disk::DiskRoom::default(),
             contact,
             leader_connection: Arc::new(LatestConnection::none()),
             admission,
@@ -115,6 +116,10 @@ fn open(data_dir: Option<&Path>, tasks: Tasks) -> Result<Storage, StartError> {
 
     let for_store = tasks.clone();
     let (store, stored) = StateStore::open(dir.as_deref(), move |reason| for_store.fail(reason))?;
+    // The log needs room for a new segment.
+    if let Some(disk) = dir.as_deref().and_then(|dir| host::disk(dir).ok()).filter(|disk| disk.room() == 0) {
+        store.return_space(&disk);
+    }
 
     let path = dir.map(|dir| dir.join("log"));
     let location = path.as_ref().map_or_else(|| "in memory".to_owned(), |path| path.display().to_string());

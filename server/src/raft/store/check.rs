@@ -7,11 +7,17 @@
 //! Until then, damage to a record is found by the record's own checksum, and damage to the structure may make redb panic
 //! ([`super::catch_damage`]).
 
-use std::{io, ops::Bound, sync::Arc, thread};
+use std::{
+    io, mem,
+    ops::Bound,
+    sync::Arc,
+    thread::{self, JoinHandle},
+};
 
+use parking_lot::Mutex;
 use redb::{BackendError, Builder, ConcurrencyMode, ReadTransaction, StorageBackend};
 
-use super::{Failure, OpenDatabase, ReaderGuard, file::HEADER_BYTES};
+use super::{Failure, OpenDatabase, ReaderGuard, file::HEADER_BYTES, free_pages::Pages};
 use crate::raft::log::disk::Segment;
 
 /// The size of the largest file that is verified before the start, in bytes.
@@ -33,27 +39,33 @@ impl Check {
         let pages = database.read()?;
         let mut header = vec![0; HEADER_BYTES];
         segment.read_at(0, &mut header)?;
-        Ok(Self { file: CheckedFile { header, segment }, database: database.clone(), _pages: pages })
+        Ok(Self {
+            file: CheckedFile { header, segment, read: Arc::default() },
+            database: database.clone(),
+            _pages: pages,
+        })
     }
 
     /// Runs the check on a new thread, and ends the server if the database is damaged.
-    pub fn spawn(self) -> io::Result<()> {
+    pub fn spawn(self) -> io::Result<JoinHandle<()>> {
         let check = move || {
             let database = self.database.clone();
             if let Err(failure) = self.run() {
                 database.fatal(failure);
             }
         };
-        thread::Builder::new().name("check-state".into()).spawn(check).map(drop)
+        thread::Builder::new().name("check-state".into()).spawn(check)
     }
 
-    pub fn run(self) -> Result<(), Failure> {
+    /// Returns the pages of the version.
+    pub fn run(self) -> Result<Pages, Failure> {
+        let read = self.file.read.clone();
         let mut builder = Builder::new();
         builder.set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true);
         // The other modes expect that nothing writes to the file.
         builder.set_concurrency_mode(ConcurrencyMode::SingleWriter);
         builder.open_read_only_with_backend(self.file)?;
-        Ok(())
+        Ok(mem::take(&mut read.lock()))
     }
 }
 
@@ -62,6 +74,7 @@ impl Check {
 struct CheckedFile {
     header: Vec<u8>,
     segment: Arc<dyn Segment>,
+    read: Arc<Mutex<Pages>>,
 }
 
 impl StorageBackend for CheckedFile {
@@ -75,6 +88,7 @@ impl StorageBackend for CheckedFile {
             Some(header) => out.copy_from_slice(header),
             None => self.segment.read_at(offset, out)?,
         }
+        self.read.lock().insert(offset, out.len());
         Ok(())
     }
 

@@ -17,6 +17,7 @@ use lictor_sys::durable_files;
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
+use super::free_pages::Pages;
 use crate::raft::log::disk::Segment;
 #[cfg(test)]
 use crate::raft::log::simulated;
@@ -27,6 +28,8 @@ const PIECE_BYTES: u64 = 2 << 20;
 const MAGIC_BYTES: usize = 9;
 /// The size of the page with redb's header, which refers to the last committed pages.
 pub(super) const HEADER_BYTES: usize = 4096;
+/// The size of the smallest page. All others are multiples of it.
+pub(super) const PAGE_BYTES: u64 = 4096;
 /// More than the size of a new database.
 const MAX_NEW_BYTES: usize = 2 << 20;
 
@@ -61,17 +64,23 @@ pub(super) fn discard_unfinished(segment: &dyn Segment) -> io::Result<()> {
 pub(super) struct StoreFile {
     segment: Arc<dyn Segment>,
     written: Arc<AtomicU64>,
+    written_pages: Arc<Mutex<Pages>>,
     sealed: Arc<AtomicBool>,
 }
 
 impl StoreFile {
     pub fn new(segment: Arc<dyn Segment>) -> Self {
-        Self { segment, written: Arc::default(), sealed: Arc::default() }
+        Self { segment, written: Arc::default(), written_pages: Arc::default(), sealed: Arc::default() }
     }
 
     /// The number of bytes written since the file was opened.
     pub fn written(&self) -> Arc<AtomicU64> {
         self.written.clone()
+    }
+
+    /// Each page is added to this set before it is written.
+    pub fn written_pages(&self) -> Arc<Mutex<Pages>> {
+        self.written_pages.clone()
     }
 
     /// Set this to refuse all further changes: the file may be opened again while states still read from it.
@@ -105,6 +114,7 @@ impl StorageBackend for StoreFile {
 
     fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         self.check_open()?;
+        self.written_pages.lock().insert(offset, data.len());
         self.segment.write_at(offset, data)?;
         let length = data.len() as u64;
         let before = self.written.fetch_add(length, Ordering::Relaxed);

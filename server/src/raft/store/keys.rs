@@ -25,6 +25,7 @@ use uuid::Uuid;
 
 use super::{
     Failure, OpenDatabase, RAFT, ReaderGuard, StoreError, begin, catch_damage, definition, encoded, record,
+    space::{ChangeGuard, require_room},
     timeline::{self, LogTable},
 };
 use crate::raft::{SnapshotMeta, format};
@@ -42,7 +43,7 @@ pub(super) struct KeyTable {
     pub(super) logs: [Option<LogTable>; 2],
     /// The results of [`StoredKeys::index_below`] that took long to find.
     prefix_indexes: Mutex<HashMap<SmolStr, Index>>,
-    _reader: ReaderGuard,
+    reader: ReaderGuard,
     /// Declared after the table, which must be dropped first.
     pub(super) database: Arc<OpenDatabase>,
 }
@@ -59,7 +60,7 @@ impl KeyTable {
         let (transaction, reader) = database.read()?;
         let rows = transaction.open_table(definition(Table::Keys))?;
         let logs = [LogTable::open(&transaction, Log::Versions)?, LogTable::open(&transaction, Log::Events)?];
-        Ok(Self { rows, logs, prefix_indexes: Mutex::default(), _reader: reader, database: database.clone() })
+        Ok(Self { rows, logs, prefix_indexes: Mutex::default(), reader, database: database.clone() })
     }
 
     /// Converts the keys from this one on, each with its stored record.
@@ -117,6 +118,10 @@ impl StoredKeys for KeyTable {
         }
         index
     }
+
+    fn pinned_bytes(&self) -> u64 {
+        self.reader.pinned_bytes()
+    }
 }
 
 fn decode(key: &[u8], stored: &[u8]) -> Result<Arc<KeyValue>, Failure> {
@@ -126,16 +131,20 @@ fn decode(key: &[u8], stored: &[u8]) -> Result<Arc<KeyValue>, Failure> {
     }
 }
 
-/// Removes the rows of the trees that a state has deleted as a whole.
-pub(super) fn remove_trees(transaction: &WriteTransaction, state: &StateWithKeys) -> Result<(), Failure> {
+/// Removes the rows of the trees that a state has deleted as a whole. Returns the bytes of their records.
+pub(super) fn remove_trees(transaction: &WriteTransaction, state: &StateWithKeys) -> Result<i64, Failure> {
     // This also creates the table, which a state needs even if it is empty.
     let mut rows = transaction.open_table(definition(Table::Keys))?;
+    let mut bytes = 0;
     for prefix in state.deleted_trees() {
         let end = after_prefix(prefix);
         let end = end.as_ref().map_or(Bound::Unbounded, |end| Bound::Excluded(end.as_bytes()));
-        rows.retain_in((Bound::Included(prefix.as_bytes()), end), |_, _| false)?;
+        rows.retain_in((Bound::Included(prefix.as_bytes()), end), |_, record| {
+            bytes += record.len() as i64;
+            false
+        })?;
     }
-    Ok(())
+    Ok(bytes)
 }
 
 /// Writes the locks that differ between two states.
@@ -162,23 +171,30 @@ pub(super) fn write_locks(
 pub(in crate::raft) struct IncomingKeys {
     transaction: WriteTransaction,
     locks: Vec<HeldLock>,
+    /// The size of the records so far.
+    bytes: u64,
     database: Arc<OpenDatabase>,
+    /// An aborted transaction leaves free pages.
+    _change: ChangeGuard,
 }
 
 impl IncomingKeys {
     /// Replaces all keys by those that follow.
-    pub(super) fn begin(database: &Arc<OpenDatabase>) -> Result<Self, Failure> {
+    pub(super) fn begin(database: &Arc<OpenDatabase>, change: ChangeGuard) -> Result<Self, Failure> {
         let transaction = begin(&database.redb)?;
         clear(&transaction)?;
         timeline::clear(&transaction)?;
-        Ok(Self { transaction, locks: Vec::new(), database: database.clone() })
+        Ok(Self { transaction, locks: Vec::new(), bytes: 0, database: database.clone(), _change: change })
     }
 
     /// Writes the next keys.
     ///
     /// # Errors
-    /// [`StoreError`]. The server ends, because the database refuses all I/O after a failed write.
+    /// [`StoreError`]. Unless the disk only lacks room for the snapshot, the server ends, because
+    /// the database refuses all I/O after a failed write.
     pub fn write(&mut self, keys: Vec<Arc<KeyValue>>) -> Result<(), StoreError> {
+        self.bytes += keys.iter().map(|row| (row.key.len() + row.value.len()) as u64).sum::<u64>();
+        require_room(&self.database, self.bytes)?;
         self.insert(keys).map_err(|failure| self.database.fatal(failure))
     }
 
@@ -187,7 +203,9 @@ impl IncomingKeys {
     /// # Errors
     /// As [`IncomingKeys::write`].
     pub fn write_block(&mut self, block: Block) -> Result<(), StoreError> {
-        timeline::insert(&self.transaction, block).map_err(|failure| self.database.fatal(failure))
+        require_room(&self.database, self.bytes)?;
+        self.bytes += timeline::insert(&self.transaction, block).map_err(|failure| self.database.fatal(failure))?;
+        Ok(())
     }
 
     fn insert(&mut self, keys: Vec<Arc<KeyValue>>) -> Result<(), Failure> {

@@ -18,16 +18,17 @@
 //! Other servers receive a snapshot from a read transaction (`transfer`), while commits continue. `file` adapts the
 //! storage. Without a data directory, the database is in memory.
 //!
-//! The start changes the file only after it has been verified (`check`) and loaded (`deferred`), and shrinks a file that
-//! is mostly free (`compaction`).
+//! The start changes the file only after it has been verified (`check`) and loaded (`deferred`). Free pages return to
+//! the file system while the server runs (`space`, `free_pages`).
 
 mod check;
-mod compaction;
 mod deferred;
 mod file;
+mod free_pages;
 mod keys;
 mod readers;
 mod record;
+mod space;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -39,7 +40,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -58,11 +59,12 @@ use self::{
     check::Check,
     deferred::DeferredFile,
     file::StoreFile,
+    free_pages::Pages,
     keys::{KeyTable, clear, read_locks, remove_trees, write_locks},
     readers::{ReaderGuard, Readers},
-    transfer::Transfers,
+    space::{Attempts, Changes},
 };
-pub(super) use self::{keys::IncomingKeys, transfer::StoredSnapshot};
+pub(super) use self::{keys::IncomingKeys, space::BYTES_PER_RECORD_BYTE, transfer::StoredSnapshot};
 use super::{
     SnapshotMeta,
     data_dir::DAMAGE_REMEDY,
@@ -132,7 +134,7 @@ macro_rules! from_database {
     };
 }
 
-from_database!(DatabaseError TransactionError TableError StorageError CommitError CompactionError);
+from_database!(DatabaseError TransactionError TableError StorageError CommitError);
 
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
@@ -176,7 +178,15 @@ pub(super) struct StateStore {
     /// The content of the database. Locked during a commit.
     stored: Mutex<Stored>,
     keys: Mutex<Option<LatestKeys>>,
-    transfers: Transfers,
+    /// Counts the changes of `keys`.
+    keys_version: AtomicU64,
+    changes: Arc<Changes>,
+    is_commit_deferred: AtomicBool,
+    segment: Arc<dyn Segment>,
+    written_pages: Arc<Mutex<Pages>>,
+    /// An estimate of the pages in use: the last measurement, and the growth of the records since. Zero if there is none.
+    used_bytes: AtomicI64,
+    attempts: Mutex<Attempts>,
 }
 
 /// The keys in the last commit, and the index of the committed state.
@@ -233,33 +243,23 @@ impl StateStore {
     ) -> Result<(Self, Stored), StoreError> {
         let deferred = Arc::new(DeferredFile::new(segment.clone()));
         let file = StoreFile::new(deferred.clone());
-        let transfers = Transfers::new(file.written());
+        let readers = Readers::new(file.written());
         let sealed = file.sealed();
+        let written_pages = file.written_pages();
 
         let at_path = |failure: Failure| failure.at(&path);
         let size = file::discard_unfinished(&*deferred).and_then(|()| deferred.size());
         let size = size.map_err(Failure::from).map_err(at_path)?;
         let is_checked = size <= max_bytes_checked;
-        let mut redb = catch_damage(|| open(file, is_checked)).map_err(at_path)?;
+        let redb = catch_damage(|| open(file, is_checked)).map_err(at_path)?;
 
-        let release = || deferred.release().map_err(Failure::from).map_err(at_path);
-        if catch_damage(|| compaction::is_needed(&redb, size)).map_err(at_path)? {
-            if !is_checked {
-                // Only a verified file may be compacted. This one has few pages to verify.
-                drop(redb);
-                return Self::on(segment, path, fail, u64::MAX);
-            }
-            tracing::info!(bytes = size, "compacting the database");
-            release()?;
-            compaction::run(&mut redb).map_err(at_path)?;
-        }
-
-        let database = Arc::new(OpenDatabase { redb, path: path.clone(), fail, sealed, readers: Readers::default() });
+        let database = Arc::new(OpenDatabase { redb, path: path.clone(), fail, sealed, readers });
         let (stored, keys) = catch_damage(|| load(&database)).map_err(at_path)?;
-        release()?;
+        deferred.release().map_err(Failure::from).map_err(at_path)?;
+        let mut attempts = Attempts::default();
         if !is_checked {
-            let check = Check::begin(&database, segment).map_err(at_path)?;
-            check.spawn().map_err(Failure::from).map_err(at_path)?;
+            let check = Check::begin(&database, segment.clone()).map_err(at_path)?;
+            attempts.check = Some(check.spawn().map_err(Failure::from).map_err(at_path)?);
         }
 
         let store = Self {
@@ -267,7 +267,13 @@ impl StateStore {
             database: Mutex::new(Some(database)),
             stored: Mutex::new(stored.clone()),
             keys: Mutex::new(keys),
-            transfers,
+            keys_version: AtomicU64::new(0),
+            changes: Arc::default(),
+            is_commit_deferred: AtomicBool::new(false),
+            segment,
+            written_pages,
+            used_bytes: AtomicI64::new(0),
+            attempts: Mutex::new(attempts),
         };
         Ok((store, stored))
     }
@@ -292,7 +298,7 @@ impl StateStore {
 
             if !self.store_keys(&mut new.state) {
                 clear(&transaction)?;
-                stored.state.forget_keys();
+                self.forget_keys(&mut stored);
             }
             if !new.state.has_stored_timeline() {
                 timeline::clear(&transaction)?;
@@ -303,7 +309,9 @@ impl StateStore {
 
     /// Prepares for the keys of a snapshot. Commits wait until it is installed or dropped.
     pub fn receive_keys(&self) -> Result<IncomingKeys, StoreError> {
-        self.with_database(|database| Ok(IncomingKeys::begin(database).map_err(|failure| database.fatal(failure))))?
+        self.with_database(|database| {
+            Ok(IncomingKeys::begin(database, self.changes.note_on_drop()).map_err(|failure| database.fatal(failure)))
+        })?
     }
 
     /// Writes a received state and returns it. Durable on return.
@@ -318,12 +326,18 @@ impl StateStore {
                 let (transaction, locks) = keys.into_parts();
                 new.state.load_locks(locks);
                 let mut stored = self.stored.lock();
-                stored.state.forget_keys();
+                self.forget_keys(&mut stored);
                 self.finish(database, transaction, new.clone(), &mut stored)
             })?,
         }
         self.store_keys(&mut new.state);
         Ok(new.state)
+    }
+
+    /// Records that the transaction has removed all keys.
+    fn forget_keys(&self, stored: &mut Stored) {
+        stored.state.forget_keys();
+        self.used_bytes.store(0, Ordering::Relaxed);
     }
 
     /// Writes what differs from the stored state, and commits.
@@ -334,18 +348,27 @@ impl StateStore {
         mut new: Stored,
         stored: &mut Stored,
     ) -> Result<(), Failure> {
-        write(&transaction, &new, &stored.state)?;
+        let growth = write(&transaction, &new, &stored.state)?;
         FailPoint::StateWritten.pass();
         transaction.commit()?;
         FailPoint::StateCommitted.pass();
 
+        self.read_last_commit(database, &mut new.state)?;
+        *stored = new;
+        self.used_bytes.fetch_add(growth, Ordering::Relaxed);
+        self.is_commit_deferred.store(false, Ordering::Relaxed);
+        self.changes.note();
+        Ok(())
+    }
+
+    /// Moves the `stored` state, and all that call [`StateStore::store_keys`] from now on, to the last commit.
+    fn read_last_commit(&self, database: &Arc<OpenDatabase>, stored: &mut StateWithKeys) -> Result<(), Failure> {
         database.readers.committed(Instant::now());
         let keys: Arc<dyn StoredKeys> = Arc::new(KeyTable::open(database)?);
-        let index = new.state.index();
-        new.state.store_keys(&keys, index);
-        *stored = new;
+        let index = stored.index();
+        stored.store_keys(&keys, index);
         *self.keys.lock() = Some((keys, index));
-        self.transfers.end_expensive();
+        self.keys_version.fetch_add(1, Ordering::Release);
         Ok(())
     }
 
@@ -356,9 +379,9 @@ impl StateStore {
         latest.is_some_and(|(keys, index)| state.store_keys(&keys, index))
     }
 
-    /// The index of the state whose keys [`StateStore::store_keys`] uses. `None` before the first commit.
-    pub fn keys_index(&self) -> Option<Index> {
-        self.keys.lock().as_ref().map(|(_, index)| *index)
+    /// Changes whenever [`StateStore::store_keys`] has a later version of the database.
+    pub fn keys_version(&self) -> u64 {
+        self.keys_version.load(Ordering::Acquire)
     }
 
     /// How long the oldest version that is still read had been outdated at the latest commit. Does not block.
@@ -371,7 +394,7 @@ impl StateStore {
         self.with_database(|database| {
             let (transaction, guard) = database.read()?;
             let Some(meta) = read_meta(&transaction)? else { return Ok(None) };
-            let snapshot = StoredSnapshot::new(transaction, guard, &meta, database.clone(), &self.transfers)?;
+            let snapshot = StoredSnapshot::new(transaction, guard, &meta, database.clone())?;
             Ok(Some(Snapshot { meta, snapshot: SnapshotData::Stored(snapshot) }))
         })
     }
@@ -417,9 +440,10 @@ fn catch_damage<T>(read: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failu
     result.unwrap_or_else(|_| Err(Failure::Damaged("its structure is invalid".into())))
 }
 
-/// Writes what differs between the `old` state, which the tables contain, and the new one.
-fn write(transaction: &WriteTransaction, new: &Stored, old: &StateWithKeys) -> Result<(), Failure> {
-    remove_trees(transaction, &new.state)?;
+/// Writes what differs between the `old` state, which the tables contain, and the new one. Returns the growth of the
+/// records in bytes.
+fn write(transaction: &WriteTransaction, new: &Stored, old: &StateWithKeys) -> Result<i64, Failure> {
+    let mut total_growth = -remove_trees(transaction, &new.state)?;
     let mut edits = new.state.edits(old).peekable();
     while let Some(table) = edits.peek().map(|edit| edit.table) {
         let mut rows = transaction.open_table(definition(table))?;
@@ -437,13 +461,14 @@ fn write(transaction: &WriteTransaction, new: &Stored, old: &StateWithKeys) -> R
             growth += new.map_or(0, |new| new.len() as i64) - old.map_or(0, |old| old.value().len() as i64);
         }
         timeline::count_bytes(transaction, table, growth)?;
+        total_growth += growth;
     }
 
     write_locks(transaction, &new.state, old, &new.meta)?;
     let mut raft = transaction.open_table(RAFT)?;
     raft.insert(FORMAT_KEY, &FORMAT.to_le_bytes()[..])?;
     raft.insert(SNAPSHOT_KEY, &*encoded(&format::SnapshotMeta::from(&new.meta))?)?;
-    Ok(())
+    Ok(total_growth)
 }
 
 fn encoded(value: &impl Serialize) -> Result<Vec<u8>, Failure> {

@@ -15,6 +15,7 @@ use lictor_registry::{
     },
     state::{Retention, Topic},
 };
+use lictor_sys::host::Disk;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use uuid::Uuid;
 
@@ -207,9 +208,9 @@ fn a_commit_costs_as_much_as_the_changes() {
     let (store, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
     let large = with_keys(&stored(1), 0..20_000);
     let written = |state: &Stored| {
-        let before = store.transfers.written();
+        let reader = store.with_database(|database| Ok(database.readers.add())).unwrap();
         store.commit(state.clone()).unwrap();
-        store.transfers.written() - before
+        reader.pinned_bytes()
     };
     let all = written(&large);
     assert!(all > 20_000 * 100, "{all} bytes for all");
@@ -218,30 +219,21 @@ fn a_commit_costs_as_much_as_the_changes() {
 }
 
 #[test]
-fn a_transfer_sends_its_state_while_commits_continue_until_it_costs_too_much() {
+fn a_transfer_sends_its_state_while_commits_continue() {
     let (store, _) = StateStore::open(None, |reason| panic!("{reason}")).unwrap();
     let first = with_keys(&stored(50), 0..5000);
     store.commit(first.clone()).unwrap();
-    let begin = || {
-        let SnapshotData::Stored(snapshot) = store.snapshot().unwrap().unwrap().snapshot else { panic!("not stored") };
-        let mut reader = snapshot.read();
-        let mut begun = vec![0; 1000];
-        reader.read_exact(&mut begun).unwrap();
-        (reader, begun)
-    };
-    let (mut reader, mut bytes) = begin();
-    let second = with_keys(&first, (0..5000).step_by(2));
-    store.commit(second.clone()).unwrap();
+    let SnapshotData::Stored(snapshot) = store.snapshot().unwrap().unwrap().snapshot else { panic!("not stored") };
+    let pinned_bytes = snapshot.pinned_bytes();
+    let mut reader = snapshot.read();
+    let mut bytes = vec![0; 1000];
+    reader.read_exact(&mut bytes).unwrap();
+    assert_eq!(pinned_bytes(), 0);
+
+    store.commit(with_keys(&first, (0..5000).step_by(2))).unwrap();
+    assert!(pinned_bytes() > 0);
     reader.read_to_end(&mut bytes).unwrap();
     assert_same(&snapshot::read(&bytes[..]).unwrap(), &first);
-
-    let (mut slow, _) = begin();
-    store.commit(with_keys(&second, 5000..9000)).unwrap();
-    store.transfers.end_after(u64::MAX);
-    slow.read_exact(&mut vec![0; 100_000]).unwrap();
-    store.transfers.end_after(0);
-    let error = slow.read_to_end(&mut Vec::new()).unwrap_err();
-    assert!(error.to_string().contains("too slowly"), "{error}");
 }
 
 /// A store that reports its fatal errors to the receiver.
@@ -284,25 +276,91 @@ fn with_commands(stored: &Stored, commands: impl IntoIterator<Item = Command>) -
     new
 }
 
-#[test]
-fn a_start_shrinks_only_a_file_that_is_mostly_free() {
+/// A state with a tree of this many large values among small keys, and the same state without that tree.
+fn with_and_without_tree(values: usize) -> (Stored, Stored) {
     let set = |key| KeyCommand::Set(KeyEntry { key, value: vec![7; 500_000].into(), flags: 0 });
-    let full = with_commands(&stored(50), (0..40).map(|key| Command::Key(set(format!("large/{key}").into()))));
+    let full = with_commands(&stored(50), (0..values).map(|key| Command::Key(set(format!("large/{key}").into()))));
     let emptied = with_commands(&full, [Command::Key(KeyCommand::DeleteTree("large/".into()))]);
-    let emptied = with_keys(&emptied, 0..100);
-    for max_bytes_checked in [0, u64::MAX] {
-        let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
-        on(segment.clone()).unwrap().0.commit(full.clone()).unwrap();
-        let full_bytes = segment.size().unwrap();
-        let (store, _) = on(segment.clone()).unwrap();
-        assert_eq!(segment.size().unwrap(), full_bytes);
+    (full, with_keys(&emptied, 0..100))
+}
+
+const LARGE_DISK: Disk = Disk { total: 1 << 40, free: 1 << 39, used: 1 << 39, inodes_total: 0, inodes_free: 0 };
+
+#[test]
+fn space_returns_when_no_reader_needs_it() {
+    let (full, emptied) = with_and_without_tree(60);
+    let dir = tempfile::tempdir().unwrap();
+    let open = || StateStore::open(Some(dir.path()), |reason| panic!("{reason}")).unwrap();
+    let (store, _) = open();
+    let allocated = || store.segment.allocated().unwrap();
+    store.commit(full.clone()).unwrap();
+    let mut reader = full.clone();
+    assert!(store.store_keys(&mut reader.state));
+    store.commit(emptied.clone()).unwrap();
+    assert!(store.return_space(&LARGE_DISK).is_some());
+
+    // The count of the pages protects a reader too.
+    let database = store.database.lock().clone().unwrap();
+    assert!(!store.punch_free_pages(&database).unwrap());
+    assert!(allocated() > 30_000_000, "{}", allocated());
+    assert_same(&reader, &full);
+
+    drop(reader);
+    let last = with_keys(&emptied, 100..101);
+    store.commit(last.clone()).unwrap();
+    assert_eq!(store.return_space(&LARGE_DISK), None);
+    assert!(allocated() < 1 << 20, "{}", allocated());
+
+    let version = store.keys_version();
+    assert_eq!(store.return_space(&Disk { free: 0, ..LARGE_DISK }), None);
+    assert_eq!(store.keys_version(), version);
+    drop((database, store));
+    assert_same(&open().1, &last);
+}
+
+#[test]
+fn space_returns_beside_commits() {
+    let segment: Arc<dyn Segment> = Arc::new(Mutex::new(Vec::<u8>::new()));
+    let (store, _) = on(segment.clone()).unwrap();
+    let database = store.database.lock().clone().unwrap();
+    let mut state = with_keys(&stored(50), 0..5000);
+    store.commit(state.clone()).unwrap();
+    let mut successes = 0;
+    for round in 0..50 {
+        state = with_keys(&state, (round..5000).step_by(50));
+        *store.written_pages.lock() = Pages::default();
+        std::thread::scope(|scope| {
+            let punched = scope.spawn(|| store.punch_free_pages(&database).unwrap());
+            // The first commit of the other thread has written by then.
+            while store.written_pages.lock().count() == 0 && !punched.is_finished() {
+                std::thread::yield_now();
+            }
+            store.commit(state.clone()).unwrap();
+            successes += usize::from(punched.join().unwrap());
+        });
+        Check::begin(&database, segment.clone()).unwrap().run().unwrap();
+    }
+    assert!(successes > 0);
+    drop((database, store));
+    assert_same(&on(segment).unwrap().1, &state);
+}
+
+#[test]
+fn a_power_loss_while_space_returns_loses_nothing() {
+    let mut random = SmallRng::seed_from_u64(4);
+    let (full, emptied) = with_and_without_tree(1);
+    for operations in 0.. {
+        let disk = PoweredDisk::new(0);
+        let (store, _) = on(disk.state_file().unwrap()).unwrap();
+        store.commit(full.clone()).unwrap();
         store.commit(emptied.clone()).unwrap();
-        drop(store);
-        assert!(segment.size().unwrap() >= full_bytes);
-        let fail = Box::new(|reason: String| panic!("{reason}"));
-        assert_same(&StateStore::on(segment.clone(), FILE.into(), fail, max_bytes_checked).unwrap().1, &emptied);
-        assert!(segment.size().unwrap() < full_bytes / 8, "{:?} of {full_bytes}", segment.size());
-        assert_same(&on(segment).unwrap().1, &emptied);
+        disk.cut_after(operations);
+        let result = store.punch_free_pages(&store.database.lock().clone().unwrap());
+        disk.lose_power(&mut random);
+        assert_same(&on(disk.state_file().unwrap()).unwrap().1, &emptied);
+        if let Ok(is_punched) = result {
+            return assert!(is_punched);
+        }
     }
 }
 

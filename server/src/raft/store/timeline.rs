@@ -96,13 +96,14 @@ pub(super) fn count_bytes(transaction: &WriteTransaction, table: Table, growth: 
     Ok(())
 }
 
-/// Writes a new block.
-pub(super) fn insert(transaction: &WriteTransaction, block: Block) -> Result<(), Failure> {
+/// Writes a new block, and returns its size.
+pub(super) fn insert(transaction: &WriteTransaction, block: Block) -> Result<u64, Failure> {
     let table = block.log().table();
     let key = block.place().to_bytes();
     let stored = record::encode(&key, &Record::Timeline(block));
     transaction.open_table(definition(table))?.insert(&key[..], &*stored)?;
-    count_bytes(transaction, table, stored.len() as i64)
+    count_bytes(transaction, table, stored.len() as i64)?;
+    Ok(stored.len() as u64)
 }
 
 /// Deletes all entries.

@@ -12,14 +12,15 @@ use lictor_config::{Config, dns};
 use lictor_doctor::{Symptom, SymptomKind};
 use lictor_net::resolve::{DNS_PORT, RESOLVER_FILE, listed_servers, read_text};
 use lictor_sys::{files::check_writable_directory, host, timed_files};
+use lictor_telemetry::metrics::{RAFT_DISK_FREE, RAFT_DISK_SIZE};
 
-/// A disk is nearly full with less than a tenth and less than this many bytes free. At a tenth of that, it is an error.
+/// A disk with this many free bytes is never reported.
 const ENOUGH_BYTES: u64 = 5 << 30;
 
 pub(super) fn symptoms(config: &Config, dns: &dns::Settings, journal_error: Option<Arc<io::Error>>) -> Vec<Symptom> {
     let mut symptoms = Vec::from_iter(resolver(config, dns));
     if let Some(directory) = &config.data_dir {
-        symptoms.extend(disk(directory));
+        symptoms.extend(disk(directory, config.is_server()));
         symptoms.extend(unwritable(directory, journal_error));
     }
     symptoms
@@ -44,15 +45,19 @@ fn resolver(config: &Config, dns: &dns::Settings) -> Option<Symptom> {
     names_only(&file, &config.listen.dns).then(|| Symptom::warning(SymptomKind::Resolver, summary, remedy))
 }
 
-fn disk(directory: &Path) -> Option<Symptom> {
+fn disk(directory: &Path, is_server: bool) -> Option<Symptom> {
     let disk = timed_files::access(directory, host::disk).ok()?;
-    let enough = ENOUGH_BYTES.min(disk.total / 10);
+    RAFT_DISK_FREE.reach(disk.free);
+    RAFT_DISK_SIZE.reach(disk.total);
+
+    // A server's files grow faster, and the warning must come well before it refuses writes.
+    let enough = ENOUGH_BYTES.min(disk.total / if is_server { 5 } else { 10 });
     let percent = (disk.free * 100).checked_div(disk.total).filter(|_| disk.free < enough)?;
 
     let symptom = Symptom::warning(
         SymptomKind::Disk,
         "Disks are nearly full",
-        "Free some space. A server stops when its disk is full",
+        "Free some space. A server first refuses to write keys, and stops when its disk is full",
     );
     Some(symptom.urgent_if(disk.free < enough / 10).with(format!("{}: {percent} % free", directory.display())))
 }

@@ -88,6 +88,36 @@ pub fn allocate(file: &File, length: u64) -> io::Result<()> {
     allocated.inspect_err(|_| drop(file.set_len(former)))
 }
 
+/// The bytes that a file takes on its disk.
+pub fn allocated(file: &File) -> io::Result<u64> {
+    Ok(file.metadata()?.blocks() * 512)
+}
+
+/// Returns the space of these bytes to the file system. They then read as zeros, and the file keeps its length. Both numbers are
+/// multiples of 4,096. The error is [`io::ErrorKind::Unsupported`] if the file system has no holes.
+pub fn punch_hole(file: &File, offset: u64, length: u64) -> io::Result<()> {
+    #[cfg(not(target_os = "macos"))]
+    let punched = fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length);
+    #[cfg(target_os = "macos")]
+    let punched = {
+        let hole = libc::fpunchhole_t {
+            fp_flags: 0,
+            reserved: 0,
+            fp_offset: offset.cast_signed(),
+            fp_length: length.cast_signed(),
+        };
+        // SAFETY: the command only reads a value of this type.
+        match unsafe { libc::fcntl(file.as_raw_fd(), libc::F_PUNCHHOLE, &raw const hole) } {
+            -1 => Err(Errno::from_io_error(&io::Error::last_os_error()).unwrap_or(Errno::IO)),
+            _ => Ok(()),
+        }
+    };
+    punched.map_err(|error| match error {
+        Errno::NOTSUP | Errno::NOSYS | Errno::NOTTY | Errno::INVAL => io::Error::new(io::ErrorKind::Unsupported, error),
+        error => error.into(),
+    })
+}
+
 /// Follows links.
 pub fn identity(path: &Path) -> io::Result<Identity> {
     let file = fs::metadata(path)?;

@@ -21,8 +21,13 @@ use windows_sys::Win32::{
     Storage::FileSystem::{
         BY_HANDLE_FILE_INFORMATION, CREATE_NEW, CreateDirectoryW, CreateFileW, FILE_ADD_FILE, FILE_BASIC_INFO,
         FILE_FLAG_BACKUP_SEMANTICS, FILE_FLAG_OPEN_REPARSE_POINT, FILE_READ_ATTRIBUTES, FILE_SHARE_DELETE,
-        FILE_SHARE_READ, FILE_SHARE_WRITE, FileBasicInfo, GetFileInformationByHandle, GetFileInformationByHandleEx,
-        MOVEFILE_REPLACE_EXISTING, MOVEFILE_WRITE_THROUGH, MoveFileExW,
+        FILE_SHARE_READ, FILE_SHARE_WRITE, FILE_STANDARD_INFO, FileBasicInfo, FileStandardInfo,
+        GetFileInformationByHandle, GetFileInformationByHandleEx, MOVEFILE_REPLACE_EXISTING, MOVEFILE_WRITE_THROUGH,
+        MoveFileExW,
+    },
+    System::{
+        IO::DeviceIoControl,
+        Ioctl::{FILE_ZERO_DATA_INFORMATION, FSCTL_SET_SPARSE, FSCTL_SET_ZERO_DATA},
     },
 };
 
@@ -146,6 +151,47 @@ pub fn write_at(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
 /// NTFS allocates the space of a file that is not sparse with its length.
 pub fn allocate(file: &File, length: u64) -> io::Result<()> {
     if file.metadata()?.len() < length { file.set_len(length) } else { Ok(()) }
+}
+
+pub fn allocated(file: &File) -> io::Result<u64> {
+    let mut sizes = FILE_STANDARD_INFO::default();
+    // SAFETY: the pointer has the type that the call writes.
+    check(unsafe {
+        GetFileInformationByHandleEx(
+            file.as_raw_handle(),
+            FileStandardInfo,
+            (&raw mut sizes).cast(),
+            size::<FILE_STANDARD_INFO>(),
+        )
+    })?;
+    Ok(sizes.AllocationSize.cast_unsigned())
+}
+
+/// Makes the file sparse.
+pub fn punch_hole(file: &File, offset: u64, length: u64) -> io::Result<()> {
+    let hole = FILE_ZERO_DATA_INFORMATION {
+        FileOffset: offset.cast_signed(),
+        BeyondFinalZero: (offset + length).cast_signed(),
+    };
+    let requests = [
+        (FSCTL_SET_SPARSE, ptr::null(), 0),
+        (FSCTL_SET_ZERO_DATA, (&raw const hole).cast(), size::<FILE_ZERO_DATA_INFORMATION>()),
+    ];
+    for (code, input, input_bytes) in requests {
+        let handle = file.as_raw_handle();
+        let mut returned = 0;
+        // SAFETY: each request has the input that its code reads, and no output.
+        let result = unsafe {
+            DeviceIoControl(handle, code, input, input_bytes, ptr::null_mut(), 0, &raw mut returned, ptr::null_mut())
+        };
+        match check(result) {
+            Err(error) if has_code(&error, &[ERROR_INVALID_FUNCTION, ERROR_INVALID_PARAMETER, ERROR_NOT_SUPPORTED]) => {
+                return Err(io::Error::new(ErrorKind::Unsupported, error));
+            }
+            result => result?,
+        }
+    }
+    Ok(())
 }
 
 pub fn identity(path: &Path) -> io::Result<Identity> {

@@ -197,6 +197,12 @@ pub static RAFT_OLDEST_READER: Gauge = Gauge::new(
     "lictor_raft_oldest_reader_seconds",
     "How long the oldest version of this server's database that is still read had been outdated at the latest commit.",
 );
+/// The free space of a server's disk.
+pub static RAFT_DISK_FREE: Gauge =
+    Gauge::new("lictor_raft_disk_free_bytes", "The free space of the disk that has this server's data directory.");
+/// The size of a server's disk.
+pub static RAFT_DISK_SIZE: Gauge =
+    Gauge::new("lictor_raft_disk_size_bytes", "The size of the disk that has this server's data directory.");
 /// Duration of writes on the leader: from the proposal until a majority has it and it is applied.
 pub static RAFT_COMMIT_SECONDS: Histogram = Histogram::new(
     "lictor_raft_commit_seconds",
@@ -446,6 +452,8 @@ fn raft() -> Vec<Series> {
         &RAFT_APPLIED_INDEX,
         &RAFT_SNAPSHOT_INDEX,
         &RAFT_OLDEST_READER,
+        &RAFT_DISK_FREE,
+        &RAFT_DISK_SIZE,
         &RAFT_CLUSTER_LEVEL,
     ]
     .map(Gauge::read);

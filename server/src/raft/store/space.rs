@@ -1,0 +1,227 @@
+//! Decides when the database returns its free space, and whether the disk has room for a commit.
+
+use std::{
+    io::ErrorKind,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    thread::JoinHandle,
+    time::{Duration, Instant},
+};
+
+use lictor_sys::host::{self, Disk};
+use redb::ReadableTableMetadata;
+use tokio::sync::Notify;
+
+use super::{CACHE_BYTES, Failure, OpenDatabase, StateStore, StoreError, Stored, catch_damage};
+use crate::raft::reserve;
+
+/// Less free space stays in the file for the next commits, in bytes.
+const MIN_GAIN_BYTES: u64 = 16 << 20;
+/// The least time between two attempts, and its least ratio to their duration, unless the disk lacks room.
+const PAUSE: Duration = Duration::from_secs(5);
+const PAUSE_FACTOR: u32 = 10;
+/// The time between two looks at the readers of old versions.
+const READER_PAUSE: Duration = Duration::from_millis(250);
+/// The most bytes in pages for each byte of a record, as a rule: pages are half full, and large ones are powers of two.
+pub(in crate::raft) const BYTES_PER_RECORD_BYTE: u64 = 2;
+/// What a commit needs in addition to its records, in bytes.
+const COMMIT_BYTES: u64 = 256 << 10;
+/// More than a commit writes besides keys and the timeline, in bytes.
+const OTHER_RECORDS_BYTES: u64 = 1 << 30;
+
+/// The events that may leave free pages: commits, and snapshots that were not installed.
+#[derive(Default)]
+pub(super) struct Changes {
+    count: AtomicU64,
+    wake: Notify,
+}
+
+impl Changes {
+    pub fn note(&self) {
+        self.count.fetch_add(1, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+
+    pub fn note_on_drop(self: &Arc<Self>) -> ChangeGuard {
+        ChangeGuard(self.clone())
+    }
+
+    fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+}
+
+/// Notes a change when it is dropped.
+pub(super) struct ChangeGuard(Arc<Changes>);
+
+impl Drop for ChangeGuard {
+    fn drop(&mut self) {
+        self.0.note();
+    }
+}
+
+/// The attempts to return space.
+#[derive(Default)]
+pub(super) struct Attempts {
+    /// The verification after the start, whose pages an attempt would free.
+    pub check: Option<JoinHandle<()>>,
+    /// The number of changes at the last attempt.
+    changes: Option<u64>,
+    not_before: Option<Instant>,
+    is_unsupported: bool,
+}
+
+impl StateStore {
+    /// Returns when there may be a later version of the database, or more free space in it. Only one task may call it.
+    pub async fn changed(&self) {
+        self.changes.wake.notified().await;
+    }
+
+    /// The bytes that the file takes on its disk.
+    pub fn allocated_bytes(&self) -> u64 {
+        self.segment.allocated().unwrap_or(0)
+    }
+
+    /// Returns the free space of the file to the file system, if that is worth the work. Reads and commits continue.
+    /// If it has to wait, it returns the time after which to call it again. An error of the file ends the server.
+    pub fn return_space(&self, disk: &Disk) -> Option<Duration> {
+        let database = self.database.lock().clone()?;
+        let mut attempts = self.attempts.lock();
+        match catch_damage(|| self.attempt(&database, disk, &mut attempts)) {
+            Ok(pause) => return pause,
+            Err(Failure::Database(redb::Error::Io(error))) if error.kind() == ErrorKind::Unsupported => {
+                tracing::warn!(%error, "the file system cannot take back the free space of the database");
+                attempts.is_unsupported = true;
+            }
+            Err(failure) => drop(database.fatal(failure)),
+        }
+        None
+    }
+
+    fn attempt(
+        &self,
+        database: &Arc<OpenDatabase>,
+        disk: &Disk,
+        attempts: &mut Attempts,
+    ) -> Result<Option<Duration>, Failure> {
+        let changes = self.changes.count();
+        let allocated = self.segment.allocated()?;
+        let lacks_room = disk.room() == 0;
+        let min_gain = match lacks_room {
+            true => reserve::floor(disk) / 4,
+            false => MIN_GAIN_BYTES.max(allocated / 4),
+        };
+        let is_worthwhile = || self.used_bytes.load(Ordering::Relaxed) < allocated as i64 - min_gain as i64;
+        if attempts.is_unsupported || attempts.changes == Some(changes) || !is_worthwhile() {
+            return Ok(None);
+        }
+
+        let began = Instant::now();
+        if let Some(not_before) = attempts.not_before.filter(|time| began < *time && !lacks_room) {
+            return Ok(Some(not_before - began));
+        }
+        if database.readers.has_outdated() {
+            return Ok(Some(READER_PAUSE));
+        }
+        if let Some(check) = attempts.check.take() {
+            // The check reports its own failure.
+            drop(check.join());
+        }
+
+        // Commits add their changes to the estimate in the meantime.
+        let estimate = self.used_bytes.load(Ordering::Relaxed);
+        self.used_bytes.fetch_add(used_bytes(database)? as i64 - estimate, Ordering::Relaxed);
+        if is_worthwhile() {
+            attempts.changes = Some(changes);
+            let is_punched = self.punch_free_pages(database)?;
+
+            let mut stored = self.stored.lock();
+            let bytes = self.segment.allocated()?;
+            tracing::debug!(former_bytes = allocated, bytes, "returned the free space of the database");
+            // A file system with large blocks keeps some free pages. Another attempt would not gain those either.
+            if is_punched && self.changes.count() == changes {
+                self.used_bytes.store(bytes as i64, Ordering::Relaxed);
+            }
+            // The attempt has made commits too, so the readers of the one before would spoil the next.
+            if self.keys.lock().is_some() {
+                self.read_last_commit(database, &mut stored.state)?;
+                self.changes.wake.notify_one();
+            }
+        }
+        attempts.not_before = Some(Instant::now() + PAUSE.max(began.elapsed() * PAUSE_FACTOR));
+        Ok(None)
+    }
+
+    /// As [`StateStore::commit`], but does nothing if the commit would fill the disk. That would end the server, and
+    /// again after each start. The log keeps the changes, and a later state may have less to write.
+    pub fn commit_if_it_fits(&self, new: Stored) -> Result<(), StoreError> {
+        if measure(&self.path).is_none_or(|disk| self.has_room_for(&new, &disk)) {
+            return self.commit(new);
+        }
+        if !self.is_commit_deferred.swap(true, Ordering::Relaxed) {
+            tracing::warn!("the disk has no room for the next commit of the database");
+        }
+        Ok(())
+    }
+
+    /// Whether a state has not fitted on the disk since the last commit. Does not block.
+    pub fn is_commit_deferred(&self) -> bool {
+        self.is_commit_deferred.load(Ordering::Relaxed)
+    }
+
+    /// A state may have far more to write than it has in memory: the timeline takes the values of deleted trees from
+    /// the database.
+    fn has_room_for(&self, new: &Stored, disk: &Disk) -> bool {
+        let mut room = disk.free.saturating_sub(COMMIT_BYTES) / BYTES_PER_RECORD_BYTE;
+        if room > self.allocated_bytes() + new.state.changed_key_bytes() as u64 + OTHER_RECORDS_BYTES {
+            return true;
+        }
+
+        let Stored { meta, state: mut old } = self.stored.lock().clone();
+        // Raft needs a first snapshot, and a state that is stored already writes nothing.
+        if meta.last_log_id.is_none() || new.meta.last_log_id <= meta.last_log_id {
+            return true;
+        }
+        let mut new = new.state.clone();
+        if !self.store_keys(&mut new) {
+            old.forget_keys();
+        }
+        for edit in new.edits(&old) {
+            let Some(record) = &edit.record else { continue };
+            let bytes = edit.key.len() + lictor_proto::encode_record(record).len();
+            let Some(rest) = room.checked_sub(bytes as u64) else { return false };
+            room = rest;
+        }
+        true
+    }
+}
+
+/// Fails if the rest of a snapshot, of which this many bytes have arrived, would fill the disk.
+pub(super) fn require_room(database: &OpenDatabase, received_bytes: u64) -> Result<(), StoreError> {
+    let Some(disk) = measure(&database.path) else { return Ok(()) };
+    let unwritten = (received_bytes * BYTES_PER_RECORD_BYTE).min(CACHE_BYTES as u64);
+    if disk.free >= unwritten + reserve::floor(&disk) / 8 {
+        return Ok(());
+    }
+    let reason = format!("the disk has no room for the snapshot ({} MiB free); free some space", disk.free >> 20);
+    Err(StoreError::Failed { path: database.path.clone(), reason })
+}
+
+/// `None` for a database in memory, and if the file system does not tell its size.
+fn measure(path: &Path) -> Option<Disk> {
+    host::disk(path).ok().filter(|disk| disk.total > 0)
+}
+
+/// The size of the pages of all tables. Reads all of them.
+fn used_bytes(database: &OpenDatabase) -> Result<u64, Failure> {
+    let (transaction, _reader) = database.read()?;
+    let mut bytes = 0;
+    for table in transaction.list_tables()? {
+        let stats = transaction.open_untyped_table(table)?.stats()?;
+        bytes += stats.stored_bytes() + stats.metadata_bytes() + stats.fragmented_bytes();
+    }
+    Ok(bytes)
+}
