@@ -1,7 +1,7 @@
 //! Accepts connections on a gRPC port: limits their number and requires an HTTP/2 preface in time.
 //!
-//! After the preface, HTTP/2 limits the peer: the streams per connection, the size of headers (16 KiB)
-//! and messages, and its [`resets`].
+//! After the preface, HTTP/2 limits the peer: the streams per connection, the size of headers
+//! and messages, and its [`resets`]. [`crate::serving`] does that.
 //!
 //! Where the servers' port requires a certificate, a peer without one can only request one. Its connection ends after a short time.
 
@@ -16,6 +16,7 @@ use std::{
 
 use futures_util::{Stream, stream};
 use lictor_net::{
+    http2,
     limits::{Acceptor, Claimant, ConnectionPermit, Paced, Proof, resets},
     tls::{IncomingConnection, Peer, PeerCell, Port, Tls},
 };
@@ -29,19 +30,7 @@ use tokio_util::{
     either::Either,
     sync::{CancellationToken, DropGuard},
 };
-use tonic::transport::{Endpoint, Error, Server, server::Connected};
-
-/// The size limit for all headers of a request, in bytes.
-const MAX_HEADERS_BYTES: u32 = 16 << 10;
-
-/// A server with limits for each connection.
-pub fn bounded_server(max_streams: u32) -> Server {
-    Server::builder()
-        .max_concurrent_streams(max_streams)
-        .http2_max_pending_accept_reset_streams(Some(max_streams as usize))
-        .http2_max_local_error_reset_streams(Some(resets::MAX_ERRORS))
-        .http2_max_header_list_size(MAX_HEADERS_BYTES)
-}
+use tonic::transport::{Endpoint, Error, server::Connected};
 
 /// A client's endpoint for `HOST:PORT`, with the limits on [`resets`]. Its connector handles TLS.
 pub fn bounded_endpoint(address: &str) -> Result<Endpoint, Error> {
@@ -49,6 +38,13 @@ pub fn bounded_endpoint(address: &str) -> Result<Endpoint, Error> {
         .http2_max_concurrent_reset_streams(resets::REMEMBERED)
         .http2_reset_stream_duration(resets::REMEMBERED_FOR)
         .http2_max_local_error_reset_streams(resets::MAX_ERRORS))
+}
+
+/// As [`bounded_endpoint`], with a ping after this much silence during a call. The answer may wait behind data, so it has no limit:
+/// the connector detects a silent server.
+pub fn pinging_endpoint(address: &str, interval: Duration) -> Result<Endpoint, Error> {
+    const NEVER: Duration = Duration::from_hours(24 * 365);
+    Ok(bounded_endpoint(address)?.http2_keep_alive_interval(interval).keep_alive_timeout(NEVER))
 }
 
 /// The length of the HTTP/2 preface (RFC 9113, section 3.4). After it, pings detect a dead peer.
@@ -117,6 +113,7 @@ impl Connection {
     ) -> Self {
         // Fails if the peer has already disconnected, which the connection will notice.
         let _ = stream.set_nodelay(true);
+        http2::shorten_send_queue(&stream);
         let remote = stream.peer_addr().ok();
         let stream = match tls {
             None => Either::Left(stream),

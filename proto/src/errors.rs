@@ -134,6 +134,8 @@ pub(crate) fn from_status(status: Status) -> AskError {
     let number = status.metadata().get(CODE_KEY).and_then(|number| number.to_str().ok()?.parse::<i32>().ok());
     let error_code = number.and_then(|number| ErrorCode::try_from(number).ok()).unwrap_or_default();
     match status.code() {
+        // A stream that was reset has this code too, and may have been executed.
+        Code::ResourceExhausted if status.source().is_some() => AskError::Unknown(reason),
         // The statuses that a server returns before it executes anything.
         Code::ResourceExhausted if error_code == ErrorCode::Behind => AskError::Behind,
         Code::ResourceExhausted | Code::Unimplemented | OTHER_CLUSTER => AskError::Unsent(reason),
@@ -154,6 +156,13 @@ mod tests {
         for error in [AskError::Behind, AskError::Unsent("busy".into())] {
             assert_eq!(from_status(to_status(&error)), error);
         }
+    }
+
+    #[test]
+    fn a_reset_call_may_have_been_executed() {
+        let mut reset = Status::resource_exhausted("h2 protocol error");
+        reset.set_source(std::sync::Arc::new(std::io::Error::other("reset")));
+        assert_eq!(from_status(reset), AskError::Unknown("h2 protocol error".into()));
     }
 
     #[test]

@@ -26,6 +26,8 @@ pub mod metering;
 #[cfg(feature = "node")]
 pub mod origin;
 #[cfg(feature = "node")]
+pub mod serving;
+#[cfg(feature = "node")]
 pub mod trace_spans;
 
 #[cfg(feature = "node")]

@@ -272,8 +272,8 @@ impl Server {
         let watchers = service.watchers();
         let acceptor = Acceptor::new(Port::Rpc, 1000, Connections::default());
         let incoming = lictor_proto::connection::accept(listener, None, Arc::new(acceptor));
-        let router = grpc::server().add_service(service.into_server());
-        tasks.spawn("rpc", grpc::serve(router, incoming, tasks.stopping()));
+        let routes = tonic::service::Routes::new(service.into_server());
+        tasks.spawn("rpc", grpc::serve(routes, incoming, tasks.stopping()));
         Self { store, address, watchers, tasks }
     }
 

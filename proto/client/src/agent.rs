@@ -17,6 +17,8 @@ use crate::{
 /// The default address of an agent.
 pub const LOCAL_AGENT: &str = "http://127.0.0.1:8502";
 
+/// One key or instance may exceed the default of gRPC, which is 4 MiB.
+const MAX_MESSAGE_BYTES: usize = 256 << 20;
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 /// The connection to an agent that has disappeared is closed after the sum of these two times.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -86,12 +88,13 @@ impl Agent {
     #[must_use]
     pub fn client(&self) -> Client {
         RegistryClient::with_interceptor(self.channel.clone(), self.token.clone())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Like [`Agent::client`], but its requests carry **no token**.
     #[must_use]
     pub fn registry(&self) -> RegistryClient<Channel> {
-        RegistryClient::new(self.channel.clone())
+        RegistryClient::new(self.channel.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }
 
     /// Watches the instances of a service. The set is empty, with the state unknown, until the agent has answered.

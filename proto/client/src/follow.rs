@@ -3,9 +3,12 @@
 //! A stream that ends, breaks or falls silent is reopened with increasing delays and resumes
 //! from its last position. The last set remains available in the meantime.
 
-use std::{error::Error, iter, time::Duration};
+use std::{error::Error, future::poll_fn, iter, pin::pin, task::Poll, time::Duration};
 
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 use tonic::{Code, Response, Status, Streaming, transport::Uri};
 use tracing::{debug, warn};
 
@@ -95,6 +98,22 @@ pub fn follow<S: Subject>(agent: Agent, subject: S) -> watch::Receiver<S::Publis
     receiver
 }
 
+/// Waits for a message for as long as parts of it arrive, which may take long on a narrow link. Each part wakes the task.
+async fn unless_silent<T>(message: impl Future<Output = T>) -> Option<T> {
+    let mut message = pin!(message);
+    let mut silence = pin!(sleep(SILENCE_LIMIT));
+    poll_fn(|cx| {
+        if let Poll::Ready(message) = message.as_mut().poll(cx) {
+            return Poll::Ready(Some(message));
+        }
+        if !silence.is_elapsed() {
+            silence.as_mut().reset(Instant::now() + SILENCE_LIMIT);
+        }
+        silence.as_mut().poll(cx).map(|()| None)
+    })
+    .await
+}
+
 struct WatchTask<S: Subject> {
     agent: Agent,
     subject: S,
@@ -134,11 +153,11 @@ impl<S: Subject> WatchTask<S> {
 
         let mut has_worked = false;
         let ended = loop {
-            let message = match timeout(SILENCE_LIMIT, stream.message()).await {
-                Err(_) => break StreamEnd::Silent,
-                Ok(Err(status)) => break StreamEnd::Status(status),
-                Ok(Ok(None)) => break StreamEnd::Closed,
-                Ok(Ok(Some(message))) => message,
+            let message = match unless_silent(stream.message()).await {
+                None => break StreamEnd::Silent,
+                Some(Err(status)) => break StreamEnd::Status(status),
+                Some(Ok(None)) => break StreamEnd::Closed,
+                Some(Ok(Some(message))) => message,
             };
             match self.subject.take(message) {
                 Ok(SetChange::Part) => {}
@@ -172,5 +191,22 @@ impl<S: Subject> WatchTask<S> {
             let had_trouble = S::trouble(published).take().is_some();
             had_trouble || change == SetChange::Changed
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_may_take_long_while_its_parts_arrive() {
+        for (pause, expected) in [(SILENCE_LIMIT / 2, Some(())), (SILENCE_LIMIT * 2, None)] {
+            let message = async {
+                for _part in 0..10 {
+                    sleep(pause).await;
+                }
+            };
+            assert_eq!(unless_silent(message).await, expected, "{pause:?}");
+        }
     }
 }

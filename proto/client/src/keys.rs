@@ -67,14 +67,14 @@ impl Subject for KeyWatch {
         }
     }
 
-    async fn open(&mut self, client: Client) -> Opened<Self::Message> {
+    async fn open(&mut self, mut client: Client) -> Opened<Self::Message> {
         self.assembly.begin();
         let request = WatchKeysRequest {
             subject: Some(self.keys.subject.clone()),
             resume: self.assembly.position(),
             ..Default::default()
         };
-        client.max_decoding_message_size(MAX_BYTES).watch_keys(request).await
+        client.watch_keys(request).await
     }
 
     fn take(&mut self, message: Self::Message) -> Result<SetChange, SetError> {

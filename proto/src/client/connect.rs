@@ -13,6 +13,7 @@ use std::{
 use hyper_util::rt::TokioIo;
 use lictor_backend::handshake_backoff::HandshakeBackoff;
 use lictor_net::{
+    http2::{self, Link},
     limits::{Rate, RateLimiter},
     peers,
     tls::{Tls, TlsStream},
@@ -45,6 +46,8 @@ const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(3);
 pub struct Connector {
     tls: Arc<Tls>,
     datacenter: Arc<str>,
+    /// A connection fails if the server neither sends nor takes anything for this long.
+    pub silence_limit: Duration,
     /// `None` if the caller sets all limits.
     limits: Option<Arc<Limits>>,
     preamble: Option<Arc<dyn Preamble>>,
@@ -57,9 +60,16 @@ struct Limits {
 }
 
 impl Connector {
-    /// Creates a connector whose caller paces its attempts, and detects a lost server.
-    pub fn new(tls: Arc<Tls>, datacenter: &str) -> Self {
-        Self { tls, datacenter: datacenter.into(), limits: None, preamble: None, progress: Arc::default() }
+    /// Creates a connector whose caller paces its attempts.
+    pub fn new(tls: Arc<Tls>, datacenter: &str, silence_limit: Duration) -> Self {
+        Self {
+            tls,
+            datacenter: datacenter.into(),
+            silence_limit,
+            limits: None,
+            preamble: None,
+            progress: Arc::default(),
+        }
     }
 
     /// Begins every connection with this preamble.
@@ -75,6 +85,7 @@ impl Connector {
 
     async fn socket(&self, server: &str) -> io::Result<Socket> {
         let stream = self.open(server).await?;
+        http2::shorten_send_queue(&stream);
         Ok(match self.tls.connects_with_tls() {
             true => Either::Right(self.secure(server, stream).await?),
             false => Either::Left(stream),
@@ -115,7 +126,7 @@ fn keep_failing() -> io::Error {
     io::Error::other("TLS connections to this server keep failing; its log may have the reason")
 }
 
-type Connection = TokioIo<InspectReader<Socket, Counter>>;
+type Connection = TokioIo<InspectReader<Link<Socket>, Counter>>;
 type Connecting = Pin<Box<dyn Future<Output = io::Result<Connection>> + Send>>;
 
 impl Service<Uri> for Connector {
@@ -132,7 +143,8 @@ impl Service<Uri> for Connector {
         Box::pin(async move {
             let server = server.authority().map_or("", |authority| authority.as_str());
             let stream = preamble::open(connector.preamble.as_deref(), server, || connector.socket(server)).await?;
-            Ok(TokioIo::new(InspectReader::new(stream, connector.progress.counter())))
+            let link = Link::with_silence_limit(stream, connector.silence_limit);
+            Ok(TokioIo::new(InspectReader::new(link, connector.progress.counter())))
         })
     }
 }
@@ -150,7 +162,7 @@ mod tests {
         tokio::spawn(async move { while listener.accept().await.is_ok() {} });
 
         let start = Instant::now();
-        let connector = Connector::new(Arc::default(), "dc1").limited(None);
+        let connector = Connector::new(Arc::default(), "dc1", Duration::MAX).limited(None);
         let mut handshakes = 0;
         for _ in 0..100 {
             let error = connector.secure("server", TcpStream::connect(server).await.unwrap()).await.unwrap_err();

@@ -31,7 +31,7 @@ use tonic::{Request, Streaming, transport::Channel};
 pub use self::{connect::Connector, progress::Progress, sparse_view::SparseView};
 use self::{preamble::Preamble, series::Series, writes::Server};
 use crate::{
-    connection::bounded_endpoint,
+    connection::pinging_endpoint,
     errors::{from_status, missing},
     internal::{
         BarrierRequest, DescribeRequest, EnrollRequest, Heartbeat, ProveAuthoritiesReply, ProveAuthoritiesRequest,
@@ -52,10 +52,11 @@ pub const PROTOCOL_VERSION: u32 = 1;
 const MAX_CONNECTIONS: usize = 128;
 /// The most HTTP requests on one connection: half of what a server accepts, so that other calls never wait for a stream.
 const FETCHES_PER_CONNECTION: usize = 1024;
-/// A connection with open calls is closed if the server is silent for the sum of these two times. Only the server pings on an idle one.
-/// The system notices a lost host sooner, and the router a frozen server.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEPALIVE_LIMIT: Duration = Duration::from_secs(10);
+/// For a connection with open calls. Only the server pings on an idle one.
+const PING_INTERVAL: Duration = Duration::from_secs(5);
+/// A connection is closed if the server neither sends nor takes anything for this long. The system notices a lost host sooner,
+/// and the router a frozen server.
+const SILENCE_LIMIT: Duration = Duration::from_secs(15);
 /// The data of a call that may be on its way. A narrow link queues all of it, ahead of gossip and other calls.
 const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 
@@ -260,12 +261,10 @@ impl Client {
     }
 
     fn connect(&self, server: &str, renewals: u64) -> Result<Connection, AskError> {
-        let endpoint = bounded_endpoint(server)
+        let endpoint = pinging_endpoint(server, PING_INTERVAL)
             .map_err(|error| AskError::Unsent(format!("invalid server address {server:?}: {error}")))?
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(KEEPALIVE_LIMIT);
-        let connector = Connector::new(self.tls.clone(), &self.datacenter)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES);
+        let connector = Connector::new(self.tls.clone(), &self.datacenter, SILENCE_LIMIT)
             .with_preamble(self.preamble.clone())
             .limited(self.backoff.clone());
         let progress = connector.progress.clone();

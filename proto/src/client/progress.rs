@@ -1,7 +1,7 @@
 //! Tells a narrow link from a silent server, by the bytes that arrive.
 //!
-//! A large message may take longer than any time limit, and the server's pings wait behind it. The server pings only a connection on which it
-//! receives nothing, so a client that receives much sends a small request from time to time.
+//! A large message may take longer than any time limit, and a relay with a large buffer hides from the server that it moves. The server pings only
+//! a connection on which it receives nothing, so a client that receives much sends a small request from time to time.
 
 use std::{sync::Arc, time::Duration};
 

@@ -45,6 +45,7 @@ use lictor_base::{
 };
 use lictor_gossip::Pool;
 use lictor_net::{
+    http2::Settings,
     limits::{Acceptor, Connections, Port},
     peers,
     sources::Gate,
@@ -63,7 +64,8 @@ use lictor_proto::{
         registry_server::{Registry, RegistryServer},
         renew_reply, servers_reply,
     },
-    metering::{self, Meter},
+    metering::{self, Meter, MeteredStream},
+    serving,
 };
 use lictor_reads::{ViewFault, awaits_restore};
 use lictor_registry::{model::NodeName, view::Reader};
@@ -73,10 +75,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use tonic::{
-    Request, Response, Status, Streaming,
-    transport::{Server, server::Router},
-};
+use tonic::{Request, Response, Status, Streaming, service::Routes};
 use uuid::Uuid;
 
 pub use self::{
@@ -94,19 +93,24 @@ pub const MAX_CONNECTIONS: usize = 2 * MAX_STREAMS;
 /// The most watch streams that receive an initial state at the same time. Others wait.
 pub const MAX_INITS: usize = 32;
 
-/// The most concurrent requests of one connection.
-const MAX_REQUESTS_OF_CONNECTION: u32 = 2048;
-/// An idle connection whose peer has disappeared is closed after the sum of these two times.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-const KEEPALIVE_LIMIT: Duration = Duration::from_secs(3);
+/// The limits of each connection.
+const HTTP2: Settings = Settings {
+    max_streams: 2048,
+    max_header_bytes: serving::MAX_HEADER_BYTES,
+    stream_window_bytes: 1 << 20,
+    connection_window_bytes: 1 << 20,
+    ping_interval: Duration::from_secs(5),
+    ping_limit: Duration::from_secs(3),
+    // A sidecar reads a download only as fast as its own client does, and that one has half of this time.
+    stall_limit: Duration::from_mins(1),
+    idle_limit: None,
+    drain_limit: Duration::from_secs(1),
+};
 /// The TCP user timeout: a connection is closed if sent data is not acknowledged for this long.
 /// A stream sends a heartbeat every 1 to 1.5 seconds ([`HEARTBEAT`]), so it ends at most this time
 /// plus that interval after its host has failed, before gossip declares the host failed. A process
 /// that is only starved of CPU time is not affected, because its kernel still acknowledges data.
 const UNACKNOWLEDGED_LIMIT: Duration = Duration::from_secs(3);
-/// The time limit for requests in progress when the server stops, so that a peer that does not
-/// read cannot delay the shutdown.
-const DRAIN_LIMIT: Duration = Duration::from_secs(1);
 
 /// Implements the Registry gRPC service.
 #[derive(Clone)]
@@ -198,13 +202,6 @@ impl RegistryService {
     }
 }
 
-/// The gRPC server for the RPC port. It closes dead connections and limits the requests of each connection.
-pub fn server() -> Server {
-    connection::bounded_server(MAX_REQUESTS_OF_CONNECTION)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_LIMIT))
-}
-
 /// Opens the RPC port.
 pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     peers::listen(address, UNACKNOWLEDGED_LIMIT)
@@ -230,27 +227,21 @@ pub(crate) fn accept(
 
 /// Serves gRPC until `stopping`. Then watch streams end immediately, and requests in progress have one second to finish.
 pub async fn serve(
-    router: Router,
+    routes: Routes,
     incoming: impl Stream<Item = io::Result<connection::Connection>>,
     stopping: CancellationToken,
-) -> Result<(), tonic::transport::Error> {
-    let drained = async {
-        stopping.cancelled().await;
-        tokio::time::sleep(DRAIN_LIMIT).await;
-    };
-    tokio::select! {
-        served = router.serve_with_incoming_shutdown(incoming, stopping.cancelled()) => served,
-        () = drained => Ok(()),
-    }
+) -> Result<(), !> {
+    serving::serve(routes, incoming, HTTP2, stopping).await;
+    Ok(())
 }
 
 #[tonic::async_trait]
 impl Registry for RegistryService {
     type BarrierSeriesStream = Replies<BarrierReply>;
-    type FetchStream = FetchStream;
-    type SaveArchiveStream = ArchiveStream;
-    type SubscribeStream = SubscribeStream;
-    type WatchStream = WatchStream;
+    type FetchStream = MeteredStream<FetchStream>;
+    type SaveArchiveStream = MeteredStream<ArchiveStream>;
+    type SubscribeStream = MeteredStream<SubscribeStream>;
+    type WatchStream = MeteredStream<WatchStream>;
     type WriteSeriesStream = Replies<WriteReply>;
 
     async fn write(&self, request: Request<WriteRequest>) -> Result<Response<WriteReply>, Status> {
@@ -293,7 +284,7 @@ impl Registry for RegistryService {
         Ok(Response::new(ServersReply { reply: Some(reply) }))
     }
 
-    async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<FetchStream>, Status> {
+    async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
         self.inner.await_write(request.get_ref().awaited_write).await;
         let is_from_state = self.inner.answers_from_state(request.get_ref());
         if is_from_state {
@@ -302,7 +293,8 @@ impl Registry for RegistryService {
 
         let request = fetch::with_verified_sender(request);
         // The HTTP interface counts the request, for the client behind the calling node.
-        Meter::of(request.extensions()).release();
+        let meter = Meter::of(request.extensions());
+        meter.release();
         let claimant = ConnectInfo::claimant(request.extensions()).behind(request.get_ref().claimant);
         let fetch = backend::Fetch { claimant, ..request.into_inner().into() };
 
@@ -323,7 +315,7 @@ impl Registry for RegistryService {
         if is_from_state {
             fetched.position = Some(self.inner.access_position());
         }
-        Ok(Response::new(FetchStream::new(fetched)))
+        Ok(Response::new(MeteredStream::new(FetchStream::new(fetched), meter)))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
@@ -349,10 +341,12 @@ impl Registry for RegistryService {
         Ok(Response::new(Heartbeat { index: 0, instances: None, ..heartbeat }))
     }
 
-    async fn save_archive(&self, request: Request<SaveArchiveRequest>) -> Result<Response<ArchiveStream>, Status> {
+    async fn save_archive(&self, request: Request<SaveArchiveRequest>) -> Result<Response<Self::SaveArchiveStream>, Status> {
         let by = self.inner.caller(&request);
         self.inner.await_write(request.get_ref().awaited_write).await;
-        self.inner.save_archive(request.into_inner(), &by).await.map(Response::new)
+        let meter = Meter::of(request.extensions());
+        let pieces = self.inner.save_archive(request.into_inner(), &by).await?;
+        Ok(Response::new(MeteredStream::new(pieces, meter)))
     }
 
     async fn restore_archive(
@@ -396,16 +390,18 @@ impl Registry for RegistryService {
         self.inner.enroll(request).await.map(Response::new)
     }
 
-    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<WatchStream>, Status> {
+    async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
         let (token, registration) = self.inner.admit(&request, request.get_ref()).await?;
         let beginning = self.inner.begin(request.get_ref()).await?;
-        Ok(Response::new(watch::start(self.inner.clone(), request.into_inner(), beginning, token, registration)))
+        let meter = Meter::of(request.extensions());
+        let events = watch::start(self.inner.clone(), request.into_inner(), beginning, token, registration);
+        Ok(Response::new(MeteredStream::new(events, meter)))
     }
 
     async fn subscribe(
         &self,
         request: Request<Streaming<SubscribeRequest>>,
-    ) -> Result<Response<SubscribeStream>, Status> {
+    ) -> Result<Response<Self::SubscribeStream>, Status> {
         let (metadata, extensions, mut requests) = request.into_parts();
         let first = timeout(subscribe::FIRST_REQUEST_LIMIT, requests.message()).await;
         let first = first.map_err(|_| Status::deadline_exceeded("no first message in time"))??.unwrap_or_default();
@@ -414,7 +410,8 @@ impl Registry for RegistryService {
         let request = Request::from_parts(metadata, extensions, ());
         let (token, registration) = self.inner.admit(&request, &begin).await?;
         let beginning = self.inner.begin(&begin).await?;
-        Ok(Response::new(subscribe::start(self.inner.clone(), first, beginning, requests, token, registration)?))
+        let events = subscribe::start(self.inner.clone(), first, beginning, requests, token, registration)?;
+        Ok(Response::new(MeteredStream::new(events, Meter::of(request.extensions()))))
     }
 }
 

@@ -88,7 +88,7 @@ pub(super) async fn stream<'a, S, F: Future<Output = io::Result<S>>>(
 pub(super) fn channel(endpoint: &Endpoint, connector: Connector) -> Channel {
     #[cfg(test)]
     if simulation::shared_state::is_active() {
-        return simulation::network::channel(endpoint);
+        return simulation::network::channel(endpoint, connector.silence_limit);
     }
     connector.into_channel(endpoint)
 }

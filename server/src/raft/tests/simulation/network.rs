@@ -10,6 +10,7 @@ use std::{
 
 use futures_util::{Stream, StreamExt};
 use hyper_util::rt::TokioIo;
+use lictor_net::http2::Link;
 use lictor_proto::connection::ConnectInfo;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -28,8 +29,8 @@ use super::{server::name, shared_state};
 use crate::raft::{DirectService, is_direct};
 
 /// A lazy connection inside the simulation.
-pub(in crate::raft) fn channel(endpoint: &Endpoint) -> Channel {
-    endpoint.connect_with_connector_lazy(Connect)
+pub(in crate::raft) fn channel(endpoint: &Endpoint, silence_limit: Duration) -> Channel {
+    endpoint.connect_with_connector_lazy(Connect { silence_limit })
 }
 
 /// Connects to a server and closes the connection. As on a real network, the host refuses if no process listens, and
@@ -43,10 +44,12 @@ pub(in crate::raft) async fn connect(address: &str) -> io::Result<()> {
 }
 
 #[derive(Clone, Copy)]
-struct Connect;
+struct Connect {
+    silence_limit: Duration,
+}
 
 impl Service<Uri> for Connect {
-    type Response = TokioIo<TcpStream>;
+    type Response = TokioIo<Link<TcpStream>>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
 
@@ -55,9 +58,10 @@ impl Service<Uri> for Connect {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
+        let Self { silence_limit } = *self;
         Box::pin(async move {
             let authority = uri.authority().ok_or_else(|| io::Error::other("no address"))?;
-            Ok(TokioIo::new(TcpStream::connect(authority.as_str()).await?))
+            Ok(TokioIo::new(Link::with_silence_limit(TcpStream::connect(authority.as_str()).await?, silence_limit)))
         })
     }
 }

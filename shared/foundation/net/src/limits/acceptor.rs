@@ -21,6 +21,8 @@ use super::{Capacity, Claimant, Connections, Lease, Port, share};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The servers' reserve is an eighth of the port's connections, and at most this many.
 const MAX_RESERVE: usize = 256;
+/// The buffers of a connection, without those that its requests count.
+const CONNECTION_BYTES: usize = 64 << 10;
 
 /// Accepts connections to a port.
 pub struct Acceptor {
@@ -59,9 +61,11 @@ impl Acceptor {
         };
         let total = share(port, max);
         let reserved = if port == Port::Rpc { MAX_RESERVE.min(total / 8) } else { 0 };
+        let places = Capacity::new(limit, total - reserved, per_client);
         Self {
             port,
-            places: Capacity::new(limit, total - reserved, per_client),
+            // The connections of the cluster belong to a server's own memory.
+            places: if port == Port::Rpc { places } else { places.weighing(CONNECTION_BYTES) },
             reserve: Capacity::new(limit, reserved, per_client),
             is_server_address: Box::new(|_| false),
             first_data_timeout,

@@ -1,7 +1,8 @@
 //! Backpressure for a connection with HTTP/2.
 //!
 //! The library decodes all requests that have arrived before it hands over the first one, and queues responses for a client that
-//! does not read. Neither would count against a limit. So reading pauses after a few requests, and while writing is blocked.
+//! does not read. Neither would count against a limit. So reading pauses after a few requests. While writing is blocked,
+//! a client may send only as much as it has taken: enough for its pings and requests during a download.
 
 use std::{
     io,
@@ -13,6 +14,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Other tasks run after this many bytes.
 const BURST_BYTES: usize = 4096;
+/// The most credit that a client can save.
+const MAX_CREDIT_BYTES: usize = 4 * BURST_BYTES;
 
 /// A connection whose reads are paced.
 #[derive(Debug)]
@@ -21,13 +24,15 @@ pub struct Paced<S> {
     /// The bytes until the next pause; `None` for a trusted peer.
     budget: Option<usize>,
     is_blocked: bool,
+    /// The bytes that may be read while writing is blocked. Each written byte adds one.
+    credit: usize,
     /// The task that waits until writing continues.
     reader: Option<Waker>,
 }
 
 impl<S> Paced<S> {
     pub fn new(stream: S) -> Self {
-        Self { stream, budget: Some(BURST_BYTES), is_blocked: false, reader: None }
+        Self { stream, budget: Some(BURST_BYTES), is_blocked: false, credit: 0, reader: None }
     }
 
     pub fn get_mut(&mut self) -> &mut S {
@@ -39,7 +44,10 @@ impl<S> Paced<S> {
         self.budget = None;
     }
 
-    fn note_write<T>(&mut self, written: Poll<T>) -> Poll<T> {
+    fn note_write(&mut self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        if let Poll::Ready(Ok(length)) = written {
+            self.credit = MAX_CREDIT_BYTES.min(self.credit + length);
+        }
         self.is_blocked = written.is_pending();
         if let Some(reader) = self.reader.take_if(|_| written.is_ready()) {
             reader.wake();
@@ -51,7 +59,8 @@ impl<S> Paced<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let Some(budget) = self.budget else { return Pin::new(&mut self.stream).poll_read(cx, buffer) };
-        if self.is_blocked {
+        let allowed = if self.is_blocked { self.credit } else { usize::MAX };
+        if allowed == 0 {
             self.reader = Some(cx.waker().clone());
             return Poll::Pending;
         }
@@ -61,11 +70,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Paced<S> {
             return Poll::Pending;
         }
 
-        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(budget.min(buffer.remaining())));
+        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(budget.min(allowed).min(buffer.remaining())));
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut part))?;
         let length = part.filled().len();
         buffer.advance(length);
         self.budget = Some(budget - length);
+        if self.is_blocked {
+            self.credit -= length;
+        }
         Poll::Ready(Ok(()))
     }
 }
@@ -90,7 +102,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Paced<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        // With TLS, it is the flush that blocks.
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        self.note_write(flushed.map_ok(|()| 0)).map_ok(drop)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -110,7 +124,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_is_read_in_bursts_and_only_while_it_reads() {
+    async fn a_client_is_read_in_bursts_and_only_as_much_as_it_reads() {
         let mut buffer = [0; 3 * BURST_BYTES];
         let (mut client, server) = duplex(buffer.len());
         let mut server = Paced::new(server);
@@ -119,6 +133,9 @@ mod tests {
 
         server.write_all(&buffer).await.unwrap();
         assert!(timeout(Duration::from_secs(1), server.write_u8(0)).await.is_err());
+        client.write_all(&buffer[..BURST_BYTES]).await.unwrap();
+        server.read_exact(&mut buffer).await.unwrap();
+        client.write_all(&buffer).await.unwrap();
         assert!(timeout(Duration::from_secs(1), server.read_u8()).await.is_err());
 
         client.read_exact(&mut buffer).await.unwrap();

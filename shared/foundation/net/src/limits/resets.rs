@@ -4,7 +4,7 @@
 //!
 //! | h2 counts | limit |
 //! |---|---|
-//! | streams that this side has reset, and whose late frames it ignores | [`REMEMBERED`] at a client. A server has twice its limit of streams for five seconds, because hyper has no setting |
+//! | streams that this side has reset, and whose late frames it ignores | [`REMEMBERED`] at a client. A server has twice its limit of streams for five seconds |
 //! | streams that a client has reset before the server has seen them | the server's limit of streams: all deadlines can pass while the process is paused |
 //! | streams with errors of the peer, including late frames of a forgotten stream | [`MAX_ERRORS`] |
 //!

@@ -129,6 +129,11 @@ pub fn set_user_timeout(socket: &Socket, limit: Duration) -> io::Result<()> {
     if_supported(set_option(socket, IPPROTO_TCP, TCP_MAXRT, seconds))
 }
 
+/// Does nothing. Windows has no such option, and adapts its buffer to the link.
+pub fn limit_unsent_bytes(_socket: &Socket, _bytes: u32) -> io::Result<()> {
+    Ok(())
+}
+
 /// The system ends the connection after these 45 seconds.
 pub fn bound_retransmissions(socket: &Socket) -> io::Result<()> {
     set_user_timeout(socket, Duration::from_secs(45))

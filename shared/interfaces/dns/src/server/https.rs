@@ -3,7 +3,9 @@
 //! A query is the body of a `POST`, or the parameter `dns` of a `GET`. A connection is closed when it is idle.
 
 use std::{
+    io,
     net::IpAddr,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -16,17 +18,16 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 use bytes::Bytes;
+use futures_util::FutureExt;
 use hickory_proto::{op::Message, rr::RecordType};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::{body::Incoming, service::service_fn};
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto::Builder,
-};
+use http_body_util::{BodyExt, Either, Full, Limited};
+use hyper::{server::conn::http1, service::service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_base::{query::Query, tasks::grace_ended};
 use lictor_net::{
-    limits::{Capacity, Claimant, Paced, resets},
+    http2::{self, RequestBody, Settings},
+    limits::{Capacity, Claimant, Paced},
     tls::IncomingConnection,
 };
 use tokio::time::{sleep, timeout};
@@ -44,9 +45,25 @@ const DNS_MESSAGE: HeaderValue = HeaderValue::from_static("application/dns-messa
 /// Limit on the total size of a request's headers, in bytes. A query in `dns` is encoded, so it takes more than its size.
 const HEADERS_BYTES: u32 = 16 * 1024;
 
+/// The limits of each connection with HTTP/2. [`RequestCount`] finds an idle one, for both versions.
+const HTTP2: Settings = Settings {
+    max_streams: MAX_WAITING,
+    max_header_bytes: HEADERS_BYTES,
+    stream_window_bytes: 64 << 10,
+    connection_window_bytes: 1 << 20,
+    ping_interval: IDLE_ENCRYPTED,
+    ping_limit: MESSAGE_TIMEOUT,
+    stall_limit: IDLE_ENCRYPTED,
+    idle_limit: None,
+    drain_limit: MESSAGE_TIMEOUT,
+};
+
+/// The body of a request with HTTP/1, or with HTTP/2.
+type Incoming = Either<hyper::body::Incoming, RequestBody>;
+
 /// Serves a connection until it ends.
 pub(super) async fn serve(
-    stream: IncomingConnection,
+    mut stream: IncomingConnection,
     responder: Arc<Responder>,
     open_queries: Capacity,
     client: IpAddr,
@@ -54,10 +71,9 @@ pub(super) async fn serve(
     let stopping = responder.tasks.stopping();
     let requests = Arc::new(RequestCount::default());
     let responder = Arc::new(responder);
-    let counted = requests.clone();
-    let service = service_fn(move |request| {
+    let admit = |request: Request<Incoming>| {
         let responder = responder.clone();
-        let request_in_progress = RequestInProgress::new(&counted);
+        let request_in_progress = RequestInProgress::new(&requests);
         let admitted = open_queries.take(Claimant::client(client), 1).map(|lease| (request, lease));
         async move {
             let response = match admitted {
@@ -66,20 +82,9 @@ pub(super) async fn serve(
                 Err(_) => refusal((StatusCode::TOO_MANY_REQUESTS, "too many open queries: wait for their responses")),
             };
             drop(request_in_progress);
-            Ok::<_, !>(response)
+            response
         }
-    });
-
-    let mut builder = Builder::new(TokioExecutor::new());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(IDLE_ENCRYPTED).max_buf_size(HEADERS_BYTES as usize);
-    builder
-        .http2()
-        .max_concurrent_streams(MAX_WAITING)
-        .max_pending_accept_reset_streams(MAX_WAITING as usize)
-        .max_local_error_reset_streams(resets::MAX_ERRORS)
-        .max_header_list_size(HEADERS_BYTES);
-    let connection = builder.serve_connection(TokioIo::new(Paced::new(stream)), service);
-    tokio::pin!(connection);
+    };
 
     let stopped = async {
         stopping.cancelled().await;
@@ -87,21 +92,51 @@ pub(super) async fn serve(
             grace_ended(&stopping).await;
         }
     };
-    let ended = tokio::select! {
-        ended = connection.as_mut() => Some(ended),
-        () = requests.idle() => None,
-        () = stopped => None,
-    };
-    let ended = match ended {
-        Some(ended) => ended,
-        None => {
-            connection.as_mut().graceful_shutdown();
-            timeout(MESSAGE_TIMEOUT, connection).await.unwrap_or(Ok(()))
+    let mut closing = pin!(async {
+        tokio::select! {
+            () = requests.idle() => {}
+            () = stopped => {}
         }
+    });
+
+    let is_http2 = tokio::select! {
+        is_http2 = stream.is_http2() => is_http2,
+        () = closing.as_mut() => return,
+    };
+    let ended = match is_http2 {
+        Ok(true) => {
+            let respond = |request: Request<_>| {
+                admit(request.map(Either::Right)).map(|mut response| {
+                    http2::complete_headers(&mut response);
+                    response
+                })
+            };
+            return http2::serve(Paced::new(stream), &HTTP2, closing, respond).await;
+        }
+        Ok(false) => serve_http1(stream, closing, admit).await.map_err(io::Error::other),
+        Err(error) => Err(error),
     };
     if let Err(error) = ended {
         tracing::debug!(%client, %error, "DNS: the connection ended");
     }
+}
+
+async fn serve_http1<F: Future<Output = Response<Full<Bytes>>>>(
+    stream: IncomingConnection,
+    closing: impl Future<Output = ()>,
+    respond: impl Fn(Request<Incoming>) -> F,
+) -> hyper::Result<()> {
+    let service = service_fn(move |request: Request<_>| respond(request.map(Either::Left)).map(Ok::<_, !>));
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(IDLE_ENCRYPTED).max_buf_size(HEADERS_BYTES as usize);
+    let mut connection = pin!(builder.serve_connection(TokioIo::new(Paced::new(stream)), service));
+    tokio::select! {
+        ended = connection.as_mut() => return ended,
+        () = closing => {}
+    }
+
+    connection.as_mut().graceful_shutdown();
+    timeout(MESSAGE_TIMEOUT, connection).await.unwrap_or(Ok(()))
 }
 
 /// The requests of a connection.

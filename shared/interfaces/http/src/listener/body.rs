@@ -4,13 +4,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::stream;
-use http_body_util::BodyExt;
-use hyper::body::{Body as _, Incoming};
+use http_body_util::{BodyExt, Either};
+use hyper::body::Body as _;
 use lictor_backend::{BackendError, ByteStream};
 use lictor_config::http::Limits;
-use lictor_net::limits::Lease;
+use lictor_net::{http2::RequestBody, limits::Lease};
 
 use crate::{Failure, memory};
+
+/// The body of a request with HTTP/1, or with HTTP/2.
+pub(super) type Incoming = Either<hyper::body::Incoming, RequestBody>;
 
 /// Limit on the body of a request in bytes, unless values or transactions may be larger.
 const BODY_BYTES: usize = 1024 * 1024;

@@ -36,11 +36,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode, request::Parts, uri::PathAndQuery};
-use hyper::{
-    body::{Body as _, Incoming},
-    server::conn::http1,
-    service::service_fn,
-};
+use hyper::{body::Body as _, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use lictor_acl::Credential;
 use lictor_backend::BackendError;
@@ -57,6 +53,7 @@ use tracing::Instrument;
 use uuid::Uuid;
 
 use self::{
+    body::Incoming,
     caller::{AuditedRequest, Caller},
     refusal::Refusal,
     socket::{Listener, Stream},
@@ -189,7 +186,7 @@ impl Server {
         let is_tls = matches!(stream, Either::Right(_));
         let stream = TimeoutStream::new(stream, TIMEOUTS, phase.clone());
         let service_phase = phase.clone();
-        let service = service_fn(move |request| {
+        let service = service_fn(move |request: hyper::Request<_>| {
             let server = self.clone();
             let in_progress = service_phase.begin();
             let is_pipelined = service_phase.is_pipelined();
@@ -197,7 +194,7 @@ impl Server {
                 if is_pipelined {
                     tokio::task::yield_now().await;
                 }
-                let response = server.handle_request(request, peer, is_tls).await;
+                let response = server.handle_request(request.map(Incoming::Left), peer, is_tls).await;
                 Ok::<_, !>(response.map(|body| ResponseBody::new(body, in_progress)))
             }
         });
@@ -269,13 +266,14 @@ impl Server {
                 };
 
                 if let (Some(known), Some(Ok(freshness))) = (known, &freshness)
-                    && let Some(answer) = self.cached_response(&known, *freshness, arrival.time)
+                    && let Some(answer) = self.cached_response(&known, *freshness, arrival)
                 {
                     answer
                 } else if let Some(read) = self.shared_read(&head, &body) {
                     // Releases the connection's buffer, which the next request can then use.
                     drop(head);
                     let answered = span.around(read.answer()).await;
+                    let answered = answered.and_then(|answer| self.context.memory.repeated_response(peer, answer));
                     self.record_result(answered, read.endpoint(), read.target(), arrival)
                 } else {
                     // Boxed, so that the two cases above do not copy its large future.
@@ -343,10 +341,11 @@ impl Server {
         may_be_cached.then_some(KnownRead { target, accessor })
     }
 
-    fn cached_response(&self, known: &KnownRead, freshness: Freshness, began: Instant) -> Option<Answer> {
+    fn cached_response(&self, known: &KnownRead, freshness: Freshness, arrival: Arrival) -> Option<Answer> {
         let Target { endpoint, cache_ref } = &known.target;
         let answer = confirmed_response(&self.context, cache_ref, freshness)?;
-        route::metrics::count(*endpoint, &answer, began);
+        let answer = self.context.memory.repeated_response(arrival.peer, answer).unwrap_or_else(Answer::from);
+        route::metrics::count(*endpoint, &answer, arrival.time);
         cache_ref.usage_subject.count_cached(&self.context, known.accessor, freshness.consistency, &answer);
         Some(answer)
     }

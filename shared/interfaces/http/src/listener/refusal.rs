@@ -1,11 +1,14 @@
 //! Tells a client why its connection is refused.
 
-use std::{future::ready, io, time::Duration};
+use std::{
+    future::{pending, ready},
+    io,
+    time::Duration,
+};
 
 use http::{Response, StatusCode, header};
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use lictor_net::{
+    http2::{self, Settings},
     limits::{Exhausted, Paced},
     sources::Stranger,
 };
@@ -15,14 +18,14 @@ use tokio::{
 };
 use tokio_util::either::Either;
 
-use super::{http2, socket::Stream};
+use super::{http2::SETTINGS, socket::Stream};
 
 /// How long an excess connection is kept open to send the rejection.
 const PLAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// The same with a TLS handshake, and for a client that may be far away.
 const LONG_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most concurrent requests of such a connection.
-const STREAMS: u32 = 128;
+/// Such a connection has few concurrent requests.
+const HTTP2: Settings = Settings { max_streams: 128, ..SETTINGS };
 const TEXT: &str = "text/plain; charset=utf-8";
 
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +37,9 @@ pub(super) enum Refusal {
 impl Refusal {
     fn response(self) -> (StatusCode, String) {
         match self {
+            Self::Limit(full) if full.is_of_budget => {
+                (StatusCode::SERVICE_UNAVAILABLE, format!("{full}; try again.\n"))
+            }
             Self::Limit(full) if full.is_of_client => (
                 StatusCode::TOO_MANY_REQUESTS,
                 "This address has too many connections (limits.http_max_conns_per_client).\n".into(),
@@ -68,10 +74,12 @@ async fn send_rejection(mut stream: Stream, refusal: Refusal) -> io::Result<()> 
             if may_retry {
                 response = response.header(header::RETRY_AFTER, 1);
             }
-            ready(Ok::<_, !>(response.body(message.clone()).unwrap_or_default()))
+            let mut response = response.body(message.clone()).unwrap_or_default();
+            http2::complete_headers(&mut response);
+            ready(response)
         };
-        let serving = http2::builder(STREAMS).serve_connection(TokioIo::new(Paced::new(stream)), service_fn(response));
-        return serving.await.map_err(io::Error::other);
+        http2::serve(Paced::new(stream), &HTTP2, pending(), response).await;
+        return Ok(());
     }
 
     let length = message.len();

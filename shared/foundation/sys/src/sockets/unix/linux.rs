@@ -20,6 +20,11 @@ pub fn set_user_timeout(socket: &Socket, limit: Duration) -> io::Result<()> {
     Ok(sockopt::set_tcp_user_timeout(socket, u32::try_from(limit.as_millis()).unwrap_or(u32::MAX))?)
 }
 
+/// Lets writes block while the system holds this many bytes that it has not sent yet.
+pub fn limit_unsent_bytes(socket: &Socket, bytes: u32) -> io::Result<()> {
+    socket.set_tcp_notsent_lowat(bytes)
+}
+
 /// Lets the system repeat unanswered packets for at least 45 seconds, and often enough for [`silence`].
 ///
 /// Unlike [`set_user_timeout`], it spares a peer that only stops reading. Linux before 6.15 returns an error, and probes such a peer

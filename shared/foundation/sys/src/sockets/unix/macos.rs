@@ -30,6 +30,11 @@ pub fn set_user_timeout(socket: &Socket, limit: Duration) -> io::Result<()> {
     set_tcp_option(socket, option, value)
 }
 
+/// Does nothing. The option of macOS only delays the report that a socket is writable, and blocks no write.
+pub fn limit_unsent_bytes(_socket: &Socket, _bytes: u32) -> io::Result<()> {
+    Ok(())
+}
+
 /// The system ends the connection after these 45 seconds. On macOS, that limit does not apply to a closed window.
 pub fn bound_retransmissions(socket: &Socket) -> io::Result<()> {
     set_user_timeout(socket, Duration::from_secs(45))

@@ -41,6 +41,7 @@ fn a_connection_has_no_silence_and_can_be_aborted() {
     for (abort, expected) in [super::abort, macos::abort].into_iter().zip([own_end, Ok(0)]) {
         let stream = Socket::from(TcpStream::connect(listener.local_addr().unwrap()).unwrap());
         let (mut peer, _) = listener.accept().unwrap();
+        macos::limit_unsent_bytes(&stream, 1).unwrap();
         macos::bound_retransmissions(&stream).unwrap();
         macos::unbound_retransmissions(&stream).unwrap();
         assert_eq!([super::silence(&stream), macos::silence(&stream)], [None, None]);
