@@ -3,6 +3,7 @@
 mod abuse;
 mod agent;
 mod bad_input;
+mod checks;
 mod children;
 mod command_lines;
 mod configuration_files;

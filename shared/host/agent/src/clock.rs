@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use lictor_base::time::Time;
+use lictor_net::shortages::STALL;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -12,6 +13,9 @@ use super::Agent;
 const SPACING: Duration = Duration::from_millis(50);
 /// Maximum interval between two passes.
 const SLEEP_MAX: Duration = Duration::from_hours(1);
+
+/// The time in which the agent reads the reports that have arrived while it did not run.
+const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// One reading of both clocks. Timers use the monotonic one, and only the wall clock means something to the next process.
 #[derive(Clone, Copy)]
@@ -52,6 +56,9 @@ pub(super) async fn run(agent: Agent, stopping: CancellationToken) -> Result<(),
             () = stopping.cancelled() => return Ok(()),
             () = tokio::time::sleep_until(next) => {}
             () = agent.inner.deadlines.notified() => tokio::time::sleep(SPACING).await,
+        }
+        if next.elapsed() > STALL {
+            tokio::time::sleep(CATCH_UP).await;
         }
     }
 }

@@ -79,7 +79,7 @@ impl Socket {
     async fn connect(&self) -> Result<Box<dyn Stream>, EngineError> {
         Ok(match self {
             Self::Unix(path) => {
-                let stream = unix_sockets::connect(path).await;
+                let stream = unix_sockets::connect(path).await.inspect_err(lictor_net::shortages::note);
                 Box::new(stream.map_err(|error| EngineError::Failed(format!("{self}: {error}")))?)
             }
             Self::Tcp { host, port } => {

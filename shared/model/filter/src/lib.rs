@@ -22,6 +22,7 @@ mod parse;
 mod pattern;
 mod projection;
 pub mod schema;
+mod search;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ pub use self::{
     expression::{Expression, Match, Selector, Test},
     pattern::{InvalidPattern, Pattern},
     schema::Schema,
+    search::{Automaton, Search},
 };
 
 /// Maximum length of an expression, in bytes.

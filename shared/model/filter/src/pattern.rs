@@ -73,7 +73,7 @@ fn compile(text: &str) -> Result<Arc<Regex>, regex::Error> {
 /// Replaces `\d`, `\s`, `\w` and their opposites by the ASCII classes that they are in Go's regular
 /// expressions (RE2 syntax, "Perl character classes"). A class inside brackets adds its characters to them, so
 /// this works there too. The compiled expressions are also several times smaller than with Unicode classes.
-fn with_ascii_classes(pattern: &str) -> String {
+pub(super) fn with_ascii_classes(pattern: &str) -> String {
     let mut expanded = String::with_capacity(pattern.len());
     let mut characters = pattern.chars();
     while let Some(character) = characters.next() {

@@ -13,7 +13,7 @@ use lictor_base::reason::system_reason;
 use lictor_sys::{resolver::services_file, sockets::begin_connect};
 use tokio::net::TcpStream;
 
-use crate::{resolve::ScopedAddress, staggered::first_success};
+use crate::{resolve::ScopedAddress, shortages, staggered::first_success};
 
 /// How long an attempt may take before the next one starts in parallel (RFC 8305, section 5).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
@@ -59,7 +59,7 @@ fn in_order_of_attempts(addresses: &[SocketAddr]) -> Vec<SocketAddr> {
 /// As `TcpStream::connect`, but it does not matter how soon the server resets a connection that it has accepted. Its
 /// response can still be read.
 async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::from_std(begin_connect(address)?)?;
+    let stream = begin_connect(address).and_then(TcpStream::from_std).inspect_err(shortages::note)?;
     stream.writable().await?;
     if let Some(error) = stream.take_error()?
         && !matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)

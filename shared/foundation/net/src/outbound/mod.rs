@@ -45,7 +45,7 @@ use self::{
     proxy::Proxies,
     tls::Tls,
 };
-use crate::resolve;
+use crate::{resolve, shortages};
 
 /// A connection, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -100,7 +100,10 @@ impl Outbound {
     pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, LookupError> {
         match bare(host).parse::<IpAddr>() {
             Ok(ip) => Ok(vec![ip]),
-            Err(_) => resolve::lookup(host).await.map_err(|cause| LookupError { host: host.into(), cause }),
+            Err(_) => resolve::lookup(host).await.map_err(|cause| {
+                shortages::test_descriptors();
+                LookupError { host: host.into(), cause }
+            }),
         }
     }
 

@@ -16,9 +16,12 @@ use super::{
     Stream, Trust,
     dial::{bare, literal_ip},
 };
-use crate::tls::{
-    HTTP1, HTTP2, remedies,
-    services::{Identity, Trusted, client_config},
+use crate::{
+    shortages,
+    tls::{
+        HTTP1, HTTP2, remedies,
+        services::{Identity, Trusted, client_config},
+    },
 };
 
 /// The protocol to negotiate in the handshake (ALPN).
@@ -92,7 +95,8 @@ impl Tls {
         let server = server_name(name, trust.accept_any).map_err(failed)?;
 
         let config = if trust.accept_any { &self.accepting_any } else { &self.verifying };
-        let config = config.get_or_try_init(|| self.configure(trust.accept_any)).await.map_err(failed)?;
+        let config = config.get_or_try_init(|| self.configure(trust.accept_any));
+        let config = shortages::waiting(config).await.inspect_err(shortages::note).map_err(failed)?;
         let connector = TlsConnector::from(config.clone());
         connector.with_alpn(protocol.names()).connect(server, stream).await.map_err(failed)
     }
@@ -101,7 +105,7 @@ impl Tls {
         let trusted = match &self.roots {
             _ if accept_any => Trusted::Any,
             Some(roots) => Trusted::Roots(roots.clone()),
-            None => Trusted::Roots(system_roots().await),
+            None => Trusted::Roots(system_roots().await?),
         };
         client_config(trusted, self.identity.as_ref()).map(Arc::new).map_err(io::Error::other)
     }
@@ -118,14 +122,20 @@ fn server_name(name: &str, accept_any: bool) -> io::Result<ServerName<'static>> 
     }
 }
 
-/// Loads the system's trusted root certificates.
-pub async fn system_roots() -> Arc<RootCertStore> {
+/// Loads the system's trusted root certificates. Fails only for a lack of descriptors or memory, so that the caller does not keep an
+/// incomplete set.
+pub async fn system_roots() -> io::Result<Arc<RootCertStore>> {
     let found = tokio::task::spawn_blocking(rustls_native_certs::load_native_certs).await;
     let mut roots = RootCertStore::empty();
     match found {
         Ok(found) => {
-            for error in &found.errors {
+            for error in found.errors {
                 tracing::warn!(%error, "cannot read some of the system's certificates");
+                if let rustls_native_certs::ErrorKind::Io { inner, .. } = error.kind
+                    && lictor_sys::process::is_shortage(&inner)
+                {
+                    return Err(inner);
+                }
             }
             let (_, unusable) = roots.add_parsable_certificates(found.certs);
             tracing::debug!(roots = roots.len(), unusable, "loaded the system's certificates");
@@ -135,5 +145,5 @@ pub async fn system_roots() -> Arc<RootCertStore> {
         }
         Err(error) => tracing::warn!(%error, "cannot read the system's certificates"),
     }
-    Arc::new(roots)
+    Ok(Arc::new(roots))
 }

@@ -7,6 +7,7 @@ use lictor_sys::{blocking::blocking, file_stamp::FileStamp, resolver::servers_of
 use parking_lot::Mutex;
 
 use super::{Hosts, ScopedAddress, name_servers::NameServers};
+use crate::shortages;
 
 /// The file with the name servers of the host.
 pub const RESOLVER_FILE: &str = "/etc/resolv.conf";
@@ -45,7 +46,7 @@ impl HostFiles {
     }
 
     fn read(stamps: [Option<FileStamp>; 3]) -> Self {
-        let texts = FILES.map(|path| read_text(path.as_ref()));
+        let texts = FILES.map(|path| read_text(path.as_ref()).inspect_err(shortages::note));
         // A file that could not be read, such as for a lack of descriptors, is read again by the next lookup.
         let stamps = std::array::from_fn(|index| stamps[index].filter(|_| texts[index].is_ok()));
         let [resolver, hosts, switch] = texts.map(Result::unwrap_or_default);

@@ -34,6 +34,7 @@ pub use self::{
     own_dns::{OwnDns, is_served_by, set_own_dns},
     scoped_address::ScopedAddress,
 };
+use crate::shortages;
 
 /// The addresses of `localhost` and of the names below it (RFC 6761, section 6.3).
 pub const LOOPBACK: [IpAddr; 2] = [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
@@ -133,7 +134,7 @@ async fn srv_targets(name: &str, port: Option<u16>) -> Result<Vec<SocketAddr>, R
 /// A socket with a random port, which receives only from `server`.
 pub async fn connected_socket(server: SocketAddr) -> io::Result<UdpSocket> {
     let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let socket = UdpSocket::bind((any, 0)).await?;
+    let socket = UdpSocket::bind((any, 0)).await.inspect_err(shortages::note)?;
     socket.connect(server).await?;
     Ok(socket)
 }

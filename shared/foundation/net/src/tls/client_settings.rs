@@ -77,7 +77,7 @@ impl ClientTlsSettings {
                 Interface { ca_file: self.ca_file.clone(), ca_path: self.ca_path.clone(), ..Interface::default() };
             Trusted::Roots(Arc::new(files::authorities(&files)?.0))
         } else {
-            Trusted::Roots(system_roots().await)
+            Trusted::Roots(system_roots().await.map_err(|error| ClientTlsError::Handshake(error.to_string()))?)
         };
 
         let mut config = match &self.pair {

@@ -42,6 +42,12 @@ pub fn descriptor_limit() -> Option<u64> {
     None
 }
 
+pub fn is_shortage(error: &io::Error) -> bool {
+    use windows_sys::Win32::Networking::WinSock::{WSAEMFILE, WSAENOBUFS};
+
+    error.kind() == io::ErrorKind::OutOfMemory || matches!(error.raw_os_error(), Some(WSAEMFILE | WSAENOBUFS))
+}
+
 pub fn raise_descriptor_limit() -> io::Result<()> {
     Ok(())
 }

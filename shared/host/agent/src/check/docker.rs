@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use lictor_net::shortages;
 use lictor_process::Tail;
 use lictor_registry::model::{CheckDefinition, Origin, Status};
 use serde_json::{Value, json};
@@ -89,7 +90,7 @@ async fn probe(
     unfinished: &mut Vec<String>,
 ) -> (Status, String) {
     let mut frames = Frames::new(output::captured(definition));
-    match tokio::time::timeout(limit, exec(socket, definition, unfinished, &mut frames)).await {
+    match shortages::timeout(limit, exec(socket, definition, unfinished, &mut frames)).await {
         Ok(Ok(code)) => (status_of(code), frames.tail.report()),
         Ok(Err(failure)) => (Status::Critical, format!("docker: {failure}")),
         Err(_) => (Status::Critical, timed_out(limit, &frames.tail.report())),

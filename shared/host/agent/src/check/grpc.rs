@@ -13,6 +13,7 @@ use lictor_base::query::decode_path;
 use lictor_net::{
     limits::resets::http2_client,
     outbound::{Outbound, Protocol, host_and_port},
+    shortages,
 };
 use lictor_registry::model::{CheckDefinition, Status};
 
@@ -93,7 +94,7 @@ impl CheckKind for Grpc {
 /// Sends a health request to the `host:port[/service]` of `definition`.
 pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let target = &definition.grpc;
-    let called = tokio::time::timeout(limit, call_health_service(definition, outbound)).await;
+    let called = shortages::timeout(limit, call_health_service(definition, outbound)).await;
     match called.unwrap_or_else(|_| Err(RpcError::new("DeadlineExceeded", "context deadline exceeded"))) {
         Ok(SERVING) => (Status::Passing, format!("gRPC check {target}: success")),
         Ok(answer) => (Status::Critical, format!("gRPC {target} serving status: {}", serving_status_name(answer))),

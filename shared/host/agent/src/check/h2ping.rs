@@ -8,6 +8,7 @@ use h2::Ping;
 use lictor_net::{
     limits::resets::http2_client,
     outbound::{ConnectError, Outbound, PortError, Protocol, host_and_port},
+    shortages,
 };
 use lictor_registry::model::{CheckDefinition, Status};
 use smol_str::SmolStr;
@@ -50,7 +51,7 @@ impl CheckKind for H2Ping {
 
 /// Pings the `host:port` of `definition`.
 pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
-    let pinged = tokio::time::timeout(limit, ping(definition, outbound)).await;
+    let pinged = shortages::timeout(limit, ping(definition, outbound)).await;
     match pinged.unwrap_or(Err(PingError::Timeout)) {
         Ok(()) => (Status::Passing, "HTTP2 ping was successful".into()),
         Err(error) => (Status::Critical, error.to_string()),

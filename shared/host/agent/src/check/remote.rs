@@ -85,9 +85,14 @@ impl<'a> RemoteCheck<'a> {
         host_and_port(address).ok().map(|(host, _)| host.into())
     }
 
-    fn probe<'b>(&'b self, limit: Duration, outbound: &'b Outbound) -> BoxFuture<'b, (Status, String)> {
+    fn probe<'b>(
+        &'b self,
+        limit: Duration,
+        outbound: &'b Outbound,
+        search: &'b http::BodySearch,
+    ) -> BoxFuture<'b, (Status, String)> {
         match self.protocol {
-            Protocol::Http => http::probe(self.definition, false, limit, outbound).boxed(),
+            Protocol::Http => http::probe(self.definition, false, limit, outbound, search).boxed(),
             Protocol::Tcp => tcp::probe(self.definition, limit, outbound).boxed(),
             Protocol::Udp => udp::probe(self.definition, limit, outbound).boxed(),
             Protocol::Grpc => grpc::probe(self.definition, limit, outbound).boxed(),
@@ -150,13 +155,15 @@ impl RemoteRunner {
         let limit = time_limit(definition, REQUEST_TIMEOUT).min(MAX_TIMEOUT);
         let mut schedule = Schedule::new(interval.max(MIN_INTERVAL), runs_immediately);
         let mut streak = Streak::default();
+        let search = http::BodySearch::default();
 
         // The futures are boxed, because a check waits most of the time.
         loop {
             schedule.next().await;
             let _turn = Box::pin(self.turn(service, interval, &mut record)).await;
 
-            let (status, output) = check.probe(limit, &self.outbound).await;
+            let run = check.probe(limit, &self.outbound, &search);
+            let Some((status, output)) = schedule.result_of(run).await else { continue };
             if status == Status::Critical && Box::pin(check.is_outside(limit, &self.outbound)).await {
                 record(RemoteEvent::Finished(RemoteResult::Outside));
                 continue;

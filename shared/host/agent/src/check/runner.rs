@@ -3,9 +3,9 @@
 use std::{ops::Range, time::Duration};
 
 use lictor_base::tasks::Tasks;
-use lictor_net::outbound::Outbound;
+use lictor_net::{outbound::Outbound, shortages};
 use lictor_registry::model::{CheckDefinition, Key, Status};
-use lictor_telemetry::metrics::CHECK_RUNS;
+use lictor_telemetry::{log_interval::LogInterval, metrics::CHECK_RUNS};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::{Instant, Interval, MissedTickBehavior},
@@ -24,6 +24,9 @@ const FIRST_RUN: Range<Duration> = Duration::from_secs(10)..Duration::from_mins(
 /// The time in which this process opens the port of a proxy, also at a start without servers. An earlier run would fail the proxy at
 /// each restart, and other hosts would keep that result if the servers were then lost.
 const OWN_PROXY_DELAY: Duration = Duration::from_secs(4);
+
+/// The pause before a run is repeated that has had no result.
+const SHORTAGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts a runner for every check that needs one. A runner ends when its check is replaced or deregistered.
 pub(crate) fn start(agent: &Agent, tasks: &Tasks, local: &mut LocalTable) {
@@ -79,8 +82,8 @@ impl Runner {
         let inner = &self.agent.inner;
         let mut schedule = self.schedule();
         while let Some(permit) = schedule.next_with(&inner.request_permits).await {
-            let result =
-                Box::pin(probe(&self.definition, time_limit(&self.definition, REQUEST_TIMEOUT), &inner.outbound)).await;
+            let run = Box::pin(probe(&self.definition, time_limit(&self.definition, REQUEST_TIMEOUT), &inner.outbound));
+            let result = schedule.result_of(run).await;
             self.finish(permit, result);
         }
     }
@@ -94,8 +97,8 @@ impl Runner {
         let mut schedule = self.schedule();
         let mut leftover = L::default();
         while let Some(permit) = schedule.next_with(&self.agent.inner.process_permits).await {
-            let result =
-                Box::pin(probe(&self.definition, time_limit(&self.definition, COMMAND_TIMEOUT), &mut leftover)).await;
+            let run = Box::pin(probe(&self.definition, time_limit(&self.definition, COMMAND_TIMEOUT), &mut leftover));
+            let result = schedule.result_of(run).await;
             self.finish(permit, result);
         }
     }
@@ -111,10 +114,12 @@ impl Runner {
         self.agent.record(&self.key, self.run, status, output);
     }
 
-    fn finish(&self, permit: SemaphorePermit<'_>, (status, output): (Status, String)) {
+    fn finish(&self, permit: SemaphorePermit<'_>, result: Option<(Status, String)>) {
         drop(permit);
-        CHECK_RUNS.count(status as usize);
-        self.record(status, &output);
+        if let Some((status, output)) = result {
+            CHECK_RUNS.count(status as usize);
+            self.record(status, &output);
+        }
     }
 
     fn schedule(&self) -> Schedule {
@@ -130,7 +135,7 @@ pub(super) fn time_limit(definition: &CheckDefinition, default: Duration) -> Dur
 /// the missed runs are skipped and the schedule stays the same.
 pub(super) struct Schedule {
     ticks: Interval,
-    /// Whether an additional run precedes the first tick.
+    /// Whether an additional run precedes the next tick.
     runs_immediately: bool,
 }
 
@@ -147,6 +152,23 @@ impl Schedule {
     pub async fn next(&mut self) {
         if !std::mem::take(&mut self.runs_immediately) {
             self.ticks.tick().await;
+        }
+    }
+
+    /// Awaits a run. One that fails while the agent lacks descriptors, memory or processes has no result, and is soon due again.
+    pub async fn result_of(&mut self, run: impl Future<Output = (Status, String)>) -> Option<(Status, String)> {
+        static WARNINGS: LogInterval = LogInterval::seconds(60);
+
+        match shortages::observe(run).await {
+            ((Status::Critical, _), Some(reason)) => {
+                if WARNINGS.is_over() {
+                    tracing::warn!(%reason, "cannot run a check; it keeps its status");
+                }
+                tokio::time::sleep(SHORTAGE_PAUSE).await;
+                self.runs_immediately = true;
+                None
+            }
+            (result, _) => Some(result),
         }
     }
 

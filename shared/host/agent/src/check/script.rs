@@ -1,9 +1,10 @@
 //! Script checks: a run starts a command. Exit code 0 passes, 1 warns, any other is critical.
 
-use std::{process::ExitStatus, time::Duration};
+use std::{io, process::ExitStatus, time::Duration};
 
 use futures_util::future::BoxFuture;
 use lictor_base::duration;
+use lictor_net::shortages;
 use lictor_process::{ProcessError, ProcessInput, Running};
 use lictor_registry::model::{CheckDefinition, Origin, Status};
 use smol_str::SmolStr;
@@ -108,7 +109,8 @@ pub(super) async fn run(
     }
     *stuck = None;
 
-    let mut running = Running::start(command, ProcessInput::default(), output::captured(definition))?;
+    let started = Running::start(command, ProcessInput::default(), output::captured(definition));
+    let mut running = started.inspect_err(note_shortage)?;
     if let Ok(status) = tokio::time::timeout(limit, running.ended()).await {
         return Ok((status?, running.output()));
     }
@@ -119,6 +121,17 @@ pub(super) async fn run(
         *stuck = Some(UnkilledCommand { running, output: output.clone() });
     }
     Err(CommandError::TimedOut { output })
+}
+
+fn note_shortage(error: &ProcessError) {
+    match error {
+        // The limit on processes is reached.
+        ProcessError::System { cause, .. } if cause.kind() == io::ErrorKind::WouldBlock => {
+            shortages::note_refusal(cause)
+        }
+        ProcessError::System { cause, .. } => shortages::note(cause),
+        ProcessError::NoCommand | ProcessError::NotInPath(_) => {}
+    }
 }
 
 /// Consul's message for a command that exceeded its timeout, with its output until then.

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use lictor_net::outbound::{Outbound, Protocol, host_and_port};
+use lictor_net::{
+    outbound::{Outbound, Protocol, host_and_port},
+    shortages,
+};
 use lictor_registry::model::{CheckDefinition, Status};
 use tokio::io::AsyncWriteExt;
 
@@ -38,7 +41,7 @@ pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outboun
         Ok::<(), TargetError>(())
     };
 
-    match tokio::time::timeout(limit, connected).await {
+    match shortages::timeout(limit, connected).await {
         Ok(Ok(())) => (Status::Passing, format!("{kind} connect {address}: Success")),
         Ok(Err(error)) => (Status::Critical, error.to_string()),
         Err(_) => (Status::Critical, format!("dial tcp {address}: i/o timeout")),

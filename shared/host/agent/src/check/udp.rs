@@ -9,6 +9,7 @@ use lictor_base::reason::system_reason;
 use lictor_net::{
     outbound::{LookupError, Outbound, OutsideNetworks, PortError, host_and_port},
     resolve::connected_socket,
+    shortages,
 };
 use lictor_registry::model::{CheckDefinition, Status};
 use lictor_sys::sockets;
@@ -55,7 +56,7 @@ impl CheckKind for Udp {
 pub(super) async fn probe(definition: &CheckDefinition, limit: Duration, outbound: &Outbound) -> (Status, String) {
     let address = &definition.udp;
     let sent = send_datagram(address, limit.min(RESPONSE_WAIT).mul_f64(0.9), outbound);
-    match tokio::time::timeout(limit, sent).await {
+    match shortages::timeout(limit, sent).await {
         Ok(Ok(())) => (Status::Passing, format!("UDP connect {address}: Success")),
         Ok(Err(error)) => (Status::Critical, error.to_string()),
         Err(_) => (Status::Critical, format!("dial udp {address}: i/o timeout")),

@@ -30,6 +30,21 @@ async fn a_ttl_check_turns_critical_unless_it_is_reported() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_stall_of_the_agent_a_ttl_waits_for_the_reports_that_have_arrived() {
+    let registry = Registry::new();
+    let (agent, _tasks) = started(&registry).await;
+    let body = json!({"Name": "t", "TTL": "10s", "Status": "passing"});
+    agent.register_check(check(&body), &Credential::none()).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    tokio::time::advance(Duration::from_secs(20)).await;
+    for (milliseconds, expected) in [(500, Status::Passing), (1000, Status::Critical)] {
+        tokio::time::sleep(Duration::from_millis(milliseconds)).await;
+        assert_eq!(agent.check("t").unwrap().status, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_registration_of_a_ttl_check_begins_a_period() {
     let registry = Registry::new();
     let (agent, _tasks) = started(&registry).await;

@@ -282,7 +282,8 @@ async fn tls_config() -> Result<&'static ClientConfig, rustls::Error> {
 
     let build = || async {
         let builder = ClientConfig::builder_with_provider(lictor_net::tls::provider());
-        let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(system_roots().await);
+        let roots = system_roots().await.map_err(|error| rustls::Error::General(error.to_string()))?;
+        let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots);
         Ok(builder.with_no_client_auth())
     };
     CONFIG.get_or_try_init(build).await

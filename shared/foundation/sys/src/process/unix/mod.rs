@@ -16,6 +16,13 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The limit to ask for if the system names no maximum. macOS names none, but may refuse more than this (`OPEN_MAX`).
 const WITHOUT_MAXIMUM: u64 = 10_240;
 
+/// Whether an error means that this process or its host lacks descriptors or memory.
+pub fn is_shortage(error: &io::Error) -> bool {
+    use rustix::io::Errno;
+
+    matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM))
+}
+
 /// Runs the main function of a program, with a stack of 8 MiB and a terminal that understands escape sequences.
 pub fn run_main(main: fn() -> ExitCode) -> ExitCode {
     main()

@@ -1,23 +1,18 @@
 //! What an HTTP check expects of a response: `expect_status` and `expect_body`.
 
-use std::time::Duration;
-
 use http::{Method, StatusCode};
 use lictor_base::text::beginning;
 use lictor_filter::{InvalidPattern, MAX_TEXT_BYTES, Pattern};
 use lictor_registry::model::{CheckDefinition, Status};
-use smol_str::SmolStr;
-use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 
-use super::body::KeptBody;
+use super::{
+    body::KeptBody,
+    search::{BodySearch, TooCostly},
+};
 use crate::check::kind_name;
 
 /// The part of a body that is searched, in bytes after decompression.
 pub(super) const SEARCHED_BYTES: usize = 256 << 10;
-/// Nearly all pages about health are shorter.
-const SHORT_BYTES: usize = 4 << 10;
-/// The time for a search, with the wait for its turn.
-const SEARCH_LIMIT: Duration = Duration::from_secs(5);
 /// The part of an expression that a message quotes.
 const QUOTED_BYTES: usize = 200;
 
@@ -75,12 +70,20 @@ pub(super) enum Mismatch {
     Body(String),
     #[error("expected a body that matches `{expression}` in its first {bytes} bytes")]
     PartOfBody { expression: String, bytes: usize },
-    #[error("the search for ExpectBody has not ended in {SEARCH_LIMIT:?}: simplify it, or shorten the body")]
-    SlowSearch,
+    #[error(
+        "the search for `{expression}` in {bytes} bytes exceeds its limit of work: use smaller counts of repetitions or fewer \
+         alternatives in ExpectBody, or a shorter page"
+    )]
+    CostlySearch { expression: String, bytes: usize },
 }
 
 /// The status for a response with this code and this body.
-pub(super) async fn judge(definition: &CheckDefinition, code: StatusCode, body: &KeptBody) -> Result<Status, Mismatch> {
+pub(super) async fn judge(
+    definition: &CheckDefinition,
+    code: StatusCode,
+    body: &KeptBody,
+    search: &BodySearch,
+) -> Result<Status, Mismatch> {
     let status = match &definition.expect_status[..] {
         [] if code.is_success() => Status::Passing,
         [] if code == StatusCode::TOO_MANY_REQUESTS => Status::Warning,
@@ -93,40 +96,18 @@ pub(super) async fn judge(definition: &CheckDefinition, code: StatusCode, body: 
         return Ok(status);
     }
 
-    let searching = timeout(SEARCH_LIMIT, search(definition.expect_body.clone(), body));
-    let expression = beginning(&definition.expect_body, QUOTED_BYTES).to_owned();
-    match searching.await.ok().flatten() {
-        Some(true) => Ok(status),
-        Some(false) if body.is_head_whole() => Err(Mismatch::Body(expression)),
-        Some(false) => Err(Mismatch::PartOfBody { expression, bytes: body.head.len() }),
-        None => Err(Mismatch::SlowSearch),
-    }
-}
-
-/// A search takes time in proportion to the expression times the body, and cannot be interrupted. So searches take turns on
-/// two threads, and short bodies never wait for long ones.
-async fn search(expression: SmolStr, body: &KeptBody) -> Option<bool> {
-    static SHORT_SEARCHES: Semaphore = Semaphore::const_new(1);
-    static LONG_SEARCHES: Semaphore = Semaphore::const_new(1);
-    let searches = if body.head.len() <= SHORT_BYTES { &SHORT_SEARCHES } else { &LONG_SEARCHES };
-    let turn = searches.acquire().await.ok()?;
-
-    let mut text = String::from_utf8_lossy(&body.head).into_owned();
+    let mut text = String::from_utf8_lossy(&body.head);
     if !body.is_head_whole() {
         // `$` must not match where the body was cut.
-        text.push(char::REPLACEMENT_CHARACTER);
+        text.to_mut().push(char::REPLACEMENT_CHARACTER);
     }
-    let searched = spawn_blocking(move || {
-        let _turn = turn;
-        matches(&expression, &text)
-    });
-    searched.await.ok()
-}
 
-/// `^OK$` also matches a body with a byte order mark or a final line break, which its author may not know of.
-fn matches(expression: &str, text: &str) -> bool {
-    let Ok(pattern) = Pattern::new(expression) else { return false };
-    let text = text.trim_start_matches('\u{feff}');
-    let trimmed = text.trim_end_matches(['\r', '\n']);
-    pattern.is_match(trimmed) || (trimmed.len() < text.len() && pattern.is_match(text))
+    let expression = beginning(&definition.expect_body, QUOTED_BYTES).to_owned();
+    let bytes = body.head.len();
+    match search.matches(&definition.expect_body, &text).await {
+        Ok(true) => Ok(status),
+        Ok(false) if body.is_head_whole() => Err(Mismatch::Body(expression)),
+        Ok(false) => Err(Mismatch::PartOfBody { expression, bytes }),
+        Err(TooCostly) => Err(Mismatch::CostlySearch { expression, bytes }),
+    }
 }

@@ -4,6 +4,7 @@ mod body;
 #[cfg(test)]
 mod endpoints;
 pub(super) mod expectations;
+mod search;
 #[cfg(test)]
 mod tests;
 
@@ -16,12 +17,15 @@ use http::{
     header::{ACCEPT, ACCEPT_ENCODING, RANGE, USER_AGENT},
 };
 use hyper::{body::Incoming, ext::ReasonPhrase};
-use lictor_net::outbound::{HttpRequest, HttpUrl, Outbound, RequestError, UrlError};
+use lictor_net::{
+    outbound::{HttpRequest, HttpUrl, Outbound, RequestError, UrlError},
+    shortages::Deadline,
+};
 use lictor_registry::model::{CheckDefinition, Status};
 use smol_str::SmolStr;
-use tokio::time::{Instant, timeout_at};
 
 use self::body::KeptBody;
+pub(super) use self::search::BodySearch;
 use super::{CheckKind, output, runner::Runner, trust};
 
 /// Applications recognize a check by this exact `User-Agent`, to grant access or to filter their logs.
@@ -58,8 +62,9 @@ impl CheckKind for Http {
     fn run<'a>(&self, runner: &'a Runner) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let in_container = runner.is_from_container();
+            let search = BodySearch::default();
             let probe = async move |definition: &CheckDefinition, limit, outbound: &Outbound| {
-                probe(definition, in_container, limit, outbound).await
+                probe(definition, in_container, limit, outbound, &search).await
             };
             runner.repeat_request(probe).await;
         })
@@ -74,10 +79,11 @@ pub(super) async fn probe(
     in_container: bool,
     limit: Duration,
     outbound: &Outbound,
+    search: &BodySearch,
 ) -> (Status, String) {
-    let deadline = Instant::now() + limit;
+    let deadline = Deadline::after(limit);
     match send(definition, in_container, deadline, outbound).await {
-        Ok((request, response)) => evaluate(&request, response, definition, deadline).await,
+        Ok((request, response)) => evaluate(&request, response, definition, deadline, search).await,
         Err(error) => (Status::Critical, error.to_string()),
     }
 }
@@ -86,7 +92,7 @@ pub(super) async fn probe(
 async fn send(
     definition: &CheckDefinition,
     in_container: bool,
-    deadline: Instant,
+    deadline: Deadline,
     outbound: &Outbound,
 ) -> Result<(HttpRequest, Response<Incoming>), HttpCheckError> {
     let request = request(definition)?;
@@ -94,7 +100,7 @@ async fn send(
         let is_allowed = !definition.disable_redirects || (in_container && request.url.is_own_address(location));
         is_allowed && !expectations::expects_redirect(definition)
     };
-    let response = match timeout_at(deadline, outbound.request_following(&request, &follows, trust(definition))).await {
+    let response = match deadline.run(outbound.request_following(&request, &follows, trust(definition))).await {
         Ok(response) => response,
         Err(_) => Err(RequestError::timeout(&request.method, &request.url)),
     };
@@ -143,7 +149,8 @@ async fn evaluate(
     request: &HttpRequest,
     response: Response<Incoming>,
     definition: &CheckDefinition,
-    deadline: Instant,
+    deadline: Deadline,
+    search: &BodySearch,
 ) -> (Status, String) {
     let code = response.status();
     let reason = match response.extensions().get::<ReasonPhrase>() {
@@ -155,9 +162,9 @@ async fn evaluate(
     let searched = if definition.expect_body.is_empty() { 0 } else { expectations::SEARCHED_BYTES };
     let mut kept = KeptBody::new(searched, output::captured(definition));
     // Of a body that is cut off or too slow, the received part counts.
-    let _ = timeout_at(deadline, body::read(response, &mut kept)).await;
+    let _ = deadline.run(body::read(response, &mut kept)).await;
 
-    let (status, mismatch) = match expectations::judge(definition, code, &kept).await {
+    let (status, mismatch) = match expectations::judge(definition, code, &kept, search).await {
         Ok(status) => (status, String::new()),
         Err(mismatch) => (Status::Critical, format!(" ({mismatch})")),
     };

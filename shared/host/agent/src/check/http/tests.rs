@@ -71,7 +71,7 @@ fn asks(url: String, headers: &[(&str, &str)]) -> CheckDefinition {
 }
 
 async fn run(definition: &CheckDefinition) -> (Status, String) {
-    probe(definition, false, LIMIT, &Outbound::default()).await
+    probe(definition, false, LIMIT, &Outbound::default(), &BodySearch::default()).await
 }
 
 #[tokio::test]
@@ -295,7 +295,8 @@ async fn the_check_of_a_container_follows_redirects_only_to_itself() {
     let (address, _) = serve("127.0.0.1", answer).await;
     for (path, expected) in [("/app", Status::Passing), ("/away", Status::Critical)] {
         let definition = CheckDefinition { disable_redirects: true, ..asks(format!("http://{address}{path}"), &[]) };
-        assert_eq!(probe(&definition, true, LIMIT, &Outbound::default()).await.0, expected, "{path}");
+        let (status, _) = probe(&definition, true, LIMIT, &Outbound::default(), &BodySearch::default()).await;
+        assert_eq!(status, expected, "{path}");
     }
     assert!(requests.lock().unwrap().is_empty());
 }

@@ -98,7 +98,7 @@ async fn odd_endpoints_have_their_results() {
         let check = server::start(&endpoint, &certificates).await;
         // The second run finds whatever the first has left behind.
         for run in 1..=2 {
-            let (status, output) = probe(&check, false, check.timeout, &outbound).await;
+            let (status, output) = probe(&check, false, check.timeout, &outbound, &super::BodySearch::default()).await;
             if status != endpoint.status || !output.ends_with(endpoint.output) {
                 wrong.push(format!("{}, run {run}: {status:?} {output:.300}", endpoint.name));
             }
